@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures::stream::{StreamExt, TryStreamExt, iter};
 use prism_api::MemberRole;
-use prism_cluster::{Joining, Membership, dial_session, join};
+use prism_cluster::{JoiningNode, Membership, dial_session, join};
 use prism_pki::{JoinToken, Key};
 use prism_protocol::{Hello, NodeFacts, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_runtime::Runtime;
@@ -116,7 +116,7 @@ impl Played {
 impl Played {
     /// Joins, and has a session from then on.
     async fn one(&self, n: usize) -> Result<tokio::task::JoinHandle<()>> {
-        let who = Joining {
+        let who = JoiningNode {
             node: NodeId::new(1_700_000_000_000, n as u128 + 1),
             name: format!("w{n}").parse()?,
             server: None,

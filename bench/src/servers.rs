@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use prism_api::{JoinTokenCreate, MemberRole, Op};
-use prism_client::{Ask, Client};
+use prism_client::{Client, RawRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -151,7 +151,7 @@ impl Server {
         };
         let made = self
             .client
-            .ask(Ask::new(Op::JoinTokenCreate).json(&body))
+            .ask(RawRequest::new(Op::JoinTokenCreate).json(&body))
             .await?;
         let token = made["token"].as_str().context("no token in the answer")?;
         Ok(token.to_owned())
@@ -159,7 +159,7 @@ impl Server {
 
     /// What it says of all servers; nothing when it says nothing.
     pub async fn peers(&self) -> Vec<Value> {
-        let said = self.client.ask(Ask::new(Op::PeerList)).await;
+        let said = self.client.ask(RawRequest::new(Op::PeerList)).await;
         let items = said.ok().map(|mut said| said["items"].take());
         match items {
             Some(Value::Array(items)) => items,

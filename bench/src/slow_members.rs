@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use prism_api::{MemberRole, Op};
-use prism_client::{Ask, ListQuery};
+use prism_client::{ListQuery, RawRequest};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -120,7 +120,7 @@ impl Times {
             server.client.nodes().list(&ListQuery::default()).await?;
             self.nodes.push(begin.elapsed());
             let begin = Instant::now();
-            server.client.ask(Ask::new(Op::ImageList)).await?;
+            server.client.ask(RawRequest::new(Op::ImageList)).await?;
             self.images.push(begin.elapsed());
         }
         Ok(said.missing.into_iter().map(|n| n.name).collect())

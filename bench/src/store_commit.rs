@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use prism_raft::{Dial, Pipe, RaftStore};
+use prism_raft::{Dial, PeerStream, RaftStore};
 use prism_store::{Batch, BoxFuture, Store};
 use prism_types::Fence;
 use serde_json::{Map, Value, json};
@@ -101,12 +101,12 @@ async fn commit_until(
 struct Tcp;
 
 impl Dial for Tcp {
-    fn dial(&self, _: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Pipe>>> {
+    fn dial(&self, _: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
         let address = address.to_owned();
         Box::pin(async move {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Pipe>)
+            Ok(Box::new(stream) as Box<dyn PeerStream>)
         })
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 /// How a command ended.
-pub struct Ended {
+pub struct CommandOutcome {
     /// It ended with exit code 0 in time.
     pub ok: bool,
     /// What it printed, both streams in order.
@@ -19,7 +19,7 @@ pub struct Ended {
 }
 
 /// Runs a command without input; `scratch` is an existing directory for its output.
-pub fn run(command: &mut Command, scratch: &Path, limit: Duration) -> Result<Ended> {
+pub fn run(command: &mut Command, scratch: &Path, limit: Duration) -> Result<CommandOutcome> {
     let path = scratch.join("output");
     let file = File::create(&path).with_context(|| format!("creating {path:?}"))?;
     let started = Instant::now();
@@ -52,7 +52,7 @@ pub fn run(command: &mut Command, scratch: &Path, limit: Duration) -> Result<End
     } else if !status.success() && !output.contains("test result:") {
         output.push_str(&format!("\n{status}\n"));
     }
-    Ok(Ended {
+    Ok(CommandOutcome {
         ok: status.success() && !late,
         output,
         took: started.elapsed(),

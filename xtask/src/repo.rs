@@ -17,7 +17,7 @@ pub struct Repo {
 }
 
 /// A text file of the checkout.
-pub struct Text {
+pub struct TextFile {
     /// Path from the root, with `/`.
     pub path: String,
     /// What is in it.
@@ -85,7 +85,7 @@ impl Repo {
     }
 
     /// Every text file whose name ends so (all when empty), by path.
-    pub fn texts(&self, endings: &[&str]) -> Result<Vec<Text>> {
+    pub fn texts(&self, endings: &[&str]) -> Result<Vec<TextFile>> {
         let mut paths = Vec::new();
         walk(&self.root, &mut paths)?;
         paths.sort();
@@ -98,7 +98,7 @@ impl Repo {
             let bytes = fs::read(&path).with_context(|| format!("reading {name}"))?;
             if let Ok(text) = String::from_utf8(bytes) {
                 let path = path.strip_prefix(&self.root).unwrap_or(&path);
-                texts.push(Text {
+                texts.push(TextFile {
                     path: path.to_string_lossy().into_owned(),
                     text,
                 });

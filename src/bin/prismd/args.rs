@@ -19,7 +19,7 @@ use crate::issuer::IssuerArgs;
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
-    pub(crate) command: Option<Verb>,
+    pub(crate) command: Option<DaemonCommand>,
     /// Read settings from this TOML file
     #[arg(long, global = true, env = "PRISM_CONFIG", value_name = "FILE")]
     #[arg(help_heading = help::NODE)]
@@ -156,7 +156,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum DaemonCommand {
     /// Start a single local node for trying Prism
     #[command(after_help = help::DEV_NOTES)]
     Dev,

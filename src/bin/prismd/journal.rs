@@ -16,12 +16,12 @@ use crate::output::{self, PATIENCE};
 pub(crate) struct Stderr {
     journal: bool,
     json: bool,
-    gap: Mutex<Gap>,
+    gap: Mutex<DroppedLines>,
 }
 
 /// What is missing since the last whole line.
 #[derive(Debug, Default)]
-struct Gap {
+struct DroppedLines {
     lines: u64,
     /// Whether a part of one was written.
     is_open: bool,
@@ -48,7 +48,7 @@ impl Stderr {
     }
 
     /// The line that stands for those that are missing.
-    fn notice(&self, gap: &Gap) -> String {
+    fn notice(&self, gap: &DroppedLines) -> String {
         let (end, mark) = (if gap.is_open { "\n" } else { "" }, self.mark(Level::WARN));
         let text = format!("log lines that could not be written: {}", gap.lines);
         match self.json {
@@ -81,7 +81,7 @@ impl Write for Line<'_> {
             Duration::ZERO
         };
         match output::write(io::stderr().as_fd(), &text, patience) {
-            all if all == text.len() => *gap = Gap::default(),
+            all if all == text.len() => *gap = DroppedLines::default(),
             part => {
                 gap.lines += 1;
                 gap.is_open |= part > 0;

@@ -32,7 +32,7 @@ use clap::CommandFactory;
 use prism_daemon::{NodeConfig, NodeError};
 use prism_types::{Fault, Reason};
 use settings::{Mode, Settings};
-use signals::End;
+use signals::ShutdownSignals;
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
@@ -162,9 +162,12 @@ fn without_server(args: &Args) -> Option<ExitCode> {
         Ok(directories) => directories,
         Err(why) => return Some(wrong(&why)),
     };
-    let removes = matches!(args.command, Some(args::Verb::End { remove_files: true }));
+    let removes = matches!(
+        args.command,
+        Some(args::DaemonCommand::End { remove_files: true })
+    );
     let ended = prism_sandbox::reaping_supervisors(|| match args.command {
-        Some(args::Verb::Purge { yes }) => purge::purge(&directories, yes),
+        Some(args::DaemonCommand::Purge { yes }) => purge::purge(&directories, yes),
         _ => end::end(&directories, removes)
             .map(|runs| format!("tasks and sandboxes stopped: {runs}")),
     });
@@ -182,13 +185,13 @@ fn without_server(args: &Args) -> Option<ExitCode> {
 }
 
 /// Why the daemon ends: the code of its page, what failed, and the command to run next.
-struct Failed {
+struct FatalError {
     code: &'static str,
     message: String,
     next: Option<&'static str>,
 }
 
-impl From<NodeError> for Failed {
+impl From<NodeError> for FatalError {
     fn from(e: NodeError) -> Self {
         Self {
             code: e.code(),
@@ -260,7 +263,7 @@ fn look_around(settings: &Settings) {
     }
 }
 
-async fn serve(settings: Settings) -> Result<(), Failed> {
+async fn serve(settings: Settings) -> Result<(), FatalError> {
     look_around(&settings);
     let is_dev = settings.mode == Mode::Dev;
     if !is_dev {
@@ -283,7 +286,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         }
     })?;
     // Before anybody is told that it is ready: whoever knows may end it at once, and then it ends in order.
-    let mut end = End::listen(is_dev);
+    let mut end = ShutdownSignals::listen(is_dev);
     let told = tokio::select! {
         told = announce::server(&settings, &node) => told,
         () = end.asked() => {
@@ -295,7 +298,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         Ok(before) => before,
         Err(message) => {
             node.stop().await;
-            return Err(Failed {
+            return Err(FatalError {
                 code: Fault::Contexts.as_code(),
                 message: format!("{message}; the node was stopped"),
                 next: Some("set XDG_CONFIG_HOME to another writable directory"),
@@ -307,7 +310,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
         outcome = node.failed() => Some(outcome),
         why = moved::watch(address) => {
             node.stop().await;
-            return Err(Failed {
+            return Err(FatalError {
                 code: Fault::Unreachable.as_code(),
                 message: format!("{why}; exiting so that systemd restarts prismd; running work continues"),
                 next: None,
@@ -332,7 +335,7 @@ async fn serve(settings: Settings) -> Result<(), Failed> {
 }
 
 /// Why a server ends that could not go on.
-fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> Failed {
+fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> FatalError {
     if let prism_daemon::ControlError::TakenOut(_) = &e {
         return NodeError::Control(e).into();
     }
@@ -346,7 +349,7 @@ fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> Failed {
             "check the disk that holds the data directory, then restart prismd",
         ),
     };
-    Failed {
+    FatalError {
         code: fault.as_code(),
         message: format!("the leader stopped: {e}{cause}; running work continues"),
         next: Some(next),
@@ -354,9 +357,9 @@ fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> Failed {
 }
 
 /// The life of a node that runs work for a server.
-async fn work(config: NodeConfig, settings: Settings) -> Result<(), Failed> {
+async fn work(config: NodeConfig, settings: Settings) -> Result<(), FatalError> {
     let node = prism_daemon::start_worker(config, settings.join.clone()).await?;
-    let mut end = End::listen(false);
+    let mut end = ShutdownSignals::listen(false);
     // A package starts a server first, and the machine is made a worker later.
     if let Ok(token) =
         std::fs::read_to_string(settings.data_dir.with_file_name("server").join("token"))

@@ -4,7 +4,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
 use prism_content::{Bucket, Registries};
-use prism_daemon::Offers;
+use prism_daemon::OfferConfig;
 use prism_types::{Bytes, Name};
 
 use crate::help;
@@ -92,9 +92,9 @@ fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileT
     Ok((name.parse().map_err(|e| wrong(&e))?, path, found))
 }
 
-pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<Offers, String> {
+pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, String> {
     let or = |given: Vec<String>, of_file| if given.is_empty() { of_file } else { given };
-    let mut offers = Offers::default();
+    let mut offers = OfferConfig::default();
     for text in or(args.volume, file.volume) {
         let (name, path, _) = named(
             "--volume",

@@ -10,7 +10,7 @@ use prism_types::{Labels, Name, nearest};
 use serde::Deserialize;
 
 use crate::addresses::{api, serf, servers};
-use crate::args::{Args, ServerVerb, Verb};
+use crate::args::{Args, DaemonCommand, ServerVerb};
 use crate::etcd::{self, StoreFile};
 use crate::issuer::{self, IssuerFile};
 use crate::keep;
@@ -109,7 +109,7 @@ impl Args {
 
     /// The directory and the consent, if a server is to be recovered and none started.
     pub(crate) fn recover(&self) -> Option<Result<(PathBuf, bool), String>> {
-        let Some(Verb::Server(ServerVerb::Recover { yes })) = self.command else {
+        let Some(DaemonCommand::Server(ServerVerb::Recover { yes })) = self.command else {
             return None;
         };
         let of_file = match &self.config {
@@ -124,7 +124,10 @@ impl Args {
     /// The data directories whose work is to be ended, if that is all that is to be done.
     /// Also whether it was said which, in place of all that this account can have.
     pub(crate) fn end(&self) -> Option<Result<(Vec<PathBuf>, bool), String>> {
-        if !matches!(self.command, Some(Verb::End { .. } | Verb::Purge { .. })) {
+        if !matches!(
+            self.command,
+            Some(DaemonCommand::End { .. } | DaemonCommand::Purge { .. })
+        ) {
             return None;
         }
         // Whoever names the place needs no settings, which may be why it is to end.
@@ -142,7 +145,7 @@ impl Args {
                 // Who names a place for state keeps apart from the rest, and files are removed only where they are expected.
                 let only_ends = matches!(
                     self.command,
-                    Some(Verb::End {
+                    Some(DaemonCommand::End {
                         remove_files: false
                     })
                 );
@@ -159,7 +162,7 @@ impl Args {
     /// Where manual pages are to be written, if that is all that is to be done.
     pub(crate) fn manual(&self) -> Option<&Path> {
         match &self.command {
-            Some(Verb::Manual { into }) => Some(into),
+            Some(DaemonCommand::Manual { into }) => Some(into),
             _ => None,
         }
     }
@@ -272,7 +275,7 @@ pub(crate) struct Settings {
     pub(crate) labels: Labels,
     pub(crate) allow_plain: bool,
     pub(crate) cors_origins: Vec<prism_daemon::CorsOrigin>,
-    pub(crate) offers: prism_daemon::Offers,
+    pub(crate) offers: prism_daemon::OfferConfig,
     pub(crate) timeouts: prism_daemon::ClusterTimeouts,
     pub(crate) pressure_threshold: f64,
     pub(crate) log_level: String,
@@ -396,17 +399,22 @@ fn labels(mut all: Labels, given: Option<&str>) -> Result<Labels, String> {
 }
 
 /// How the node lives, as the command line says.
-fn mode(verb: Option<&Verb>, bootstrap: bool, worker: bool, joins: bool) -> Result<Mode, String> {
+fn mode(
+    verb: Option<&DaemonCommand>,
+    bootstrap: bool,
+    worker: bool,
+    joins: bool,
+) -> Result<Mode, String> {
     match (verb, bootstrap) {
         (None, false) if joins && !worker => Ok(Mode::Join),
         (None, false) if worker => Ok(Mode::Worker),
-        (Some(Verb::Server(_) | Verb::End { .. } | Verb::Purge { .. } | Verb::Manual { .. }), _) => {
+        (Some(DaemonCommand::Server(_) | DaemonCommand::End { .. } | DaemonCommand::Purge { .. } | DaemonCommand::Manual { .. }), _) => {
             Err("this subcommand does not start a node".to_owned())
         }
         (Some(_), _) | (None, true) if worker => Err("--role=worker cannot be used with `dev` or --bootstrap; a worker joins an existing cluster with --join and --token-file".to_owned()),
-        (Some(Verb::Dev), false) => Ok(Mode::Dev),
+        (Some(DaemonCommand::Dev), false) => Ok(Mode::Dev),
         (None, true) => Ok(Mode::Bootstrap),
-        (Some(Verb::Dev), true) => Err("--bootstrap cannot be used with `dev`; use `prismd dev` to try Prism or `prismd --bootstrap` for a permanent server".to_owned()),
+        (Some(DaemonCommand::Dev), true) => Err("--bootstrap cannot be used with `dev`; use `prismd dev` to try Prism or `prismd --bootstrap` for a permanent server".to_owned()),
         (None, false) => Err(HOW_TO_START.to_owned()),
     }
 }

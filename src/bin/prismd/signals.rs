@@ -24,9 +24,9 @@ pub(crate) fn outlive_hangups() {
 }
 
 /// Signals that ask for the end; what comes from the moment it listens is not lost.
-pub(crate) struct End([Option<Signal>; 3]);
+pub(crate) struct ShutdownSignals([Option<Signal>; 3]);
 
-impl End {
+impl ShutdownSignals {
     /// `with_terminal`: it ends when its terminal is closed too, unless that is ignored, as under `nohup`.
     pub(crate) fn listen(with_terminal: bool) -> Self {
         let hangup =

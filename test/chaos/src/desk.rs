@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use prism_api::{NodeCounts, Op, PeerView};
-use prism_client::{Ask, Client, ClientError, Security};
+use prism_client::{Client, ClientError, RawRequest, TlsOptions};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
@@ -47,9 +47,9 @@ impl Desk {
     /// # Errors
     /// As [`Desk::new`].
     pub fn patient(access: &Access, patience: Duration) -> Result<Self> {
-        let security = Security {
+        let security = TlsOptions {
             pin: Some(access.pin.clone()),
-            ..Security::default()
+            ..TlsOptions::default()
         };
         let client = |url: &String| Client::secured(url, Some(&access.token), patience, &security);
         let clients = access.urls.iter().map(client).collect::<Result<_, _>>()?;
@@ -69,7 +69,7 @@ impl Desk {
     ///
     /// # Errors
     /// What came of it.
-    pub fn ask(&self, server: usize, ask: Ask) -> Result<Value, ClientError> {
+    pub fn ask(&self, server: usize, ask: RawRequest) -> Result<Value, ClientError> {
         self.runtime.block_on(self.clients[server].ask(ask))
     }
 
@@ -111,7 +111,7 @@ impl Desk {
     /// # Errors
     /// When nobody says.
     pub fn peers(&self) -> Result<Vec<PeerView>> {
-        let page = self.any(|c| async move { c.ask(Ask::new(Op::PeerList)).await })?;
+        let page = self.any(|c| async move { c.ask(RawRequest::new(Op::PeerList)).await })?;
         Ok(serde_json::from_value(page["items"].clone())?)
     }
 
@@ -140,14 +140,19 @@ impl Desk {
     pub fn probe(&self, server: usize) -> Result<()> {
         let now = std::time::UNIX_EPOCH.elapsed()?;
         let quota = json!({"instances": now.as_millis() as u64 % 1_000_000_000});
-        self.ask(server, Ask::new(Op::NamespacePut).at(PROBE).json(&quota))?;
+        self.ask(
+            server,
+            RawRequest::new(Op::NamespacePut).at(PROBE).json(&quota),
+        )?;
         Ok(())
     }
 
     /// What each server says of itself, for a message.
     pub fn health(&self) -> Vec<String> {
         let all = self.clients.iter().map(|client| {
-            let said = self.runtime.block_on(client.ask(Ask::new(Op::Health)));
+            let said = self
+                .runtime
+                .block_on(client.ask(RawRequest::new(Op::Health)));
             match said {
                 Ok(view) => format!("{}: {view}", client.address()),
                 Err(e) => format!("{}: {e}", client.address()),

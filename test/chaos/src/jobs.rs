@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use prism_api::Op;
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_e2e::chaos::Random;
 use serde_json::{Value, json};
 
@@ -46,7 +46,9 @@ impl Job {
 
     /// Asks for it once.
     fn submit(&mut self, desk: &Desk, server: usize, counts: &Mutex<Counts>) -> Result<()> {
-        let ask = Ask::new(Op::JobSubmit).key(&*self.name).json(&self.body());
+        let ask = RawRequest::new(Op::JobSubmit)
+            .key(&*self.name)
+            .json(&self.body());
         let answered = desk.ask(server, ask);
         let ended = match &answered {
             Ok(_) => Ended::Known,
@@ -138,7 +140,7 @@ pub fn check(access: &Access, counts: &Mutex<Counts>, jobs: &mut [Job]) -> Resul
     for (at, job) in jobs.iter().enumerate() {
         let server = at % desk.servers();
         let view = loop {
-            let view = desk.ask(server, Ask::new(Op::JobGet).at(id(job)))?;
+            let view = desk.ask(server, RawRequest::new(Op::JobGet).at(id(job)))?;
             if !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING")) {
                 break view;
             }
@@ -190,7 +192,7 @@ fn once(desk: &Desk, jobs: &[Job]) -> Result<()> {
     let mut names: BTreeMap<String, u32> = BTreeMap::new();
     let mut cursor: Option<String> = None;
     loop {
-        let ask = Ask::new(Op::JobList)
+        let ask = RawRequest::new(Op::JobList)
             .query("limit", 1_000)
             .maybe("cursor", cursor.take());
         let page = desk.ask(0, ask)?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use prism_api::Op;
-use prism_client::{Ask as Request, ClientError};
+use prism_client::{ClientError, RawRequest as Request};
 use prism_e2e::chaos::Random;
 use prism_types::{Outcome, Reason};
 use serde_json::{Value, json};

@@ -14,7 +14,7 @@ use prism_e2e::cluster::{
 };
 use prism_e2e::{Place, Server, until, until_within};
 use prism_store_kit::etcd::{Etcd, free_ports, has_etcd};
-use prism_vault_kit::{Manner, StandIn};
+use prism_vault_kit::{SigningMode, StandIn};
 use serde_json::{Value, json};
 
 const TOKEN: &str = "hvs.the-token-for-vault-of-this-test";
@@ -141,14 +141,14 @@ fn vault_signs_for_members_is_away_comes_back_and_changes_its_root() {
     works(&second);
 
     // Something that is no Vault answers: nothing of it is taken.
-    vault.behave(Manner::WrongKey);
+    vault.behave(SigningMode::WrongKey);
     until_within(Duration::from_secs(60), "the log to say so", || {
         first
             .log()
             .contains("public key does not match")
             .then_some(())
     });
-    vault.behave(Manner::Well);
+    vault.behave(SigningMode::Well);
 
     // The root is changed.
     let refused = first.ctl(&["ca", "rotate"]).expect(1);

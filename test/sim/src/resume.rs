@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prism_control::instance_resume::{HeldInstances, digest_items};
-use prism_protocol::resume::{Compared, Comparison, Holdings, Item, Phase, Summary, compare};
-use prism_protocol::{Hello, Holding, StopWhy, ToControl, ToWorker};
-use prism_state::{Command, Desired, DesiredJob, NodeFacts, Registration, State, TaskResult};
+use prism_protocol::resume::{
+    Comparison, Summary, SummaryMatch, SyncItem, SyncPhase, WorkerInventory, compare,
+};
+use prism_protocol::{Hello, StopWhy, TaskPhase, ToControl, ToWorker};
+use prism_state::{Command, DesiredJob, DesiredWork, NodeFacts, Registration, State, TaskResult};
 use prism_types::{JobId, NodeId, RunReport, StopCause, TaskRef, TimeMs};
 
 use crate::bugs::Bug;
@@ -50,7 +52,7 @@ pub struct Serve {
 /// What a worker holds as its session begins.
 #[derive(Debug, Default)]
 struct Held {
-    tasks: BTreeMap<TaskRef, Phase>,
+    tasks: BTreeMap<TaskRef, SyncPhase>,
     /// Those that run and that the state may not know to.
     started: Vec<(TaskRef, TimeMs)>,
     jobs: BTreeMap<JobId, u32>,
@@ -59,7 +61,7 @@ struct Held {
 }
 
 impl Held {
-    fn summed(items: BTreeSet<Item>) -> Self {
+    fn summed(items: BTreeSet<SyncItem>) -> Self {
         let mut held = Self {
             summed: true,
             instances: HeldInstances::summed(&items, &[]),
@@ -67,18 +69,18 @@ impl Held {
         };
         for item in items {
             match item {
-                Item::Task(task, phase) => _ = held.tasks.insert(task, phase),
-                Item::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
-                Item::Instance(..) => {}
+                SyncItem::Task(task, phase) => _ = held.tasks.insert(task, phase),
+                SyncItem::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
+                SyncItem::Instance(..) => {}
             }
         }
         held
     }
 
     fn listed(hello: &Hello) -> Self {
-        let tasks = Holdings {
+        let tasks = WorkerInventory {
             tasks: hello.tasks.clone(),
-            ..Holdings::default()
+            ..WorkerInventory::default()
         };
         Self {
             started: hello.tasks.iter().filter_map(running).collect(),
@@ -89,21 +91,21 @@ impl Held {
     }
 }
 
-fn running((task, holding): &(TaskRef, Holding)) -> Option<(TaskRef, TimeMs)> {
+fn running((task, holding): &(TaskRef, TaskPhase)) -> Option<(TaskRef, TimeMs)> {
     match holding {
-        Holding::Running(at) => Some((*task, *at)),
-        Holding::Waiting | Holding::Over => None,
+        TaskPhase::Running(at) => Some((*task, *at)),
+        TaskPhase::Waiting | TaskPhase::Over => None,
     }
 }
 
 /// What a node holds as the state sees it.
-fn seen(state: &State, node: NodeId) -> Vec<Item> {
+fn seen(state: &State, node: NodeId) -> Vec<SyncItem> {
     let mut items = Vec::new();
     for job in &state.desired_for(node).jobs {
-        items.push(Item::Job(job.job, job.lanes));
+        items.push(SyncItem::Job(job.job, job.lanes));
         items.extend(job.runs().map(|(task, t)| match t.started {
-            true => Item::Task(task, Phase::Running),
-            false => Item::Task(task, Phase::Waiting),
+            true => SyncItem::Task(task, SyncPhase::Running),
+            false => SyncItem::Task(task, SyncPhase::Waiting),
         }));
     }
     items.extend(digest_items(state, node));
@@ -120,11 +122,11 @@ impl Serve {
         };
         let own = seen(state, self.node);
         match compare(summary, own.clone()) {
-            Compared::Known(items) => self.held = Held::summed(items),
-            Compared::Differs(_) if sim.has(Bug::DifferenceMissed) => {
+            SummaryMatch::Known(items) => self.held = Held::summed(items),
+            SummaryMatch::Differs(_) if sim.has(Bug::DifferenceMissed) => {
                 self.held = Held::summed(own.into_iter().collect());
             }
-            Compared::Differs(comparison) => {
+            SummaryMatch::Differs(comparison) => {
                 self.step = Step::Compare;
                 let sums = comparison.sums();
                 self.comparison = Some(comparison);
@@ -274,7 +276,8 @@ impl Server {
             return self.on_hang_up(sim, conn);
         };
         let tasks = answer.holdings.tasks.iter();
-        let unseen = |t: &&(TaskRef, Holding)| !comparison.sees(Item::Task(t.0, Phase::Running));
+        let unseen =
+            |t: &&(TaskRef, TaskPhase)| !comparison.sees(SyncItem::Task(t.0, SyncPhase::Running));
         let started = tasks.filter(unseen).filter_map(running).collect();
         let settled = comparison.settle(&answer);
         sim.check("a_comparison_adds_up", adds_up(&settled));
@@ -306,7 +309,10 @@ impl Server {
         let tasks: BTreeSet<TaskRef> = runs.map(|(task, _)| task).collect();
         let held = std::mem::take(&mut serve.held);
         let unwanted = held.tasks.iter().filter(|(task, _)| !tasks.contains(task));
-        if unwanted.clone().any(|(_, phase)| *phase == Phase::Running) {
+        if unwanted
+            .clone()
+            .any(|(_, phase)| *phase == SyncPhase::Running)
+        {
             sim.sometimes("a worker came back with a superseded run");
         }
         let instances = held.instances.unwanted(&control.state, node);
@@ -361,7 +367,7 @@ impl Server {
     }
 
     /// What a worker needs to know besides.
-    fn send_rest(&mut self, sim: &mut Sim, node: NodeId, held: &Held, desired: &Desired) {
+    fn send_rest(&mut self, sim: &mut Sim, node: NodeId, held: &Held, desired: &DesiredWork) {
         for job in held.jobs.keys() {
             let control = self.control.as_ref();
             let known = control.and_then(|c| c.state.job(*job));

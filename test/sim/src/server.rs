@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_store::{KeyRange, Revision, Table, Window};
+use prism_store::{HistoryLimits, KeyRange, Revision, Table};
 use prism_types::Fence;
 
 use crate::bugs::Bug;
@@ -108,7 +108,7 @@ impl Server {
             life: 0,
             disk,
             raft,
-            table: Table::new(Window::default()),
+            table: Table::new(HistoryLimits::default()),
             applied: 0,
             digest: 0,
             clock,
@@ -157,9 +157,9 @@ impl Server {
     }
 
     fn restore(&mut self, sim: &mut Sim, snapshot: Option<&Snapshot>) {
-        let window = Window {
+        let window = HistoryLimits {
             revisions: sim.setup.window,
-            ..Window::default()
+            ..HistoryLimits::default()
         };
         let Some(snapshot) = snapshot else {
             self.table = Table::new(window);

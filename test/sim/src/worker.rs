@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_lifecycle::Input;
-use prism_protocol::resume::{Holdings, Told};
+use prism_protocol::resume::{ReportedInventory, WorkerInventory};
 use prism_protocol::{
-    Hello, Holding, NodeFacts, Resume, StopWhy, TaskOutcome, ToControl, ToWorker,
+    Hello, NodeFacts, Resume, StopWhy, TaskOutcome, TaskPhase, ToControl, ToWorker,
 };
 use prism_spec::JobSpec;
 use prism_types::{
@@ -79,7 +79,7 @@ pub struct Worker {
     /// The session is open: all is told.
     open: bool,
     /// What was held as it began, until the server has said what of it is not wanted.
-    told: Option<Told>,
+    told: Option<ReportedInventory>,
 }
 
 impl Worker {
@@ -234,13 +234,13 @@ impl Worker {
             return ToControl::Hello(Box::new(hello));
         }
         let lanes = |job: &JobId| (*job, self.queue.lanes(*job));
-        let holdings = Holdings {
+        let holdings = WorkerInventory {
             tasks: std::mem::take(&mut hello.tasks),
             instances,
             jobs: self.jobs.keys().map(lanes).collect(),
         };
         let nonce = u128::from(sim.rng.draw()) << 64 | u128::from(sim.rng.draw());
-        let told = Told::new(nonce.to_le_bytes(), holdings);
+        let told = ReportedInventory::new(nonce.to_le_bytes(), holdings);
         let summary = told.summary();
         self.told = Some(told);
         ToControl::Resume(Box::new(Resume { hello, summary }))
@@ -249,18 +249,19 @@ impl Worker {
     /// What is held, from the supervisor's own account.
     fn hello(&mut self) -> Hello {
         let waiting = self.queue.waiting().into_iter();
-        let mut tasks: Vec<(TaskRef, Holding)> = waiting.map(|t| (t, Holding::Waiting)).collect();
+        let mut tasks: Vec<(TaskRef, TaskPhase)> =
+            waiting.map(|t| (t, TaskPhase::Waiting)).collect();
         for (task, run) in &self.runs {
             match &run.exited {
                 Some(exited) if run.journaled => {
-                    tasks.push((*task, Holding::Over));
+                    tasks.push((*task, TaskPhase::Over));
                     let known = self.finished.iter().any(|o| o.task == *task);
                     if !known && !self.forgets {
                         self.finished.push(outcome(*task, exited));
                     }
                 }
                 _ => {
-                    tasks.push((*task, Holding::Running(run.started)));
+                    tasks.push((*task, TaskPhase::Running(run.started)));
                     self.queue.adopt(*task);
                 }
             }

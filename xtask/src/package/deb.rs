@@ -2,14 +2,14 @@
 
 use anyhow::{Result, bail};
 
-use super::{Folders, Installed, tar};
+use super::{DirEntries, PackageFile, tar};
 use crate::repo::Repo;
 
 /// What runs at installation and removal.
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// The file's name and what is in it.
-pub fn package(repo: &Repo, version: &str, files: &[Installed]) -> Result<(String, Vec<u8>)> {
+pub fn package(repo: &Repo, version: &str, files: &[PackageFile]) -> Result<(String, Vec<u8>)> {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -31,19 +31,19 @@ pub fn package(repo: &Repo, version: &str, files: &[Installed]) -> Result<(Strin
          sweeps, and commands in isolated Linux sandboxes. One daemon, prismd, and one\n \
          command line, prismctl; nothing else has to be installed or running.\n"
     );
-    let mut control = vec![Installed::new("control", about)];
+    let mut control = vec![PackageFile::new("control", about)];
     for name in SCRIPTS {
         let script = repo.read(&format!("packaging/debian/{name}"))?;
-        control.push(Installed::new(name, script).program());
+        control.push(PackageFile::new(name, script).program());
     }
     let mut content = b"!<arch>\n".to_vec();
     member(&mut content, "debian-binary", b"2.0\n");
     member(
         &mut content,
         "control.tar.gz",
-        &tar(&control, Folders::Implied)?,
+        &tar(&control, DirEntries::Implied)?,
     );
-    member(&mut content, "data.tar.gz", &tar(files, Folders::Told)?);
+    member(&mut content, "data.tar.gz", &tar(files, DirEntries::Told)?);
     Ok((format!("prism_{version}_{architecture}.deb"), content))
 }
 

@@ -43,7 +43,7 @@ pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<[Pa
     let version = version(repo)?;
     let architecture = std::env::consts::ARCH;
     let archive = out.join(format!("prism-{version}-{architecture}-linux.tar.gz"));
-    put(&archive, &tar(&files, Folders::Implied)?)?;
+    put(&archive, &tar(&files, DirEntries::Implied)?)?;
     let (name, content) = deb::package(repo, &version, &files)?;
     let package = out.join(name);
     put(&package, &content)?;
@@ -77,7 +77,7 @@ fn gzip(content: &[u8]) -> Result<Vec<u8>> {
 
 /// A file of the packages.
 #[derive(Clone, Debug)]
-pub struct Installed {
+pub struct PackageFile {
     /// Where it lies, from the root of the system, without the first slash.
     pub path: PathBuf,
     /// Its permissions.
@@ -86,7 +86,7 @@ pub struct Installed {
     pub content: Vec<u8>,
 }
 
-impl Installed {
+impl PackageFile {
     /// One that everybody reads.
     pub fn new(path: impl Into<PathBuf>, content: impl Into<Vec<u8>>) -> Self {
         Self {
@@ -105,7 +105,7 @@ impl Installed {
 
 /// Whether an archive has entries for the folders that its files lie in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Folders {
+pub enum DirEntries {
     /// dpkg makes none that is not there.
     Told,
     /// Unpacked over a system, those that are there stay as they are.
@@ -113,7 +113,7 @@ pub enum Folders {
 }
 
 /// A compressed archive in which all belongs to root.
-pub fn tar(files: &[Installed], folders: Folders) -> Result<Vec<u8>> {
+pub fn tar(files: &[PackageFile], folders: DirEntries) -> Result<Vec<u8>> {
     let now = std::time::SystemTime::now();
     let now = now.duration_since(std::time::UNIX_EPOCH)?.as_secs();
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
@@ -132,8 +132,9 @@ pub fn tar(files: &[Installed], folders: Folders) -> Result<Vec<u8>> {
     let mut told: Vec<&Path> = Vec::new();
     for file in files {
         let mut above: Vec<&Path> = file.path.ancestors().skip(1).collect();
-        above
-            .retain(|a| folders == Folders::Told && !a.as_os_str().is_empty() && !told.contains(a));
+        above.retain(|a| {
+            folders == DirEntries::Told && !a.as_os_str().is_empty() && !told.contains(a)
+        });
         for folder in above.into_iter().rev() {
             add(folder.join(""), tar::EntryType::Directory, 0o755, &[])?;
             told.push(folder);
@@ -151,8 +152,8 @@ mod tests {
     #[test]
     fn folders_come_once_and_before_what_is_in_them_or_not_at_all() {
         let files = [
-            Installed::new("etc/prism/a", "1"),
-            Installed::new("etc/prism/b", "2").program(),
+            PackageFile::new("etc/prism/a", "1"),
+            PackageFile::new("etc/prism/b", "2").program(),
         ];
         let names = |folders| -> Vec<(String, u32)> {
             let bytes = tar(&files, folders).expect("it is written");
@@ -166,8 +167,8 @@ mod tests {
             entries.map(read).collect()
         };
         let own = [("etc/prism/a".into(), 0o644), ("etc/prism/b".into(), 0o755)];
-        assert_eq!(names(Folders::Implied), own);
-        let told = names(Folders::Told);
+        assert_eq!(names(DirEntries::Implied), own);
+        let told = names(DirEntries::Told);
         assert_eq!(
             told[..2],
             [("etc/".into(), 0o755), ("etc/prism/".into(), 0o755)]

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use super::{Installed, licences, link};
+use super::{PackageFile, licences, link};
 use crate::repo::Repo;
 
 /// Files that are in the repository, and where they go.
@@ -46,29 +46,29 @@ const COMPLETIONS: [(&str, &str); 4] = [
 ];
 
 /// Every file of the packages.
-pub fn files(repo: &Repo, programs: &Path) -> Result<Vec<Installed>> {
+pub fn files(repo: &Repo, programs: &Path) -> Result<Vec<PackageFile>> {
     let mut files = Vec::new();
     for name in link::PROGRAMS {
         let content = fs::read(programs.join(name))?;
-        files.push(Installed::new(format!("usr/bin/{name}"), content).program());
+        files.push(PackageFile::new(format!("usr/bin/{name}"), content).program());
     }
     for (from, to) in KEPT {
-        files.push(Installed::new(to, repo.read(from)?));
+        files.push(PackageFile::new(to, repo.read(from)?));
     }
     for (shell, to) in COMPLETIONS {
         let script = said(programs, "prismctl", &["completion", shell])?;
-        files.push(Installed::new(to, script));
+        files.push(PackageFile::new(to, script));
     }
     files.extend(manual(programs)?);
     let licences = super::gzip(licences::of_libraries(repo)?.as_bytes())?;
     let to = "usr/share/doc/prism/LICENSES-OF-LIBRARIES.gz";
-    files.push(Installed::new(to, licences));
+    files.push(PackageFile::new(to, licences));
     files.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(files)
 }
 
 /// The manual pages, compressed as `man` expects them.
-fn manual(programs: &Path) -> Result<Vec<Installed>> {
+fn manual(programs: &Path) -> Result<Vec<PackageFile>> {
     let into = programs.with_file_name("man");
     if into.exists() {
         fs::remove_dir_all(&into)?;
@@ -86,7 +86,7 @@ fn manual(programs: &Path) -> Result<Vec<Installed>> {
         };
         let (name, section) = (name.to_string_lossy(), section.to_string_lossy());
         let to = format!("usr/share/man/man{section}/{name}.gz");
-        pages.push(Installed::new(to, super::gzip(&fs::read(&path)?)?));
+        pages.push(PackageFile::new(to, super::gzip(&fs::read(&path)?)?));
     }
     Ok(pages)
 }

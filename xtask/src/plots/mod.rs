@@ -15,7 +15,7 @@ use chart::{Chart, Series};
 const DIR: &str = "docs/reference/performance";
 
 /// A number of a point of a curve, if it has it.
-type Figure = fn(&Value) -> Option<f64>;
+type ValueFn = fn(&Value) -> Option<f64>;
 
 /// A plot: of which bench, and how it is drawn from the bench's curve.
 struct Plot {
@@ -26,8 +26,8 @@ struct Plot {
     up: &'static str,
     /// Which points of the curve count.
     only: fn(&Value) -> bool,
-    x: Figure,
-    series: &'static [(&'static str, Figure)],
+    x: ValueFn,
+    series: &'static [(&'static str, ValueFn)],
 }
 
 fn per_sandbox(point: &Value, seconds: &str) -> Option<f64> {

@@ -29,7 +29,7 @@ pub struct TestProgram {
 
 /// What the build made.
 #[derive(Default)]
-pub struct Built {
+pub struct BuildArtifacts {
     /// Every test program, in order of package and target.
     pub tests: Vec<TestProgram>,
     /// Directory of `prismd` and `prismctl`.
@@ -86,8 +86,8 @@ fn test_targets(package: &Value) -> Vec<String> {
 }
 
 /// Reads what the build printed.
-pub fn read(output: &str) -> Result<Built> {
-    let mut built = Built::default();
+pub fn read(output: &str) -> Result<BuildArtifacts> {
+    let mut built = BuildArtifacts::default();
     for line in output.lines().filter(|l| l.starts_with('{')) {
         let message: Value = serde_json::from_str(line).context("cargo printed broken JSON")?;
         let Some(path) = message["executable"].as_str().map(PathBuf::from) else {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::session::{As, Session, command_as, is_root};
+use super::session::{RunAs, Session, command_as, is_root};
 
 /// Requires these programs on `PATH`.
 pub fn missing(programs: &[&str]) -> Option<String> {
@@ -41,7 +41,7 @@ iptables -w -t nat -A POSTROUTING -o v0 -j MASQUERADE";
 
 /// Requires user namespaces for an ordinary user.
 pub fn user_sandboxes(session: &Session<'_>) -> Option<String> {
-    let mut command = command_as(session.account(As::User), "unshare");
+    let mut command = command_as(session.account(RunAs::User), "unshare");
     command.args(["--user", "--map-root-user", "--mount", "true"]);
     probe(session, command, "no user namespaces for an ordinary user")
 }

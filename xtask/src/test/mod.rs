@@ -22,10 +22,10 @@ use std::time::Instant;
 use anyhow::Result;
 
 use crate::repo::Repo;
-use groups::{GROUPS, Group, Phase, Work};
+use groups::{GROUPS, Group, GroupPhase, GroupWork};
 use options::TestOptions;
 use report::{Outcome, Report};
-use session::{As, Session};
+use session::{RunAs, Session};
 
 /// Runs the tests that the arguments select.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
@@ -39,7 +39,7 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     let options = TestOptions::parse(args)?;
     let mut session = Session::new(repo, &options)?;
     let mut report = Report::new(options.require_all);
-    if options.groups.iter().any(|g| g.phase != Phase::Lint) {
+    if options.groups.iter().any(|g| g.phase != GroupPhase::Lint) {
         let started = Instant::now();
         let built = session.build()?;
         report.add("build", started.elapsed(), built);
@@ -76,10 +76,10 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             machines::make_disks(session);
-            in_phase(Phase::Lint).for_each(run);
+            in_phase(GroupPhase::Lint).for_each(run);
         });
-        in_phase(Phase::Serial).for_each(run);
-        for group in in_phase(Phase::Concurrent) {
+        in_phase(GroupPhase::Serial).for_each(run);
+        for group in in_phase(GroupPhase::Concurrent) {
             scope.spawn(move || run(group));
         }
     });
@@ -89,9 +89,9 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
 /// Returns `None` if `-p` selected none of the group's tests.
 fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
     let mut runs = Vec::new();
-    if let Work::Tests(suite, who) = group.work {
+    if let GroupWork::Tests(suite, who) = group.work {
         runs.extend(session.runs.iter().filter(|run| run.suite() == suite));
-        runs.retain(|run| who == As::Caller || run.depends_on_account());
+        runs.retain(|run| who == RunAs::Caller || run.depends_on_account());
         if runs.is_empty() && session.options.package.is_some() {
             return None;
         }
@@ -100,7 +100,7 @@ fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
         return Some(Ok(Outcome::Skipped(reason)));
     }
     Some(match group.work {
-        Work::Tests(_, who) => runner::run_all(session, &runs, who),
-        Work::Check(check) => check(session),
+        GroupWork::Tests(_, who) => runner::run_all(session, &runs, who),
+        GroupWork::Check(check) => check(session),
     })
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 
-use super::groups::{GROUPS, Group, Work};
+use super::groups::{GROUPS, Group, GroupWork};
 use crate::profile::Profile;
 
 /// What to build and run.
@@ -52,7 +52,8 @@ impl TestOptions {
         }
         let all = GROUPS.iter();
         let groups = if package.is_some() {
-            all.filter(|g| matches!(g.work, Work::Tests(..))).collect()
+            all.filter(|g| matches!(g.work, GroupWork::Tests(..)))
+                .collect()
         } else if words.is_empty() {
             all.filter(|g| long || !g.long_only).collect()
         } else {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 use super::host;
 use super::report::{Counts, Outcome};
-use super::session::{As, Session, at_home, command_as};
+use super::session::{RunAs, Session, at_home, command_as};
 
 /// The pages whose commands are tested.
 const PAGES: &[&str] = &["README.md", "docs/getting-started/", "docs/how-to/"];
@@ -46,10 +46,10 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
     });
     anyhow::ensure!(!documents.is_empty(), "no page has an `sh` block");
     let is_both = host::second_account(session).is_none();
-    let who: &[As] = match (is_both, session.options.long) {
-        (true, true) => &[As::Caller, As::User],
-        (true, false) => &[As::User],
-        (false, _) => &[As::Caller],
+    let who: &[RunAs] = match (is_both, session.options.long) {
+        (true, true) => &[RunAs::Caller, RunAs::User],
+        (true, false) => &[RunAs::User],
+        (false, _) => &[RunAs::Caller],
     };
     for who in who {
         for page in &documents {
@@ -69,7 +69,11 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
                 None => counts.passed += 1,
                 Some(output) => {
                     counts.failed += 1;
-                    let user = if *who == As::User { " as a user" } else { "" };
+                    let user = if *who == RunAs::User {
+                        " as a user"
+                    } else {
+                        ""
+                    };
                     failures.push_str(&format!("{document}{user}:\n{output}\n"));
                 }
             }

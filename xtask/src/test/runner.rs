@@ -7,10 +7,10 @@ use anyhow::Result;
 
 use super::catalog::{Suite, TestRun};
 use super::report::{Counts, Outcome};
-use super::session::{As, Session, at_home, command_as};
+use super::session::{RunAs, Session, at_home, command_as};
 
 /// Runs all of `runs` and sums their results.
-pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: As) -> Result<Outcome> {
+pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: RunAs) -> Result<Outcome> {
     // Sandbox tests count the host's cgroups, mounts and memory, so they run one at a time.
     let is_serial = runs.iter().any(|run| run.suite() == Suite::Sandbox);
     let threads = if is_serial { 1 } else { session.slots.capacity };
@@ -32,7 +32,7 @@ pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: As) -> Result<Outc
     })
 }
 
-fn run_one(session: &Session<'_>, run: &TestRun, who: As) -> Result<Outcome> {
+fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> {
     let uid = session.account(who);
     let mut command = command(session, run, uid)?;
     // Without the variable, the sandbox tests would repeat themselves as an ordinary user.

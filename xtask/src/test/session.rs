@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::build::{self, Built};
+use super::build::{self, BuildArtifacts};
 use super::catalog::{self, TestRun};
 use super::options::TestOptions;
 use super::report::{Counts, Outcome};
 use super::slots::TestSlots;
-use crate::process::{self, Ended};
+use crate::process::{self, CommandOutcome};
 use crate::repo::Repo;
 
 /// The account that `scripts/setup-test-host` creates. Without it, tests run as `nobody`.
@@ -29,7 +29,7 @@ pub const BUILD_LIMIT: Duration = Duration::from_secs(3 * 3_600);
 
 /// The account that runs a test.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum As {
+pub enum RunAs {
     /// The account that runs xtask.
     Caller,
     /// An ordinary user, even when root runs xtask.
@@ -50,7 +50,7 @@ pub struct Session<'a> {
     pub stage: PathBuf,
     /// The directory of the released binaries, if a selected test needs them.
     pub released: Option<PathBuf>,
-    built: Option<Built>,
+    built: Option<BuildArtifacts>,
     scratch: PathBuf,
     directories: AtomicUsize,
 }
@@ -99,7 +99,7 @@ impl<'a> Session<'a> {
         Ok(Outcome::empty())
     }
 
-    fn fill_stage(&self, built: &Built) -> Result<()> {
+    fn fill_stage(&self, built: &BuildArtifacts) -> Result<()> {
         create_readable(&self.stage)?;
         let tests = self.runs.iter().filter(|run| run.depends_on_account());
         let mut files: Vec<PathBuf> = tests.map(|run| run.program.path.clone()).collect();
@@ -114,17 +114,17 @@ impl<'a> Session<'a> {
     }
 
     /// The result of the build.
-    pub fn built(&self) -> Result<&Built> {
+    pub fn built(&self) -> Result<&BuildArtifacts> {
         self.built.as_ref().context("nothing is built")
     }
 
     /// Runs a command to completion.
-    pub fn run(&self, command: &mut Command) -> Result<Ended> {
+    pub fn run(&self, command: &mut Command) -> Result<CommandOutcome> {
         self.run_within(command, LIMIT)
     }
 
     /// Runs a command, killing it after `limit`.
-    pub fn run_within(&self, command: &mut Command, limit: Duration) -> Result<Ended> {
+    pub fn run_within(&self, command: &mut Command, limit: Duration) -> Result<CommandOutcome> {
         command.env("PRISM_TEST_LONG", if self.options.long { "1" } else { "0" });
         process::run(command, &self.directory()?, limit)
     }
@@ -164,8 +164,8 @@ impl<'a> Session<'a> {
     }
 
     /// The account to change to, if a change is needed.
-    pub fn account(&self, who: As) -> Option<u32> {
-        (who == As::User && is_root()).then(|| {
+    pub fn account(&self, who: RunAs) -> Option<u32> {
+        (who == RunAs::User && is_root()).then(|| {
             let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
             accounts
                 .lines()

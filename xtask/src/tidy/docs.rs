@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::repo::{Repo, Text};
+use crate::repo::{Repo, TextFile};
 
 /// First folders of paths of this repository, as they stand in backticks.
 const FOLDERS: &[&str] = &[
@@ -62,7 +62,7 @@ fn paths(line: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn adr_numbers(texts: &[Text]) -> Vec<String> {
+fn adr_numbers(texts: &[TextFile]) -> Vec<String> {
     let mut seen: BTreeMap<&str, &str> = BTreeMap::new();
     let mut problems = Vec::new();
     for text in texts {
@@ -86,7 +86,7 @@ fn adr_numbers(texts: &[Text]) -> Vec<String> {
 }
 
 /// Every code of the source has a page, and every page a code.
-fn error_pages(source: &str, texts: &[Text]) -> Vec<String> {
+fn error_pages(source: &str, texts: &[TextFile]) -> Vec<String> {
     let codes: BTreeSet<&str> = source
         .split('"')
         .skip(1)
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_number_used_twice_and_a_code_without_a_page_are_found() {
-        let page = |path: &str| Text {
+        let page = |path: &str| TextFile {
             path: path.to_owned(),
             text: String::new(),
         };

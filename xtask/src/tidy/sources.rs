@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::repo::{Repo, Text};
+use crate::repo::{Repo, TextFile};
 
 /// Longest file, in lines.
 const LINES: usize = 800;
@@ -76,7 +76,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-fn rust(text: &Text, problems: &mut Vec<String>) {
+fn rust(text: &TextFile, problems: &mut Vec<String>) {
     if text.path.starts_with("crates/core/") && text.path.contains("/src/") {
         lines_with(
             text,
@@ -104,7 +104,7 @@ fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with("//")
 }
 
-fn lines_with(text: &Text, needles: &[&str], what: &str, problems: &mut Vec<String>) {
+fn lines_with(text: &TextFile, needles: &[&str], what: &str, problems: &mut Vec<String>) {
     // Only the tidy checks themselves have to spell out what they look for.
     if text.path.starts_with("xtask/src/tidy/") {
         return;
@@ -116,7 +116,7 @@ fn lines_with(text: &Text, needles: &[&str], what: &str, problems: &mut Vec<Stri
     }
 }
 
-fn length(text: &Text, problems: &mut Vec<String>) {
+fn length(text: &TextFile, problems: &mut Vec<String>) {
     let lines = text.text.lines().count();
     let path = &text.path;
     match LONG.iter().find(|(p, _)| p == path) {
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     fn problems(path: &str, text: &str) -> Vec<String> {
-        let text = Text {
+        let text = TextFile {
             path: path.to_owned(),
             text: text.to_owned(),
         };

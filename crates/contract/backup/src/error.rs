@@ -60,7 +60,7 @@ impl From<BackupError> for io::Error {
 }
 
 impl BackupError {
-    /// Recovers the original error that [`crate::Opener`] wrapped in an `io::Error`.
+    /// Recovers the original error that [`crate::DecryptingReader`] wrapped in an `io::Error`.
     pub(crate) fn of(error: io::Error) -> Self {
         match error.downcast::<Self>() {
             Ok(known) => known,

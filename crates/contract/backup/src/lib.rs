@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use error::BackupError;
 pub use read::Reader;
-pub use seal::{Opener, PASSPHRASE_MIN, SEALED_MAGIC, Sealer};
+pub use seal::{DecryptingReader, EncryptingWriter, PASSPHRASE_MIN, SEALED_MAGIC};
 pub use write::Writer;
 
 /// Magic bytes at the start of a backup.
@@ -52,7 +52,7 @@ const KIND_END: u8 = 3;
 
 /// Backup metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
+pub struct BackupHeader {
     /// ID of the cluster that was backed up.
     pub cluster: String,
     /// Store revision of the backup.
@@ -76,7 +76,7 @@ pub struct Item {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// Backup metadata.
-    pub head: Head,
+    pub head: BackupHeader,
     /// Number of items.
     pub items: u64,
     /// Total size of the keys and values in bytes.

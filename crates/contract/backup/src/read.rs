@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    BLOCK_HEAD, BLOCK_MAX, BackupError, END, HEAD_MAX, Head, ITEM_HEAD, Item, KEY_MAX, KIND_END,
-    KIND_HEAD, KIND_ITEMS, MAGIC, SEALED_MAGIC, Summary, VALUE_MAX, VERSION, checksum,
+    BLOCK_HEAD, BLOCK_MAX, BackupError, BackupHeader, END, HEAD_MAX, ITEM_HEAD, Item, KEY_MAX,
+    KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC, SEALED_MAGIC, Summary, VALUE_MAX, VERSION, checksum,
 };
 
 /// Read size. Reading in steps keeps a forged length from causing a large allocation.
@@ -16,7 +16,7 @@ const STEP: usize = 64 << 10;
 #[derive(Debug)]
 pub struct Reader<R: Read> {
     source: R,
-    head: Head,
+    head: BackupHeader,
     /// The current block.
     block: Vec<u8>,
     used: usize,
@@ -48,7 +48,7 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// Fails if the file is not a backup, is encrypted or uses a newer format.
     pub fn open(source: R) -> Result<Self, BackupError> {
-        let head = Head {
+        let head = BackupHeader {
             cluster: String::new(),
             revision: 0,
             made_ms: 0,
@@ -95,7 +95,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Returns the backup's metadata.
-    pub fn head(&self) -> &Head {
+    pub fn head(&self) -> &BackupHeader {
         &self.head
     }
 

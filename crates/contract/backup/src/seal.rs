@@ -60,9 +60,9 @@ fn nonce(piece: u64, last: bool) -> Nonce {
     Nonce::assume_unique_for_key(bytes)
 }
 
-/// An encrypting writer. Dropping it before [`Sealer::finish`] leaves a file that is rejected as
+/// An encrypting writer. Dropping it before [`EncryptingWriter::finish`] leaves a file that is rejected as
 /// truncated.
-pub struct Sealer<W: Write> {
+pub struct EncryptingWriter<W: Write> {
     sink: W,
     key: LessSafeKey,
     head: [u8; HEAD],
@@ -70,13 +70,13 @@ pub struct Sealer<W: Write> {
     count: u64,
 }
 
-impl<W: Write> std::fmt::Debug for Sealer<W> {
+impl<W: Write> std::fmt::Debug for EncryptingWriter<W> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sealer").finish_non_exhaustive()
+        f.debug_struct("EncryptingWriter").finish_non_exhaustive()
     }
 }
 
-impl<W: Write> Sealer<W> {
+impl<W: Write> EncryptingWriter<W> {
     /// Starts an encrypted file. `salt` must be random and never reused.
     ///
     /// # Errors
@@ -120,7 +120,7 @@ impl<W: Write> Sealer<W> {
     }
 }
 
-impl<W: Write> Write for Sealer<W> {
+impl<W: Write> Write for EncryptingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.piece.len() == PIECE {
             self.seal(false)?;
@@ -137,7 +137,7 @@ impl<W: Write> Write for Sealer<W> {
 }
 
 /// A decrypting reader. It wraps each [`BackupError`] in an `io::Error`.
-pub struct Opener<R: Read> {
+pub struct DecryptingReader<R: Read> {
     source: R,
     key: LessSafeKey,
     head: [u8; HEAD],
@@ -149,9 +149,9 @@ pub struct Opener<R: Read> {
     over: bool,
 }
 
-impl<R: Read> std::fmt::Debug for Opener<R> {
+impl<R: Read> std::fmt::Debug for DecryptingReader<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Opener").finish_non_exhaustive()
+        f.debug_struct("DecryptingReader").finish_non_exhaustive()
     }
 }
 
@@ -161,7 +161,7 @@ fn fill(source: &mut impl Read, bytes: &mut Vec<u8>, most: usize) -> io::Result<
     source.take(left).read_to_end(bytes).map(drop)
 }
 
-impl<R: Read> Opener<R> {
+impl<R: Read> DecryptingReader<R> {
     /// Reads the header and derives the key, which is deliberately slow.
     ///
     /// # Errors
@@ -242,7 +242,7 @@ impl<R: Read> Opener<R> {
     }
 }
 
-impl<R: Read> Read for Opener<R> {
+impl<R: Read> Read for DecryptingReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.used == self.open.len() {
             if self.over {

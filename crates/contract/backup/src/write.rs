@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    BLOCK, Head, ITEM_HEAD, KEY_MAX, KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC, Summary, VALUE_MAX,
-    VERSION, checksum,
+    BLOCK, BackupHeader, ITEM_HEAD, KEY_MAX, KIND_END, KIND_HEAD, KIND_ITEMS, MAGIC, Summary,
+    VALUE_MAX, VERSION, checksum,
 };
 
 /// Writes a backup. Dropping it before [`Writer::finish`] leaves a file that is rejected as
@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Writer<W: Write> {
     sink: W,
-    head: Head,
+    head: BackupHeader,
     block: Vec<u8>,
     last: Option<Vec<u8>>,
     items: u64,
@@ -32,7 +32,7 @@ impl<W: Write> Writer<W> {
     ///
     /// # Errors
     /// Returns any error from the sink.
-    pub fn new(sink: W, head: Head) -> io::Result<Self> {
+    pub fn new(sink: W, head: BackupHeader) -> io::Result<Self> {
         let text = serde_json::to_vec(&head)?;
         let mut writer = Self {
             sink,

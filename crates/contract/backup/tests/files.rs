@@ -3,14 +3,15 @@
 use std::io::{Read, Write};
 
 use prism_backup::{
-    BackupError, Head, Item, MAGIC, Opener, Reader, SEALED_MAGIC, Sealer, Summary, Writer,
+    BackupError, BackupHeader, DecryptingReader, EncryptingWriter, Item, MAGIC, Reader,
+    SEALED_MAGIC, Summary, Writer,
 };
 use proptest::prelude::*;
 
 const PASSPHRASE: &str = "correct horse battery";
 
-fn head() -> Head {
-    Head {
+fn head() -> BackupHeader {
+    BackupHeader {
         cluster: "01k8z3v6m0000000000000000a".to_owned(),
         revision: 42,
         made_ms: 1_700_000_000_000,
@@ -47,13 +48,13 @@ fn read(bytes: &[u8]) -> Result<Vec<Item>, BackupError> {
 }
 
 fn sealed(content: &[u8]) -> Vec<u8> {
-    let mut sealer = Sealer::new(Vec::new(), PASSPHRASE, [7; 16]).unwrap();
+    let mut sealer = EncryptingWriter::new(Vec::new(), PASSPHRASE, [7; 16]).unwrap();
     sealer.write_all(content).unwrap();
     sealer.finish().unwrap()
 }
 
 fn opened(bytes: &[u8], passphrase: &str) -> Result<Vec<u8>, String> {
-    let mut opener = Opener::new(bytes, passphrase).map_err(|e| e.to_string())?;
+    let mut opener = DecryptingReader::new(bytes, passphrase).map_err(|e| e.to_string())?;
     let mut content = Vec::new();
     let read = opener.read_to_end(&mut content);
     read.map(|_| content).map_err(|e| e.to_string())
@@ -201,7 +202,7 @@ fn what_is_sealed_opens_with_its_passphrase_only() {
     }
     let wrong = opened(&sealed(b"x"), "another passphrase").unwrap_err();
     assert!(wrong.contains("wrong passphrase"), "{wrong}");
-    let short = Sealer::new(Vec::new(), "too short", [0; 16]).unwrap_err();
+    let short = EncryptingWriter::new(Vec::new(), "too short", [0; 16]).unwrap_err();
     assert!(short.to_string().contains("at least 12"), "{short}");
 }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use prism_runtime::{Entry, Opened, Saved};
+use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{Endpoint, InstanceId, Millis};
 
@@ -110,7 +110,7 @@ pub trait FilesFacet: Send + Sync {
         id: InstanceId,
         spec: &InstanceSpec,
         to: Endpoint,
-    ) -> DriverResult<Opened>;
+    ) -> DriverResult<OpenedChannel>;
 
     /// Whether the instance, running or not, has a disk that outlasts a stop.
     fn has_disk(&self, id: InstanceId) -> bool;
@@ -124,5 +124,5 @@ pub trait FilesFacet: Send + Sync {
 /// Archives disks. [`crate::DiskSource::Snapshot`] restores them.
 pub trait SnapshotFacet: Send + Sync {
     /// Archives the disk of a running or stopped instance. A failure leaves no partial archive.
-    fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<Saved>;
+    fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<SnapshotSize>;
 }

@@ -22,7 +22,7 @@ pub use event::{DriverEvent, EventSink};
 pub use facets::{ExecCommand, ExecFacet, FilesFacet, SnapshotFacet};
 pub use prism_lifecycle::ObservedRun;
 pub use prism_runtime::{
-    Entry, EntryKind, Opened, RuntimeError as DriverError, Saved, Usage, Volume,
+    Entry, EntryKind, OpenedChannel, RuntimeError as DriverError, SnapshotSize, Usage, Volume,
 };
 pub use staged::{DiskSource, LogTarget, StagedEnv, StagedInstance};
 

@@ -2,17 +2,17 @@
 //! protocol version 9. Append new variants to keep the encoding compatible.
 
 use bytes::Bytes as Blob;
-use prism_spec::Piece;
+use prism_spec::ContentRange;
 use prism_types::{Bytes, Id, JobId, Name, TaskRef};
 use serde::{Deserialize, Serialize};
 
 /// Bytes that are redacted in logs.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Opaque(pub Blob);
+pub struct RedactedBytes(pub Blob);
 
-impl std::fmt::Debug for Opaque {
+impl std::fmt::Debug for RedactedBytes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Opaque")
+        f.write_str("RedactedBytes")
     }
 }
 
@@ -22,7 +22,7 @@ pub enum ContentQuery {
     /// Looks up a digest and returns [`DataAnswer::Size`].
     Size(String),
     /// Reads a batch of ranges and returns [`DataAnswer::Bytes`].
-    Read(Vec<Piece>),
+    Read(Vec<ContentRange>),
 }
 
 /// A call to a node.
@@ -31,7 +31,7 @@ pub enum DataCall {
     /// Returns the digests that a namespace lacks, as [`DataAnswer::Missing`].
     Missing(Name, Vec<String>),
     /// Stores a batch of content.
-    Write(Name, Vec<Piece>, Opaque),
+    Write(Name, Vec<ContentRange>, RedactedBytes),
     /// Queries a content scope.
     Content(String, ContentQuery),
     /// Fetches these trees completely and pins them for the job, if given.
@@ -39,7 +39,7 @@ pub enum DataCall {
     /// Returns a task's output manifest as [`DataAnswer::Bytes`].
     Outputs(TaskRef),
     /// Returns part of an output file as [`DataAnswer::Bytes`].
-    Output(JobId, Piece),
+    Output(JobId, ContentRange),
     /// Resolves an image name to [`DataAnswer::Image`]. The flag forces a registry lookup.
     Resolve(String, bool),
     /// Pulls a resolved image.
@@ -57,16 +57,16 @@ pub enum DataCall {
     /// Returns a server's secret encryption key by ID, as [`DataAnswer::Bytes`].
     Key(u64),
     /// Stores a secret encryption key on a server.
-    KeepKey(u64, Opaque),
+    KeepKey(u64, RedactedBytes),
 }
 
-/// Response to a [`DataCall`] or a [`Want`].
+/// Response to a [`DataCall`] or a [`DataRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataAnswer {
     /// Success with no data.
     Done,
     /// The requested bytes.
-    Bytes(Opaque),
+    Bytes(RedactedBytes),
     /// A number of bytes.
     Size(u64),
     /// Digests, each with the offset of its first missing byte.
@@ -80,7 +80,7 @@ pub enum DataAnswer {
 impl DataAnswer {
     /// Creates a response that carries bytes.
     pub fn bytes(bytes: impl Into<Blob>) -> Self {
-        Self::Bytes(Opaque(bytes.into()))
+        Self::Bytes(RedactedBytes(bytes.into()))
     }
 
     /// Returns the bytes, or an empty buffer for other variants.
@@ -94,7 +94,7 @@ impl DataAnswer {
 
 /// A request from a worker to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Want {
+pub enum DataRequest {
     /// Requests a secret for a job or sandbox scheduled on this worker.
     Secret(Id, String),
     /// Requests content from another node. An image digest selects a node that has that image.

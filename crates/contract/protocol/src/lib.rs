@@ -12,10 +12,10 @@ mod readings;
 pub mod resume;
 
 pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
-pub use data::{ContentQuery, DataAnswer, DataCall, Opaque, Want};
+pub use data::{ContentQuery, DataAnswer, DataCall, DataRequest, RedactedBytes};
 pub use message::{
-    AssignedTask, ControlEnd, Hello, Holding, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,
-    ToControl, ToWorker, WorkerEnd, pair,
+    AssignedTask, ControlEnd, Hello, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,
+    TaskPhase, ToControl, ToWorker, WorkerEnd, pair,
 };
 pub use node::{
     BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, LogOf, NodeError, NodeRpc,

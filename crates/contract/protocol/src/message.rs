@@ -11,7 +11,7 @@ use prism_types::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use crate::resume::{Difference, Sum, Summary};
+use crate::resume::{HashSum, InventoryDiff, Summary};
 use crate::{NodeFacts, Readings};
 
 /// Queue capacity in messages. A full queue blocks the sender.
@@ -34,7 +34,7 @@ pub struct Hello {
     /// Hardware and software of the node.
     pub facts: NodeFacts,
     /// Tasks that are queued, running, or finished but unacknowledged.
-    pub tasks: Vec<(TaskRef, Holding)>,
+    pub tasks: Vec<(TaskRef, TaskPhase)>,
     /// All instances on the worker.
     pub instances: Vec<(InstanceId, InstanceStatus)>,
 }
@@ -76,7 +76,7 @@ pub struct Resume {
 
 /// State of a task on its worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Holding {
+pub enum TaskPhase {
     /// Not started.
     Waiting,
     /// Running since this time.
@@ -148,13 +148,13 @@ pub enum ToControl {
     /// worker only responds to [`ToWorker::Compare`]. Since protocol version 3.
     Resume(Box<Resume>),
     /// Response to [`ToWorker::Compare`]. Since protocol version 3.
-    Held(Box<Difference>),
+    Held(Box<InventoryDiff>),
     /// Lists the jobs and instances with logs on this worker. The response is
     /// [`ToWorker::LogOwners`]. Since protocol version 8.
     LogsHeld(Vec<Id>),
     /// A numbered request. The response is [`ToWorker::Given`] with the same number. Since protocol
     /// version 9.
-    Want(u64, crate::Want),
+    Want(u64, crate::DataRequest),
 }
 
 /// A job's spec and file contents, sent to each worker once.
@@ -234,7 +234,7 @@ pub enum ToWorker {
         sent: u64,
     },
     /// Requests the worker's items in each bucket whose sum differs. Since protocol version 3.
-    Compare(Vec<Sum>),
+    Compare(Vec<HashSum>),
     /// Response to [`ToControl::Resume`], listing the work to stop and discard. Since protocol
     /// version 3.
     Unwanted {

@@ -9,7 +9,7 @@ use prism_types::{Health, InstanceId, InstancePhase, InstanceStatus, JobId, Task
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::Holding;
+use crate::TaskPhase;
 
 /// Maximum number of buckets in a comparison.
 pub const BUCKETS_MAX: usize = 1024;
@@ -20,7 +20,7 @@ const SHARE: usize = 16;
 
 /// State of a task or instance on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Phase {
+pub enum SyncPhase {
     /// Not started.
     Waiting = 0,
     /// Running.
@@ -35,7 +35,7 @@ pub enum Phase {
 pub struct RunDigest {
     /// Number of restarts.
     pub restarts: u32,
-    /// Whether the instance waits for a restart. Its phase is then [`Phase::Waiting`].
+    /// Whether the instance waits for a restart. Its phase is then [`SyncPhase::Waiting`].
     pub backoff: bool,
     /// Result of the health check.
     pub health: Health,
@@ -55,29 +55,29 @@ impl RunDigest {
 
 /// A unit of worker state that both sides track and compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Item {
+pub enum SyncItem {
     /// A task.
-    Task(TaskRef, Phase),
+    Task(TaskRef, SyncPhase),
     /// An instance.
-    Instance(InstanceId, Phase, RunDigest),
+    Instance(InstanceId, SyncPhase, RunDigest),
     /// A job whose spec and files the worker has, with its number of concurrency slots.
     Job(JobId, u32),
 }
 
-impl Item {
+impl SyncItem {
     /// The item for an instance on a worker. `status` is `None` while the first run is starting.
     pub fn instance(id: InstanceId, status: Option<&InstanceStatus>) -> Self {
         let Some(status) = status else {
-            return Self::Instance(id, Phase::Waiting, RunDigest::default());
+            return Self::Instance(id, SyncPhase::Waiting, RunDigest::default());
         };
         let phase = match status.phase {
-            InstancePhase::Backoff { .. } => Phase::Waiting,
-            InstancePhase::Running { .. } => Phase::Running,
-            InstancePhase::Exited(_) | InstancePhase::Gone => Phase::Over,
+            InstancePhase::Backoff { .. } => SyncPhase::Waiting,
+            InstancePhase::Running { .. } => SyncPhase::Running,
+            InstancePhase::Exited(_) | InstancePhase::Gone => SyncPhase::Over,
         };
         let run = RunDigest {
             restarts: status.restarts,
-            backoff: phase == Phase::Waiting,
+            backoff: phase == SyncPhase::Waiting,
             health: status.health,
         };
         Self::Instance(id, phase, run)
@@ -104,7 +104,7 @@ impl Item {
 pub type Nonce = [u8; 16];
 
 /// A sum of item hashes modulo 2^128, little-endian.
-pub type Sum = [u8; 16];
+pub type HashSum = [u8; 16];
 
 /// A fixed-size digest of one side's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,47 +114,50 @@ pub struct Summary {
     /// Number of items.
     pub count: u32,
     /// Sum of the item hashes.
-    pub sum: Sum,
+    pub sum: HashSum,
 }
 
 /// The tasks, instances and jobs on a worker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Holdings {
+pub struct WorkerInventory {
     /// Tasks that are queued, running, or finished but unacknowledged.
-    pub tasks: Vec<(TaskRef, Holding)>,
+    pub tasks: Vec<(TaskRef, TaskPhase)>,
     /// Instances. The status is `None` while starting.
     pub instances: Vec<(InstanceId, Option<InstanceStatus>)>,
     /// Jobs whose spec and files the worker has, with their concurrency slots.
     pub jobs: Vec<(JobId, u32)>,
 }
 
-fn task(task: TaskRef, holding: Holding) -> Item {
+fn task(task: TaskRef, holding: TaskPhase) -> SyncItem {
     let phase = match holding {
-        Holding::Waiting => Phase::Waiting,
-        Holding::Running(_) => Phase::Running,
-        Holding::Over => Phase::Over,
+        TaskPhase::Waiting => SyncPhase::Waiting,
+        TaskPhase::Running(_) => SyncPhase::Running,
+        TaskPhase::Over => SyncPhase::Over,
     };
-    Item::Task(task, phase)
+    SyncItem::Task(task, phase)
 }
 
-impl Holdings {
+impl WorkerInventory {
     /// Returns the state as comparable items.
-    pub fn items(&self) -> impl Iterator<Item = Item> {
+    pub fn items(&self) -> impl Iterator<Item = SyncItem> {
         let tasks = self.tasks.iter().map(|(t, how)| task(*t, *how));
         let instances = self.instances.iter();
-        let instances = instances.map(|(id, status)| Item::instance(*id, status.as_ref()));
-        let jobs = self.jobs.iter().map(|(job, lanes)| Item::Job(*job, *lanes));
+        let instances = instances.map(|(id, status)| SyncItem::instance(*id, status.as_ref()));
+        let jobs = self
+            .jobs
+            .iter()
+            .map(|(job, lanes)| SyncItem::Job(*job, *lanes));
         tasks.chain(instances).chain(jobs)
     }
 }
 
 /// The worker's state in the buckets that differ.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Difference {
+pub struct InventoryDiff {
     /// Bucket numbers in strictly ascending order.
     pub buckets: Vec<u16>,
     /// Contents of those buckets.
-    pub holdings: Holdings,
+    pub holdings: WorkerInventory,
 }
 
 /// A protocol violation during reconciliation.
@@ -185,14 +188,14 @@ impl std::error::Error for Mismatch {}
 
 /// An item's hash.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct ItemHash {
     sum: u128,
     /// Determines the item's bucket, given the number of buckets.
     place: u16,
 }
 
-impl Mark {
-    fn of(nonce: &Nonce, item: Item) -> Self {
+impl ItemHash {
+    fn of(nonce: &Nonce, item: SyncItem) -> Self {
         let hash: [u8; 32] = Sha256::new()
             .chain_update(nonce)
             .chain_update(item.bytes())
@@ -214,15 +217,17 @@ impl Mark {
 
 /// One side's items and their hashes.
 #[derive(Clone, Debug)]
-struct View {
+struct HashedItems {
     nonce: Nonce,
-    marks: BTreeMap<Item, Mark>,
+    marks: BTreeMap<SyncItem, ItemHash>,
 }
 
-impl View {
-    fn new(nonce: Nonce, items: impl IntoIterator<Item = Item>) -> Self {
+impl HashedItems {
+    fn new(nonce: Nonce, items: impl IntoIterator<Item = SyncItem>) -> Self {
         let items = items.into_iter();
-        let marks = items.map(|item| (item, Mark::of(&nonce, item))).collect();
+        let marks = items
+            .map(|item| (item, ItemHash::of(&nonce, item)))
+            .collect();
         Self { nonce, marks }
     }
 
@@ -235,7 +240,7 @@ impl View {
         }
     }
 
-    fn sums(&self, buckets: usize) -> Vec<Sum> {
+    fn sums(&self, buckets: usize) -> Vec<HashSum> {
         let mut sums = vec![0_u128; buckets];
         for mark in self.marks.values() {
             let sum = &mut sums[mark.bucket(buckets)];
@@ -247,16 +252,16 @@ impl View {
 
 /// The worker's side of reconciliation: its state when it sent the summary.
 #[derive(Clone, Debug)]
-pub struct Told {
-    view: View,
-    holdings: Holdings,
+pub struct ReportedInventory {
+    view: HashedItems,
+    holdings: WorkerInventory,
 }
 
-impl Told {
+impl ReportedInventory {
     /// Captures the current state. `nonce` must be freshly generated.
-    pub fn new(nonce: Nonce, holdings: Holdings) -> Self {
+    pub fn new(nonce: Nonce, holdings: WorkerInventory) -> Self {
         Self {
-            view: View::new(nonce, holdings.items()),
+            view: HashedItems::new(nonce, holdings.items()),
             holdings,
         }
     }
@@ -270,31 +275,31 @@ impl Told {
     ///
     /// # Errors
     /// Fails if there are no sums or too many.
-    pub fn answer(&self, theirs: &[Sum]) -> Result<Difference, Mismatch> {
+    pub fn answer(&self, theirs: &[HashSum]) -> Result<InventoryDiff, Mismatch> {
         if !(1..=BUCKETS_MAX).contains(&theirs.len()) {
             return Err(Mismatch::Count(theirs.len()));
         }
         let ours = self.view.sums(theirs.len());
         let differs: Vec<bool> = ours.iter().zip(theirs).map(|(a, b)| a != b).collect();
-        let named = |item: Item| {
+        let named = |item: SyncItem| {
             let mark = self.view.marks.get(&item);
             mark.is_some_and(|mark| differs[mark.bucket(theirs.len())])
         };
-        let Holdings {
+        let WorkerInventory {
             tasks,
             instances,
             jobs,
         } = &self.holdings;
         let tasks = tasks.iter().filter(|(t, how)| named(task(*t, *how)));
         let instances = instances.iter();
-        let instances = instances.filter(|(id, how)| named(Item::instance(*id, how.as_ref())));
+        let instances = instances.filter(|(id, how)| named(SyncItem::instance(*id, how.as_ref())));
         let jobs = jobs
             .iter()
-            .filter(|(j, lanes)| named(Item::Job(*j, *lanes)));
+            .filter(|(j, lanes)| named(SyncItem::Job(*j, *lanes)));
         let numbers = (0_u16..).zip(&differs);
-        Ok(Difference {
+        Ok(InventoryDiff {
             buckets: numbers.filter(|(_, d)| **d).map(|(n, _)| n).collect(),
-            holdings: Holdings {
+            holdings: WorkerInventory {
                 tasks: tasks.copied().collect(),
                 instances: instances.cloned().collect(),
                 jobs: jobs.copied().collect(),
@@ -320,9 +325,9 @@ impl Told {
 
 /// Result of comparing a worker's summary with the leader's state.
 #[derive(Clone, Debug)]
-pub enum Compared {
+pub enum SummaryMatch {
     /// The worker's complete state is known.
-    Known(BTreeSet<Item>),
+    Known(BTreeSet<SyncItem>),
     /// The states differ, so buckets must be compared.
     Differs(Comparison),
 }
@@ -330,25 +335,25 @@ pub enum Compared {
 /// The leader's side of reconciliation while it waits for the worker's response.
 #[derive(Clone, Debug)]
 pub struct Comparison {
-    view: View,
+    view: HashedItems,
     theirs: Summary,
     buckets: usize,
 }
 
 /// Compares a worker's summary with the leader's view of that worker.
-pub fn compare(theirs: Summary, own: impl IntoIterator<Item = Item>) -> Compared {
-    let view = View::new(theirs.nonce, own);
+pub fn compare(theirs: Summary, own: impl IntoIterator<Item = SyncItem>) -> SummaryMatch {
+    let view = HashedItems::new(theirs.nonce, own);
     if view.summary() == theirs {
-        return Compared::Known(view.marks.into_keys().collect());
+        return SummaryMatch::Known(view.marks.into_keys().collect());
     }
     // A worker that has nothing has nothing to name.
     if theirs.count == 0 && theirs.sum == [0; 16] {
-        return Compared::Known(BTreeSet::new());
+        return SummaryMatch::Known(BTreeSet::new());
     }
     // What one end alone has differs anyway.
     let both = view.marks.len().min(theirs.count as usize);
     let buckets = both.div_ceil(SHARE).clamp(1, BUCKETS_MAX);
-    Compared::Differs(Comparison {
+    SummaryMatch::Differs(Comparison {
         view,
         theirs,
         buckets,
@@ -357,12 +362,12 @@ pub fn compare(theirs: Summary, own: impl IntoIterator<Item = Item>) -> Compared
 
 impl Comparison {
     /// Returns the bucket sums to send to the worker.
-    pub fn sums(&self) -> Vec<Sum> {
+    pub fn sums(&self) -> Vec<HashSum> {
         self.view.sums(self.buckets)
     }
 
     /// Whether the leader's view contains this item.
-    pub fn sees(&self, item: Item) -> bool {
+    pub fn sees(&self, item: SyncItem) -> bool {
         self.view.marks.contains_key(&item)
     }
 
@@ -370,7 +375,7 @@ impl Comparison {
     ///
     /// # Errors
     /// Fails if the response does not match the request or the summary.
-    pub fn settle(self, answer: &Difference) -> Result<BTreeSet<Item>, Mismatch> {
+    pub fn settle(self, answer: &InventoryDiff) -> Result<BTreeSet<SyncItem>, Mismatch> {
         let mut differs = vec![false; self.buckets];
         let mut before = None;
         for number in &answer.buckets {
@@ -384,13 +389,13 @@ impl Comparison {
         let mut marks = self.view.marks;
         marks.retain(|_, mark| !differs[mark.bucket(self.buckets)]);
         for item in answer.holdings.items() {
-            let mark = Mark::of(&nonce, item);
+            let mark = ItemHash::of(&nonce, item);
             if !differs[mark.bucket(self.buckets)] {
                 return Err(Mismatch::Stray);
             }
             marks.insert(item, mark);
         }
-        let theirs = View { nonce, marks };
+        let theirs = HashedItems { nonce, marks };
         if theirs.summary() != self.theirs {
             return Err(Mismatch::Sum);
         }

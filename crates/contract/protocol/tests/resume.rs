@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use prism_protocol::Holding;
+use prism_protocol::TaskPhase;
 use prism_protocol::resume::{
-    BUCKETS_MAX, Compared, Difference, Holdings, Item, Mismatch, Phase, RunDigest, Sum, Summary,
-    Told, compare,
+    BUCKETS_MAX, HashSum, InventoryDiff, Mismatch, ReportedInventory, RunDigest, Summary,
+    SummaryMatch, SyncItem, SyncPhase, WorkerInventory, compare,
 };
 use prism_types::{
     Health, Id, InstanceId, InstancePhase, InstanceStatus, JobId, RunReport, TaskRef, TimeMs,
@@ -21,16 +21,16 @@ fn task(index: u32, attempt: u32) -> TaskRef {
     }
 }
 
-fn status(phase: Phase, run: RunDigest) -> Option<InstanceStatus> {
+fn status(phase: SyncPhase, run: RunDigest) -> Option<InstanceStatus> {
     let last = RunReport::not_started(TimeMs(9), "");
     let phase = match phase {
-        Phase::Waiting if run.backoff => InstancePhase::Backoff {
+        SyncPhase::Waiting if run.backoff => InstancePhase::Backoff {
             last,
             retry_at: TimeMs(10),
         },
-        Phase::Waiting => return None,
-        Phase::Running => InstancePhase::Running { since: TimeMs(9) },
-        Phase::Over => InstancePhase::Exited(last),
+        SyncPhase::Waiting => return None,
+        SyncPhase::Running => InstancePhase::Running { since: TimeMs(9) },
+        SyncPhase::Over => InstancePhase::Exited(last),
     };
     Some(InstanceStatus {
         restarts: run.restarts,
@@ -40,15 +40,17 @@ fn status(phase: Phase, run: RunDigest) -> Option<InstanceStatus> {
 }
 
 /// Builds worker state from items.
-fn holdings(items: &BTreeSet<Item>) -> Holdings {
-    let mut held = Holdings::default();
+fn holdings(items: &BTreeSet<SyncItem>) -> WorkerInventory {
+    let mut held = WorkerInventory::default();
     for item in items {
         match *item {
-            Item::Task(t, Phase::Waiting) => held.tasks.push((t, Holding::Waiting)),
-            Item::Task(t, Phase::Running) => held.tasks.push((t, Holding::Running(TimeMs(9)))),
-            Item::Task(t, Phase::Over) => held.tasks.push((t, Holding::Over)),
-            Item::Instance(id, phase, run) => held.instances.push((id, status(phase, run))),
-            Item::Job(job, lanes) => held.jobs.push((job, lanes)),
+            SyncItem::Task(t, SyncPhase::Waiting) => held.tasks.push((t, TaskPhase::Waiting)),
+            SyncItem::Task(t, SyncPhase::Running) => {
+                held.tasks.push((t, TaskPhase::Running(TimeMs(9))))
+            }
+            SyncItem::Task(t, SyncPhase::Over) => held.tasks.push((t, TaskPhase::Over)),
+            SyncItem::Instance(id, phase, run) => held.instances.push((id, status(phase, run))),
+            SyncItem::Job(job, lanes) => held.jobs.push((job, lanes)),
         }
     }
     held
@@ -65,14 +67,14 @@ struct Crossed {
 /// Runs a full exchange and returns the leader's resulting view of the worker.
 fn exchange(
     nonce: [u8; 16],
-    worker: &BTreeSet<Item>,
-    leader: &BTreeSet<Item>,
-) -> (BTreeSet<Item>, Crossed) {
-    let told = Told::new(nonce, holdings(worker));
+    worker: &BTreeSet<SyncItem>,
+    leader: &BTreeSet<SyncItem>,
+) -> (BTreeSet<SyncItem>, Crossed) {
+    let told = ReportedInventory::new(nonce, holdings(worker));
     let mut crossed = Crossed::default();
     let known = match compare(told.summary(), leader.iter().copied()) {
-        Compared::Known(known) => known,
-        Compared::Differs(comparison) => {
+        SummaryMatch::Known(known) => known,
+        SummaryMatch::Differs(comparison) => {
             let sums = comparison.sums();
             let answer = told.answer(&sums).unwrap();
             crossed = Crossed {
@@ -86,19 +88,19 @@ fn exchange(
     (known, crossed)
 }
 
-fn phase() -> impl Strategy<Value = Phase> {
+fn phase() -> impl Strategy<Value = SyncPhase> {
     prop_oneof![
-        Just(Phase::Waiting),
-        Just(Phase::Running),
-        Just(Phase::Over)
+        Just(SyncPhase::Waiting),
+        Just(SyncPhase::Running),
+        Just(SyncPhase::Over)
     ]
 }
 
-fn item() -> impl Strategy<Value = Item> {
+fn item() -> impl Strategy<Value = SyncItem> {
     prop_oneof![
-        6 => (0..2_000_u32, 1..3_u32, phase()).prop_map(|(i, a, p)| Item::Task(task(i, a), p)),
-        1 => (0..50_u128, phase()).prop_map(|(n, p)| Item::Instance(InstanceId::new(1, n), p, RunDigest::default())),
-        1 => (0..50_u128, 0..4_u32).prop_map(|(n, lanes)| Item::Job(JobId::new(1, n), lanes)),
+        6 => (0..2_000_u32, 1..3_u32, phase()).prop_map(|(i, a, p)| SyncItem::Task(task(i, a), p)),
+        1 => (0..50_u128, phase()).prop_map(|(n, p)| SyncItem::Instance(InstanceId::new(1, n), p, RunDigest::default())),
+        1 => (0..50_u128, 0..4_u32).prop_map(|(n, lanes)| SyncItem::Job(JobId::new(1, n), lanes)),
     ]
 }
 
@@ -112,18 +114,18 @@ proptest! {
         at_leader in prop::collection::btree_set(item(), 0..40),
         nonce in any::<[u8; 16]>(),
     ) {
-        let worker: BTreeSet<Item> = common.union(&at_worker).copied().collect();
-        let leader: BTreeSet<Item> = common.union(&at_leader).copied().collect();
+        let worker: BTreeSet<SyncItem> = common.union(&at_worker).copied().collect();
+        let leader: BTreeSet<SyncItem> = common.union(&at_leader).copied().collect();
         let (known, crossed) = exchange(nonce, &worker, &leader);
         prop_assert_eq!(&known, &worker);
         prop_assert_eq!(crossed.rounds == 0, worker == leader || worker.is_empty());
         prop_assert!(crossed.sums <= BUCKETS_MAX);
         // The worker learns the rest: what it is to go on holding.
-        let tasks = |items: &BTreeSet<Item>| -> BTreeSet<TaskRef> {
-            items.iter().filter_map(|i| match i { Item::Task(t, _) => Some(*t), _ => None }).collect()
+        let tasks = |items: &BTreeSet<SyncItem>| -> BTreeSet<TaskRef> {
+            items.iter().filter_map(|i| match i { SyncItem::Task(t, _) => Some(*t), _ => None }).collect()
         };
         let unwanted: Vec<TaskRef> = tasks(&known).difference(&tasks(&leader)).copied().collect();
-        let (kept, _) = Told::new(nonce, holdings(&worker)).keep(&unwanted, &[]);
+        let (kept, _) = ReportedInventory::new(nonce, holdings(&worker)).keep(&unwanted, &[]);
         let wanted: BTreeSet<TaskRef> = tasks(&worker).intersection(&tasks(&leader)).copied().collect();
         prop_assert_eq!(kept, wanted);
     }
@@ -137,15 +139,15 @@ proptest! {
         buckets in prop::collection::vec(0..64_u16, 0..20),
         whole in any::<bool>(),
     ) {
-        let told = Told::new([7; 16], holdings(&worker));
-        let Compared::Differs(comparison) = compare(told.summary(), leader) else {
+        let told = ReportedInventory::new([7; 16], holdings(&worker));
+        let SummaryMatch::Differs(comparison) = compare(told.summary(), leader) else {
             return Ok(());
         };
         let buckets = match whole {
             true => (0..u16::try_from(comparison.sums().len()).unwrap()).collect(),
             false => buckets,
         };
-        let answer = Difference { buckets, holdings: holdings(&said) };
+        let answer = InventoryDiff { buckets, holdings: holdings(&said) };
         if let Ok(known) = comparison.settle(&answer) {
             prop_assert_eq!(known, worker);
         }
@@ -157,7 +159,7 @@ proptest! {
         sums in prop::collection::vec(any::<[u8; 16]>(), 0..1_100),
     ) {
         let count = sums.len();
-        match Told::new([7; 16], holdings(&worker)).answer(&sums) {
+        match ReportedInventory::new([7; 16], holdings(&worker)).answer(&sums) {
             Ok(answer) => {
                 prop_assert!((1..=BUCKETS_MAX).contains(&count));
                 prop_assert!(answer.holdings.items().count() <= worker.len());
@@ -167,9 +169,9 @@ proptest! {
     }
 }
 
-fn running(range: std::ops::Range<u32>) -> BTreeSet<Item> {
+fn running(range: std::ops::Range<u32>) -> BTreeSet<SyncItem> {
     range
-        .map(|i| Item::Task(task(i, 1), Phase::Running))
+        .map(|i| SyncItem::Task(task(i, 1), SyncPhase::Running))
         .collect()
 }
 
@@ -206,7 +208,7 @@ fn every_part_of_an_item_counts() {
         ..t
     };
     let instance = |phase, restarts, backoff, health| {
-        Item::Instance(
+        SyncItem::Instance(
             InstanceId(t.job.0),
             phase,
             RunDigest {
@@ -217,30 +219,34 @@ fn every_part_of_an_item_counts() {
         )
     };
     let items = [
-        Item::Task(t, Phase::Running),
-        Item::Task(t, Phase::Waiting),
-        Item::Task(t, Phase::Over),
-        Item::Task(TaskRef { index: 6, ..t }, Phase::Running),
-        Item::Task(TaskRef { attempt: 2, ..t }, Phase::Running),
-        Item::Task(other, Phase::Running),
-        instance(Phase::Running, 0, false, Health::Unchecked),
-        instance(Phase::Running, 1, false, Health::Unchecked),
-        instance(Phase::Running, 0, false, Health::Starting),
-        instance(Phase::Running, 0, false, Health::Healthy),
-        instance(Phase::Running, 0, false, Health::Unhealthy),
-        instance(Phase::Waiting, 0, false, Health::Unchecked),
-        instance(Phase::Waiting, 0, true, Health::Unchecked),
-        Item::Job(t.job, 5),
-        Item::Job(t.job, 6),
+        SyncItem::Task(t, SyncPhase::Running),
+        SyncItem::Task(t, SyncPhase::Waiting),
+        SyncItem::Task(t, SyncPhase::Over),
+        SyncItem::Task(TaskRef { index: 6, ..t }, SyncPhase::Running),
+        SyncItem::Task(TaskRef { attempt: 2, ..t }, SyncPhase::Running),
+        SyncItem::Task(other, SyncPhase::Running),
+        instance(SyncPhase::Running, 0, false, Health::Unchecked),
+        instance(SyncPhase::Running, 1, false, Health::Unchecked),
+        instance(SyncPhase::Running, 0, false, Health::Starting),
+        instance(SyncPhase::Running, 0, false, Health::Healthy),
+        instance(SyncPhase::Running, 0, false, Health::Unhealthy),
+        instance(SyncPhase::Waiting, 0, false, Health::Unchecked),
+        instance(SyncPhase::Waiting, 0, true, Health::Unchecked),
+        SyncItem::Job(t.job, 5),
+        SyncItem::Job(t.job, 6),
     ];
-    let sum = |nonce, item| Told::new(nonce, holdings(&BTreeSet::from([item]))).summary();
-    let sums: BTreeSet<Sum> = items.iter().map(|item| sum([1; 16], *item).sum).collect();
+    let sum =
+        |nonce, item| ReportedInventory::new(nonce, holdings(&BTreeSet::from([item]))).summary();
+    let sums: BTreeSet<HashSum> = items.iter().map(|item| sum([1; 16], *item).sum).collect();
     assert_eq!(sums.len(), items.len());
     assert_ne!(sum([1; 16], items[0]).sum, sum([2; 16], items[0]).sum);
     // Named twice is held once.
     let mut twice = holdings(&BTreeSet::from([items[0]]));
     twice.tasks.push(twice.tasks[0]);
-    assert_eq!(Told::new([1; 16], twice).summary(), sum([1; 16], items[0]));
+    assert_eq!(
+        ReportedInventory::new([1; 16], twice).summary(),
+        sum([1; 16], items[0])
+    );
 }
 
 #[test]
@@ -252,13 +258,13 @@ fn hostile_counts_are_bounded() {
             sum: [1; 16],
         };
         for own in [running(0..0), running(0..3_000)] {
-            let Compared::Differs(comparison) = compare(theirs, own.clone()) else {
+            let SummaryMatch::Differs(comparison) = compare(theirs, own.clone()) else {
                 panic!("{count} items that sum to something are not {own:?}");
             };
             let sums = comparison.sums().len();
             assert!((1..=BUCKETS_MAX).contains(&sums), "{sums}");
-            let bad = |buckets: Vec<u16>, items: BTreeSet<Item>| {
-                let answer = Difference {
+            let bad = |buckets: Vec<u16>, items: BTreeSet<SyncItem>| {
+                let answer = InventoryDiff {
                     buckets,
                     holdings: holdings(&items),
                 };
@@ -274,9 +280,13 @@ fn hostile_counts_are_bounded() {
 
 #[test]
 fn a_sandbox_keeps_its_released_hash() {
-    for (phase, byte) in [(Phase::Waiting, 0), (Phase::Running, 1), (Phase::Over, 2)] {
-        let item = Item::Instance(InstanceId(Id(8)), phase, RunDigest::default());
-        let summary = Told::new([7; 16], holdings(&BTreeSet::from([item]))).summary();
+    for (phase, byte) in [
+        (SyncPhase::Waiting, 0),
+        (SyncPhase::Running, 1),
+        (SyncPhase::Over, 2),
+    ] {
+        let item = SyncItem::Instance(InstanceId(Id(8)), phase, RunDigest::default());
+        let summary = ReportedInventory::new([7; 16], holdings(&BTreeSet::from([item]))).summary();
         let released = [&[7_u8; 16][..], &[1, 8], &[0; 23], &[byte]].concat();
         assert_eq!(summary.sum[..], Sha256::digest(released)[..16]);
     }

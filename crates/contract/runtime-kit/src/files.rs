@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, RuntimeError, Saved};
+use prism_runtime::{Entry, HostFiles, ImageInfo, OpenedChannel, RuntimeError, SnapshotSize};
 use prism_types::{Endpoint, RunId};
 
 use crate::none;
@@ -12,7 +12,12 @@ use crate::none;
 pub struct NoFiles;
 
 impl HostFiles for NoFiles {
-    fn open(&self, _: &RunId, _: Endpoint, _: (PathBuf, u64)) -> Result<Opened, RuntimeError> {
+    fn open(
+        &self,
+        _: &RunId,
+        _: Endpoint,
+        _: (PathBuf, u64),
+    ) -> Result<OpenedChannel, RuntimeError> {
         none()
     }
 
@@ -44,7 +49,7 @@ impl HostFiles for NoFiles {
         none()
     }
 
-    fn snapshot(&self, _: &Path, _: &Path) -> Result<Saved, RuntimeError> {
+    fn snapshot(&self, _: &Path, _: &Path) -> Result<SnapshotSize, RuntimeError> {
         none()
     }
 

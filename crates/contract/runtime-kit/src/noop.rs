@@ -5,7 +5,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prism_runtime::{
-    BootMs, Capability, EventSink, Launch, Observed, RunEvent, Runtime, RuntimeError,
+    BootMs, Capability, EventSink, Launch, RunEvent, RunObservation, Runtime, RuntimeError,
 };
 use prism_types::{ExitStatus, Millis, RunId, RunReport, StopCause, TimeMs};
 
@@ -88,7 +88,7 @@ impl Runtime for Noop {
         Ok(())
     }
 
-    fn observe(&self) -> Result<Vec<Observed>, RuntimeError> {
+    fn observe(&self) -> Result<Vec<RunObservation>, RuntimeError> {
         Ok(Vec::new())
     }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use prism_runtime::{
-    BootMs, Capability, EventSink, Launch, Observed, RunEvent, Runtime, RuntimeError,
+    BootMs, Capability, EventSink, Launch, RunEvent, RunObservation, Runtime, RuntimeError,
 };
 use prism_types::{Millis, RunId};
 
@@ -22,7 +22,7 @@ pub struct Script {
     /// Forget requests, in order.
     pub forgotten: Mutex<Vec<RunId>>,
     /// Runs that `observe` returns.
-    pub observed: Mutex<Vec<Observed>>,
+    pub observed: Mutex<Vec<RunObservation>>,
     /// Number of upcoming `observe` calls that fail.
     pub unanswered: AtomicU32,
     sink: Mutex<Option<EventSink>>,
@@ -32,7 +32,7 @@ impl Script {
     /// Creates a runtime driven by this script.
     pub fn runtime(self: &Arc<Self>, sink: EventSink) -> Arc<dyn Runtime> {
         *self.sink.lock().expect("no holder of this lock panics") = Some(sink);
-        Arc::new(Scripted(self.clone()))
+        Arc::new(ScriptedRuntime(self.clone()))
     }
 
     /// Emits events as a runtime's thread would.
@@ -52,9 +52,9 @@ impl std::fmt::Debug for Script {
     }
 }
 
-struct Scripted(Arc<Script>);
+struct ScriptedRuntime(Arc<Script>);
 
-impl Runtime for Scripted {
+impl Runtime for ScriptedRuntime {
     fn capabilities(&self) -> Vec<Capability> {
         vec![Capability {
             name: "scripts".into(),
@@ -102,7 +102,7 @@ impl Runtime for Scripted {
             .extend_from_slice(ids);
         Ok(())
     }
-    fn observe(&self) -> Result<Vec<Observed>, RuntimeError> {
+    fn observe(&self) -> Result<Vec<RunObservation>, RuntimeError> {
         let left = &self.0.unanswered;
         let less = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
         if less.is_ok() {

@@ -41,7 +41,7 @@ pub enum EntryKind {
 
 /// Size of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Saved {
+pub struct SnapshotSize {
     /// Size of the archive in bytes.
     pub bytes: u64,
     /// Number of archive entries.
@@ -66,7 +66,7 @@ pub struct ImageInfo {
 }
 
 /// The host side of a channel.
-pub struct Opened {
+pub struct OpenedChannel {
     /// A non-blocking stream socket.
     pub socket: OwnedFd,
     /// Waits for the sandbox side and returns its result. Dropping this stops the sandbox side and
@@ -74,7 +74,7 @@ pub struct Opened {
     pub outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
 }
 
-impl std::fmt::Debug for Opened {
+impl std::fmt::Debug for OpenedChannel {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.socket.fmt(f)
     }
@@ -87,7 +87,12 @@ pub trait HostFiles: Send + Sync + 'static {
     ///
     /// # Errors
     /// `NotFound` for a missing path or closed port; otherwise `Invalid`.
-    fn open(&self, id: &RunId, to: Endpoint, disk: (PathBuf, u64)) -> Result<Opened, RuntimeError>;
+    fn open(
+        &self,
+        id: &RunId,
+        to: Endpoint,
+        disk: (PathBuf, u64),
+    ) -> Result<OpenedChannel, RuntimeError>;
 
     /// Reads up to `max` bytes from `offset` and reports whether the file ends there.
     ///
@@ -142,7 +147,7 @@ pub trait HostFiles: Send + Sync + 'static {
     ///
     /// # Errors
     /// `Unavailable` on a disk error. No partial archive remains.
-    fn snapshot(&self, scratch: &Path, archive: &Path) -> Result<Saved, RuntimeError>;
+    fn snapshot(&self, scratch: &Path, archive: &Path) -> Result<SnapshotSize, RuntimeError>;
 
     /// Extracts an archive into a new scratch directory before launch.
     ///

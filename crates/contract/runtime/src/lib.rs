@@ -11,7 +11,7 @@ mod readers;
 pub mod sealed;
 mod volume;
 
-pub use files::{Entry, EntryKind, HostFiles, ImageInfo, Opened, PULLED, Saved};
+pub use files::{Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED, SnapshotSize};
 pub use inode_placement::each_apart;
 pub use own_group::make_own;
 pub use prism_types::BootMs;
@@ -239,7 +239,7 @@ pub enum RunEvent {
 
 /// Current state of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Observed {
+pub struct RunObservation {
     /// Run ID.
     pub id: RunId,
     /// Start time.
@@ -384,7 +384,7 @@ pub trait Runtime: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails only if the runtime is unreachable.
-    fn observe(&self) -> Result<Vec<Observed>, RuntimeError>;
+    fn observe(&self) -> Result<Vec<RunObservation>, RuntimeError>;
 
     /// Returns a run's resource usage.
     ///

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use prism_types::Fence;
 
 use prism_store::{
-    Batch, BoxFuture, Item, Key, KeyRange, Leadership, Page, Refusal, Revision, SharedTable,
-    SnapshotPin, Status, Store, StoreError, Table, Watch, Window,
+    Batch, BoxFuture, HistoryLimits, Item, Key, KeyRange, Leadership, Page, Revision, SharedTable,
+    SnapshotPin, Status, Store, StoreError, Table, TableRejection, Watch,
 };
 
 /// An in-memory store with fault injection.
@@ -26,7 +26,7 @@ struct Faults {
 
 impl FakeStore {
     /// Creates an empty store with this history window.
-    pub fn new(window: Window) -> Self {
+    pub fn new(window: HistoryLimits) -> Self {
         let table = SharedTable::new(Table::new(window));
         let faults = Arc::default();
         Self { table, faults }
@@ -79,7 +79,7 @@ impl FakeStore {
 
 impl Default for FakeStore {
     fn default() -> Self {
-        Self::new(Window::default())
+        Self::new(HistoryLimits::default())
     }
 }
 
@@ -149,7 +149,7 @@ impl Store for FakeStore {
             self.table.running()?;
             self.table
                 .update(|table| table.compact(to))
-                .map_err(|refusal: Refusal| refusal.into_error(Fence(0), to))
+                .map_err(|refusal: TableRejection| refusal.into_error(Fence(0), to))
         })
     }
 

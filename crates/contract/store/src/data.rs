@@ -80,14 +80,14 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_bytes(Bytewise)
+        deserializer.deserialize_bytes(KeyVisitor)
     }
 }
 
 /// Deserializes a key without an intermediate copy.
-struct Bytewise;
+struct KeyVisitor;
 
-impl Visitor<'_> for Bytewise {
+impl Visitor<'_> for KeyVisitor {
     type Value = Key;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -12,7 +12,7 @@ mod watch;
 pub use data::{Batch, Change, Commit, Item, Key, KeyRange, Page, Revision, Value};
 pub use error::StoreError;
 pub use store::{BoxFuture, Leadership, Status, Store, Watch, Watcher};
-pub use table::{Refusal, Table, Window};
+pub use table::{HistoryLimits, Table, TableRejection};
 pub use watch::{SharedTable, SnapshotPin};
 
 /// Maximum size of a batch's keys and values in bytes. It fits the largest request (64 MiB with

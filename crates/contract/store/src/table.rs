@@ -9,14 +9,14 @@ use crate::{Batch, Change, Commit, Key, Revision, StoreError, Value};
 
 /// Limits on the history that a table retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Window {
+pub struct HistoryLimits {
     /// Maximum number of revisions.
     pub revisions: usize,
     /// Maximum bytes of keys, new values and replaced values.
     pub bytes: usize,
 }
 
-impl Default for Window {
+impl Default for HistoryLimits {
     fn default() -> Self {
         Self {
             revisions: 4096,
@@ -27,14 +27,14 @@ impl Default for Window {
 
 /// Why a table rejected a command. All replicas reach the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum TableRejection {
     /// The fencing token does not match the latest one, given here.
     Fenced(Fence),
     /// The revision is newer than the latest one, given here.
     Ahead(Revision),
 }
 
-impl Refusal {
+impl TableRejection {
     /// Converts to a store error, given the caller's fencing token and revision.
     pub fn into_error(self, given: Fence, asked: Revision) -> StoreError {
         match self {
@@ -54,21 +54,21 @@ pub(crate) struct Version {
 /// A retained commit and the versions it replaced (`None` for new keys). Old versions are stored
 /// only here, as a chain through the commits, so dropping a commit frees them.
 #[derive(Debug)]
-struct Past {
+struct RetainedCommit {
     commit: Commit,
-    replaced: Replaced,
+    replaced: ReplacedVersions,
     cost: usize,
 }
 
 /// The versions that a commit replaced, in order. The common single-change case needs no
 /// allocation.
 #[derive(Debug)]
-enum Replaced {
+enum ReplacedVersions {
     One(Option<Version>),
     Many(Vec<Option<Version>>),
 }
 
-impl Replaced {
+impl ReplacedVersions {
     fn new(changes: usize) -> Self {
         match changes {
             1 => Self::One(None),
@@ -102,18 +102,18 @@ pub struct Table {
     pub(crate) map: BTreeMap<Key, Version>,
     /// Number of keys, excluding tombstones.
     live: usize,
-    past: VecDeque<Past>,
+    past: VecDeque<RetainedCommit>,
     past_cost: usize,
     revision: u64,
     floor: u64,
     fence: u64,
-    window: Window,
+    window: HistoryLimits,
     pins: Vec<u64>,
 }
 
 impl Table {
     /// An empty table.
-    pub fn new(window: Window) -> Self {
+    pub fn new(window: HistoryLimits) -> Self {
         Self {
             map: BTreeMap::new(),
             live: 0,
@@ -128,7 +128,7 @@ impl Table {
     }
 
     /// Creates a table at a revision with no history. Fill it with [`Table::load`].
-    pub fn restored(window: Window, revision: Revision, fence: Fence) -> Self {
+    pub fn restored(window: HistoryLimits, revision: Revision, fence: Fence) -> Self {
         let mut table = Self::new(window);
         table.revision = revision.0;
         table.floor = revision.0;
@@ -176,16 +176,16 @@ impl Table {
     /// Applies a batch as the next revision.
     ///
     /// # Errors
-    /// [`Refusal::Fenced`] if `fence` is not the latest token. Nothing is changed.
-    pub fn apply(&mut self, fence: Fence, batch: &Batch) -> Result<Revision, Refusal> {
+    /// [`TableRejection::Fenced`] if `fence` is not the latest token. Nothing is changed.
+    pub fn apply(&mut self, fence: Fence, batch: &Batch) -> Result<Revision, TableRejection> {
         if fence.0 != self.fence || fence.0 == 0 {
-            return Err(Refusal::Fenced(Fence(self.fence)));
+            return Err(TableRejection::Fenced(Fence(self.fence)));
         }
         self.revision += 1;
         let revision = self.revision;
         let mut cost = 0;
         let mut changes = merged(batch);
-        let mut replaced = Replaced::new(changes.len());
+        let mut replaced = ReplacedVersions::new(changes.len());
         changes.retain(|change| {
             cost += change.key.len() + length(change.value.as_ref()) + CHANGE_COST;
             let Some(before) = self.set(change, revision) else {
@@ -200,7 +200,7 @@ impl Table {
             revision: Revision(revision),
             changes,
         };
-        self.past.push_back(Past {
+        self.past.push_back(RetainedCommit {
             commit,
             replaced,
             cost,
@@ -250,10 +250,10 @@ impl Table {
     /// Discards history before `to`.
     ///
     /// # Errors
-    /// [`Refusal::Ahead`] if `to` does not exist yet.
-    pub fn compact(&mut self, to: Revision) -> Result<(), Refusal> {
+    /// [`TableRejection::Ahead`] if `to` does not exist yet.
+    pub fn compact(&mut self, to: Revision) -> Result<(), TableRejection> {
         if to.0 > self.revision {
-            return Err(Refusal::Ahead(Revision(self.revision)));
+            return Err(TableRejection::Ahead(Revision(self.revision)));
         }
         self.drop_past(to.0);
         Ok(())

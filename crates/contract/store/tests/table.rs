@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_store::{Batch, KeyRange, Revision, Table, Window};
+use prism_store::{Batch, HistoryLimits, KeyRange, Revision, Table};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -59,7 +59,7 @@ fn check(table: &Table, at: u64, shown: &Shown) {
     assert_eq!(items.collect::<Shown>(), *shown, "all at {at}");
 }
 
-fn reads_as_it_was(window: Window, steps: Vec<Step>) {
+fn reads_as_it_was(window: HistoryLimits, steps: Vec<Step>) {
     let mut table = Table::new(window);
     let fence = table.grant();
     let mut past: BTreeMap<u64, Shown> = BTreeMap::from([(0, Shown::new())]);
@@ -92,6 +92,6 @@ proptest! {
         bytes in prop_oneof![Just(1 << 20), Just(900)],
         steps in steps(),
     ) {
-        reads_as_it_was(Window { revisions, bytes }, steps);
+        reads_as_it_was(HistoryLimits { revisions, bytes }, steps);
     }
 }

@@ -4,27 +4,27 @@ use std::io::{self, Read, Write};
 
 use serde_json::Value;
 
-use crate::Answer;
+use crate::FakeResponse;
 
 /// Maximum request size in bytes.
 const MOST: usize = 64 << 10;
 
 /// A request.
-pub(crate) struct Asked {
+pub(crate) struct HttpRequest {
     pub(crate) method: String,
     pub(crate) path: String,
     headers: Vec<(String, String)>,
     pub(crate) body: Value,
 }
 
-impl Asked {
+impl HttpRequest {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
     }
 }
 
-pub(crate) fn receive(stream: &mut impl Read) -> Option<Asked> {
+pub(crate) fn receive(stream: &mut impl Read) -> Option<HttpRequest> {
     let mut bytes = Vec::new();
     let mut part = [0; 4096];
     loop {
@@ -39,7 +39,7 @@ pub(crate) fn receive(stream: &mut impl Read) -> Option<Asked> {
     }
 }
 
-fn parsed(bytes: &[u8]) -> Option<Asked> {
+fn parsed(bytes: &[u8]) -> Option<HttpRequest> {
     let end = bytes.windows(4).position(|w| w == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&bytes[..end]).ok()?;
     let mut lines = head.split("\r\n");
@@ -52,7 +52,7 @@ fn parsed(bytes: &[u8]) -> Option<Asked> {
     let length = headers.iter().find(|(name, _)| name == "content-length");
     let length: usize = length.map_or(Some(0), |(_, value)| value.parse().ok())?;
     let body = bytes.get(end + 4..end + 4 + length)?;
-    Some(Asked {
+    Some(HttpRequest {
         method,
         path,
         headers,
@@ -60,15 +60,15 @@ fn parsed(bytes: &[u8]) -> Option<Asked> {
     })
 }
 
-pub(crate) fn send(stream: &mut impl Write, answer: &Answer) -> io::Result<()> {
+pub(crate) fn send(stream: &mut impl Write, answer: &FakeResponse) -> io::Result<()> {
     let text = match answer {
-        Answer::Raw(text) => text.clone(),
-        Answer::To(path) => {
+        FakeResponse::Raw(text) => text.clone(),
+        FakeResponse::To(path) => {
             format!(
                 "HTTP/1.1 307 Temporary Redirect\r\nlocation: {path}\r\ncontent-length: 0\r\n\r\n"
             )
         }
-        Answer::Json(status, body) => {
+        FakeResponse::Json(status, body) => {
             let body = body.to_string();
             format!(
                 "HTTP/1.1 {status} Said\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",

@@ -19,7 +19,7 @@ use std::time::Duration;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::http::Asked;
+use crate::http::HttpRequest;
 use crate::pki::Ca;
 
 /// Name of the PKI mount.
@@ -29,7 +29,7 @@ pub const ROLE: &str = "prism-member";
 
 /// How the fake responds to signing requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Manner {
+pub enum SigningMode {
     /// Behaves like Vault.
     #[default]
     Well,
@@ -69,7 +69,7 @@ pub enum Manner {
 
 /// Record of an issued certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Noted {
+pub struct IssueRecord {
     /// URI subject alternative name.
     pub uri: String,
     /// Zero-based index of the issuer.
@@ -77,7 +77,7 @@ pub struct Noted {
 }
 
 struct State {
-    manner: Manner,
+    manner: SigningMode,
     token: String,
     namespace: Option<String>,
     /// The role's maximum TTL in seconds.
@@ -87,7 +87,7 @@ struct State {
     issuers: Vec<Ca>,
     /// Index of the default issuer.
     default: usize,
-    signed: Vec<Noted>,
+    signed: Vec<IssueRecord>,
     asked: Vec<String>,
 }
 
@@ -122,7 +122,7 @@ impl StandIn {
         let address = listener.local_addr().unwrap();
         let (tls, web) = pki::web();
         let state = State {
-            manner: Manner::Well,
+            manner: SigningMode::Well,
             token: token.to_owned(),
             namespace: None,
             most: 24 * 3600,
@@ -174,7 +174,7 @@ impl StandIn {
     }
 
     /// Sets the behaviour for later requests.
-    pub fn behave(&self, manner: Manner) {
+    pub fn behave(&self, manner: SigningMode) {
         self.state().manner = manner;
     }
 
@@ -195,7 +195,7 @@ impl StandIn {
     }
 
     /// Lists the certificates issued so far.
-    pub fn signed(&self) -> Vec<Noted> {
+    pub fn signed(&self) -> Vec<IssueRecord> {
         self.state().signed.clone()
     }
 
@@ -269,17 +269,17 @@ fn serve(stream: TcpStream, tls: &Arc<rustls::ServerConfig>, state: &Mutex<State
 }
 
 /// A response.
-enum Answer {
+enum FakeResponse {
     Json(u16, Value),
     To(String),
     Raw(String),
 }
 
-fn no(status: u16, why: &str) -> Answer {
-    Answer::Json(status, json!({"errors": [why]}))
+fn no(status: u16, why: &str) -> FakeResponse {
+    FakeResponse::Json(status, json!({"errors": [why]}))
 }
 
-fn answer(asked: &Asked, state: &Mutex<State>) -> Answer {
+fn answer(asked: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
     let manner = {
         let mut state = locked(state);
         state.asked.push(format!("{} {}", asked.method, asked.path));
@@ -301,7 +301,7 @@ fn answer(asked: &Asked, state: &Mutex<State>) -> Answer {
             _ => None,
         };
         return match at {
-            Some(at) => Answer::Json(
+            Some(at) => FakeResponse::Json(
                 200,
                 json!({"data": {"certificate": state.issuers[at].pem()}}),
             ),
@@ -312,23 +312,25 @@ fn answer(asked: &Asked, state: &Mutex<State>) -> Answer {
         return no(404, "no handler for route");
     }
     match manner {
-        Manner::Refuse(status, errors) => Answer::Json(status, json!({"errors": errors})),
-        Manner::Giant(bytes) => Answer::Json(200, json!({"data": "x".repeat(bytes)})),
-        Manner::SendOn => Answer::To("/v1/elsewhere".to_owned()),
-        Manner::Says(text) => Answer::Raw(format!(
+        SigningMode::Refuse(status, errors) => {
+            FakeResponse::Json(status, json!({"errors": errors}))
+        }
+        SigningMode::Giant(bytes) => FakeResponse::Json(200, json!({"data": "x".repeat(bytes)})),
+        SigningMode::SendOn => FakeResponse::To("/v1/elsewhere".to_owned()),
+        SigningMode::Says(text) => FakeResponse::Raw(format!(
             "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{text}",
             text.len()
         )),
-        Manner::Raw(text) => Answer::Raw(text),
-        Manner::Slow(time) => {
+        SigningMode::Raw(text) => FakeResponse::Raw(text),
+        SigningMode::Slow(time) => {
             std::thread::sleep(time);
-            sign(asked, state, &Manner::Well)
+            sign(asked, state, &SigningMode::Well)
         }
         manner => sign(asked, state, &manner),
     }
 }
 
-fn sign(asked: &Asked, state: &Mutex<State>, manner: &Manner) -> Answer {
+fn sign(asked: &HttpRequest, state: &Mutex<State>, manner: &SigningMode) -> FakeResponse {
     let mut state = locked(state);
     let text = |key: &str| asked.body[key].as_str().unwrap_or_default().to_owned();
     let uri = text("uri_sans");
@@ -352,8 +354,8 @@ fn sign(asked: &Asked, state: &Mutex<State>, manner: &Manner) -> Answer {
         Ok(made) => made,
         Err(why) => return no(400, &why),
     };
-    state.signed.push(Noted { uri, by });
-    Answer::Json(
+    state.signed.push(IssueRecord { uri, by });
+    FakeResponse::Json(
         200,
         json!({
             "lease_id": "",

@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, PrivatePkc
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 
-use crate::Manner;
+use crate::SigningMode;
 
 /// The next serial number.
 static SERIAL: AtomicU64 = AtomicU64::new(1 << 62);
@@ -34,7 +34,7 @@ pub(crate) struct Leaf {
 }
 
 /// An issued certificate, as PEM.
-pub(crate) struct Made {
+pub(crate) struct IssuedPem {
     pub(crate) certificate: String,
     pub(crate) issuer: String,
 }
@@ -120,7 +120,12 @@ fn names(uris: &[String], dns: Option<&str>) -> CustomExtension {
     extension
 }
 
-pub(crate) fn leaf(csr: &str, asked: &Leaf, by: &Ca, manner: &Manner) -> Result<Made, String> {
+pub(crate) fn leaf(
+    csr: &str,
+    asked: &Leaf,
+    by: &Ca,
+    manner: &SigningMode,
+) -> Result<IssuedPem, String> {
     let request = CertificateSigningRequestDer::from_pem_slice(csr.as_bytes());
     let request = request.map_err(|why| format!("the CSR is no PEM: {why}"))?;
     let request = CertificateSigningRequestParams::from_der(&request);
@@ -139,13 +144,13 @@ pub(crate) fn leaf(csr: &str, asked: &Leaf, by: &Ca, manner: &Manner) -> Result<
     let mut life = (now - asked.earlier, now + asked.seconds);
     let (mut uris, mut dns) = (vec![asked.uri.clone()], None);
     match manner {
-        Manner::Named(others) => uris.clone_from(others),
-        Manner::NamedBeside(name) => dns = Some(name.as_str()),
-        Manner::Longer(seconds) => life.1 += seconds,
-        Manner::Over => life = (now - 7200, now - 3600),
-        Manner::NotYet => life = (now + 3600, now + 7200),
-        Manner::NoClient => params.extended_key_usages.truncate(1),
-        Manner::Authority => {
+        SigningMode::Named(others) => uris.clone_from(others),
+        SigningMode::NamedBeside(name) => dns = Some(name.as_str()),
+        SigningMode::Longer(seconds) => life.1 += seconds,
+        SigningMode::Over => life = (now - 7200, now - 3600),
+        SigningMode::NotYet => life = (now + 3600, now + 7200),
+        SigningMode::NoClient => params.extended_key_usages.truncate(1),
+        SigningMode::Authority => {
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages.push(KeyUsagePurpose::KeyCertSign);
         }
@@ -155,20 +160,20 @@ pub(crate) fn leaf(csr: &str, asked: &Leaf, by: &Ca, manner: &Manner) -> Result<
     if !uris.is_empty() || dns.is_some() {
         params.custom_extensions = vec![names(&uris, dns)];
     }
-    let other =
-        matches!(manner, Manner::WrongChain | Manner::WrongSigner).then(|| Ca::new("prism", false));
+    let other = matches!(manner, SigningMode::WrongChain | SigningMode::WrongSigner)
+        .then(|| Ca::new("prism", false));
     let signer = other.as_ref().unwrap_or(by);
     let named = match manner {
-        Manner::WrongChain => signer,
+        SigningMode::WrongChain => signer,
         _ => by,
     };
     let der: &CertificateDer<'_> = signer.certificate.der();
     let issuer = Issuer::from_ca_cert_der(der, &signer.key).unwrap();
     let made = match manner {
-        Manner::WrongKey => params.signed_by(&KeyPair::generate().unwrap(), &issuer),
+        SigningMode::WrongKey => params.signed_by(&KeyPair::generate().unwrap(), &issuer),
         _ => params.signed_by(&request.public_key, &issuer),
     };
-    Ok(Made {
+    Ok(IssuedPem {
         certificate: made.unwrap().pem(),
         issuer: named.pem(),
     })

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use prism_state::State;
 use prism_types::{JobId, Millis, Resources};
 
-use crate::fair::Part;
-use crate::pool::{Pool, Slot};
-use crate::share::Share;
+use crate::fair::FairShare;
+use crate::pool::{CandidateNode, Pool};
+use crate::share::JobAllocation;
 
 /// A task is short if the wait so far is so many times as long.
 const SHORTER: u64 = 3;
@@ -23,8 +23,8 @@ const AWAITED_MAX: usize = 16;
 /// Who gives way.
 #[derive(Clone, Copy)]
 struct YieldingJobs<'p> {
-    parts: &'p BTreeMap<JobId, Part>,
-    urgency: &'p crate::urgency::Urgency<'p>,
+    parts: &'p BTreeMap<JobId, FairShare>,
+    urgency: &'p crate::urgency::PriorityOffsets<'p>,
     /// All that are not more urgent, and not only those that have to.
     all: bool,
     /// Only tasks that are shorter.
@@ -35,14 +35,14 @@ struct YieldingJobs<'p> {
 pub(crate) fn claim<'a>(
     state: &'a State,
     pool: &mut Pool<'a>,
-    share: &Share<'a>,
-    parts: &BTreeMap<JobId, Part>,
+    share: &JobAllocation<'a>,
+    parts: &BTreeMap<JobId, FairShare>,
     mut lacks: u32,
 ) {
     let need = share.need();
     let waited = state.time().since(share.job.seen().waits_since());
     let short = Some(Millis(waited.0 / SHORTER)).filter(|short| *short >= SHORT_MIN);
-    let could = |(n, slot): (usize, &Slot<'a>), all: bool| {
+    let could = |(n, slot): (usize, &CandidateNode<'a>), all: bool| {
         if slot.claimed.is_some()
             || need
                 .infeasible_reason(slot.node, Some(&slot.view))
@@ -99,7 +99,7 @@ pub(crate) fn claim<'a>(
 fn await_ends(
     state: &State,
     pool: &mut Pool<'_>,
-    share: &Share<'_>,
+    share: &JobAllocation<'_>,
     slots: impl Iterator<Item = usize>,
 ) {
     for n in slots {
@@ -119,8 +119,8 @@ fn await_ends(
 /// The room of a node once others have given way there.
 fn reclaimable(
     state: &State,
-    slot: &Slot<'_>,
-    share: &Share<'_>,
+    slot: &CandidateNode<'_>,
+    share: &JobAllocation<'_>,
     who: YieldingJobs<'_>,
 ) -> Resources {
     let no = slot.node.record().no;
@@ -151,7 +151,7 @@ fn reclaimable(
 
 /// What of a node's free room others can have without delaying who needs so much there: the processors beside a task that takes most
 /// of the memory, say. There is some only where nothing but the end of a large task helps, and that alone is enough.
-fn spare(state: &State, slot: &Slot<'_>, need: &Resources) -> Resources {
+fn spare(state: &State, slot: &CandidateNode<'_>, need: &Resources) -> Resources {
     let (mut spare, mut without_small) = (slot.free, slot.free);
     for job in slot.node.lanes().keys().filter_map(|id| state.job(*id)) {
         let after_one = slot.free.plus(job.each(), 1);

@@ -7,8 +7,8 @@ use prism_types::{
     FailureCause, InstanceState, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
 };
 
-use crate::holders::{Asks, Part, holders};
-use crate::pool::{Need, closed};
+use crate::holders::{CapacityRequester, ResourceKind, holders};
+use crate::pool::{PlacementNeeds, closed};
 use crate::{Config, NodeView, Score};
 
 /// Nodes named in a sentence.
@@ -31,12 +31,12 @@ pub struct NodeVerdict {
     /// Its name.
     pub name: String,
     /// What it is.
-    pub verdict: Verdict,
+    pub verdict: NodeFit,
 }
 
 /// Whether it can be placed on a node.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Verdict {
+pub enum NodeFit {
     /// It could be placed there; the lowest score is chosen.
     Fits(Score),
     /// Not there, for this reason.
@@ -51,14 +51,14 @@ pub fn explain_job(
     job: &Job,
 ) -> Explanation {
     let spec = job.spec();
-    let asks = Asks {
+    let asks = CapacityRequester {
         namespace: &spec.namespace,
         job: Some(job.id()),
     };
-    let mut nodes = verdicts(state, views, config, &Need::of(state, job), asks);
+    let mut nodes = verdicts(state, views, config, &PlacementNeeds::of(state, job), asks);
     let kept = match state.is_queued(job) {
         true => crate::kept(state, views, config, job),
-        false => crate::Kept::default(),
+        false => crate::ReservedCapacity::default(),
     };
     name_claims(state, &kept.nodes, job, &mut nodes);
     let mut sentence = job_sentence(state, job, &nodes, &kept);
@@ -77,8 +77,8 @@ pub fn explain_instance(
     instance: &InstanceRecord,
 ) -> Explanation {
     let spec = &instance.spec;
-    let need = Need::of_instance(spec);
-    let asks = Asks {
+    let need = PlacementNeeds::of_instance(spec);
+    let asks = CapacityRequester {
         namespace: &spec.namespace,
         job: None,
     };
@@ -117,13 +117,13 @@ fn name_claims(
             _ => "another job".to_owned(),
         };
         match &mut node.verdict {
-            Verdict::Dropped(why) => why
+            NodeFit::Dropped(why) => why
                 .message
                 .push_str(&format!(" (freed capacity is reserved for {whom})")),
-            Verdict::Fits(_) if claimant.id() == job.id() => {}
-            fits @ Verdict::Fits(_) => {
+            NodeFit::Fits(_) if claimant.id() == job.id() => {}
+            fits @ NodeFit::Fits(_) => {
                 let needs = amount(claimant.each());
-                *fits = Verdict::Dropped(NodeMisfit::other(format!(
+                *fits = NodeFit::Dropped(NodeMisfit::other(format!(
                     "is reserved for {whom}, which is waiting for {needs}"
                 )));
             }
@@ -138,7 +138,12 @@ fn bound() -> String {
     )
 }
 
-fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &crate::Kept) -> String {
+fn job_sentence(
+    state: &State,
+    job: &Job,
+    nodes: &[NodeVerdict],
+    kept: &crate::ReservedCapacity,
+) -> String {
     let r = job.record();
     let counts = job.counts();
     if r.state.is_final() || r.cancel.is_some() {
@@ -184,7 +189,7 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &crate::K
     }
     let spec = job.spec();
     // No quota is the reason where no node could run it.
-    let need = Need::of(state, job);
+    let need = PlacementNeeds::of(state, job);
     if state.nodes().any(|node| need.fits_empty(node, None)) {
         if let Some(quota) = quota_sentence(state, &spec.namespace, job.each(), 1) {
             return format!("{waiting}: {quota}");
@@ -225,7 +230,7 @@ fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
     if nodes.is_empty() {
         return format!("{needs}: the cluster has no nodes");
     }
-    let fits = nodes.iter().find(|n| matches!(n.verdict, Verdict::Fits(_)));
+    let fits = nodes.iter().find(|n| matches!(n.verdict, NodeFit::Fits(_)));
     if let Some(node) = fits {
         return format!(
             "{needs}: {} has capacity, so it will be scheduled in queue order",
@@ -236,8 +241,8 @@ fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
         .iter()
         .take(NAMED_MAX)
         .filter_map(|n| match &n.verdict {
-            Verdict::Dropped(why) => Some(format!("{} {why}", n.name)),
-            Verdict::Fits(_) => None,
+            NodeFit::Dropped(why) => Some(format!("{} {why}", n.name)),
+            NodeFit::Fits(_) => None,
         })
         .collect();
     if nodes.len() > NAMED_MAX {
@@ -255,21 +260,21 @@ fn verdicts(
     state: &State,
     views: &BTreeMap<NodeId, NodeView>,
     config: &Config,
-    need: &Need<'_>,
-    asks: Asks<'_>,
+    need: &PlacementNeeds<'_>,
+    asks: CapacityRequester<'_>,
 ) -> Vec<NodeVerdict> {
     let each = state.nodes().map(|node| {
         let record = node.record();
         let view = views.get(&record.id);
         let verdict = match (dropped(state, node, view, need, asks), view) {
-            (Some(why), _) => Verdict::Dropped(why),
+            (Some(why), _) => NodeFit::Dropped(why),
             (None, view) => {
                 let view = view.copied().unwrap_or_default();
                 let lanes = node.lanes().values().sum();
                 let waiting = node.tasks().saturating_sub(lanes);
                 let left = node.free().minus(need.resources, 1);
                 let w = &config.weights;
-                Verdict::Fits(Score::new(
+                NodeFit::Fits(Score::new(
                     w,
                     &view,
                     waiting,
@@ -292,8 +297,8 @@ fn dropped(
     state: &State,
     node: &Node,
     view: Option<&NodeView>,
-    need: &Need<'_>,
-    asks: Asks<'_>,
+    need: &PlacementNeeds<'_>,
+    asks: CapacityRequester<'_>,
 ) -> Option<NodeMisfit> {
     let record = node.record();
     let too_small = (!need.limit.fits(&record.capacity)).then(|| {
@@ -318,7 +323,8 @@ fn dropped(
         return None;
     }
     let free = format!("has {} free", lacking(wants, &node.free()));
-    let held = Part::lacking(wants, &node.free()).map(|part| holders(state, node, asks, part));
+    let held =
+        ResourceKind::lacking(wants, &node.free()).map(|part| holders(state, node, asks, part));
     match held.filter(|held| !held.is_empty()) {
         Some(held) => Some(NodeMisfit::other(format!("{free}: {held}"))),
         None => Some(NodeMisfit::other(free)),

@@ -5,26 +5,30 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use prism_state::{Job, State};
 use prism_types::{JobId, Name, Resources};
 
-use crate::pool::{Pool, Slot};
-use crate::share::Share;
+use crate::pool::{CandidateNode, Pool};
+use crate::share::JobAllocation;
 
 /// The lanes that a job holds, and those that are fair.
-pub(crate) struct Part {
+pub(crate) struct FairShare {
     pub lanes: u32,
     pub fair: u32,
 }
 
 /// The part of each job. Only nodes that it can run on count.
-pub(crate) fn parts(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> BTreeMap<JobId, Part> {
+pub(crate) fn parts(
+    state: &State,
+    pool: &Pool<'_>,
+    class: &[JobAllocation<'_>],
+) -> BTreeMap<JobId, FairShare> {
     let mut jobs: BTreeMap<&Name, u32> = BTreeMap::new();
     for share in class {
         *jobs.entry(&share.job.spec().namespace).or_default() += 1;
     }
     let namespaces = u32::try_from(jobs.len()).unwrap_or(u32::MAX);
     let rooms = rooms(state, pool, class);
-    let part = |share: &Share<'_>| {
+    let part = |share: &JobAllocation<'_>| {
         let need = share.need();
-        let on = |(slot, room): (&Slot<'_>, &Resources)| {
+        let on = |(slot, room): (&CandidateNode<'_>, &Resources)| {
             let lanes = need.resources.times_in(room, 100_000);
             (lanes > 0
                 && need
@@ -36,15 +40,15 @@ pub(crate) fn parts(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> BTre
         let usable = usable.fold(0, u32::saturating_add);
         let among = namespaces.saturating_mul(jobs[&share.job.spec().namespace]);
         let (lanes, fair) = (share.lanes, usable.div_ceil(among).max(1));
-        (share.job.id(), Part { lanes, fair })
+        (share.job.id(), FairShare { lanes, fair })
     };
     class.iter().map(part).collect()
 }
 
 /// On each node, the room that is free or held by jobs that are not more urgent.
-fn rooms(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> Vec<Resources> {
+fn rooms(state: &State, pool: &Pool<'_>, class: &[JobAllocation<'_>]) -> Vec<Resources> {
     let priority = class.first().map_or(i32::MIN, |s| pool.urgency.of(s.job));
-    let on = |slot: &Slot<'_>| {
+    let on = |slot: &CandidateNode<'_>| {
         let jobs = slot.node.lanes().keys().filter_map(|id| state.job(*id));
         let held = |job: &Job| job.granted_on(slot.node.record().no);
         jobs.filter(|job| pool.urgency.of(job) <= priority)
@@ -54,7 +58,7 @@ fn rooms(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> Vec<Resources> 
 }
 
 /// A namespace in the round.
-struct Team {
+struct NamespaceShare {
     held: Resources,
     rested: u64,
     /// Its jobs that have not had their turn, by their place in the class.
@@ -62,15 +66,15 @@ struct Team {
 }
 
 /// Who goes next: a job of the namespace that holds least, with what the round has given it.
-pub(crate) struct Turns {
+pub(crate) struct FairQueue {
     all: Resources,
-    teams: Vec<Team>,
+    teams: Vec<NamespaceShare>,
     waiting: BTreeSet<(u128, u64, usize)>,
     current: Option<usize>,
 }
 
-impl Turns {
-    pub fn new(state: &State, pool: &Pool<'_>, class: &[Share<'_>]) -> Self {
+impl FairQueue {
+    pub fn new(state: &State, pool: &Pool<'_>, class: &[JobAllocation<'_>]) -> Self {
         // Whoever has least goes first; of those without anything who has been so for longest. Of equals
         // the oldest, because the class is in that order and the sort is stable.
         let mut order: Vec<usize> = (0..class.len()).collect();
@@ -82,7 +86,7 @@ impl Turns {
         for n in order {
             let namespace = &class[n].job.spec().namespace;
             let team = *numbers.entry(namespace).or_insert_with(|| {
-                teams.push(Team {
+                teams.push(NamespaceShare {
                     held: state.usage(namespace).resources,
                     rested: state.rested(namespace),
                     jobs: VecDeque::new(),
@@ -121,7 +125,7 @@ impl Turns {
     }
 }
 
-impl Iterator for Turns {
+impl Iterator for FairQueue {
     type Item = usize;
 
     fn next(&mut self) -> Option<usize> {

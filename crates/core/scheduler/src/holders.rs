@@ -10,21 +10,21 @@ const NAMED_MAX: usize = 2;
 
 /// Who asks: a job's own tasks are its own.
 #[derive(Clone, Copy)]
-pub(crate) struct Asks<'a> {
+pub(crate) struct CapacityRequester<'a> {
     pub namespace: &'a Name,
     pub job: Option<JobId>,
 }
 
 /// One of the amounts of which there may be too little.
 #[derive(Clone, Copy)]
-pub(crate) enum Part {
+pub(crate) enum ResourceKind {
     Cpu,
     Memory,
     Disk,
     Gpu,
 }
 
-impl Part {
+impl ResourceKind {
     /// The first of which `wants` is more than `has`.
     pub fn lacking(wants: &Resources, has: &Resources) -> Option<Self> {
         let more = [
@@ -57,7 +57,12 @@ impl Part {
 }
 
 /// Such as `sandbox box holds 2 cpu, job fit 1 cpu and others 1 cpu`; empty if nobody holds any of it.
-pub(crate) fn holders(state: &State, node: &Node, asks: Asks<'_>, part: Part) -> String {
+pub(crate) fn holders(
+    state: &State,
+    node: &Node,
+    asks: CapacityRequester<'_>,
+    part: ResourceKind,
+) -> String {
     let jobs = node.lanes().keys().filter_map(|id| {
         let job = state.job(*id)?;
         let spec = job.spec();

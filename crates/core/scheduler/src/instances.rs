@@ -5,7 +5,7 @@ use prism_state::State;
 use prism_types::{InstanceId, NodeId};
 
 use crate::Config;
-use crate::pool::{Need, Pool};
+use crate::pool::{PlacementNeeds, Pool};
 use crate::quota::Quotas;
 
 /// Maximum number of specs that a round remembers as fitting nowhere.
@@ -46,7 +46,7 @@ fn place<'a>(
     if no_room.iter().any(|failed| needs_at_least(spec, failed)) {
         return None;
     }
-    let need = Need::of_instance(spec);
+    let need = PlacementNeeds::of_instance(spec);
     if !quotas.holds(&spec.namespace, &spec.resources) {
         if !quotas.is_kept_for_instance(&spec.namespace) && pool.could_run(&need) {
             quotas.keep_for_instance(state, &spec.namespace, &spec.resources);

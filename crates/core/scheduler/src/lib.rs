@@ -26,7 +26,7 @@ use prism_types::{JobId, NodeId};
 
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
 pub use explain::{
-    Explanation, NodeVerdict, Verdict, exceeding, explain_instance, explain_job, lacking,
+    Explanation, NodeFit, NodeVerdict, exceeding, explain_instance, explain_job, lacking,
 };
 pub use score::Score;
 
@@ -56,7 +56,7 @@ pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) 
 
 /// Whom the plan that would be made now keeps room for.
 #[derive(Default)]
-struct Kept {
+struct ReservedCapacity {
     nodes: BTreeMap<NodeId, JobId>,
     /// Of the quota of the job that asks.
     quota: Option<JobId>,
@@ -64,9 +64,14 @@ struct Kept {
     quota_for_instance: bool,
 }
 
-fn kept(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config, job: &Job) -> Kept {
-    let claim = |slot: &pool::Slot<'_>| Some((slot.node.record().id, slot.claimed?));
-    round(state, views, config, |_, pool, quotas| Kept {
+fn kept(
+    state: &State,
+    views: &BTreeMap<NodeId, NodeView>,
+    config: &Config,
+    job: &Job,
+) -> ReservedCapacity {
+    let claim = |slot: &pool::CandidateNode<'_>| Some((slot.node.record().id, slot.claimed?));
+    round(state, views, config, |_, pool, quotas| ReservedCapacity {
         nodes: pool.slots.iter().filter_map(claim).collect(),
         quota: quotas.kept_for(job),
         quota_for_instance: quotas.is_kept_for_instance(&job.spec().namespace),

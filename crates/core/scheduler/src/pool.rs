@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use prism_spec::InstanceSpec;
-use prism_state::{Job, Node, NodeMisfit, Phase, State, infeasible_reason, instance_misfit};
+use prism_state::{DrainStage, Job, Node, NodeMisfit, State, infeasible_reason, instance_misfit};
 use prism_types::{FailureCause, JobId, NodeId, NodeNo, Resources, TimeMs};
 
 use crate::{Config, NodeView, Score, Weights};
 
 /// A node in the round.
-pub(crate) struct Slot<'a> {
+pub(crate) struct CandidateNode<'a> {
     pub node: &'a Node,
     pub view: NodeView,
     pub free: Resources,
@@ -26,7 +26,7 @@ pub(crate) struct Slot<'a> {
     pub spare: Resources,
 }
 
-impl Slot<'_> {
+impl CandidateNode<'_> {
     /// The room that a job may take here.
     pub fn free_for(&self, job: Option<JobId>) -> &Resources {
         if self.is_for(job) {
@@ -44,7 +44,7 @@ impl Slot<'_> {
 
 /// What a thing needs of a node.
 #[derive(Clone, Copy)]
-pub(crate) struct Need<'a> {
+pub(crate) struct PlacementNeeds<'a> {
     pub resources: &'a Resources,
     /// The most that it may use, which the node must have in all.
     pub limit: &'a Resources,
@@ -59,7 +59,7 @@ pub(crate) struct Need<'a> {
     pub avoids_failing_nodes: Option<TimeMs>,
 }
 
-impl<'a> Need<'a> {
+impl<'a> PlacementNeeds<'a> {
     /// What each task of a job needs.
     pub(crate) fn of(state: &State, job: &'a Job) -> Self {
         let mut need = Self {
@@ -134,8 +134,8 @@ impl<'a> Need<'a> {
 }
 
 pub(crate) struct Pool<'a> {
-    pub slots: Vec<Slot<'a>>,
-    pub urgency: crate::urgency::Urgency<'a>,
+    pub slots: Vec<CandidateNode<'a>>,
+    pub urgency: crate::urgency::PriorityOffsets<'a>,
     views: &'a BTreeMap<NodeId, NodeView>,
     by_no: BTreeMap<NodeNo, usize>,
     /// Slots by free processor time at the start of the round, least first.
@@ -151,8 +151,8 @@ pub(crate) fn closed(node: &Node, view: Option<&NodeView>) -> Option<NodeMisfit>
     let record = node.record();
     if let Some(drain) = record.drain {
         return Some(match drain.phase {
-            Phase::Waiting | Phase::Stopping => NodeMisfit::other("draining"),
-            Phase::Done => NodeMisfit::other("drained"),
+            DrainStage::Waiting | DrainStage::Stopping => NodeMisfit::other("draining"),
+            DrainStage::Done => NodeMisfit::other("drained"),
         });
     }
     if record.cordoned {
@@ -200,7 +200,7 @@ impl<'a> Pool<'a> {
             };
             if closed(node, Some(view)).is_none() {
                 by_no.insert(node.record().no, slots.len());
-                slots.push(Slot {
+                slots.push(CandidateNode {
                     node,
                     view: *view,
                     free: node.free(),
@@ -212,12 +212,12 @@ impl<'a> Pool<'a> {
                 });
             }
         }
-        let cpu = |(i, s): (usize, &Slot<'_>)| (s.free.cpu.0, i);
+        let cpu = |(i, s): (usize, &CandidateNode<'_>)| (s.free.cpu.0, i);
         let mut by_cpu: Vec<(u32, usize)> = slots.iter().enumerate().map(cpu).collect();
         by_cpu.sort_unstable();
         Self {
             slots,
-            urgency: crate::urgency::Urgency::default(),
+            urgency: crate::urgency::PriorityOffsets::default(),
             views,
             by_no,
             by_cpu,
@@ -237,7 +237,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Slots that have room for at least one of it and can run it, best first; a sample of them if there are many.
-    pub fn candidates(&mut self, need: &Need<'_>) -> Vec<usize> {
+    pub fn candidates(&mut self, need: &PlacementNeeds<'_>) -> Vec<usize> {
         let from = self
             .by_cpu
             .partition_point(|(cpu, _)| *cpu < need.resources.cpu.0);
@@ -259,14 +259,14 @@ impl<'a> Pool<'a> {
         found.into_iter().map(|(_, slot)| slot).collect()
     }
 
-    fn takes(&self, slot: usize, need: &Need<'_>) -> bool {
+    fn takes(&self, slot: usize, need: &PlacementNeeds<'_>) -> bool {
         let slot = &self.slots[slot];
         let room = need.resources.fits(slot.free_for(need.job.map(Job::id)));
         room && need.fits_empty(slot.node, Some(&slot.view))
     }
 
     /// Whether some node has room for one of it.
-    pub fn has_room(&self, need: &Need<'_>) -> bool {
+    pub fn has_room(&self, need: &PlacementNeeds<'_>) -> bool {
         let cpu = need.resources.cpu.0;
         let from = self.by_cpu.partition_point(|(free, _)| *free < cpu);
         let mut rest = self.by_cpu[from..].iter();
@@ -274,7 +274,7 @@ impl<'a> Pool<'a> {
     }
 
     /// Whether some node could run one of it if it were the only one there.
-    pub fn could_run(&self, need: &Need<'_>) -> bool {
+    pub fn could_run(&self, need: &PlacementNeeds<'_>) -> bool {
         let mut slots = self.slots.iter();
         slots.any(|slot| need.fits_empty(slot.node, Some(&slot.view)))
     }

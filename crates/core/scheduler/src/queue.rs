@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use prism_state::{Job, Queued, State};
+use prism_state::{Job, QueueKey, State};
 use prism_types::JobId;
 
-use crate::pool::{Need, Pool};
+use crate::pool::{PlacementNeeds, Pool};
 use crate::quota::Quotas;
 use crate::urgency::is_throttled;
 
@@ -16,30 +16,30 @@ use crate::urgency::is_throttled;
 const WAITING_MAX: u32 = 16;
 
 /// Jobs that ask for the same, by priority and age.
-struct Line<'a> {
-    jobs: &'a BTreeSet<Queued>,
+struct ShapeQueue<'a> {
+    jobs: &'a BTreeSet<QueueKey>,
     /// The number of their namespace in this round.
     namespace: usize,
     /// By how much its priorities are lowered.
     offset: i32,
-    next: Option<Queued>,
+    next: Option<QueueKey>,
     /// Whether there is room for one of them now, as far as was looked.
     has_room: Option<bool>,
     waiting: u32,
 }
 
 /// All of them.
-pub(crate) struct Lines<'a> {
+pub(crate) struct ShapeQueues<'a> {
     state: &'a State,
-    lines: Vec<Line<'a>>,
+    lines: Vec<ShapeQueue<'a>>,
     /// Jobs that run something, which are to go on with more.
     running: BTreeMap<Reverse<i32>, BTreeSet<JobId>>,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> ShapeQueues<'a> {
     /// Those whose jobs some node of the round could run, were it empty.
     pub fn new(state: &'a State, pool: &mut Pool<'a>) -> Self {
-        let of = |jobs: &'a BTreeSet<Queued>| jobs.iter().filter_map(|(_, id)| state.job(*id));
+        let of = |jobs: &'a BTreeSet<QueueKey>| jobs.iter().filter_map(|(_, id)| state.job(*id));
         let mut teams = state
             .queued_alike()
             .filter_map(|jobs| Some(&of(jobs).next()?.spec().namespace));
@@ -52,7 +52,7 @@ impl<'a> Lines<'a> {
             .queued_alike()
             .filter_map(|jobs| Some((jobs, first(jobs)?)));
         let firsts: Vec<_> = firsts
-            .filter(|(_, first)| pool.could_run(&Need::of_line(first)))
+            .filter(|(_, first)| pool.could_run(&PlacementNeeds::of_line(first)))
             .collect();
         for (_, first) in &firsts {
             let namespace = state.namespace(&first.spec().namespace);
@@ -63,7 +63,7 @@ impl<'a> Lines<'a> {
         let mut namespaces = BTreeMap::new();
         let lines = firsts.into_iter().map(|(jobs, first)| {
             let new = namespaces.len();
-            Line {
+            ShapeQueue {
                 jobs,
                 namespace: *namespaces.entry(&first.spec().namespace).or_insert(new),
                 offset: pool.urgency.offset(first),
@@ -94,7 +94,7 @@ impl<'a> Lines<'a> {
         quotas: &Quotas<'a>,
         places: &mut usize,
     ) -> Option<Vec<&'a Job>> {
-        let first = |line: &Line<'a>| line.head().map(|(priority, _)| priority);
+        let first = |line: &ShapeQueue<'a>| line.head().map(|(priority, _)| priority);
         let priority = self
             .lines
             .iter()
@@ -124,7 +124,7 @@ impl<'a> Lines<'a> {
             }
             let has_room = *line
                 .has_room
-                .get_or_insert_with(|| pool.has_room(&Need::of_line(job)));
+                .get_or_insert_with(|| pool.has_room(&PlacementNeeds::of_line(job)));
             if has_room {
                 *places -= 1;
                 taken[line.namespace] += 1;
@@ -146,9 +146,9 @@ impl<'a> Lines<'a> {
     }
 }
 
-impl Line<'_> {
+impl ShapeQueue<'_> {
     /// Its next job, with the priority that it has among all namespaces.
-    fn head(&self) -> Option<Queued> {
+    fn head(&self) -> Option<QueueKey> {
         let (Reverse(priority), id) = self.next?;
         Some((Reverse(priority.saturating_sub(self.offset)), id))
     }

@@ -4,17 +4,17 @@ use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use prism_state::{Job, Room, State};
+use prism_state::{Job, QuotaHeadroom, State};
 use prism_types::{JobId, Name, Resources};
 
 /// Who is served first within a quota is greater: the more urgent, then who has been without a place for longer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct QuotaRank {
     priority: i32,
     ticket: Reverse<u64>,
 }
 
-impl Rank {
+impl QuotaRank {
     fn of(job: &Job) -> Self {
         let ticket = match job.lanes_total() {
             0 => job.seen().ticket(),
@@ -28,18 +28,18 @@ impl Rank {
 }
 
 /// One namespace with a limit.
-struct Left {
-    room: Room,
+struct QuotaBalance {
+    room: QuotaHeadroom,
     /// What is left when each job of the round that has nothing yet gets its first lane.
-    promised: Room,
+    promised: QuotaHeadroom,
     /// The last in rank of those.
-    last_promised: Option<Rank>,
+    last_promised: Option<QuotaRank>,
     /// More is in use than allowed: what runs goes on, and nothing follows it.
     exceeded: bool,
     /// What there is once its tasks have ended; reckoned when a job is held back.
-    without_tasks: Option<Room>,
+    without_tasks: Option<QuotaHeadroom>,
     /// The first in rank of the jobs that only the quota keeps from having anything until then.
-    waits: Option<(Rank, JobId)>,
+    waits: Option<(QuotaRank, JobId)>,
     /// Of the jobs that run and would run more but for the quota: the highest priority, and the fewest lanes of that.
     short: Option<(i32, Reverse<u32>)>,
     /// An instance waits so; as on a node, it goes before all tasks.
@@ -47,14 +47,14 @@ struct Left {
 }
 
 /// Shared by everything that a round plans.
-pub(crate) struct Quotas<'a>(RefCell<BTreeMap<&'a Name, Left>>);
+pub(crate) struct Quotas<'a>(RefCell<BTreeMap<&'a Name, QuotaBalance>>);
 
 impl<'a> Quotas<'a> {
     pub fn new(state: &'a State) -> Self {
         let limited = state.namespaces().filter(|(r, _)| !r.quota.is_unlimited());
         let left = limited.map(|(record, used)| {
             let room = record.quota.room(&used);
-            let left = Left {
+            let left = QuotaBalance {
                 room,
                 promised: room,
                 last_promised: None,
@@ -121,8 +121,8 @@ impl<'a> Quotas<'a> {
         let Some(left) = left.get_mut(&spec.namespace) else {
             return false;
         };
-        let first = |room: &Room| room.lanes(job.each(), 1) > 0;
-        let rank = Rank::of(job);
+        let first = |room: &QuotaHeadroom| room.lanes(job.each(), 1) > 0;
+        let rank = QuotaRank::of(job);
         let goes_before = left.last_promised.is_some_and(|last| rank > last);
         let has_room = first(&left.room) && (goes_before || first(&left.promised));
         let back = job.lanes_total() == 0 && !has_room;
@@ -141,7 +141,7 @@ impl<'a> Quotas<'a> {
             && job.lanes_total() == 0
         {
             left.promised.take(job.each(), 1);
-            let rank = Rank::of(job);
+            let rank = QuotaRank::of(job);
             left.last_promised = Some(left.last_promised.map_or(rank, |last| last.min(rank)));
         }
     }
@@ -175,12 +175,12 @@ impl<'a> Quotas<'a> {
     pub fn kept_for(&self, job: &Job) -> Option<JobId> {
         let left = self.0.borrow();
         let (rank, id) = left.get(&job.spec().namespace)?.waits?;
-        (rank > Rank::of(job)).then_some(id)
+        (rank > QuotaRank::of(job)).then_some(id)
     }
 }
 
 /// What a namespace's quota leaves beside its instances.
-fn room_without_tasks(state: &State, namespace: &Name) -> Option<Room> {
+fn room_without_tasks(state: &State, namespace: &Name) -> Option<QuotaHeadroom> {
     let mut used = state.usage(namespace);
     used.instances = 0;
     for node in state.nodes() {

@@ -6,8 +6,8 @@ use std::cmp::Reverse;
 use prism_state::{Job, State};
 use prism_types::{JobId, NodeId, TaskState};
 
-use crate::pool::{Need, Pool, Slot};
-use crate::share::Share;
+use crate::pool::{CandidateNode, PlacementNeeds, Pool};
+use crate::share::JobAllocation;
 
 /// Tasks of others that wait on the nodes that a job has claimed, or where it awaits an end.
 pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec<(JobId, NodeId)> {
@@ -15,10 +15,10 @@ pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec
         .slots
         .iter()
         .filter(|s| s.claimed.or(s.awaited_by) == Some(claimant));
-    let waits = |slot: &Slot<'_>, job: &Job, lanes: u32| {
+    let waits = |slot: &CandidateNode<'_>, job: &Job, lanes: u32| {
         job.id() != claimant && job.placed_on(slot.node.record().no) > lanes
     };
-    let of = |slot: &Slot<'_>| {
+    let of = |slot: &CandidateNode<'_>| {
         let jobs = slot.node.lanes().iter();
         let jobs = jobs.filter_map(|(id, lanes)| Some((state.job(*id)?, *lanes)));
         let waiting = jobs.filter(|(job, lanes)| waits(slot, job, *lanes));
@@ -30,7 +30,7 @@ pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec
 
 /// Nodes where tasks of a job wait although it has come to be left out there.
 pub(crate) fn left_out(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId, NodeId)> {
-    let need = Need::of(state, job);
+    let need = PlacementNeeds::of(state, job);
     let is_out = |(_, node): &(JobId, NodeId)| {
         let slot = slot_of(state, pool, *node).map(|slot| &pool.slots[slot]);
         slot.is_some_and(|slot| {
@@ -42,7 +42,11 @@ pub(crate) fn left_out(state: &State, pool: &Pool<'_>, job: &Job) -> Vec<(JobId,
 }
 
 /// Nodes where most tasks of a job wait, as many as fill the room that this round has kept for them.
-pub(crate) fn for_room(state: &State, pool: &Pool<'_>, share: &Share<'_>) -> Vec<(JobId, NodeId)> {
+pub(crate) fn for_room(
+    state: &State,
+    pool: &Pool<'_>,
+    share: &JobAllocation<'_>,
+) -> Vec<(JobId, NodeId)> {
     let mut lacks = share.reserved;
     if lacks == 0 {
         return Vec::new();

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use prism_state::{Job, Placement, State};
 use prism_types::Resources;
 
-use crate::pool::{Need, Pool};
+use crate::pool::{PlacementNeeds, Pool};
 use crate::quota::Quotas;
 
-pub(crate) struct Share<'a> {
+pub(crate) struct JobAllocation<'a> {
     pub job: &'a Job,
-    need: Need<'a>,
+    need: PlacementNeeds<'a>,
     quotas: &'a Quotas<'a>,
     ready: Box<dyn Iterator<Item = u32> + 'a>,
     /// Tasks that failed where there was room for them: other nodes come first.
@@ -29,11 +29,11 @@ pub(crate) struct Share<'a> {
     given: BTreeMap<usize, (u32, Vec<u32>)>,
 }
 
-impl<'a> Share<'a> {
+impl<'a> JobAllocation<'a> {
     pub fn new(state: &State, job: &'a Job, quotas: &'a Quotas<'a>, stranded: u32) -> Self {
         Self {
             job,
-            need: Need::of(state, job),
+            need: PlacementNeeds::of(state, job),
             quotas,
             ready: Box::new(job.ready().flatten()),
             aside: Vec::new(),
@@ -46,7 +46,7 @@ impl<'a> Share<'a> {
         }
     }
 
-    pub fn need(&self) -> Need<'a> {
+    pub fn need(&self) -> PlacementNeeds<'a> {
         self.need
     }
 

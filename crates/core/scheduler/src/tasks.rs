@@ -6,11 +6,11 @@ use prism_state::{Placement, State};
 use prism_types::{JobId, NodeId};
 
 use crate::claims::claim;
-use crate::fair::{self, Turns};
+use crate::fair::{self, FairQueue};
 use crate::pool::Pool;
-use crate::queue::Lines;
+use crate::queue::ShapeQueues;
 use crate::quota::Quotas;
-use crate::share::Share;
+use crate::share::JobAllocation;
 use crate::{Config, recalls};
 
 pub(crate) fn plan<'a>(
@@ -22,13 +22,14 @@ pub(crate) fn plan<'a>(
     let (mut placements, mut recalls) = (Vec::new(), Vec::new());
     let mut left = config.tasks_max;
     let mut places = config.jobs_max;
-    let mut lines = Lines::new(state, pool);
+    let mut lines = ShapeQueues::new(state, pool);
     while left > 0 && places > 0 {
         let Some(class) = lines.next_class(pool, quotas, &mut places) else {
             break;
         };
-        let share = |job| Share::new(state, job, quotas, recalls::stranded(state, pool, job));
-        let mut class: Vec<Share<'a>> = class.into_iter().map(share).collect();
+        let share =
+            |job| JobAllocation::new(state, job, quotas, recalls::stranded(state, pool, job));
+        let mut class: Vec<JobAllocation<'a>> = class.into_iter().map(share).collect();
         plan_class(state, pool, quotas, &mut class, &mut left);
         for share in class {
             recalls.extend(recalls::for_claims(state, pool, share.job.id()));
@@ -50,11 +51,11 @@ fn plan_class<'a>(
     state: &'a State,
     pool: &mut Pool<'a>,
     quotas: &Quotas<'_>,
-    class: &mut [Share<'a>],
+    class: &mut [JobAllocation<'a>],
     left: &mut u32,
 ) {
     let parts = fair::parts(state, pool, class);
-    let mut turns = Turns::new(state, pool, class);
+    let mut turns = FairQueue::new(state, pool, class);
     let mut order = Vec::with_capacity(class.len());
     while let Some(n) = turns.next() {
         let share = &mut class[n];
@@ -86,7 +87,7 @@ fn plan_class<'a>(
 }
 
 /// Gives a job more lanes. What failed on a node goes to another if there is room.
-fn widen(pool: &mut Pool<'_>, share: &mut Share<'_>, most: u32, left: &mut u32) {
+fn widen(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, most: u32, left: &mut u32) {
     let before = share.lanes;
     widen_once(pool, share, most, left);
     if share.has_aside() {
@@ -96,7 +97,7 @@ fn widen(pool: &mut Pool<'_>, share: &mut Share<'_>, most: u32, left: &mut u32) 
     }
 }
 
-fn widen_once(pool: &mut Pool<'_>, share: &mut Share<'_>, most: u32, left: &mut u32) {
+fn widen_once(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, most: u32, left: &mut u32) {
     let mut more = most.min(share.wants()).min(*left);
     if more == 0 {
         return;
@@ -121,7 +122,7 @@ fn widen_once(pool: &mut Pool<'_>, share: &mut Share<'_>, most: u32, left: &mut 
 
 /// Tasks that wait on nodes save the round trip when one ends. Never more than half of a lane's part of what is left, so
 /// that the last tasks are spread evenly.
-fn send_ahead(pool: &mut Pool<'_>, share: &mut Share<'_>, left: &mut u32) {
+fn send_ahead(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, left: &mut u32) {
     let lanes_all = share.lanes.max(1);
     let ready = share.left;
     for (slot, lanes) in share.slots(pool) {

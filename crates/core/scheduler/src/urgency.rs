@@ -8,9 +8,9 @@ use prism_types::Name;
 
 /// By how much the priorities of each namespace are lowered in a round.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Urgency<'a>(BTreeMap<&'a Name, i32>);
+pub(crate) struct PriorityOffsets<'a>(BTreeMap<&'a Name, i32>);
 
-impl<'a> Urgency<'a> {
+impl<'a> PriorityOffsets<'a> {
     /// Notes a job that waits, and could run.
     pub fn add(&mut self, job: &'a Job) {
         let spec = job.spec();

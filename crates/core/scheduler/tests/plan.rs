@@ -135,8 +135,8 @@ fn nodes_are_filtered_and_the_best_is_chosen() {
         .nodes
         .iter()
         .map(|n| match &n.verdict {
-            Verdict::Dropped(why) => why.message.clone(),
-            Verdict::Fits(score) => format!("{:.2}", score.total()),
+            NodeFit::Dropped(why) => why.message.clone(),
+            NodeFit::Fits(score) => format!("{:.2}", score.total()),
         })
         .collect();
     assert_eq!(

@@ -5,7 +5,7 @@ use prism_types::JobId;
 use crate::expand::{InlineFile, TaskCommand, filled, of_its_share};
 use crate::job::{FileSpec, JobSpec};
 use crate::placeholder::{fill, names};
-use crate::search::Chosen;
+use crate::search::ChosenPoint;
 use crate::shell_line;
 use crate::sweep::{Runner, SweepWork};
 use crate::values::{Values, get, object, plain, values};
@@ -27,7 +27,7 @@ impl JobSpec {
         sweep: &'a SweepWork,
         job: JobId,
         index: u32,
-        chosen: Option<&Chosen>,
+        chosen: Option<&ChosenPoint>,
     ) -> Option<TaskCommand<'a>> {
         if sweep.is_aggregate(index) {
             let aggregate = sweep.aggregate.as_ref()?;

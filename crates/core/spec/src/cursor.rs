@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use prism_types::{Millis, Name, nearest, parse_duration};
 
-use crate::error::{Place, SpecError, Spot, quoted};
+use crate::error::{FieldLocation, SpecError, TextPosition, quoted};
 use crate::limits;
 use crate::tree::{Entry, Node, Value};
 
@@ -18,11 +18,11 @@ pub(crate) struct Cursor<'p> {
     pub(crate) request: bool,
     node: &'p Node<'p>,
     parent: Option<&'p Cursor<'p>>,
-    step: Step<'p>,
+    step: PathSegment<'p>,
 }
 
 #[derive(Clone, Copy)]
-enum Step<'p> {
+enum PathSegment<'p> {
     Root,
     Key(&'p str),
     Index(usize),
@@ -32,17 +32,18 @@ impl Display for Cursor<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(parent) = self.parent {
             parent.fmt(f)?;
-            if matches!(self.step, Step::Key(_)) && !matches!(parent.step, Step::Root) {
+            if matches!(self.step, PathSegment::Key(_)) && !matches!(parent.step, PathSegment::Root)
+            {
                 f.write_str(".")?;
             }
         }
         match self.step {
-            Step::Root => Ok(()),
-            Step::Key(key) if key.chars().count() > 64 => {
+            PathSegment::Root => Ok(()),
+            PathSegment::Key(key) if key.chars().count() > 64 => {
                 write!(f, "{}…", key.chars().take(64).collect::<String>())
             }
-            Step::Key(key) => f.write_str(key),
-            Step::Index(i) => write!(f, "[{i}]"),
+            PathSegment::Key(key) => f.write_str(key),
+            PathSegment::Index(i) => write!(f, "[{i}]"),
         }
     }
 }
@@ -85,11 +86,11 @@ impl<'p> Cursor<'p> {
             request,
             node,
             parent: None,
-            step: Step::Root,
+            step: PathSegment::Root,
         }
     }
 
-    fn child(&'p self, step: Step<'p>, node: &'p Node<'p>) -> Self {
+    fn child(&'p self, step: PathSegment<'p>, node: &'p Node<'p>) -> Self {
         Self {
             file: self.file,
             request: self.request,
@@ -100,8 +101,8 @@ impl<'p> Cursor<'p> {
     }
 
     /// Where this is, kept for errors that are found later.
-    pub(crate) fn spot(&self) -> Spot {
-        Spot {
+    pub(crate) fn spot(&self) -> FieldLocation {
+        FieldLocation {
             file: self.file.into(),
             place: self.node.at,
             field: self.to_string(),
@@ -114,7 +115,7 @@ impl<'p> Cursor<'p> {
     }
 
     /// An error at a field's name.
-    fn error_at(&self, at: Place, message: String) -> SpecError {
+    fn error_at(&self, at: TextPosition, message: String) -> SpecError {
         SpecError::new(self.file, at, self.to_string(), message)
     }
 
@@ -167,7 +168,7 @@ impl<'p> Cursor<'p> {
 
     /// The cursor of an entry of this table.
     pub(crate) fn enter(&'p self, entry: &'p Entry<'p>) -> Cursor<'p> {
-        self.child(Step::Key(&entry.key), &entry.node)
+        self.child(PathSegment::Key(&entry.key), &entry.node)
     }
 
     /// A field of this table, if it is there and not null.
@@ -232,7 +233,7 @@ impl<'p> Cursor<'p> {
         if items.len() > most {
             return Err(self.too_many(items.len(), most));
         }
-        let enter = move |(i, node)| self.child(Step::Index(i), node);
+        let enter = move |(i, node)| self.child(PathSegment::Index(i), node);
         Ok(items.iter().enumerate().map(enter))
     }
 
@@ -282,7 +283,7 @@ impl<'p> Cursor<'p> {
             n if n > most => return Err(self.too_many(n, most)),
             _ => {}
         }
-        let mut enter = |i, node: &Node<'_>| take(&self.child(Step::Index(i), node));
+        let mut enter = |i, node: &Node<'_>| take(&self.child(PathSegment::Index(i), node));
         match &self.node.value {
             Value::Rows(rows) => rows.each(enter),
             Value::List(items) => items.iter().enumerate().try_for_each(|(i, n)| enter(i, n)),

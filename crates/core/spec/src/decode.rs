@@ -18,23 +18,23 @@ mod workload;
 use prism_types::nearest;
 
 use crate::cursor::Cursor;
-use crate::draft::Draft;
+use crate::draft::UnresolvedJob;
 use crate::error::{SpecError, quoted};
 use crate::sandbox::SandboxSpec;
 
 pub(crate) use workload::workload;
 
 /// What a document turned out to be.
-pub(crate) enum Decoded {
-    Job(Draft),
-    Sweep(Draft),
+pub(crate) enum DecodedSpec {
+    Job(UnresolvedJob),
+    Sweep(UnresolvedJob),
     Sandbox(SandboxSpec),
 }
 
 const NOUNS: [&str; 3] = ["job", "sweep", "sandbox"];
 
 /// Reads a whole document, whose top-level field says what it is.
-pub(crate) fn document(top: &Cursor<'_>) -> Result<Decoded, SpecError> {
+pub(crate) fn document(top: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
     let entries = top.entries("a table with a top-level job:, sweep: or sandbox: key")?;
     let has = |key: &str| entries.iter().any(|e| e.key == key);
     if has("workload") {
@@ -46,9 +46,9 @@ pub(crate) fn document(top: &Cursor<'_>) -> Result<Decoded, SpecError> {
         );
     }
     match NOUNS.map(has) {
-        [true, false, false] => job::job(top).map(Decoded::Job),
-        [false, true, false] => sweep::sweep(top).map(Decoded::Sweep),
-        [false, false, true] => sandbox::sandbox(top, None).map(Decoded::Sandbox),
+        [true, false, false] => job::job(top).map(DecodedSpec::Job),
+        [false, true, false] => sweep::sweep(top).map(DecodedSpec::Sweep),
+        [false, false, true] => sandbox::sandbox(top, None).map(DecodedSpec::Sandbox),
         [false, false, false] => {
             let near = entries
                 .iter()
@@ -66,12 +66,12 @@ pub(crate) fn document(top: &Cursor<'_>) -> Result<Decoded, SpecError> {
 }
 
 /// Reads a job of a request.
-pub(crate) fn job(top: &Cursor<'_>) -> Result<Draft, SpecError> {
+pub(crate) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     job::job(top)
 }
 
 /// Reads a sweep of a request.
-pub(crate) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
+pub(crate) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     sweep::sweep(top)
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::cursor::Cursor;
-use crate::decode::{self, Decoded};
-use crate::draft::{Draft, Submission, Wanted};
-use crate::error::{Place, SpecError};
+use crate::decode::{self, DecodedSpec};
+use crate::draft::{RequiredFile, Submission, UnresolvedJob};
+use crate::error::{SpecError, TextPosition};
 use crate::limits;
 use crate::sandbox::SandboxSpec;
 use crate::tree::{self, Language};
@@ -14,9 +14,9 @@ use crate::tree::{self, Language};
 #[derive(Debug)]
 pub enum Document {
     /// `job:`
-    Job(Draft),
+    Job(UnresolvedJob),
     /// `sweep:`
-    Sweep(Draft),
+    Sweep(UnresolvedJob),
     /// `sandbox:`
     Sandbox(SandboxSpec),
 }
@@ -28,9 +28,9 @@ pub enum Document {
 /// When it cannot be read as its language, is too large or too deep, or breaks the schema; with line, column and field.
 pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
     Ok(match with_file(name, bytes, decode::document)? {
-        Decoded::Job(draft) => Document::Job(draft),
-        Decoded::Sweep(draft) => Document::Sweep(draft),
-        Decoded::Sandbox(spec) => Document::Sandbox(spec),
+        DecodedSpec::Job(draft) => Document::Job(draft),
+        DecodedSpec::Sweep(draft) => Document::Sweep(draft),
+        DecodedSpec::Sandbox(spec) => Document::Sandbox(spec),
     })
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn with_file<T>(
         );
         return Err(SpecError::new(
             name,
-            Place::default(),
+            TextPosition::default(),
             String::new(),
             message,
         ));
@@ -70,7 +70,7 @@ impl Document {
     }
 
     /// The job or sweep, if it is one.
-    pub fn draft(&self) -> Option<&Draft> {
+    pub fn draft(&self) -> Option<&UnresolvedJob> {
         match self {
             Self::Job(draft) | Self::Sweep(draft) => Some(draft),
             Self::Sandbox(_) => None,
@@ -78,8 +78,10 @@ impl Document {
     }
 
     /// The files that must be read before [`Document::resolve`], each once.
-    pub fn wanted_files(&self) -> Vec<Wanted> {
-        self.draft().map(Draft::wanted_files).unwrap_or_default()
+    pub fn wanted_files(&self) -> Vec<RequiredFile> {
+        self.draft()
+            .map(UnresolvedJob::wanted_files)
+            .unwrap_or_default()
     }
 
     /// Puts the files of a folder in the place of it, wherever `files` names it.
@@ -93,7 +95,7 @@ impl Document {
     /// Puts the contents in, by path: each wanted file's permission bits and bytes.
     ///
     /// # Errors
-    /// As [`Draft::resolve`], and when it is a sandbox, which has no files and is not submitted as work.
+    /// As [`UnresolvedJob::resolve`], and when it is a sandbox, which has no files and is not submitted as work.
     pub fn resolve(
         self,
         contents: BTreeMap<String, (u32, Vec<u8>)>,
@@ -102,7 +104,7 @@ impl Document {
             Self::Job(draft) | Self::Sweep(draft) => draft.resolve(contents),
             Self::Sandbox(_) => Err(SpecError::new(
                 "spec",
-                Place::default(),
+                TextPosition::default(),
                 "sandbox".to_owned(),
                 "expected a job or sweep; create a sandbox with `prismctl sandbox create`",
             )),

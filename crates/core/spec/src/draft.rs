@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_types::Name;
 
 use crate::contents::{Store, map_lines};
-use crate::error::{SpecError, Spot, quoted};
+use crate::error::{FieldLocation, SpecError, quoted};
 use crate::job::{FileSpec, JobSpec, TaskSpec, Work};
 use crate::lines::Lines;
 use crate::sweep::{Aggregate, Dimension, Runner, SweepWork};
@@ -23,12 +23,12 @@ pub struct Submission {
     /// The contents, by SHA-256 in hexadecimal.
     pub blobs: BTreeMap<String, Arc<[u8]>>,
     /// What is still to be read on the machine that submits it.
-    pub local: crate::Local,
+    pub local: crate::LocalInputs,
 }
 
 /// A file that a spec names, for the caller to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RequiredFile {
     /// Relative path beneath the spec's own directory, without `..`; links must not lead out of it.
     pub path: String,
     /// The field that names it, for errors.
@@ -39,9 +39,9 @@ pub struct Wanted {
 
 /// A job or sweep as it was written: checked, but its files are not read yet.
 #[derive(Debug)]
-pub struct Draft {
+pub struct UnresolvedJob {
     pub(crate) spec: JobSpec,
-    pub(crate) local: crate::Local,
+    pub(crate) local: crate::LocalInputs,
     pub(crate) files: Vec<FileDraft>,
     pub(crate) program: Program,
     pub(crate) work: WorkDraft,
@@ -75,7 +75,7 @@ pub(crate) struct SweepDraft {
     pub(crate) aggregate: Option<Program>,
     /// Without runners and aggregate.
     pub(crate) work: SweepWork,
-    pub(crate) at: Spot,
+    pub(crate) at: FieldLocation,
 }
 
 /// Something that can be run: a command, a script, or both.
@@ -84,7 +84,7 @@ pub(crate) struct Program {
     pub(crate) command: Option<Vec<String>>,
     pub(crate) script: Option<FileDraft>,
     pub(crate) files: Vec<FileDraft>,
-    pub(crate) at: Spot,
+    pub(crate) at: FieldLocation,
 }
 
 #[derive(Debug)]
@@ -93,7 +93,7 @@ pub(crate) struct FileDraft {
     pub(crate) mode: Option<u32>,
     /// `None`: to be read by the caller.
     pub(crate) content: Option<Vec<u8>>,
-    pub(crate) at: Spot,
+    pub(crate) at: FieldLocation,
 }
 
 impl Program {
@@ -106,9 +106,9 @@ impl Program {
     }
 }
 
-impl Draft {
-    /// The files that must be read before [`Draft::resolve`], each once.
-    pub fn wanted_files(&self) -> Vec<Wanted> {
+impl UnresolvedJob {
+    /// The files that must be read before [`UnresolvedJob::resolve`], each once.
+    pub fn wanted_files(&self) -> Vec<RequiredFile> {
         let mut named: Vec<(&FileDraft, u64)> = Vec::new();
         let mut add = |file| named.push((file, limits::CONTENTS_MAX));
         self.program
@@ -126,7 +126,7 @@ impl Draft {
         named
             .into_iter()
             .filter(|(file, _)| file.content.is_none() && seen.insert(&file.path))
-            .map(|(file, max_bytes)| Wanted {
+            .map(|(file, max_bytes)| RequiredFile {
                 path: file.path.clone(),
                 field: file.at.field.clone(),
                 max_bytes,
@@ -265,7 +265,11 @@ fn sweep(
     Ok(work)
 }
 
-fn check_placeholders(command: &[String], work: &SweepWork, at: &Spot) -> Result<(), SpecError> {
+fn check_placeholders(
+    command: &[String],
+    work: &SweepWork,
+    at: &FieldLocation,
+) -> Result<(), SpecError> {
     let parameters = work.parameters();
     let names: Vec<&str> = parameters.iter().map(String::as_str).collect();
     let optional = work
@@ -292,7 +296,7 @@ fn check_placeholders(command: &[String], work: &SweepWork, at: &Spot) -> Result
 /// Refuses a command that would be too long for any program once values were put in.
 fn fits(
     command: &[String],
-    at: &Spot,
+    at: &FieldLocation,
     value: impl Fn(&str) -> Option<usize>,
 ) -> Result<(), SpecError> {
     let all = command
@@ -313,7 +317,7 @@ fn own_names(
     shared: &[FileSpec],
     own: &[FileSpec],
     taken: &str,
-    at: &Spot,
+    at: &FieldLocation,
 ) -> Result<(), SpecError> {
     let mut all = shared.iter().chain(own);
     if all.any(|f| f.path == taken || f.path.starts_with(&format!("{taken}/"))) {
@@ -326,7 +330,7 @@ fn own_names(
 
 /// Refuses two files of one path in one list, and a file where another one needs a directory. A program's own file may
 /// take the place of a shared one.
-fn no_overlaps(shared: &[FileSpec], own: &[FileSpec], at: &Spot) -> Result<(), SpecError> {
+fn no_overlaps(shared: &[FileSpec], own: &[FileSpec], at: &FieldLocation) -> Result<(), SpecError> {
     for list in [shared, own] {
         let mut seen = BTreeSet::new();
         if let Some(twice) = list.iter().find(|f| !seen.insert(&f.path)) {

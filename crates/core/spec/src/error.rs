@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 /// A place in a text: line and column, from 1. Line 0 means the text as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct TextPosition {
     /// Line, from 1.
     pub line: u32,
     /// Column in characters, from 1.
     pub column: u32,
 }
 
-impl Place {
+impl TextPosition {
     pub(crate) fn new(line: usize, column: usize) -> Self {
         Self {
             line: u32::try_from(line).unwrap_or(u32::MAX),
@@ -48,7 +48,7 @@ pub struct SpecError {
     /// The file as the caller named it, or `request` for a request body.
     pub file: String,
     /// Where in it.
-    pub place: Place,
+    pub place: TextPosition,
     /// Path of the field, such as `tasks[3].env`; empty for the whole document.
     pub field: String,
     /// What is wrong, and what was expected.
@@ -58,7 +58,12 @@ pub struct SpecError {
 }
 
 impl SpecError {
-    pub(crate) fn new(file: &str, place: Place, field: String, message: impl Into<String>) -> Self {
+    pub(crate) fn new(
+        file: &str,
+        place: TextPosition,
+        field: String,
+        message: impl Into<String>,
+    ) -> Self {
         Self {
             file: file.to_owned(),
             place,
@@ -76,13 +81,13 @@ impl SpecError {
 
 /// Where a value was, for errors that are found after its document is gone.
 #[derive(Clone, Debug)]
-pub(crate) struct Spot {
+pub(crate) struct FieldLocation {
     pub(crate) file: Arc<str>,
-    pub(crate) place: Place,
+    pub(crate) place: TextPosition,
     pub(crate) field: String,
 }
 
-impl Spot {
+impl FieldLocation {
     pub(crate) fn error(&self, message: impl Into<String>) -> SpecError {
         SpecError::new(&self.file, self.place, self.field.clone(), message)
     }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::job::{FileSpec, JobSpec, Work};
 use crate::placeholder::fill;
 use crate::points::Point;
-use crate::search::Chosen;
+use crate::search::ChosenPoint;
 use crate::shell_line;
 
 /// The working directory of every task.
@@ -64,7 +64,7 @@ impl JobSpec {
         index: u32,
         job: JobId,
         attempt: u32,
-        chosen: Option<&Chosen>,
+        chosen: Option<&ChosenPoint>,
     ) -> Option<TaskCommand<'_>> {
         let mut task = match &self.work {
             Work::Array { command, count } => {

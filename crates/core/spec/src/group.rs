@@ -32,7 +32,7 @@ pub struct GroupHistory {
 
 /// What became of the jobs of one name in a group.
 #[derive(Default)]
-struct Named {
+struct NameHistory {
     /// Failures before the last try, less those that came since.
     failed: u32,
     /// Failures after it.
@@ -55,7 +55,7 @@ impl GroupHistory {
         let is_new = |job: &GroupMember<'_>| self.ran.is_none_or(|ran| job.id > ran);
         let some_new = group.iter().any(is_new);
 
-        let mut names: BTreeMap<&str, Named> = BTreeMap::new();
+        let mut names: BTreeMap<&str, NameHistory> = BTreeMap::new();
         for job in group.iter().filter(|job| is_new(job)) {
             let named = names.entry(job.name).or_default();
             let after = tries_after(job);

@@ -45,8 +45,8 @@ pub use beam::variable as parameter_variable;
 pub use best::BestRef;
 pub use contents::items_of;
 pub use document::{Document, parse_file};
-pub use draft::{Draft, Submission, Wanted};
-pub use error::{Place, SpecCause, SpecError};
+pub use draft::{RequiredFile, Submission, UnresolvedJob};
+pub use error::{SpecCause, SpecError, TextPosition};
 pub use expand::{
     InlineFile, TASK_DIR, TASK_PATH, TaskCommand, of_its_share, point_json, working_directory,
 };
@@ -60,16 +60,16 @@ pub use job::{
 };
 pub use lines::Lines;
 pub use output::{
-    Last, METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, is_json, last_beside_text,
+    METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, is_json, last_beside_text,
     last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
     object_beside_text, with_last_measured, with_metric,
 };
-pub use pieces::{BATCH_BYTES, BATCH_PIECES, Piece};
+pub use pieces::{BATCH_BYTES, BATCH_PIECES, ContentRange};
 pub use placeholder::names as placeholders;
 pub use points::Point;
 pub use project::{
-    Local, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project, TreeSpec, is_beneath,
-    is_digest,
+    LocalInputs, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project, TreeSpec,
+    is_beneath, is_digest,
 };
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_spread};
@@ -77,7 +77,8 @@ pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
 pub use script::is_of_windows;
 pub use search::{
-    Chooser, Chosen, Condition, ExtendError, Hyperband, Keep, Method, Plan, Population, SpecChange,
+    ChosenPoint, Condition, ExtendError, ExtendPolicy, Hyperband, Method, Plan, PointChooser,
+    Population, SpecChange,
 };
 pub use stdin::LARGE_INPUT;
 pub use sweep::{

@@ -12,7 +12,7 @@ pub const BATCH_PIECES: usize = 256;
 /// A part of a content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Piece {
+pub struct ContentRange {
     /// Of the whole.
     pub sha256: String,
     /// Of the whole.
@@ -23,7 +23,7 @@ pub struct Piece {
     pub length: u64,
 }
 
-impl Piece {
+impl ContentRange {
     /// All of a content from an offset on.
     pub fn rest(sha256: &str, size: u64, offset: u64) -> Self {
         let offset = offset.min(size);

@@ -6,13 +6,13 @@ use prism_types::nearest;
 pub(crate) const SWEEP_WORDS: [&str; 3] = ["index", "runner", crate::beam::ARGS];
 
 /// One piece of a text.
-pub(crate) enum Piece<'a> {
+pub(crate) enum TemplatePart<'a> {
     Text(&'a str),
     Name(&'a str),
     Escaped(&'a str),
 }
 
-pub(crate) fn pieces(text: &str) -> impl Iterator<Item = Piece<'_>> {
+pub(crate) fn pieces(text: &str) -> impl Iterator<Item = TemplatePart<'_>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         let rest = text.get(at..).filter(|r| !r.is_empty())?;
@@ -37,17 +37,17 @@ pub(crate) fn pieces(text: &str) -> impl Iterator<Item = Piece<'_>> {
             }
             if open > 0 {
                 at += open;
-                return Some(Piece::Text(&rest[..open]));
+                return Some(TemplatePart::Text(&rest[..open]));
             }
             at += length;
             return Some(if escaped {
-                Piece::Escaped(name)
+                TemplatePart::Escaped(name)
             } else {
-                Piece::Name(name)
+                TemplatePart::Name(name)
             });
         }
         at = text.len();
-        Some(Piece::Text(rest))
+        Some(TemplatePart::Text(rest))
     })
 }
 
@@ -75,8 +75,8 @@ pub(crate) fn is_word(name: &str) -> bool {
 /// The names in braces that a text has.
 pub fn names(text: &str) -> impl Iterator<Item = &str> {
     pieces(text).filter_map(|piece| match piece {
-        Piece::Name(name) => Some(name),
-        Piece::Text(_) | Piece::Escaped(_) => None,
+        TemplatePart::Name(name) => Some(name),
+        TemplatePart::Text(_) | TemplatePart::Escaped(_) => None,
     })
 }
 
@@ -88,15 +88,15 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
     let mut out = String::with_capacity(text.len());
     for piece in pieces(text) {
         match piece {
-            Piece::Text(text) => out.push_str(text),
-            Piece::Name(name) => match value(name) {
+            TemplatePart::Text(text) => out.push_str(text),
+            TemplatePart::Name(name) => match value(name) {
                 Some(value) => out.push_str(&value),
                 None => out.extend(["{", name, "}"]),
             },
-            Piece::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
+            TemplatePart::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
                 out.extend(["{", name, "}"]);
             }
-            Piece::Escaped(name) => out.extend(["{{", name, "}}"]),
+            TemplatePart::Escaped(name) => out.extend(["{{", name, "}}"]),
         }
     }
     out
@@ -105,9 +105,9 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
 /// Bytes of a text after values of these lengths were put in.
 pub(crate) fn length(text: &str, value: impl Fn(&str) -> Option<usize>) -> usize {
     let lengths = pieces(text).map(|piece| match piece {
-        Piece::Text(text) => text.len(),
-        Piece::Name(name) => value(name).unwrap_or(name.len() + 2),
-        Piece::Escaped(name) => name.len() + 4,
+        TemplatePart::Text(text) => text.len(),
+        TemplatePart::Name(name) => value(name).unwrap_or(name.len() + 2),
+        TemplatePart::Escaped(name) => name.len() + 4,
     });
     lengths.sum()
 }

@@ -55,7 +55,7 @@ pub struct Outputs {
 
 /// What a file names on the machine that submits it; the client makes trees or volumes of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Local {
+pub struct LocalInputs {
     /// `project`
     pub project: Option<String>,
     /// `python`

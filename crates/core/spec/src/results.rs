@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::values::{fields, plain};
-use crate::{Chosen, SweepWork};
+use crate::{ChosenPoint, SweepWork};
 
 /// One beam and what became of it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,7 +28,7 @@ pub struct BeamRow {
 
 impl SweepWork {
     /// A beam of which nothing is known yet; `None` for another task. In a search that learns its point is empty until one is `chosen`.
-    pub fn row(&self, index: u32, chosen: Option<&Chosen>) -> Option<BeamRow> {
+    pub fn row(&self, index: u32, chosen: Option<&ChosenPoint>) -> Option<BeamRow> {
         let (_, runner) = self.beam(index)?;
         let point = chosen.map(|c| c.point.to_string()).or_else(|| {
             self.seeded_point(index)

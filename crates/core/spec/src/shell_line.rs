@@ -7,8 +7,8 @@ mod inner;
 mod place;
 mod role;
 
-use crate::placeholder::{Piece, is_word, pieces};
-use place::Place;
+use crate::placeholder::{TemplatePart, is_word, pieces};
+use place::ShellWriter;
 
 /// Each word of a value in quotes where it needs some. JSON is one.
 fn words(value: &str) -> String {
@@ -91,26 +91,26 @@ pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<Stri
     if !text.contains('{') {
         return text.to_owned();
     }
-    if let [Piece::Name(name)] = pieces(text.trim()).collect::<Vec<_>>()[..] {
+    if let [TemplatePart::Name(name)] = pieces(text.trim()).collect::<Vec<_>>()[..] {
         return value(name).unwrap_or_else(|| text.to_owned());
     }
-    let mut place = Place::within(0);
+    let mut place = ShellWriter::within(0);
     let mut all = pieces(text).peekable();
     while let Some(piece) = all.next() {
         let next = match all.peek() {
-            Some(Piece::Text(text)) => text.chars().next(),
+            Some(TemplatePart::Text(text)) => text.chars().next(),
             _ => None,
         };
         match piece {
-            Piece::Text(text) => place.text(text),
-            Piece::Name(name) => match value(name) {
+            TemplatePart::Text(text) => place.text(text),
+            TemplatePart::Name(name) => match value(name) {
                 Some(value) => place.value(&value, next),
                 None => place.text(&format!("{{{name}}}")),
             },
-            Piece::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
+            TemplatePart::Escaped(name) if strict && is_word(name) || value(name).is_some() => {
                 place.text(&format!("{{{name}}}"));
             }
-            Piece::Escaped(name) => place.text(&format!("{{{{{name}}}}}")),
+            TemplatePart::Escaped(name) => place.text(&format!("{{{{{name}}}}}")),
         }
     }
     place.finish()

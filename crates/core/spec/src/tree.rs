@@ -6,16 +6,16 @@ mod yaml;
 
 use std::borrow::Cow;
 
-use crate::error::{Place, SpecError};
+use crate::error::{SpecError, TextPosition};
 use crate::limits;
 
-pub(crate) use json::{Long, Rows};
+pub(crate) use json::{LazyList, LongString};
 
 /// A value and where it starts.
 #[derive(Clone, Debug)]
 pub(crate) struct Node<'a> {
     pub(crate) value: Value<'a>,
-    pub(crate) at: Place,
+    pub(crate) at: TextPosition,
 }
 
 /// What a node is.
@@ -28,10 +28,10 @@ pub(crate) enum Value<'a> {
     Number(Cow<'a, str>),
     Text(Cow<'a, str>),
     /// A long text of JSON with escapes.
-    Long(Long<'a>),
+    Long(LongString<'a>),
     List(Vec<Node<'a>>),
     /// A long list of JSON, checked but not kept.
-    Rows(Rows<'a>),
+    Rows(LazyList<'a>),
     Table(Vec<Entry<'a>>),
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Value<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Entry<'a> {
     pub(crate) key: Cow<'a, str>,
-    pub(crate) key_at: Place,
+    pub(crate) key_at: TextPosition,
     pub(crate) node: Node<'a>,
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn text_of<'a>(name: &str, bytes: &'a [u8]) -> Result<&'a str, SpecEr
     let fail = |text: &str, byte, message: &str| {
         Err(SpecError::new(
             name,
-            Place::of(text, byte),
+            TextPosition::of(text, byte),
             String::new(),
             message,
         ))
@@ -169,10 +169,10 @@ pub(crate) fn read<'a>(
 }
 
 /// Why a text could not be read, and where.
-type Trouble = (Place, String);
+type SyntaxError = (TextPosition, String);
 
 /// Refuses a table with the same key twice. Sorts places only, so it is fast for large tables.
-fn no_repeats(entries: &[Entry<'_>]) -> Result<(), Trouble> {
+fn no_repeats(entries: &[Entry<'_>]) -> Result<(), SyntaxError> {
     let mut order: Vec<&Entry<'_>> = entries.iter().collect();
     order.sort_by(|a, b| a.key.cmp(&b.key).then(a.key_at.cmp(&b.key_at)));
     match order.windows(2).find(|pair| pair[0].key == pair[1].key) {

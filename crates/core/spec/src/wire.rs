@@ -9,8 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use crate::cursor::Cursor;
-use crate::draft::{Draft, Submission};
-use crate::error::{Place, SpecError};
+use crate::draft::{Submission, UnresolvedJob};
+use crate::error::{SpecError, TextPosition};
 use crate::job::{FileSpec, ImageRef, IsolationSpec, JobSpec, Work};
 use crate::sandbox::SandboxSpec;
 use crate::sweep::{Direction, EarlyStop, SweepWork};
@@ -38,7 +38,7 @@ pub fn parse_wire(kind: WireKind, body: impl AsRef<[u8]>) -> Result<Submission, 
     })?;
     // Its contents are copied next.
     drop(body);
-    Draft::resolve(draft, std::collections::BTreeMap::new())
+    UnresolvedJob::resolve(draft, std::collections::BTreeMap::new())
 }
 
 /// Reads the body of `POST /sandboxes`.
@@ -59,7 +59,7 @@ pub(crate) fn with_body<T>(
         let message = format!("{} bytes; a request can be at most {most} MiB", body.len());
         return Err(SpecError::new(
             NAME,
-            Place::default(),
+            TextPosition::default(),
             String::new(),
             message,
         ));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prism_spec::{
-    Document, Last, MetricScanner, WireKind, last_object, parse_file, parse_sandbox_wire,
+    Document, MetricScanner, TrailingObject, WireKind, last_object, parse_file, parse_sandbox_wire,
     parse_wire,
 };
 use prism_types::JobId;
@@ -108,7 +108,7 @@ proptest! {
         cut in any::<prop::sample::Index>(),
     ) {
         let text = format!("{before}\n{{\"n\": {n}}}\n{}", after.join("\n"));
-        let Last::Object(found) = last_object(text.as_bytes()) else {
+        let TrailingObject::Object(found) = last_object(text.as_bytes()) else {
             panic!("the line is there");
         };
         prop_assert_eq!(found.text, format!("{{\"n\":{n}}}"));

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use prism_spec::{
-    BeamRow, Columns, Dimension, JobSpec, Last, MetricScanner, Submission, WireKind, Work,
-    last_object, parse_file, point_json, row_json,
+    BeamRow, Columns, Dimension, JobSpec, MetricScanner, Submission, TrailingObject, WireKind,
+    Work, last_object, parse_file, point_json, row_json,
 };
 use prism_types::JobId;
 use serde_json::{Value, json};
@@ -284,8 +284,8 @@ fn scripts_run_by_their_kind() {
 
 fn last_json(output: &[u8]) -> Option<Value> {
     match last_object(output) {
-        Last::Object(found) => serde_json::from_str(&found.text).ok(),
-        Last::Broken(_) | Last::None => None,
+        TrailingObject::Object(found) => serde_json::from_str(&found.text).ok(),
+        TrailingObject::Broken(_) | TrailingObject::None => None,
     }
 }
 

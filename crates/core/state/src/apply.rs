@@ -11,10 +11,10 @@ use prism_types::{JobId, Name, NodeId, NodeNo, TaskState, TimeMs, TokenId};
 use crate::codec::encode_event;
 use crate::history::checksum;
 use crate::node_failures;
-use crate::state::{Index, Shape};
+use crate::state::{Index, TaskShape};
 use crate::{
-    BLOCK, Block, Cell, Change, Job, JobRecord, KeyRecord, MemberRecord, Node, NodeRecord, Phase,
-    Ranges, State, SweepRecord, TokenRecord, Usage,
+    BLOCK, Block, Cell, Change, DrainStage, Job, JobRecord, KeyRecord, MemberRecord, Node,
+    NodeRecord, Ranges, State, SweepRecord, TokenRecord, Usage,
 };
 
 // The `put_*` and `take_*` methods stay out of line. Inlined with their B-tree code, they make
@@ -192,7 +192,7 @@ impl State {
     #[inline(never)]
     fn put_node(&mut self, record: &Arc<NodeRecord>) {
         self.index.node_by_no.insert(record.no, record.id);
-        if record.drain.is_some_and(|d| d.phase != Phase::Done) {
+        if record.drain.is_some_and(|d| d.phase != DrainStage::Done) {
             self.index.draining.insert(record.id);
         } else {
             self.index.draining.remove(&record.id);
@@ -307,7 +307,7 @@ impl State {
         if waits == self.index.queue.contains(&entry) {
             return;
         }
-        let alike = self.index.queued_alike.entry(Shape::of(job));
+        let alike = self.index.queued_alike.entry(TaskShape::of(job));
         if waits {
             self.index.clock.turns += 1;
             job.seen.ticket = self.index.clock.turns;

@@ -7,7 +7,7 @@ use prism_types::{Name, Outcome, TokenId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::codec::{Corrupt, decode_event};
+use crate::codec::{CorruptRecord, decode_event};
 use crate::{Command, DenyTarget, HistoryRecord, MetaRecord, State, Subject};
 
 /// Who asks.
@@ -69,7 +69,7 @@ pub fn audit_digest(stored: &[u8]) -> [u8; 32] {
 
 /// What a look at the whole chain found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Checked {
+pub struct ChainCheck {
     /// Audit events that were looked at.
     pub events: u64,
     /// Numbers of the first and the last of them.
@@ -79,12 +79,12 @@ pub struct Checked {
     /// Digest of the last one: keep it elsewhere to find out later whether the whole log was replaced.
     pub head: [u8; 32],
     /// The first thing that does not hold.
-    pub broken: Option<Broken>,
+    pub broken: Option<ChainBreak>,
 }
 
 /// Where the chain does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub struct ChainBreak {
     /// Number of the event.
     pub seq: u64,
     /// In what way, for people.
@@ -95,7 +95,7 @@ pub struct Broken {
 #[derive(Clone, Debug)]
 pub struct AuditCheck {
     meta: MetaRecord,
-    found: Checked,
+    found: ChainCheck,
     next: u64,
     /// What the audit events before `events_first` that were not seen yet are to add up to.
     checksum: u64,
@@ -108,10 +108,10 @@ impl AuditCheck {
     pub fn new(meta: MetaRecord, history: &HistoryRecord) -> Self {
         Self {
             next: meta.events_first,
-            found: Checked {
+            found: ChainCheck {
                 removed: history.audit_removed,
                 head: meta.audit_head,
-                ..Checked::default()
+                ..ChainCheck::default()
             },
             meta,
             checksum: history.checksum,
@@ -123,7 +123,7 @@ impl AuditCheck {
     ///
     /// # Errors
     /// When it cannot be read at all.
-    pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), Corrupt> {
+    pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
         let event = decode_event(key, value)?;
         let is_older = event.seq < self.meta.events_first;
         if !is_older && event.seq != self.next || key != crate::event_key(event.seq).as_bytes() {
@@ -153,11 +153,11 @@ impl AuditCheck {
 
     fn broken(&mut self, seq: u64, why: &str) {
         let why = why.to_owned();
-        self.found.broken.get_or_insert(Broken { seq, why });
+        self.found.broken.get_or_insert(ChainBreak { seq, why });
     }
 
     /// What was found, held against what `meta` says of the end.
-    pub fn finish(mut self) -> Checked {
+    pub fn finish(mut self) -> ChainCheck {
         if self.next != self.meta.events_next {
             self.broken(self.next, "events at the end are missing");
         }

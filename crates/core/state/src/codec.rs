@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::legacy_records::LegacyRecord;
 use crate::{
-    Change, EventRecord, Finish, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
+    Change, EarlyFinish, EventRecord, HistoryRecord, MetaRecord, NamespaceRecord, NodeRecord,
     ResultRecord, Retention, StoredJob, TokenRecord, key,
 };
 
@@ -38,14 +38,14 @@ const THIRD: u8 = 3;
 
 /// A value in the store is not what it should be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Corrupt {
+pub struct CorruptRecord {
     /// Where.
     pub key: String,
     /// In what way.
     pub why: String,
 }
 
-impl fmt::Display for Corrupt {
+impl fmt::Display for CorruptRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -55,11 +55,11 @@ impl fmt::Display for Corrupt {
     }
 }
 
-impl std::error::Error for Corrupt {}
+impl std::error::Error for CorruptRecord {}
 
-pub(crate) fn corrupt(key: &[u8], why: impl fmt::Display) -> Corrupt {
+pub(crate) fn corrupt(key: &[u8], why: impl fmt::Display) -> CorruptRecord {
     let key: String = String::from_utf8_lossy(key).chars().take(300).collect();
-    Corrupt {
+    CorruptRecord {
         key,
         why: why.to_string(),
     }
@@ -90,7 +90,7 @@ fn pack_token(token: &TokenRecord) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, Corrupt> {
+pub(crate) fn unpack_token(key: &[u8], value: &[u8]) -> Result<TokenRecord, CorruptRecord> {
     match value.split_first() {
         Some((&THIRD, body)) => read(key, body),
         Some((&SECOND, body)) => read_with(key, body, |from| prism_types::without_last(from, 1)),
@@ -106,7 +106,7 @@ fn pack_node(node: &NodeRecord) -> Vec<u8> {
     pack_renewed(&node)
 }
 
-pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, Corrupt> {
+pub(crate) fn unpack_node(key: &[u8], value: &[u8]) -> Result<NodeRecord, CorruptRecord> {
     let mut node: NodeRecord = unpack_renewed(key, value)?;
     node.offers.take_labels(&mut node.labels);
     node.capacity.gpu = node.offers.gpus;
@@ -141,7 +141,7 @@ fn pack_spec(spec: &JobSpec) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn unpack_spec(key: &[u8], value: &[u8]) -> Result<JobSpec, Corrupt> {
+pub(crate) fn unpack_spec(key: &[u8], value: &[u8]) -> Result<JobSpec, CorruptRecord> {
     match value.split_first() {
         Some((form @ 1..=JobSpec::FORMS, body)) => {
             read_with(key, body, |from| JobSpec::read(*form, from))
@@ -156,19 +156,22 @@ fn pack_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
         .expect("records have no type that postcard refuses, and a vector grows")
 }
 
-pub(crate) fn unpack<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, Corrupt> {
+pub(crate) fn unpack<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, CorruptRecord> {
     read(key, body_of(key, value)?)
 }
 
 /// A record in its second form or its first.
-pub(crate) fn unpack_renewed<T: LegacyRecord>(key: &[u8], value: &[u8]) -> Result<T, Corrupt> {
+pub(crate) fn unpack_renewed<T: LegacyRecord>(
+    key: &[u8],
+    value: &[u8],
+) -> Result<T, CorruptRecord> {
     match value.split_first() {
         Some((&SECOND, body)) => read(key, body),
         _ => read_with(key, body_of(key, value)?, |from| T::read_first(from)),
     }
 }
 
-fn read<T: DeserializeOwned>(key: &[u8], body: &[u8]) -> Result<T, Corrupt> {
+fn read<T: DeserializeOwned>(key: &[u8], body: &[u8]) -> Result<T, CorruptRecord> {
     read_with(key, body, |from| T::deserialize(from))
 }
 
@@ -178,7 +181,7 @@ fn read_with<T>(
     key: &[u8],
     body: &[u8],
     record: impl for<'a, 'de> FnOnce(&'a mut Postcard<'de>) -> Result<T, postcard::Error>,
-) -> Result<T, Corrupt> {
+) -> Result<T, CorruptRecord> {
     let mut from = Postcard::from_bytes(body);
     let record = record(&mut from).map_err(|e| corrupt(key, e))?;
     match from.finalize() {
@@ -191,7 +194,7 @@ fn read_with<T>(
     }
 }
 
-fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Corrupt> {
+fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], CorruptRecord> {
     match value.split_first() {
         Some((&VERSION, body)) => Ok(body),
         Some((other, _)) => Err(corrupt(key, format!("unsupported record version {other}"))),
@@ -203,7 +206,7 @@ fn body_of<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Corrupt> {
 ///
 /// # Errors
 /// When the bytes are damaged or of another version.
-pub fn decode_results(key: &[u8], value: &[u8]) -> Result<Vec<ResultRecord>, Corrupt> {
+pub fn decode_results(key: &[u8], value: &[u8]) -> Result<Vec<ResultRecord>, CorruptRecord> {
     notes::unpack_results::<std::sync::Arc<str>>(key, value, |_| true, |text| text.as_bytes())
 }
 
@@ -215,7 +218,7 @@ pub fn decode_results_of(
     key: &[u8],
     value: &[u8],
     wanted: std::ops::Range<u32>,
-) -> Result<Vec<ResultRecord>, Corrupt> {
+) -> Result<Vec<ResultRecord>, CorruptRecord> {
     let all = notes::unpack_results::<&[u8]>(key, value, |i| wanted.contains(&i), |text| text)?;
     let text = |bytes| std::str::from_utf8(bytes).map_err(|e| corrupt(key, e));
     let owned = all.into_iter().map(|r| {
@@ -239,7 +242,7 @@ pub fn decode_results_of(
 ///
 /// # Errors
 /// When the bytes are damaged or of another version.
-pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt> {
+pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, CorruptRecord> {
     decode(key, value, unpack)
 }
 
@@ -247,7 +250,7 @@ pub fn decode_history(key: &[u8], value: &[u8]) -> Result<HistoryRecord, Corrupt
 ///
 /// # Errors
 /// When the bytes are damaged or of another version.
-pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Corrupt> {
+pub fn decode_event(key: &[u8], value: &[u8]) -> Result<EventRecord, CorruptRecord> {
     decode(key, value, |key, value| {
         unpack_renewed(key, value).map(crate::failed_attempt::legacy::with_attempt)
     })
@@ -262,7 +265,7 @@ pub(crate) fn encode_event(event: &EventRecord, format: DataFormat) -> Vec<u8> {
 ///
 /// # Errors
 /// When the bytes are damaged or of another version.
-pub fn decode_meta(key: &[u8], value: &[u8]) -> Result<MetaRecord, Corrupt> {
+pub fn decode_meta(key: &[u8], value: &[u8]) -> Result<MetaRecord, CorruptRecord> {
     decode(key, value, unpack_renewed)
 }
 
@@ -270,7 +273,7 @@ pub fn decode_meta(key: &[u8], value: &[u8]) -> Result<MetaRecord, Corrupt> {
 ///
 /// # Errors
 /// When the value is empty or of another version.
-pub fn decode_blob<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Corrupt> {
+pub fn decode_blob<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], CorruptRecord> {
     body_of(key, value)
 }
 
@@ -318,7 +321,7 @@ impl Change {
             Self::Sweep(id, r) => put(
                 key::sweep(*id),
                 format.encode(r, |r| {
-                    pack_earliest(r, 2, r.finish != Finish::No || r.reopened.0 > 0)
+                    pack_earliest(r, 2, r.finish != EarlyFinish::No || r.reopened.0 > 0)
                 }),
             ),
             Self::Beam(id, beam, r) => put(

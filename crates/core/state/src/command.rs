@@ -171,7 +171,7 @@ pub enum Command {
         /// The sweep's id, its next spec, and the contents of files that are new.
         to: Submission,
         /// What becomes of the beams that did not complete.
-        incomplete: Incomplete,
+        incomplete: IncompleteBeams,
     },
     /// Runs the tasks of a job that is over again which did not complete, with other limits ([`JobSpec::with_limits`]).
     RetryWith {
@@ -543,7 +543,7 @@ pub struct Submission {
 
 /// What an extension does with the beams that did not complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Incomplete {
+pub struct IncompleteBeams {
     /// Whether those that failed run again.
     pub retry: bool,
     /// Beams that run if they were cancelled, in order.

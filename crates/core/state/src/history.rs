@@ -16,7 +16,7 @@ const EVENTS_CHUNK: u64 = 500;
 pub(crate) const ADMINISTRATION_AGE: Millis = Millis(400 * Millis::DAY.0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
+enum EventClass {
     /// What happened to work and machines.
     Happened,
     /// Who submitted, ran or copied something.
@@ -27,7 +27,7 @@ enum Class {
     Administration,
 }
 
-impl Class {
+impl EventClass {
     fn of(event: &EventRecord) -> Self {
         let verb = event.kind.rsplit('_').next().unwrap_or_default();
         let ends = ["cancel", "remove", "delete"].contains(&verb) && !event.kind.contains("file");
@@ -51,9 +51,9 @@ struct Entry {
 
 /// The stored events by ring, oldest first. Events are no part of what two states are compared by, so neither is this.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rings(BTreeMap<(Option<Name>, Class), VecDeque<Entry>>);
+pub(crate) struct EventRings(BTreeMap<(Option<Name>, EventClass), VecDeque<Entry>>);
 
-impl PartialEq for Rings {
+impl PartialEq for EventRings {
     fn eq(&self, _other: &Self) -> bool {
         true
     }
@@ -65,9 +65,11 @@ pub(crate) fn checksum(stored: &[u8]) -> u64 {
     u64::from_be_bytes([a, b, c, d, e, f, g, h]) | 1
 }
 
-impl Rings {
+impl EventRings {
     pub fn add(&mut self, event: &EventRecord, checksum: impl FnOnce() -> u64) {
-        let ring = self.0.entry((event.namespace.clone(), Class::of(event)));
+        let ring = self
+            .0
+            .entry((event.namespace.clone(), EventClass::of(event)));
         ring.or_default().push_back(Entry {
             seq: event.seq,
             at: event.at,
@@ -168,7 +170,9 @@ impl State {
     }
 
     /// Each ring with the namespace whose rule holds for it. What is left of a removed one is the cluster's, whoever has its name now.
-    fn rings(&self) -> impl Iterator<Item = (Option<&Name>, Class, vec_deque::Iter<'_, Entry>)> {
+    fn rings(
+        &self,
+    ) -> impl Iterator<Item = (Option<&Name>, EventClass, vec_deque::Iter<'_, Entry>)> {
         self.index
             .events
             .0
@@ -222,7 +226,7 @@ impl State {
         for (whose, class, ring) in self.rings() {
             let age = self.limits(whose, now).age.filter(|_| by_age);
             let age = age.map(|age| match class {
-                Class::Administration => age.max(ADMINISTRATION_AGE),
+                EventClass::Administration => age.max(ADMINISTRATION_AGE),
                 _ => age,
             });
             let is_old = |entry: &&Entry| age.is_some_and(|age| self.is_older(entry.at, age, now));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_spec::JobSpec;
 use prism_types::{JobState, Name, NodeId, Resources, TaskState};
 
-use crate::{Finish, Job, State, Usage};
+use crate::{EarlyFinish, Job, State, Usage};
 
 impl State {
     /// Checks every invariant that one state can show.
@@ -123,7 +123,7 @@ impl State {
         }
         let completed = counts.of(TaskState::Completed) == job.record.tasks;
         // A sweep that was told to finish has beams that were not begun.
-        let finished = job.finish() != Finish::No && !completed;
+        let finished = job.finish() != EarlyFinish::No && !completed;
         if (job.record.state == JobState::Completed) != completed && !finished {
             return fail("the job and its tasks disagree on whether it completed");
         }

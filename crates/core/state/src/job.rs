@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::{BeamRow, Chosen, JobSpec};
+use prism_spec::{BeamRow, ChosenPoint, JobSpec};
 use prism_types::{JobId, NodeNo, Reason, Resources, TaskState, TimeMs};
 
-use crate::{BLOCK, Block, Cell, Counts, Finish, JobRecord, Ranges, Seen, Sweep};
+use crate::{BLOCK, Block, Cell, Counts, EarlyFinish, JobRecord, JobStats, Ranges, Sweep};
 
 /// A job or sweep.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +23,7 @@ pub struct Job {
     pub(crate) lanes: BTreeMap<NodeNo, u32>,
     pub(crate) lanes_total: u32,
     pub(crate) sweep: Option<Box<Sweep>>,
-    pub(crate) seen: Seen,
+    pub(crate) seen: JobStats,
     /// The node that was given room for the aggregate, where that needs another amount than a beam.
     pub(crate) aggregate_on: Option<NodeNo>,
     /// Its entry among the budgets of the index.
@@ -50,7 +50,7 @@ impl Job {
             lanes: BTreeMap::new(),
             lanes_total: 0,
             sweep,
-            seen: Seen::default(),
+            seen: JobStats::default(),
             aggregate_on: None,
             timer: None,
         }
@@ -79,18 +79,19 @@ impl Job {
         let at = self.record.started?.after(self.spec.budget?);
         let ends = self.record.state.is_final()
             || self.record.cancel.is_some()
-            || self.finish() == Finish::Now
+            || self.finish() == EarlyFinish::Now
             || self.beams_over();
         (!ends).then_some(at)
     }
 
     /// Whether it is a sweep that was told to finish, or has used up its budget.
-    pub(crate) fn finish(&self) -> Finish {
-        self.sweep().map_or(Finish::No, |sweep| sweep.record.finish)
+    pub(crate) fn finish(&self) -> EarlyFinish {
+        self.sweep()
+            .map_or(EarlyFinish::No, |sweep| sweep.record.finish)
     }
 
     /// What a search that learns has chosen for a beam.
-    pub fn chosen(&self, index: u32) -> Option<&Chosen> {
+    pub fn chosen(&self, index: u32) -> Option<&ChosenPoint> {
         self.sweep()?.beam(index)?.chosen.as_ref()
     }
 
@@ -160,7 +161,7 @@ impl Job {
     }
 
     /// What the leader has seen of it.
-    pub fn seen(&self) -> &Seen {
+    pub fn seen(&self) -> &JobStats {
         &self.seen
     }
 

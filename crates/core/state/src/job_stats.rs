@@ -20,7 +20,7 @@ const PATIENCE: Millis = Millis(30_000);
 
 /// Attempts that are over.
 #[derive(Clone, Copy, Debug, Default)]
-struct Ended {
+struct AttemptStats {
     completed: u32,
     failed: u32,
     /// Whether one of those had run for some time.
@@ -34,7 +34,7 @@ struct Ended {
     trials: u32,
 }
 
-impl Ended {
+impl AttemptStats {
     fn fails_at_once(&self) -> bool {
         self.failed > 0 && self.completed == 0 && !self.has_run
     }
@@ -50,7 +50,7 @@ impl Ended {
 
 /// What was seen.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct JobStats {
     /// Grows from job to job: who came into the queue, or gave up its last lane, later has a larger one.
     pub(crate) ticket: u64,
     /// When it came into the queue, got another lane, or gave up its last.
@@ -60,20 +60,20 @@ pub struct Seen {
     running: BTreeSet<(NodeNo, TimeMs, u32)>,
     /// How long the task ran that completed last.
     took: Millis,
-    ended: BTreeMap<NodeNo, Ended>,
+    ended: BTreeMap<NodeNo, AttemptStats>,
     /// How many tasks have completed, on any node.
     completed: u32,
     /// Where the last attempt failed of tasks that are to be tried again.
     failed_on: BTreeMap<u32, NodeNo>,
 }
 
-impl PartialEq for Seen {
+impl PartialEq for JobStats {
     fn eq(&self, _other: &Self) -> bool {
         true
     }
 }
 
-impl Seen {
+impl JobStats {
     /// A task of the job is somewhere else from now on.
     pub(crate) fn note(&mut self, index: u32, old: Cell, new: Cell) {
         if old.state.is_final() && !new.state.is_final() {
@@ -194,8 +194,8 @@ impl Seen {
         waiting: u32,
         waits: impl Fn(u32) -> bool,
     ) -> bool {
-        let is_suspect = |ended: &Ended| ended.failed > 0 && ended.completed == 0;
-        let here = self.ended.get(&no).is_some_and(Ended::fails_at_once);
+        let is_suspect = |ended: &AttemptStats| ended.failed > 0 && ended.completed == 0;
+        let here = self.ended.get(&no).is_some_and(AttemptStats::fails_at_once);
         // Where it has failed on several, it is more likely the job.
         let is_alone = || {
             self.ended
@@ -241,7 +241,7 @@ impl Seen {
 impl Job {
     /// Whether all of it that waits has just failed on this node, and is to be tried on another.
     pub fn would_fail_again_on(&self, no: NodeNo, now: TimeMs) -> bool {
-        let is_worth = |here: &Ended| {
+        let is_worth = |here: &AttemptStats| {
             here.is_to_blame || here.first.is_some_and(|at| now < at.after(PATIENCE))
         };
         let waiting = self.counts.of(TaskState::Queued) + self.counts.of(TaskState::Retrying);
@@ -257,10 +257,10 @@ mod tests {
 
     #[test]
     fn a_node_that_may_have_had_bad_tasks_is_tried_again_ever_later() {
-        let mut seen = Seen::default();
+        let mut seen = JobStats::default();
         let (unlucky, other) = (NodeNo(1), NodeNo(2));
         let mut next = 0..;
-        let mut end = |seen: &mut Seen, no, state, count| {
+        let mut end = |seen: &mut JobStats, no, state, count| {
             let old = Cell::UNTOUCHED.assigned(no);
             let reason = (state == TaskState::Failed).then_some(Reason::ExitCode);
             for index in next.by_ref().take(count) {
@@ -278,9 +278,9 @@ mod tests {
 
     #[test]
     fn a_node_is_left_out_once_others_complete_what_fails_there() {
-        let mut seen = Seen::default();
+        let mut seen = JobStats::default();
         let (bad, good) = (NodeNo(1), NodeNo(2));
-        let fail = |seen: &mut Seen, no, index| {
+        let fail = |seen: &mut JobStats, no, index| {
             let old = Cell::UNTOUCHED.assigned(no).running();
             seen.note(index, old, old.retrying(Reason::ExitCode, TimeMs(1)));
         };

@@ -45,20 +45,22 @@ mod visibility;
 mod webhook;
 mod workload;
 
-pub use audit::{AUDIT_PREFIX, Actor, Audit, AuditCheck, Broken, Checked, Origin, audit_digest};
+pub use audit::{
+    AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
+};
 pub use block::{BLOCK, Block};
 pub use cell::Cell;
 pub use change::{Action, Change, Changes, Reply, StoredJob};
 pub use codec::{
-    Corrupt, DataFormat, KeyValue, decode_blob, decode_event, decode_history, decode_meta,
+    CorruptRecord, DataFormat, KeyValue, decode_blob, decode_event, decode_history, decode_meta,
     decode_results, decode_results_of, encode_batch,
 };
 pub use command::{
-    Command, Expiry, IdempotencyKey, Incomplete, Join, METRIC_LINE_MAX, Metric, Placement, Plan,
-    Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult,
+    Command, Expiry, IdempotencyKey, IncompleteBeams, Join, METRIC_LINE_MAX, Metric, Placement,
+    Plan, Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult,
 };
 pub use decide::{
-    BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, Restored,
+    BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, RestoredRecords,
     answered, decide, is_restorable, propose, reaches_node, restore,
 };
 pub use failed_attempt::FailedAttempt;
@@ -66,27 +68,28 @@ pub use fit::{NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, 
 pub use history::{HistoryRecord, RemovedEvents};
 pub use instance::{INSTANCES_MAX, InstanceRecord, Parent};
 pub use job::Job;
-pub use job_stats::Seen;
+pub use job_stats::JobStats;
 pub use key::{
     blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, results_prefix,
 };
 pub use member::{
     DeniedRecord, DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, ServerRecord,
 };
-pub use namespace::{NamespaceRecord, Quota, Room, Usage};
+pub use namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
 pub use node::Node;
 pub use owner::OwnerRecord;
 pub use ranges::Ranges;
 pub use record::{
-    BeamRecord, Best, Counts, Drain, EventRecord, Finish, JobRecord, KeyRecord, MetaRecord,
-    NodeFacts, NodeRecord, OutputRef, Phase, ResultRecord, Role, Subject, SweepRecord, TokenRecord,
+    BeamRecord, BestTrial, Counts, Drain, DrainStage, EarlyFinish, EventRecord, JobRecord,
+    KeyRecord, MetaRecord, NodeFacts, NodeRecord, OutputRef, ResultRecord, Role, Subject,
+    SweepRecord, TokenRecord,
 };
 pub use retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use secret::SecretRecord;
-pub use state::{Queued, State};
+pub use state::{QueueKey, State};
 pub use sweep::Sweep;
-pub use view::{Desired, DesiredJob, DesiredTask, TaskView};
+pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};
 pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};
 pub use workload::WorkloadRecord;

@@ -11,14 +11,14 @@ use crate::block::StoredBlock;
 use crate::codec::instance::{self, StoredInstance};
 use crate::codec::notes::unpack_job;
 use crate::codec::{
-    Corrupt, corrupt, decode, decode_named, unpack, unpack_node, unpack_renewed, unpack_spec,
+    CorruptRecord, corrupt, decode, decode_named, unpack, unpack_node, unpack_renewed, unpack_spec,
     unpack_token,
 };
 use crate::{Block, Change, JobRecord, NamespaceRecord, State, encode_batch};
 
 /// Changes sorted by what has to be there before what.
 #[derive(Default)]
-struct Loaded {
+struct LoadedChanges {
     first: Vec<Change>,
     jobs: BTreeMap<JobId, JobRecord>,
     specs: BTreeMap<JobId, Arc<prism_spec::JobSpec>>,
@@ -79,12 +79,12 @@ impl State {
     ///
     /// # Errors
     /// When a value is damaged, of an unknown version, or belongs to nothing.
-    pub fn load<K, V>(entries: impl IntoIterator<Item = (K, V)>) -> Result<Self, Corrupt>
+    pub fn load<K, V>(entries: impl IntoIterator<Item = (K, V)>) -> Result<Self, CorruptRecord>
     where
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
     {
-        let mut loaded = Loaded::default();
+        let mut loaded = LoadedChanges::default();
         for (key, value) in entries {
             loaded.take(key.as_ref(), value.as_ref())?;
         }
@@ -121,7 +121,7 @@ impl State {
     }
 
     /// Adds the instances, once nodes, workloads and revisions are loaded.
-    fn load_instances(&mut self, instances: Vec<StoredInstance>) -> Result<(), Corrupt> {
+    fn load_instances(&mut self, instances: Vec<StoredInstance>) -> Result<(), CorruptRecord> {
         if let Some(workload) = self
             .workloads()
             .find(|w| self.workload_spec(w.id).is_none())
@@ -145,7 +145,7 @@ impl State {
     }
 
     /// Whether what belongs to a job fits it.
-    fn check_child(&self, key: &[u8], id: JobId, change: &Change) -> Result<(), Corrupt> {
+    fn check_child(&self, key: &[u8], id: JobId, change: &Change) -> Result<(), CorruptRecord> {
         let Some(job) = self.jobs.get(&id) else {
             return Err(corrupt(key, "it belongs to no job"));
         };
@@ -244,8 +244,8 @@ impl State {
     }
 }
 
-impl Loaded {
-    fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), Corrupt> {
+impl LoadedChanges {
+    fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
         let text = std::str::from_utf8(key).map_err(|e| corrupt(key, e))?;
         let (kind, rest) = text.split_once('/').unwrap_or((text, ""));
         match kind {
@@ -311,7 +311,7 @@ impl Loaded {
         kind: &str,
         rest: &str,
         value: &[u8],
-    ) -> Result<(), Corrupt> {
+    ) -> Result<(), CorruptRecord> {
         let (job, number) = rest
             .split_once('/')
             .map_or((rest, None), |(j, n)| (j, Some(n)));
@@ -345,14 +345,14 @@ impl Loaded {
     }
 }
 
-fn decode_revision(key: &[u8], rest: &str, value: &[u8]) -> Result<Change, Corrupt> {
+fn decode_revision(key: &[u8], rest: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
     let (id, number) = rest.split_once('/').unwrap_or((rest, ""));
     let number = u64::from_str_radix(number, 16).map_err(|e| corrupt(key, e))?;
     let spec = decode_named(key, value)?;
     Ok(Change::Revision(id_of(key, id)?, number, spec))
 }
 
-fn id_of<T: FromStr>(key: &[u8], text: &str) -> Result<T, Corrupt>
+fn id_of<T: FromStr>(key: &[u8], text: &str) -> Result<T, CorruptRecord>
 where
     T::Err: std::fmt::Display,
 {

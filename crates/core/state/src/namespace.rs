@@ -53,7 +53,7 @@ pub struct Usage {
 
 /// What a quota leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct QuotaHeadroom {
     /// Resources that may still be granted.
     pub resources: Resources,
     /// Tasks that may run besides.
@@ -132,9 +132,9 @@ impl Quota {
     }
 
     /// What it leaves.
-    pub fn room(&self, used: &Usage) -> Room {
+    pub fn room(&self, used: &Usage) -> QuotaHeadroom {
         let instances = self.instances.unwrap_or(u32::MAX);
-        Room {
+        QuotaHeadroom {
             resources: self.resources().minus(&used.resources, 1),
             instances: instances.saturating_sub(used.instances),
         }
@@ -189,7 +189,7 @@ fn minus(a: MilliCpu, b: MilliCpu) -> MilliCpu {
     MilliCpu(a.0.saturating_sub(b.0))
 }
 
-impl Room {
+impl QuotaHeadroom {
     /// How many more lanes of `each` fit, at most `most`.
     pub fn lanes(&self, each: &Resources, most: u32) -> u32 {
         each.times_in(&self.resources, most.min(self.instances))

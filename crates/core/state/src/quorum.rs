@@ -20,7 +20,7 @@ pub struct Replica {
 
 /// A change of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum QuorumChange {
     /// It is elsewhere.
     Readdress(u64, String),
     /// It learns from now on.
@@ -32,17 +32,21 @@ pub enum Step {
 }
 
 /// The next step from what is to what should be.
-pub fn next_step(wanted: &[ServerRecord], replicas: &[Replica], leader: u64) -> Option<Step> {
+pub fn next_step(
+    wanted: &[ServerRecord],
+    replicas: &[Replica],
+    leader: u64,
+) -> Option<QuorumChange> {
     for want in wanted {
         let Some(is) = replicas.iter().find(|r| r.number == want.number) else {
-            return Some(Step::Add(want.number, want.address.clone()));
+            return Some(QuorumChange::Add(want.number, want.address.clone()));
         };
         if is.address != want.address {
-            return Some(Step::Readdress(want.number, want.address.clone()));
+            return Some(QuorumChange::Readdress(want.number, want.address.clone()));
         }
         // One that is not there now must not be needed for a majority.
         if !is.voter && is.is_there && is.is_caught_up {
-            return Some(Step::Promote(want.number));
+            return Some(QuorumChange::Promote(want.number));
         }
     }
     let gone = replicas
@@ -52,7 +56,7 @@ pub fn next_step(wanted: &[ServerRecord], replicas: &[Replica], leader: u64) -> 
     // Who was there when the removal was asked for may have gone since.
     lacks_majority(replicas, first.number)
         .is_none()
-        .then_some(Step::Remove(first.number))
+        .then_some(QuorumChange::Remove(first.number))
 }
 
 /// How many voters are there without this server, and of how many, if that is no majority.
@@ -101,14 +105,14 @@ mod tests {
     fn servers_come_and_go_one_step_at_a_time() {
         for (want, are, step) in [
             (&[1][..], "v", None),
-            (&[1, 2], "v", Some(Step::Add(2, "at-2".into()))),
+            (&[1, 2], "v", Some(QuorumChange::Add(2, "at-2".into()))),
             (&[1, 2], "vb", None),
             (&[1, 2], "vs", None),
-            (&[1, 2], "vl", Some(Step::Promote(2))),
-            (&[2], "vv", Some(Step::Remove(1))),
+            (&[1, 2], "vl", Some(QuorumChange::Promote(2))),
+            (&[2], "vv", Some(QuorumChange::Remove(1))),
             (&[2], "vs", None),
-            (&[3], "vvv", Some(Step::Remove(2))),
-            (&[1], "vva", Some(Step::Remove(3))),
+            (&[3], "vvv", Some(QuorumChange::Remove(2))),
+            (&[1], "vva", Some(QuorumChange::Remove(3))),
             (&[1, 3], "vva", None),
         ] {
             assert_eq!(
@@ -125,7 +129,7 @@ mod tests {
         moved[1].address = "elsewhere".into();
         assert_eq!(
             next_step(&moved, &replicas("vv"), 1),
-            Some(Step::Readdress(2, "elsewhere".into()))
+            Some(QuorumChange::Readdress(2, "elsewhere".into()))
         );
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::Chosen;
+use prism_spec::ChosenPoint;
 use prism_types::{
     Bytes, Id, InstanceId, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState,
     Reason, Resources, RunReport, Scope, TaskState, TimeMs, TokenId, WorkloadId,
@@ -99,12 +99,12 @@ pub struct Drain {
     /// When what still runs is stopped; `None`: never, it ends by itself.
     pub deadline: Option<TimeMs>,
     /// How far.
-    pub phase: Phase,
+    pub phase: DrainStage,
 }
 
 /// A draining node's phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Phase {
+pub enum DrainStage {
     /// What has started may end by itself.
     Waiting,
     /// Past the deadline: everything is being stopped.
@@ -149,7 +149,7 @@ pub struct JobRecord {
 
 /// The best beam so far.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Best {
+pub struct BestTrial {
     /// Task number of the beam.
     pub index: u32,
     /// Value of the objective's metric.
@@ -162,10 +162,10 @@ pub struct Best {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SweepRecord {
     /// The best beam so far, if there is an objective.
-    pub best: Option<Best>,
+    pub best: Option<BestTrial>,
     /// Whether it was told to finish, or has used up its budget. Beams that were left out then are not missed.
     #[serde(default)]
-    pub finish: Finish,
+    pub finish: EarlyFinish,
     /// When it last went on while its name meant another: from then on the name is its own again.
     #[serde(default)]
     pub reopened: TimeMs,
@@ -173,7 +173,7 @@ pub struct SweepRecord {
 
 /// Whether a sweep finishes before all its beams have run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Finish {
+pub enum EarlyFinish {
     /// It does not.
     #[default]
     No,
@@ -200,7 +200,7 @@ pub struct BeamRecord {
     pub stopped: bool,
     /// Its point, in a search that learns.
     #[serde(default)]
-    pub chosen: Option<Chosen>,
+    pub chosen: Option<ChosenPoint>,
     /// It may have gone on from what an earlier attempt saved, so that it is further than its lines say.
     #[serde(default)]
     pub resumed: bool,

@@ -42,11 +42,11 @@ pub struct State {
 }
 
 /// A job's place in the queue: highest priority first, then oldest.
-pub type Queued = (Reverse<i32>, JobId);
+pub type QueueKey = (Reverse<i32>, JobId);
 
 /// What each task of a job asks of a node: jobs with the same fit the same nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Shape {
+pub(crate) struct TaskShape {
     /// Nobody stands in line behind another namespace's jobs.
     namespace: Name,
     resources: Resources,
@@ -59,7 +59,7 @@ pub(crate) struct Shape {
     alone: Option<JobId>,
 }
 
-impl Shape {
+impl TaskShape {
     pub(crate) fn of(job: &Job) -> Self {
         let spec = &job.spec;
         Self {
@@ -78,7 +78,7 @@ impl Shape {
     }
 }
 
-/// What a leader tells the order and age of things by; see [`crate::Seen`].
+/// What a leader tells the order and age of things by; see [`crate::JobStats`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderClock {
     /// How often a job came into the queue or gave up its last lane, since it began.
@@ -111,9 +111,9 @@ pub(crate) struct Index {
     /// Jobs that are not over.
     pub unfinished: u32,
     /// Open jobs with tasks that are ready, or wait on a node and might run elsewhere: highest priority first, then oldest.
-    pub queue: BTreeSet<Queued>,
+    pub queue: BTreeSet<QueueKey>,
     /// The same by what each task asks for.
-    pub queued_alike: BTreeMap<Shape, BTreeSet<Queued>>,
+    pub queued_alike: BTreeMap<TaskShape, BTreeSet<QueueKey>>,
     /// Retrying tasks by when they are due.
     pub due: BTreeSet<(TimeMs, JobId, u32)>,
     /// Sweeps by when their budget is used up.
@@ -134,5 +134,5 @@ pub(crate) struct Index {
     pub footprints: crate::retention::Footprints,
     /// What is remembered as removed, by namespace.
     pub removed: BTreeMap<Name, BTreeSet<(TimeMs, Id)>>,
-    pub events: crate::history::Rings,
+    pub events: crate::history::EventRings,
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_spec::{Direction, EarlyStop, Halving, SweepWork};
 
-use crate::{BeamRecord, Best, SweepRecord};
+use crate::{BeamRecord, BestTrial, SweepRecord};
 
 /// What is known of a sweep while it runs and after.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,7 +35,7 @@ impl Sweep {
     }
 
     /// The best beam so far.
-    pub fn best(&self) -> Option<&Best> {
+    pub fn best(&self) -> Option<&BestTrial> {
         self.record.best.as_ref()
     }
 

@@ -10,8 +10,8 @@ use prism_types::{
 };
 
 use crate::{
-    Cell, DeniedRecord, GossipRecord, Job, JoinTokenRecord, KeyRecord, MemberRecord, MetaRecord,
-    Node, Phase, Queued, ServerRecord, State, TokenRecord,
+    Cell, DeniedRecord, DrainStage, GossipRecord, Job, JoinTokenRecord, KeyRecord, MemberRecord,
+    MetaRecord, Node, QueueKey, ServerRecord, State, TokenRecord,
 };
 
 /// One task as others see it.
@@ -37,7 +37,7 @@ pub struct TaskView {
 
 /// What a node should have and do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Desired {
+pub struct DesiredWork {
     /// Its tasks by job.
     pub jobs: Vec<DesiredJob>,
     /// Its active instances.
@@ -159,7 +159,7 @@ impl State {
     }
 
     /// The same jobs, those together whose tasks ask for the same.
-    pub fn queued_alike(&self) -> impl Iterator<Item = &BTreeSet<Queued>> {
+    pub fn queued_alike(&self) -> impl Iterator<Item = &BTreeSet<QueueKey>> {
         self.index.queued_alike.values()
     }
 
@@ -383,13 +383,13 @@ impl State {
     }
 
     /// What a node should have and do: what a worker's session starts from.
-    pub fn desired_for(&self, id: NodeId) -> Desired {
+    pub fn desired_for(&self, id: NodeId) -> DesiredWork {
         let Some(node) = self.nodes.get(&id) else {
-            return Desired::default();
+            return DesiredWork::default();
         };
         let no = node.record.no;
         let phase = node.record.drain.map(|drain| drain.phase);
-        let drained = (phase == Some(Phase::Stopping)).then_some(Reason::Cancelled);
+        let drained = (phase == Some(DrainStage::Stopping)).then_some(Reason::Cancelled);
         let jobs = node.jobs.iter().filter_map(|id| self.jobs.get(id));
         let jobs = jobs.map(|job| DesiredJob {
             job: job.id(),
@@ -400,7 +400,7 @@ impl State {
                 .filter_map(|i| desired_task(job, i, drained))
                 .collect(),
         });
-        Desired {
+        DesiredWork {
             jobs: jobs.collect(),
             instances: node.instances.iter().copied().collect(),
         }

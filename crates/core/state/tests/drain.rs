@@ -15,7 +15,7 @@ fn drain(w: &mut World, limit: Option<u64>) {
     });
 }
 
-fn phase(w: &World) -> Option<Phase> {
+fn phase(w: &World) -> Option<DrainStage> {
     let node = w.state.node(node_id(0)).unwrap();
     node.record().drain.map(|drain| drain.phase)
 }
@@ -50,12 +50,12 @@ fn what_runs_may_end_and_what_waits_goes_back() {
     });
     assert_eq!(w.task(job, 1).state, TaskState::Queued);
     w.pass(59_000);
-    assert_eq!(phase(&w), Some(Phase::Waiting));
+    assert_eq!(phase(&w), Some(DrainStage::Waiting));
     w.check();
     w.finish(job, 0, 0, success());
     assert!(w.state.next_timer().is_some_and(|at| at <= w.now));
     w.pass(0);
-    assert_eq!(phase(&w), Some(Phase::Done));
+    assert_eq!(phase(&w), Some(DrainStage::Done));
     assert_eq!(
         kinds(&w),
         ["node.registered", "node.draining", "node.drained"]
@@ -109,7 +109,7 @@ fn at_the_deadline_the_rest_is_stopped_and_runs_elsewhere_without_a_retry_or_a_l
     // One that ended by itself in the same moment keeps its result.
     w.finish(job, 0, 1, success());
     w.pass(0);
-    assert_eq!(phase(&w), Some(Phase::Done));
+    assert_eq!(phase(&w), Some(DrainStage::Done));
     w.place(job, 1, [0]);
     assert_eq!(w.task(job, 0).attempt, 2);
     w.finish(job, 1, 0, success());
@@ -140,7 +140,7 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
     assert!(sandbox.message.contains("drained"), "{}", sandbox.message);
     let deleted = w.state.sandbox(sandbox_id(2)).unwrap();
     assert!(!deleted.message.contains("drained"), "{}", deleted.message);
-    assert_eq!(phase(&w), Some(Phase::Stopping));
+    assert_eq!(phase(&w), Some(DrainStage::Stopping));
     for n in 1..=2 {
         w.ok(Command::InstanceReport {
             node: node_id(0),
@@ -149,7 +149,7 @@ fn sandboxes_end_at_the_deadline_and_say_why() {
         });
     }
     w.pass(0);
-    assert_eq!(phase(&w), Some(Phase::Done));
+    assert_eq!(phase(&w), Some(DrainStage::Done));
     w.check();
 }
 
@@ -158,21 +158,21 @@ fn an_empty_node_is_done_at_once_and_one_without_a_deadline_waits_for_ever() {
     let mut w = World::new(1, 4);
     drain(&mut w, None);
     w.pass(0);
-    assert_eq!(phase(&w), Some(Phase::Done));
+    assert_eq!(phase(&w), Some(DrainStage::Done));
     uncordon(&mut w);
     let job = w.submit(1, array(1));
     w.place(job, 0, [0]);
     drain(&mut w, None);
     w.pass(365 * 86_400_000);
-    assert_eq!(phase(&w), Some(Phase::Waiting));
+    assert_eq!(phase(&w), Some(DrainStage::Waiting));
     assert_eq!(w.state.next_timer(), None, "nobody is woken for it");
     // Whoever loses patience says so.
     drain(&mut w, Some(0));
     w.pass(0);
-    assert_eq!(phase(&w), Some(Phase::Stopping));
+    assert_eq!(phase(&w), Some(DrainStage::Stopping));
     // By force it stays, until it is uncordoned.
     drain(&mut w, None);
-    assert_eq!(phase(&w), Some(Phase::Stopping));
+    assert_eq!(phase(&w), Some(DrainStage::Stopping));
     w.check();
 }
 
@@ -187,10 +187,10 @@ fn a_node_that_is_lost_while_it_is_emptied_is_empty() {
         state: NodeState::Offline,
     });
     w.pass(0);
-    assert_eq!(phase(&w), Some(Phase::Done));
+    assert_eq!(phase(&w), Some(DrainStage::Done));
     // When it comes back it is still to be taken away.
     w.ok(Command::RegisterNode(registration(0, 4)));
-    assert_eq!(phase(&w), Some(Phase::Done));
+    assert_eq!(phase(&w), Some(DrainStage::Done));
     assert_eq!(w.place(job, 0, [0]), 0);
     w.check();
     w.ok(Command::RemoveNode { id: node_id(0) });

@@ -119,7 +119,7 @@ fn backup(w: &World) -> (State, Stored, Stored) {
 }
 
 /// The new cluster after a restore, as its store has it.
-fn restored(old: &World, own: &World) -> (World, Restored) {
+fn restored(old: &World, own: &World) -> (World, RestoredRecords) {
     let (state, events, payload) = backup(old);
     let of = BackupOf {
         cluster: "old".into(),

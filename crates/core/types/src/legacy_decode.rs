@@ -11,15 +11,15 @@ where
     T: Deserialize<'de>,
     D: Deserializer<'de>,
 {
-    T::deserialize(Shorter { from, missing })
+    T::deserialize(LegacyDecoder { from, missing })
 }
 
-struct Shorter<D> {
+struct LegacyDecoder<D> {
     from: D,
     missing: usize,
 }
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Shorter<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for LegacyDecoder<D> {
     type Error = D::Error;
 
     fn deserialize_struct<V: Visitor<'de>>(

@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 
 use prism_driver::{
-    DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet, Opened, Saved,
-    SnapshotFacet,
+    DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet, OpenedChannel,
+    SnapshotFacet, SnapshotSize,
 };
 use prism_runtime::Exec;
 use prism_spec::InstanceSpec;
@@ -95,7 +95,7 @@ impl FilesFacet for NativeHost {
         id: InstanceId,
         spec: &InstanceSpec,
         to: Endpoint,
-    ) -> DriverResult<Opened> {
+    ) -> DriverResult<OpenedChannel> {
         lock(&self.had_channel).insert(id);
         let disk = (self.scratch_dir(id), disk_limit(spec).0);
         self.files.open(&RunId::sandbox(id), to, disk)
@@ -117,7 +117,7 @@ impl FilesFacet for NativeHost {
 }
 
 impl SnapshotFacet for NativeHost {
-    fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<Saved> {
+    fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<SnapshotSize> {
         self.require_disks()?;
         self.files.snapshot(&self.scratch_dir(id), archive)
     }

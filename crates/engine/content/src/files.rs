@@ -9,9 +9,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use aws_lc_rs::digest::{Context, SHA256};
 
 /// Takes the digest of what is written to it.
-struct Hashing(Context);
+struct HashWriter(Context);
 
-impl Write for Hashing {
+impl Write for HashWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.update(bytes);
         Ok(bytes.len())
@@ -27,7 +27,7 @@ impl Write for Hashing {
 /// # Errors
 /// The reader's.
 pub fn sha256_of(from: impl Read) -> io::Result<(String, u64)> {
-    let mut hashing = Hashing(Context::new(&SHA256));
+    let mut hashing = HashWriter(Context::new(&SHA256));
     let size = io::copy(&mut BufReader::with_capacity(64 << 10, from), &mut hashing)?;
     Ok((
         hashing

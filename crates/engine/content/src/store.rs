@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use prism_spec::{BATCH_BYTES, Piece, is_digest};
+use prism_spec::{BATCH_BYTES, ContentRange, is_digest};
 
 use crate::DigestMismatch;
 use crate::files::{entries, invalid, link, lock, private_dir, sha256_of, unused_for};
@@ -33,7 +33,7 @@ pub trait Peers: Sync {
     ///
     /// # Errors
     /// When none has all of it.
-    fn read(&self, batch: &[Piece]) -> io::Result<Vec<u8>>;
+    fn read(&self, batch: &[ContentRange]) -> io::Result<Vec<u8>>;
 }
 
 /// All scopes.
@@ -109,8 +109,8 @@ impl Scope {
     ///
     /// # Errors
     /// `InvalidData` for a piece beyond what has come, and for a content that is not what its digest says, which is dropped.
-    pub fn write(&self, batch: &[Piece], mut data: &[u8]) -> io::Result<()> {
-        if Piece::checked_length(batch) != Some(data.len() as u64) {
+    pub fn write(&self, batch: &[ContentRange], mut data: &[u8]) -> io::Result<()> {
+        if ContentRange::checked_length(batch) != Some(data.len() as u64) {
             return Err(invalid(
                 "the chunk lengths do not match the size of the data",
             ));
@@ -168,8 +168,8 @@ impl Scope {
     ///
     /// # Errors
     /// `NotFound`.
-    pub fn read(&self, batch: &[Piece]) -> io::Result<Vec<u8>> {
-        let length = Piece::checked_length(batch).filter(|length| *length <= BATCH_BYTES);
+    pub fn read(&self, batch: &[ContentRange]) -> io::Result<Vec<u8>> {
+        let length = ContentRange::checked_length(batch).filter(|length| *length <= BATCH_BYTES);
         let mut data = Vec::with_capacity(
             length.ok_or_else(|| invalid("the batch is invalid or too large"))? as usize,
         );
@@ -185,16 +185,16 @@ impl Scope {
     pub(crate) fn fetch<'a>(
         &self,
         wanted: impl IntoIterator<Item = (&'a str, u64)>,
-        mut read: impl FnMut(&[Piece]) -> io::Result<Vec<u8>>,
+        mut read: impl FnMut(&[ContentRange]) -> io::Result<Vec<u8>>,
     ) -> io::Result<()> {
         let mut missing = Vec::new();
         for (sha256, size) in BTreeMap::from_iter(wanted) {
             missing.extend(
                 self.missing_from(sha256)?
-                    .map(|from| Piece::rest(sha256, size, from)),
+                    .map(|from| ContentRange::rest(sha256, size, from)),
             );
         }
-        Piece::batches(missing).try_for_each(|batch| self.write(&batch, &read(&batch)?))
+        ContentRange::batches(missing).try_for_each(|batch| self.write(&batch, &read(&batch)?))
     }
 
     /// A content of at most so many bytes, from here or from the others.
@@ -275,11 +275,11 @@ mod tests {
         let scope = Store(dir.path().into()).scope("a").unwrap();
         let (sha, size) = sha256_of(&b"abcdef"[..]).unwrap();
         let (first, rest) = (
-            [Piece {
+            [ContentRange {
                 length: 2,
-                ..Piece::rest(&sha, size, 0)
+                ..ContentRange::rest(&sha, size, 0)
             }],
-            [Piece::rest(&sha, size, 2)],
+            [ContentRange::rest(&sha, size, 2)],
         );
         assert!(scope.write(&rest, b"cdef").is_err());
         for (end, left) in [(b"cdeX", Some(0)), (b"cdef", None)] {

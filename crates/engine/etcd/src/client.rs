@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use crate::config::{Config, Login};
-use crate::error::{Fault, Kind, OpenError};
+use crate::error::{CallError, OpenError, RejectionKind};
 use crate::http::{self, Address, Connection};
 use crate::json;
 
@@ -114,7 +114,7 @@ impl Client {
         &self,
         path: &str,
         body: Bytes,
-    ) -> Result<T, Fault> {
+    ) -> Result<T, CallError> {
         self.call_within(path, body, self.timeout).await
     }
 
@@ -127,20 +127,22 @@ impl Client {
         path: &str,
         body: Bytes,
         limit: Duration,
-    ) -> Result<T, Fault> {
+    ) -> Result<T, CallError> {
         let deadline = Instant::now() + limit;
         let mut renewed = false;
         loop {
             let answer = self.once(path, body.clone(), deadline).await;
             match answer {
-                Err(Fault::Not(Kind::Token, _)) if self.login.is_some() && !renewed => {
+                Err(CallError::Not(RejectionKind::Token, _))
+                    if self.login.is_some() && !renewed =>
+                {
                     renewed = true;
                     *held(&self.token) = None;
                 }
                 Err(fault) => return Err(fault),
                 Ok(bytes) => {
                     return serde_json::from_slice(&bytes)
-                        .map_err(|e| Fault::Lost(format!("cannot parse the response: {e}")));
+                        .map_err(|e| CallError::Lost(format!("cannot parse the response: {e}")));
                 }
             }
         }
@@ -155,15 +157,15 @@ impl Client {
         path: &str,
         body: impl Into<Bytes>,
         patience: Duration,
-    ) -> Result<T, Fault> {
+    ) -> Result<T, CallError> {
         let (body, until) = (body.into(), Instant::now() + patience);
-        let mut pause = Pause::default();
+        let mut pause = RetryBackoff::default();
         loop {
             let left = until.saturating_duration_since(Instant::now());
             let place = tokio::time::timeout(left.max(self.timeout), self.asking.acquire()).await;
             let Ok(Ok(place)) = place else {
                 let why = "too many reads are waiting for etcd".to_owned();
-                return Err(Fault::Not(Kind::Busy, why));
+                return Err(CallError::Not(RejectionKind::Busy, why));
             };
             let answer = self.call(path, body.clone()).await;
             drop(place);
@@ -175,7 +177,7 @@ impl Client {
     }
 
     /// Whether an answer comes from the cluster that the others came from.
-    fn same_cluster(&self, bytes: &[u8], member: usize) -> Result<(), Fault> {
+    fn same_cluster(&self, bytes: &[u8], member: usize) -> Result<(), CallError> {
         let Some(id) = cluster_of(bytes) else {
             return Ok(());
         };
@@ -183,7 +185,7 @@ impl Client {
         let known = self.cluster.compare_exchange(0, id, order, order);
         if known.is_err_and(|known| known != id) {
             self.turn(member);
-            return Err(Fault::Lost(format!(
+            return Err(CallError::Lost(format!(
                 "{} belongs to a different etcd cluster than the other endpoints; correct the endpoints",
                 self.members[member].address.url
             )));
@@ -191,7 +193,7 @@ impl Client {
         Ok(())
     }
 
-    async fn once(&self, path: &str, body: Bytes, deadline: Instant) -> Result<Bytes, Fault> {
+    async fn once(&self, path: &str, body: Bytes, deadline: Instant) -> Result<Bytes, CallError> {
         let response = self.send(path, body, deadline).await?;
         let ok = response.0.status() == StatusCode::OK;
         let status = response.0.status().as_u16();
@@ -202,13 +204,13 @@ impl Client {
             Ok(Ok(whole)) => whole.to_bytes(),
             Ok(Err(error)) => {
                 self.turn(member);
-                return Err(Fault::Lost(format!(
+                return Err(CallError::Lost(format!(
                     "the response was interrupted: {error}"
                 )));
             }
             Err(_) => {
                 self.turn(member);
-                return Err(Fault::Lost("timed out reading the response".to_owned()));
+                return Err(CallError::Lost("timed out reading the response".to_owned()));
             }
         };
         self.keep(member, connection);
@@ -216,8 +218,8 @@ impl Client {
             self.same_cluster(&bytes, member)?;
             return Ok(bytes);
         }
-        let fault = Fault::of(status, &json::problem(&bytes));
-        if fault.passes() && fault.kind() != Some(Kind::Token) {
+        let fault = CallError::of(status, &json::problem(&bytes));
+        if fault.passes() && fault.kind() != Some(RejectionKind::Token) {
             self.turn(member);
         }
         Err(fault)
@@ -227,7 +229,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::call`].
-    pub(crate) async fn stream(&self, path: &str, body: Bytes) -> Result<Lines, Fault> {
+    pub(crate) async fn stream(&self, path: &str, body: Bytes) -> Result<Lines, CallError> {
         let deadline = Instant::now() + self.timeout;
         let (response, connection, _) = self.send(path, body, deadline).await?;
         let status = response.status();
@@ -237,8 +239,8 @@ impl Client {
                 Ok(Ok(whole)) => whole.to_bytes(),
                 _ => Bytes::new(),
             };
-            let fault = Fault::of(status.as_u16(), &json::problem(&bytes));
-            if fault.kind() == Some(Kind::Token) {
+            let fault = CallError::of(status.as_u16(), &json::problem(&bytes));
+            if fault.kind() == Some(RejectionKind::Token) {
                 *held(&self.token) = None;
             }
             return Err(fault);
@@ -257,7 +259,7 @@ impl Client {
         path: &str,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<(Response<Incoming>, Connection, usize), Fault> {
+    ) -> Result<(Response<Incoming>, Connection, usize), CallError> {
         let token = self.token(deadline).await?;
         self.send_as(path, body, token.as_ref(), deadline).await
     }
@@ -268,7 +270,7 @@ impl Client {
         body: Bytes,
         token: Option<&HeaderValue>,
         deadline: Instant,
-    ) -> Result<(Response<Incoming>, Connection, usize), Fault> {
+    ) -> Result<(Response<Incoming>, Connection, usize), CallError> {
         let mut tried = Vec::new();
         let mut stale = 0;
         while tried.len() < self.members.len() {
@@ -295,9 +297,9 @@ impl Client {
                 Err(_) => format!("no answer within {} ms", self.timeout.as_millis()),
             };
             self.turn(nth);
-            return Err(Fault::Lost(format!("{}: {why}", member.address.url)));
+            return Err(CallError::Lost(format!("{}: {why}", member.address.url)));
         }
-        Err(Fault::Not(Kind::Unreachable, tried.join("; ")))
+        Err(CallError::Not(RejectionKind::Unreachable, tried.join("; ")))
     }
 
     async fn connection(&self, nth: usize, deadline: Instant) -> Result<Connection, String> {
@@ -332,7 +334,7 @@ impl Client {
     }
 
     /// The token of the login, when there is one.
-    async fn token(&self, deadline: Instant) -> Result<Option<HeaderValue>, Fault> {
+    async fn token(&self, deadline: Instant) -> Result<Option<HeaderValue>, CallError> {
         let Some(login) = &self.login else {
             return Ok(None);
         };
@@ -346,8 +348,8 @@ impl Client {
             .await;
         // A login changes nothing, so whatever was asked for was not done.
         let not = |why: &str| {
-            Fault::Not(
-                Kind::Unreachable,
+            CallError::Not(
+                RejectionKind::Unreachable,
                 format!("no response to the login request: {why}"),
             )
         };
@@ -362,10 +364,12 @@ impl Client {
             Err(_) => return Err(not("timed out waiting for a response")),
         };
         if status != StatusCode::OK {
-            return Err(match Fault::of(status.as_u16(), &json::problem(&bytes)) {
-                Fault::Lost(why) => not(&why),
-                refused => refused,
-            });
+            return Err(
+                match CallError::of(status.as_u16(), &json::problem(&bytes)) {
+                    CallError::Lost(why) => not(&why),
+                    refused => refused,
+                },
+            );
         }
         let answer: json::Token =
             serde_json::from_slice(&bytes).map_err(|e| not(&e.to_string()))?;
@@ -380,7 +384,7 @@ fn request(
     path: &str,
     body: Bytes,
     token: Option<&HeaderValue>,
-) -> Result<Request<Full<Bytes>>, Fault> {
+) -> Result<Request<Full<Bytes>>, CallError> {
     let method = if body.is_empty() {
         Method::GET
     } else {
@@ -395,7 +399,7 @@ fn request(
         request = request.header(AUTHORIZATION, token);
     }
     let request = request.body(Full::new(body));
-    request.map_err(|e| Fault::Not(Kind::Other, e.to_string()))
+    request.map_err(|e| CallError::Not(RejectionKind::Other, e.to_string()))
 }
 
 /// The id of the cluster at the beginning of an answer.
@@ -410,15 +414,15 @@ fn cluster_of(answer: &[u8]) -> Option<u64> {
 
 /// Longer and longer pauses between tries.
 #[derive(Debug)]
-pub(crate) struct Pause(Duration);
+pub(crate) struct RetryBackoff(Duration);
 
-impl Default for Pause {
+impl Default for RetryBackoff {
     fn default() -> Self {
         Self(Duration::from_millis(20))
     }
 }
 
-impl Pause {
+impl RetryBackoff {
     pub(crate) async fn wait(&mut self) {
         tokio::time::sleep(self.0).await;
         self.0 = (self.0 * 2).min(Duration::from_millis(500));

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use prism_store::Window;
+use prism_store::HistoryLimits;
 
 /// How to open a store on an etcd cluster.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub struct Config {
     /// Where other servers reach this one, told to them while it leads; empty: nowhere.
     pub address: String,
     /// How much of the past can be read and watched from.
-    pub window: Window,
+    pub window: HistoryLimits,
     /// How long a leadership outlives the last word between its server and etcd. At least 2 s; whole seconds.
     pub lease: Duration,
     /// Longest time of one call to one member.
@@ -43,7 +43,7 @@ impl Config {
             prefix: "/prism/".to_owned(),
             name: "another server".to_owned(),
             address: String::new(),
-            window: Window::default(),
+            window: HistoryLimits::default(),
             lease: Duration::from_secs(5),
             timeout: Duration::from_secs(3),
             request_bytes: 1024 * 1024,

@@ -12,10 +12,10 @@ use tokio::task::AbortHandle;
 
 use crate::client::Client;
 use crate::config::Config;
-use crate::error::{Fault, Kind};
+use crate::error::{CallError, RejectionKind};
 use crate::health::Health;
-use crate::json::{self, Found};
-use crate::layout::{Layout, Stamp};
+use crate::json::{self, RangeResponse};
+use crate::layout::{Layout, WriteId};
 use crate::mirror::Mirror;
 
 /// Large commits that are brought to etcd piece by piece at once; their memory is what bounds them.
@@ -23,7 +23,7 @@ const UPLOADS: usize = 2;
 
 /// Who leads, as the key `leader` says it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct LeaderRecord {
     /// The server's name, for people.
     pub name: String,
     /// Where the other servers reach it; empty when it did not say.
@@ -36,7 +36,7 @@ pub struct Seat {
 
 /// A leadership that this server has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct HeldLeadership {
     pub(crate) fence: u64,
     /// The revision of etcd that made `leader` what it is: whoever else sits down changes it.
     pub(crate) seated: i64,
@@ -54,7 +54,7 @@ pub(crate) struct Lease {
 /// What this server has of the leadership.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderTerm {
-    pub(crate) held: Option<Held>,
+    pub(crate) held: Option<HeldLeadership>,
     pub(crate) lease: Option<Lease>,
     /// Why the last one ended.
     ended: Option<String>,
@@ -62,7 +62,7 @@ pub(crate) struct LeaderTerm {
 
 /// What the feed watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum FeedMode {
     /// All that others write.
     Follow,
     /// Nobody else writes: only whether that stays so.
@@ -80,8 +80,8 @@ pub(crate) struct Engine {
     pub(crate) writer: u64,
     numbers: AtomicU64,
     pub(crate) leader_term: Mutex<LeaderTerm>,
-    pub(crate) mode: watch::Sender<Mode>,
-    pub(crate) seat: watch::Sender<Option<Seat>>,
+    pub(crate) mode: watch::Sender<FeedMode>,
+    pub(crate) seat: watch::Sender<Option<LeaderRecord>>,
     /// Proposals sent, and of these answered: between the two others may know more than this server.
     pub(crate) sent: AtomicU64,
     pub(crate) settled: watch::Sender<u64>,
@@ -99,16 +99,16 @@ pub(crate) fn boottime() -> Duration {
 }
 
 /// An error of etcd for whoever asked for something that was not done.
-pub(crate) fn unavailable(fault: &Fault) -> StoreError {
+pub(crate) fn unavailable(fault: &CallError) -> StoreError {
     let what = match fault.kind() {
-        Some(Kind::NoSpace) => {
+        Some(RejectionKind::NoSpace) => {
             return StoreError::Full {
                 why: format!("etcd exceeded its space quota and raised the NOSPACE alarm: {fault}"),
                 advice: fault.advice().to_owned(),
             };
         }
-        Some(Kind::TooLarge) => "the request exceeds etcd's size limit",
-        Some(Kind::Denied | Kind::Token) => "etcd denied access",
+        Some(RejectionKind::TooLarge) => "the request exceeds etcd's size limit",
+        Some(RejectionKind::Denied | RejectionKind::Token) => "etcd denied access",
         _ => "the etcd request failed",
     };
     StoreError::Unavailable {
@@ -118,7 +118,12 @@ pub(crate) fn unavailable(fault: &Fault) -> StoreError {
 }
 
 impl Engine {
-    pub(crate) fn new(client: Client, config: Config, mirror: Mirror, seat: Option<Seat>) -> Self {
+    pub(crate) fn new(
+        client: Client,
+        config: Config,
+        mirror: Mirror,
+        seat: Option<LeaderRecord>,
+    ) -> Self {
         let mut writer = [0; 8];
         // Without randomness the process would have no name of its own; there is none that starts without it.
         getrandom::fill(&mut writer).expect("the kernel gives random bytes");
@@ -130,7 +135,7 @@ impl Engine {
             writer: u64::from_le_bytes(writer),
             numbers: AtomicU64::new(1),
             leader_term: Mutex::default(),
-            mode: watch::Sender::new(Mode::Follow),
+            mode: watch::Sender::new(FeedMode::Follow),
             seat: watch::Sender::new(seat),
             sent: AtomicU64::new(0),
             settled: watch::Sender::new(0),
@@ -141,8 +146,8 @@ impl Engine {
     }
 
     /// A name for the next thing that this process writes.
-    pub(crate) fn stamp(&self) -> Stamp {
-        Stamp {
+    pub(crate) fn stamp(&self) -> WriteId {
+        WriteId {
             writer: self.writer,
             number: self.numbers.fetch_add(1, Ordering::Relaxed),
         }
@@ -155,7 +160,7 @@ impl Engine {
     }
 
     /// The leadership, while its lease cannot have ended.
-    pub(crate) fn held(&self) -> Option<Held> {
+    pub(crate) fn held(&self) -> Option<HeldLeadership> {
         let leader_term = self.leader_term();
         let lease = leader_term.lease.as_ref()?;
         (boottime() < lease.until)
@@ -174,11 +179,11 @@ impl Engine {
         drop(leader_term);
         tracing::warn!(fence, why, "this server is no longer the store leader");
         self.mirror.outdate(fence + 1);
-        self.mode.send_replace(Mode::Follow);
+        self.mode.send_replace(FeedMode::Follow);
     }
 
     /// Whether a write may be sent, and under what.
-    pub(crate) fn may_write(&self, given: Fence) -> Result<Held, StoreError> {
+    pub(crate) fn may_write(&self, given: Fence) -> Result<HeldLeadership, StoreError> {
         self.mirror.table.running()?;
         let held = self.held();
         match held {
@@ -209,11 +214,11 @@ impl Engine {
     }
 
     /// Asks etcd how many entries there are; also its revision then.
-    pub(crate) async fn latest(&self) -> Result<(i64, i64), Fault> {
+    pub(crate) async fn latest(&self) -> Result<(i64, i64), CallError> {
         let only = (self.layout.head.clone(), Vec::new());
         let body = json::range(&only, 0, 0, true);
         let patience = self.config.timeout;
-        let found: Found = self.client.ask("/v3/kv/range", body, patience).await?;
+        let found: RangeResponse = self.client.ask("/v3/kv/range", body, patience).await?;
         let version = found.kvs.first().map_or(0, |head| head.version);
         Ok((version, found.header.revision))
     }

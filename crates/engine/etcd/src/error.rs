@@ -70,7 +70,7 @@ pub enum OpenError {
 
 /// What kind of no an etcd member said, when its words say for sure that nothing was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RejectionKind {
     /// No connection came about, so nothing was sent.
     Unreachable,
     /// Its quota is used up.
@@ -93,42 +93,42 @@ pub(crate) enum Kind {
 
 /// How a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum CallError {
     /// It was certainly not done.
-    Not(Kind, String),
+    Not(RejectionKind, String),
     /// It may have been done, or may be yet.
     Lost(String),
 }
 
-impl Fault {
+impl CallError {
     /// What a member's error says.
     pub(crate) fn of(status: u16, said: &str) -> Self {
-        const KNOWN: &[(&str, Kind)] = &[
-            ("database space exceeded", Kind::NoSpace),
-            ("request is too large", Kind::TooLarge),
-            ("too many operations", Kind::TooLarge),
-            ("received message larger", Kind::TooLarge),
-            ("has been compacted", Kind::Compacted),
-            ("invalid auth token", Kind::Token),
-            ("revision of auth store is old", Kind::Token),
-            ("user name is empty", Kind::Token),
-            ("invalid user ID or password", Kind::Denied),
-            ("permission denied", Kind::Denied),
-            ("authentication is not enabled", Kind::Denied),
-            ("CommonName of client", Kind::Named),
-            ("too many requests", Kind::Busy),
-            ("not capable", Kind::Busy),
-            ("duplicate key", Kind::Other),
-            ("lease already exists", Kind::Other),
-            ("requested lease not found", Kind::Other),
-            ("is a future revision", Kind::Other),
+        const KNOWN: &[(&str, RejectionKind)] = &[
+            ("database space exceeded", RejectionKind::NoSpace),
+            ("request is too large", RejectionKind::TooLarge),
+            ("too many operations", RejectionKind::TooLarge),
+            ("received message larger", RejectionKind::TooLarge),
+            ("has been compacted", RejectionKind::Compacted),
+            ("invalid auth token", RejectionKind::Token),
+            ("revision of auth store is old", RejectionKind::Token),
+            ("user name is empty", RejectionKind::Token),
+            ("invalid user ID or password", RejectionKind::Denied),
+            ("permission denied", RejectionKind::Denied),
+            ("authentication is not enabled", RejectionKind::Denied),
+            ("CommonName of client", RejectionKind::Named),
+            ("too many requests", RejectionKind::Busy),
+            ("not capable", RejectionKind::Busy),
+            ("duplicate key", RejectionKind::Other),
+            ("lease already exists", RejectionKind::Other),
+            ("requested lease not found", RejectionKind::Other),
+            ("is a future revision", RejectionKind::Other),
         ];
         let said = said.trim();
         let known = KNOWN.iter().find(|(words, _)| said.contains(words));
         match known {
             Some((_, kind)) => Self::Not(*kind, said.to_owned()),
             None if status == 404 => Self::Not(
-                Kind::Other,
+                RejectionKind::Other,
                 "the endpoint has no /v3 API; check that it is etcd with the JSON gateway enabled"
                     .to_owned(),
             ),
@@ -136,7 +136,7 @@ impl Fault {
         }
     }
 
-    pub(crate) fn kind(&self) -> Option<Kind> {
+    pub(crate) fn kind(&self) -> Option<RejectionKind> {
         match self {
             Self::Not(kind, _) => Some(*kind),
             Self::Lost(_) => None,
@@ -147,7 +147,7 @@ impl Fault {
     pub(crate) fn passes(&self) -> bool {
         matches!(
             self.kind(),
-            None | Some(Kind::Unreachable | Kind::Busy | Kind::Token)
+            None | Some(RejectionKind::Unreachable | RejectionKind::Busy | RejectionKind::Token)
         )
     }
 
@@ -161,38 +161,38 @@ impl Fault {
     /// What a person can do about it.
     pub(crate) fn advice(&self) -> &'static str {
         match self.kind() {
-            Some(Kind::NoSpace) => {
+            Some(RejectionKind::NoSpace) => {
                 "free up space in etcd: compact, run `etcdctl defrag` on each member, raise \
                  --quota-backend-bytes if it is still full, then run `etcdctl alarm disarm`"
             }
-            Some(Kind::TooLarge) => {
+            Some(RejectionKind::TooLarge) => {
                 "set etcd's --max-request-bytes to 1.5 MiB or more, or lower Prism's request size"
             }
-            Some(Kind::Denied | Kind::Token) => {
+            Some(RejectionKind::Denied | RejectionKind::Token) => {
                 "check the user and password, and that the user can read and write the whole prefix; restart prismd after changing the password"
             }
-            Some(Kind::Named) => {
+            Some(RejectionKind::Named) => {
                 "use a client certificate without a common name (CN) when etcd authentication is enabled"
             }
-            Some(Kind::Compacted) => "read the current state",
-            Some(Kind::Busy) => "etcd is overloaded, try again",
-            Some(Kind::Unreachable | Kind::Other) | None => {
+            Some(RejectionKind::Compacted) => "read the current state",
+            Some(RejectionKind::Busy) => "etcd is overloaded, try again",
+            Some(RejectionKind::Unreachable | RejectionKind::Other) | None => {
                 "check that etcd is running and has a quorum"
             }
         }
     }
 }
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for CallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.why())
     }
 }
 
-impl From<Fault> for OpenError {
-    fn from(fault: Fault) -> Self {
+impl From<CallError> for OpenError {
+    fn from(fault: CallError) -> Self {
         match fault.kind() {
-            None | Some(Kind::Unreachable) => Self::Unreachable {
+            None | Some(RejectionKind::Unreachable) => Self::Unreachable {
                 why: fault.why().to_owned(),
             },
             Some(_) => Self::Refused {
@@ -208,8 +208,8 @@ mod tests {
 
     #[test]
     fn only_words_that_are_known_say_that_nothing_was_done() {
-        let full = Fault::of(429, "etcdserver: mvcc: database space exceeded");
-        assert_eq!(full.kind(), Some(Kind::NoSpace));
+        let full = CallError::of(429, "etcdserver: mvcc: database space exceeded");
+        assert_eq!(full.kind(), Some(RejectionKind::NoSpace));
         assert!(full.advice().contains("alarm disarm"));
         for unsure in [
             "etcdserver: request timed out",
@@ -217,7 +217,7 @@ mod tests {
             "etcdserver: request timed out, possibly due to previous leader failure",
             "",
         ] {
-            assert_eq!(Fault::of(503, unsure).kind(), None, "{unsure}");
+            assert_eq!(CallError::of(503, unsure).kind(), None, "{unsure}");
         }
     }
 }

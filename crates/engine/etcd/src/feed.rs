@@ -6,17 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prism_store::{Batch, Key};
 
-use crate::client::Pause;
-use crate::engine::{Engine, Held, Mode, Seat};
-use crate::error::Fault;
-use crate::json::{self, Event, Line, Pair, Seen};
-use crate::layout::{Stage, To, What, stored};
+use crate::client::RetryBackoff;
+use crate::engine::{Engine, FeedMode, HeldLeadership, LeaderRecord};
+use crate::error::CallError;
+use crate::json::{self, EtcdPair, Event, Line, WatchResponse};
+use crate::layout::{HeadOperation, KeyContent, StagedCommit, stored};
 use crate::load::{self, LoadError, gather, staged};
-use crate::mirror::{Applied, Entry};
+use crate::mirror::{ApplyOutcome, Entry};
 
 /// Why a watch ended.
 #[derive(Debug)]
-enum End {
+enum WatchEnd {
     /// To be opened again.
     Broken(String),
     /// The state has to be read anew.
@@ -25,7 +25,7 @@ enum End {
     Wrong(String),
 }
 
-impl From<LoadError> for End {
+impl From<LoadError> for WatchEnd {
     fn from(error: LoadError) -> Self {
         match error {
             LoadError::Fault(fault) => Self::Behind(fault.to_string()),
@@ -37,29 +37,29 @@ impl From<LoadError> for End {
 /// Keeps the mirror current until the store is closed.
 pub(crate) async fn run(engine: Arc<Engine>) {
     let mut modes = engine.mode.subscribe();
-    let mut pause = Pause::default();
+    let mut pause = RetryBackoff::default();
     loop {
         let mode = *modes.borrow_and_update();
         let before = engine.mirror.version();
         let end = tokio::select! {
             // The sender lives in the engine that is held here.
             _changed = modes.changed() => continue,
-            () = engine.poke.notified() => End::Behind("the watch has stalled".to_owned()),
+            () = engine.poke.notified() => WatchEnd::Behind("the watch has stalled".to_owned()),
             end = follow(&engine, mode) => end,
         };
         if engine.mirror.version() > before {
-            pause = Pause::default();
+            pause = RetryBackoff::default();
         }
         match end {
-            End::Broken(why) => tracing::debug!(why, "reopening the etcd watch"),
-            End::Behind(why) => {
+            WatchEnd::Broken(why) => tracing::debug!(why, "reopening the etcd watch"),
+            WatchEnd::Behind(why) => {
                 tracing::info!(why, "reloading the state from etcd");
                 if let Err(why) = again(&engine, mode).await {
                     engine.mirror.stop(why);
                     return;
                 }
             }
-            End::Wrong(why) => {
+            WatchEnd::Wrong(why) => {
                 engine.mirror.stop(why);
                 return;
             }
@@ -69,8 +69,8 @@ pub(crate) async fn run(engine: Arc<Engine>) {
 }
 
 /// Reads what a watch would have said, when it cannot say it any more. Errors end the store.
-async fn again(engine: &Engine, mode: Mode) -> Result<(), String> {
-    if mode == Mode::Lead {
+async fn again(engine: &Engine, mode: FeedMode) -> Result<(), String> {
+    if mode == FeedMode::Lead {
         // What was on the way when the watch ended is looked at, too.
         if let Err(fault) = look(engine).await {
             tracing::debug!(%fault, "cannot read the leader from etcd; retrying");
@@ -89,7 +89,7 @@ async fn again(engine: &Engine, mode: Mode) -> Result<(), String> {
 }
 
 /// Compares the seat and the number of entries with etcd: a change that a broken watch never told of shows here.
-pub(crate) async fn look(engine: &Engine) -> Result<i64, Fault> {
+pub(crate) async fn look(engine: &Engine) -> Result<i64, CallError> {
     let held = engine.leader_term().held;
     let (_, pair) = load::one(&engine.client, &engine.layout.leader).await?;
     let seated = pair.as_ref().map(|pair| pair.mod_revision);
@@ -99,7 +99,8 @@ pub(crate) async fn look(engine: &Engine) -> Result<i64, Fault> {
         }
         Some(_) => {}
         None => {
-            let seat = pair.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
+            let seat =
+                pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
             engine.seat.send_if_modified(|now| {
                 let other = *now != seat;
                 *now = seat;
@@ -113,44 +114,44 @@ pub(crate) async fn look(engine: &Engine) -> Result<i64, Fault> {
     Ok(version)
 }
 
-async fn follow(engine: &Engine, mode: Mode) -> End {
+async fn follow(engine: &Engine, mode: FeedMode) -> WatchEnd {
     let from = engine.mirror.etcd() + 1;
     let span = match mode {
-        Mode::Follow => engine.layout.everything(),
-        Mode::Lead => (engine.layout.leader.clone(), Vec::new()),
+        FeedMode::Follow => engine.layout.everything(),
+        FeedMode::Lead => (engine.layout.leader.clone(), Vec::new()),
     };
     let body = Bytes::from(json::watch(&span, from));
     let mut lines = match engine.client.stream("/v3/watch", body).await {
         Ok(lines) => lines,
-        Err(fault) => return End::Broken(fault.to_string()),
+        Err(fault) => return WatchEnd::Broken(fault.to_string()),
     };
-    let mut collected = Collected::default();
+    let mut collected = RevisionEvents::default();
     loop {
-        let seen = match lines.next::<Line<Seen>>().await {
+        let seen = match lines.next::<Line<WatchResponse>>().await {
             Ok(Some(Line {
                 error: Some(problem),
                 ..
-            })) => return End::Broken(problem.message),
+            })) => return WatchEnd::Broken(problem.message),
             Ok(Some(line)) => line.result.unwrap_or_default(),
-            Ok(None) => return End::Broken("the watch stream closed".to_owned()),
-            Err(why) => return End::Broken(why),
+            Ok(None) => return WatchEnd::Broken("the watch stream closed".to_owned()),
+            Err(why) => return WatchEnd::Broken(why),
         };
         if seen.compact_revision > 0 {
-            return End::Behind(format!(
+            return WatchEnd::Behind(format!(
                 "etcd compacted its history before revision {}",
                 seen.compact_revision
             ));
         }
         if seen.canceled {
-            return End::Broken(seen.cancel_reason);
+            return WatchEnd::Broken(seen.cancel_reason);
         }
         for event in seen.events {
             let taken = match mode {
-                Mode::Lead => {
+                FeedMode::Lead => {
                     seated(engine, &event);
                     Ok(())
                 }
-                Mode::Follow => collected.take(engine, event).await,
+                FeedMode::Follow => collected.take(engine, event).await,
             };
             if let Err(end) = taken {
                 return end;
@@ -162,7 +163,7 @@ async fn follow(engine: &Engine, mode: Mode) -> End {
 /// Looks at a change of the seat.
 fn seated(engine: &Engine, event: &Event) {
     let pair = (!event.removes()).then_some(&event.kv);
-    let seat = pair.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
+    let seat = pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
     if seat
         .as_ref()
         .is_some_and(|seat| seat.writer == engine.writer)
@@ -177,8 +178,8 @@ fn seated(engine: &Engine, event: &Event) {
 }
 
 /// Ends a leadership because of what is on the seat; not another that this server got since.
-fn unseat(engine: &Engine, held: Held, pair: Option<&Pair>) {
-    let seat = pair.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
+fn unseat(engine: &Engine, held: HeldLeadership, pair: Option<&EtcdPair>) {
+    let seat = pair.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
     let why = match &seat {
         Some(seat) => format!("{} took over", seat.name),
         None => "its etcd lease expired or the leader key was deleted".to_owned(),
@@ -189,20 +190,20 @@ fn unseat(engine: &Engine, held: Held, pair: Option<&Pair>) {
 
 /// The events of one revision of etcd, up to its head, which comes last.
 #[derive(Debug, Default)]
-struct Collected {
+struct RevisionEvents {
     etcd: i64,
-    pairs: Vec<Pair>,
+    pairs: Vec<EtcdPair>,
 }
 
-impl Collected {
-    async fn take(&mut self, engine: &Engine, event: Event) -> Result<(), End> {
+impl RevisionEvents {
+    async fn take(&mut self, engine: &Engine, event: Event) -> Result<(), WatchEnd> {
         let pair = event.kv.clone();
         if pair.mod_revision != self.etcd {
             self.stray(engine);
             self.etcd = pair.mod_revision;
         }
         if pair.key == engine.layout.leader {
-            let seat = serde_json::from_slice::<Seat>(&pair.value).ok();
+            let seat = serde_json::from_slice::<LeaderRecord>(&pair.value).ok();
             engine.seat.send_replace(seat.filter(|_| !event.removes()));
             return Ok(());
         }
@@ -215,7 +216,7 @@ impl Collected {
         }
         if event.removes() {
             let head = engine.config.prefix.clone();
-            return Err(End::Wrong(format!(
+            return Err(WatchEnd::Wrong(format!(
                 "the key {head}head was deleted from etcd, so Prism's state is lost; restore etcd from a backup"
             )));
         }
@@ -225,8 +226,10 @@ impl Collected {
         }
         let entry = entry(engine, &pair, pairs).await?;
         match engine.mirror.apply(pair.mod_revision, &entry) {
-            Applied::Yes => Ok(()),
-            Applied::Gap => Err(End::Behind("entries are missing from the watch".to_owned())),
+            ApplyOutcome::Yes => Ok(()),
+            ApplyOutcome::Gap => Err(WatchEnd::Behind(
+                "entries are missing from the watch".to_owned(),
+            )),
         }
     }
 
@@ -241,29 +244,30 @@ impl Collected {
 }
 
 /// The entry that a head and the keys beside it make.
-async fn entry(engine: &Engine, pair: &Pair, pairs: Vec<Pair>) -> Result<Entry, End> {
+async fn entry(engine: &Engine, pair: &EtcdPair, pairs: Vec<EtcdPair>) -> Result<Entry, WatchEnd> {
     let Engine { client, layout, .. } = engine;
     let head = load::head_of(pair)?;
-    let mut parted: Vec<(Key, crate::layout::Parts)> = Vec::new();
+    let mut parted: Vec<(Key, crate::layout::ChunkSet)> = Vec::new();
     let mut batches = Vec::new();
     match &head.what {
-        What::Step | What::Granted | What::Compacted => {}
-        What::Commits(count, hidden) => {
+        HeadOperation::Step | HeadOperation::Granted | HeadOperation::Compacted => {}
+        HeadOperation::Commits(count, hidden) => {
             batches.resize(*count as usize, Batch::new());
             let first = head.revision + 1 - u64::from(*count);
             let nth =
                 |revision: u64| usize::try_from(revision.wrapping_sub(first)).unwrap_or(usize::MAX);
             for pair in pairs {
-                let wrong = |why: String| End::Wrong(format!("{}: {why}", pair.key.escape_ascii()));
+                let wrong =
+                    |why: String| WatchEnd::Wrong(format!("{}: {why}", pair.key.escape_ascii()));
                 let found = stored(&pair.value).map_err(wrong)?;
                 let batch = batches.get_mut(nth(found.revision));
                 let batch = batch
                     .ok_or_else(|| wrong("its revision belongs to a different entry".to_owned()))?;
                 let key = Key::from(layout.name_of(&pair.key).unwrap_or_default());
                 let value = match found.to {
-                    To::Value(value) => value,
-                    To::Gone => continue,
-                    To::Parts(parts) => {
+                    KeyContent::Value(value) => value,
+                    KeyContent::Gone => continue,
+                    KeyContent::Parts(parts) => {
                         parted.push((key.clone(), parts));
                         gather(client, layout, &parts, pair.mod_revision).await?
                     }
@@ -280,7 +284,7 @@ async fn entry(engine: &Engine, pair: &Pair, pairs: Vec<Pair>) -> Result<Entry, 
                 }
             }
         }
-        What::Staged => {
+        HeadOperation::Staged => {
             if let Some(stage) = &head.pending {
                 let batch = unstage(engine, stage, pair.mod_revision, &mut parted).await?;
                 batches.push(batch);
@@ -297,20 +301,20 @@ async fn entry(engine: &Engine, pair: &Pair, pairs: Vec<Pair>) -> Result<Entry, 
 
 async fn unstage(
     engine: &Engine,
-    stage: &Stage,
+    stage: &StagedCommit,
     etcd: i64,
-    parted: &mut Vec<(Key, crate::layout::Parts)>,
-) -> Result<Batch, End> {
+    parted: &mut Vec<(Key, crate::layout::ChunkSet)>,
+) -> Result<Batch, WatchEnd> {
     let Engine { client, layout, .. } = engine;
     let mut batch = Batch::new();
     for change in staged(client, layout, stage, etcd).await? {
         let value = match change.to {
-            To::Value(value) => value,
-            To::Gone => {
+            KeyContent::Value(value) => value,
+            KeyContent::Gone => {
                 batch.deletes.push(change.key);
                 continue;
             }
-            To::Parts(parts) => {
+            KeyContent::Parts(parts) => {
                 parted.push((change.key.clone(), parts));
                 gather(client, layout, &parts, etcd).await?
             }

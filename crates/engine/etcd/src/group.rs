@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use prism_store::{Batch, Key};
 
 use crate::json::{OPERATIONS, Operations};
-use crate::layout::{Hidden, Layout, Parts, To, before_value, parted_value, span};
+use crate::layout::{ChunkSet, HiddenChange, KeyContent, Layout, before_value, parted_value, span};
 
 /// Batches that become one entry at most: an entry costs what its operations cost, so larger ones would only answer later.
 const BATCHES: usize = 512;
@@ -15,12 +15,12 @@ const COST: usize = 64;
 
 /// One entry's worth of commits.
 #[derive(Debug)]
-pub(crate) struct Group {
+pub(crate) struct CommitGroup {
     first: u64,
     pub(crate) batches: Vec<Batch>,
-    pub(crate) parted: Vec<(Key, Parts)>,
-    latest: BTreeMap<Key, (u64, To)>,
-    pub(crate) hidden: Vec<Hidden>,
+    pub(crate) parted: Vec<(Key, ChunkSet)>,
+    latest: BTreeMap<Key, (u64, KeyContent)>,
+    pub(crate) hidden: Vec<HiddenChange>,
     bytes: usize,
 }
 
@@ -39,20 +39,23 @@ pub(crate) fn fits(batch: &Batch, limit: usize) -> bool {
 }
 
 /// What a batch makes of each key.
-pub(crate) fn merged(batch: &Batch, parted: &[(Key, Parts)]) -> BTreeMap<Key, To> {
-    let gone = batch.deletes.iter().map(|key| (key.clone(), To::Gone));
+pub(crate) fn merged(batch: &Batch, parted: &[(Key, ChunkSet)]) -> BTreeMap<Key, KeyContent> {
+    let gone = batch
+        .deletes
+        .iter()
+        .map(|key| (key.clone(), KeyContent::Gone));
     let put = batch
         .puts
         .iter()
-        .map(|(key, value)| (key.clone(), To::Value(value.clone())));
-    let mut changes: BTreeMap<Key, To> = gone.chain(put).collect();
+        .map(|(key, value)| (key.clone(), KeyContent::Value(value.clone())));
+    let mut changes: BTreeMap<Key, KeyContent> = gone.chain(put).collect();
     for (key, parts) in parted {
-        changes.insert(key.clone(), To::Parts(*parts));
+        changes.insert(key.clone(), KeyContent::Parts(*parts));
     }
     changes
 }
 
-impl Group {
+impl CommitGroup {
     /// An empty one, after a revision.
     pub(crate) fn after(revision: u64) -> Self {
         Self {
@@ -77,26 +80,26 @@ impl Group {
     }
 
     /// Adds a commit; what of it lies in pieces is named beside it.
-    pub(crate) fn add(&mut self, batch: Batch, parted: Vec<(Key, Parts)>) {
+    pub(crate) fn add(&mut self, batch: Batch, parted: Vec<(Key, ChunkSet)>) {
         self.bytes += cost(&batch);
         let changes = merged(&batch, &parted);
         self.batches.push(batch);
         self.parted.extend(parted);
         let revision = self.revision();
         for (key, to) in changes {
-            if to == To::Gone {
-                self.hidden.push(Hidden {
+            if to == KeyContent::Gone {
+                self.hidden.push(HiddenChange {
                     revision,
                     key: key.clone(),
                     value: None,
                 });
             }
-            let Some((revision, To::Value(value))) =
+            let Some((revision, KeyContent::Value(value))) =
                 self.latest.insert(key.clone(), (revision, to))
             else {
                 continue;
             };
-            self.hidden.push(Hidden {
+            self.hidden.push(HiddenChange {
                 revision,
                 key,
                 value: Some(value),
@@ -105,7 +108,7 @@ impl Group {
     }
 
     /// Its operations, with the removal of pieces that nothing will refer to.
-    pub(crate) fn operations(&self, layout: &Layout, old: &BTreeMap<Key, Parts>) -> Operations {
+    pub(crate) fn operations(&self, layout: &Layout, old: &BTreeMap<Key, ChunkSet>) -> Operations {
         let mut operations = Operations::default();
         for (key, (revision, to)) in &self.latest {
             write(&mut operations, layout, key, *revision, to);
@@ -123,13 +126,13 @@ pub(crate) fn write(
     layout: &Layout,
     key: &Key,
     revision: u64,
-    to: &To,
+    to: &KeyContent,
 ) {
     let name = layout.key(key);
     match to {
-        To::Value(value) => operations.put(&name, &[&before_value(revision), value], 0),
-        To::Parts(parts) => operations.put(&name, &[&parted_value(revision, parts)], 0),
-        To::Gone => operations.delete(&(name, Vec::new())),
+        KeyContent::Value(value) => operations.put(&name, &[&before_value(revision), value], 0),
+        KeyContent::Parts(parts) => operations.put(&name, &[&parted_value(revision, parts)], 0),
+        KeyContent::Gone => operations.delete(&(name, Vec::new())),
     }
 }
 
@@ -139,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_key_of_several_commits_is_written_once_and_hides_nothing() {
-        let mut group = Group::after(10);
+        let mut group = CommitGroup::after(10);
         group.add(
             Batch::new().put("a", "1").put("a", "2").put("b", "1"),
             Vec::new(),
@@ -160,9 +163,9 @@ mod tests {
         assert_eq!(hidden, expected);
         let latest: Vec<_> = group.latest.values().cloned().collect();
         let expected = [
-            (13, To::Value("3".into())),
-            (11, To::Value("1".into())),
-            (12, To::Gone),
+            (13, KeyContent::Value("3".into())),
+            (11, KeyContent::Value("1".into())),
+            (12, KeyContent::Gone),
         ];
         assert_eq!(latest, expected);
     }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use crate::client::Client;
-use crate::engine::{Engine, Mode};
-use crate::error::{Fault, Kind, OpenError};
+use crate::engine::{Engine, FeedMode};
+use crate::error::{CallError, OpenError, RejectionKind};
 use crate::feed;
 use crate::json::{Alarms, Header, Version};
 use crate::mirror::SET_BACK;
@@ -68,7 +68,7 @@ fn faults(version: &str) -> Vec<String> {
 }
 
 /// The version of the member that answers.
-pub(crate) async fn version(client: &Client) -> Result<String, Fault> {
+pub(crate) async fn version(client: &Client) -> Result<String, CallError> {
     let found: Version = client
         .ask("/version", Bytes::new(), client.timeout * 2)
         .await?;
@@ -95,7 +95,7 @@ async fn alarms(client: &Client) -> Vec<String> {
         match name {
         "NOSPACE" => format!(
             "etcd raised the NOSPACE alarm and rejects writes; {}",
-            Fault::Not(Kind::NoSpace, String::new()).advice()
+            CallError::Not(RejectionKind::NoSpace, String::new()).advice()
         ),
         "CORRUPT" => "etcd raised the CORRUPT alarm because its members are inconsistent; stop writing and restore the corrupt member".to_owned(),
         other => format!("etcd raised the {other} alarm"),
@@ -135,7 +135,7 @@ pub(crate) async fn run(engine: Arc<Engine>) {
 }
 
 /// Looks whether the mirror is where etcd is; a watch that is silently dead shows here. Answers whether etcd has all that the mirror has.
-async fn compare(engine: &Engine) -> Result<bool, Fault> {
+async fn compare(engine: &Engine) -> Result<bool, CallError> {
     let before = engine.mirror.version();
     let version = feed::look(engine).await?;
     let reached = engine.mirror.reached(version);
@@ -143,13 +143,13 @@ async fn compare(engine: &Engine) -> Result<bool, Fault> {
         .await
         .is_ok();
     let stands = engine.mirror.version() == before;
-    if !in_time && stands && *engine.mode.borrow() == Mode::Follow {
+    if !in_time && stands && *engine.mode.borrow() == FeedMode::Follow {
         engine.poke.notify_one();
     }
     Ok(version >= before)
 }
 
-async fn look(engine: &Engine, unreachable: Option<Fault>) {
+async fn look(engine: &Engine, unreachable: Option<CallError>) {
     let mut health = Health {
         reachable: unreachable.is_none(),
         ..Health::default()
@@ -190,19 +190,19 @@ async fn forget(engine: &Engine, (at, revision): &mut (Instant, i64)) {
         return;
     }
     #[derive(Debug, Default, serde::Deserialize)]
-    struct Dropped {
+    struct CompactResponse {
         #[serde(default, rename = "header")]
         _header: Header,
     }
     let body = Bytes::from(format!("{{\"revision\":\"{before}\"}}"));
     match engine
         .client
-        .call::<Dropped>("/v3/kv/compaction", body)
+        .call::<CompactResponse>("/v3/kv/compaction", body)
         .await
     {
         Ok(_) => tracing::debug!(before, "compacted the etcd history"),
         // Somebody else did.
-        Err(fault) if fault.kind() == Some(Kind::Compacted) => {}
+        Err(fault) if fault.kind() == Some(RejectionKind::Compacted) => {}
         Err(fault) => {
             tracing::warn!(%fault, "cannot compact the etcd history; it will grow until compaction succeeds")
         }

@@ -117,7 +117,7 @@ impl Operations {
 
 /// What must hold for a transaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Holds<'a> {
+pub(crate) enum TxnCondition<'a> {
     /// A key was put so many times since it was made; 0: it is not there.
     Version(&'a [u8], i64),
     /// A key was last changed at this revision; 0: it is not there.
@@ -126,7 +126,7 @@ pub(crate) enum Holds<'a> {
 
 /// A transaction: when all of it holds, the operations and then one put more; or else the keys that are named are read.
 pub(crate) fn transaction(
-    holds: &[Holds<'_>],
+    holds: &[TxnCondition<'_>],
     operations: Operations,
     last: Option<(&[u8], &[u8])>,
     or_read: &[&[u8]],
@@ -135,8 +135,8 @@ pub(crate) fn transaction(
     for (n, hold) in holds.iter().enumerate() {
         text.push_str(if n == 0 { "{" } else { ",{" });
         let (key, target, field, number) = match hold {
-            Holds::Version(key, number) => (key, "VERSION", "version", number),
-            Holds::Changed(key, number) => (key, "MOD", "mod_revision", number),
+            TxnCondition::Version(key, number) => (key, "VERSION", "version", number),
+            TxnCondition::Changed(key, number) => (key, "MOD", "mod_revision", number),
         };
         keyed(&mut text, key);
         let rest =
@@ -176,8 +176,8 @@ fn number<'de, D: Deserializer<'de>, N: std::str::FromStr + Default>(d: D) -> Re
 }
 
 fn unbase64<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
-    struct Text;
-    impl de::Visitor<'_> for Text {
+    struct TextVisitor;
+    impl de::Visitor<'_> for TextVisitor {
         type Value = Bytes;
 
         fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -188,7 +188,7 @@ fn unbase64<'de, D: Deserializer<'de>>(d: D) -> Result<Bytes, D::Error> {
             STANDARD.decode(text).map(Bytes::from).map_err(E::custom)
         }
     }
-    d.deserialize_str(Text)
+    d.deserialize_str(TextVisitor)
 }
 
 /// What every answer begins with.
@@ -202,7 +202,7 @@ pub(crate) struct Header {
 /// A key of etcd as it is.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Pair {
+pub(crate) struct EtcdPair {
     #[serde(deserialize_with = "unbase64")]
     pub(crate) key: Bytes,
     #[serde(deserialize_with = "unbase64")]
@@ -216,24 +216,24 @@ pub(crate) struct Pair {
 /// The answer to a range.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Found {
+pub(crate) struct RangeResponse {
     pub(crate) header: Header,
-    pub(crate) kvs: Vec<Pair>,
+    pub(crate) kvs: Vec<EtcdPair>,
     pub(crate) more: bool,
 }
 
 /// The answer to a transaction.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Done {
+pub(crate) struct TxnResponse {
     pub(crate) header: Header,
     pub(crate) succeeded: bool,
     pub(crate) responses: Vec<Response>,
 }
 
-impl Done {
+impl TxnResponse {
     /// What the nth read of the transaction found, of one key.
-    pub(crate) fn found(&mut self, nth: usize) -> Option<Pair> {
+    pub(crate) fn found(&mut self, nth: usize) -> Option<EtcdPair> {
         let range = self.responses.get_mut(nth)?.range.take()?;
         range.kvs.into_iter().next()
     }
@@ -244,13 +244,13 @@ impl Done {
 #[serde(default)]
 pub(crate) struct Response {
     #[serde(rename = "response_range", alias = "responseRange")]
-    pub(crate) range: Option<Found>,
+    pub(crate) range: Option<RangeResponse>,
 }
 
 /// The answers about leases.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Leased {
+pub(crate) struct LeaseResponse {
     #[serde(rename = "TTL", deserialize_with = "number")]
     pub(crate) ttl: u64,
 }
@@ -288,13 +288,13 @@ pub(crate) struct Alarm {
 #[serde(default)]
 pub(crate) struct Line<T> {
     pub(crate) result: Option<T>,
-    pub(crate) error: Option<Problem>,
+    pub(crate) error: Option<EtcdErrorBody>,
 }
 
 /// One message of a watch.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Seen {
+pub(crate) struct WatchResponse {
     pub(crate) canceled: bool,
     #[serde(deserialize_with = "number", alias = "compactRevision")]
     pub(crate) compact_revision: i64,
@@ -309,7 +309,7 @@ pub(crate) struct Seen {
 pub(crate) struct Event {
     #[serde(rename = "type")]
     pub(crate) kind: String,
-    pub(crate) kv: Pair,
+    pub(crate) kv: EtcdPair,
 }
 
 impl Event {
@@ -321,14 +321,14 @@ impl Event {
 /// The body of an error, in the forms of old and new gateways.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Problem {
+pub(crate) struct EtcdErrorBody {
     pub(crate) message: String,
     error: String,
 }
 
 /// What an error's body says.
 pub(crate) fn problem(body: &[u8]) -> String {
-    match serde_json::from_slice::<Problem>(body) {
+    match serde_json::from_slice::<EtcdErrorBody>(body) {
         Ok(found) if !found.message.is_empty() => found.message,
         Ok(found) => found.error,
         Err(_) => String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned(),
@@ -346,7 +346,10 @@ mod tests {
             for n in 0..count {
                 operations.put(format!("k{n}").as_bytes(), &[b"a", b"b"], 0);
             }
-            let holds = [Holds::Version(b"h", 3), Holds::Changed(b"l", 4)];
+            let holds = [
+                TxnCondition::Version(b"h", 3),
+                TxnCondition::Changed(b"l", 4),
+            ];
             let body = transaction(&holds, operations, Some((b"h", b"v")), &[b"h", b"l"]);
             let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
             assert_eq!(value["compare"][1]["mod_revision"], "4");

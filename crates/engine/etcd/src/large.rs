@@ -9,32 +9,36 @@ use bytes::Bytes;
 use prism_store::{Batch, Key, StoreError};
 use prism_types::Fence;
 
-use crate::client::Pause;
-use crate::engine::{Engine, Held, unavailable};
-use crate::error::Fault;
+use crate::client::RetryBackoff;
+use crate::engine::{Engine, HeldLeadership, unavailable};
+use crate::error::CallError;
 use crate::group::{fits, merged, write};
-use crate::json::{self, Done, Holds, OPERATIONS, Operations};
-use crate::layout::{Change, Parts, Stage, To, span};
+use crate::json::{self, OPERATIONS, Operations, TxnCondition, TxnResponse};
+use crate::layout::{Change, ChunkSet, KeyContent, StagedCommit, span};
 use crate::load::{LoadError, staged};
 use crate::mirror::Entry;
 
 /// How a batch gets into etcd.
 #[derive(Debug)]
-pub(crate) enum Form {
+pub(crate) enum BatchEncoding {
     /// In one transaction, also together with others.
     Whole,
     /// In one transaction that refers to pieces.
-    Parted(Vec<(Key, Parts)>),
+    Parted(Vec<(Key, ChunkSet)>),
     /// As a stage.
-    Staged(Parts, Vec<Change>),
+    Staged(ChunkSet, Vec<Change>),
 }
 
 impl Engine {
     /// Brings what is too large of a batch to etcd, where nobody sees it yet.
-    pub(crate) async fn prepare(&self, fence: Fence, batch: &Batch) -> Result<Form, StoreError> {
+    pub(crate) async fn prepare(
+        &self,
+        fence: Fence,
+        batch: &Batch,
+    ) -> Result<BatchEncoding, StoreError> {
         let limit = self.config.request_bytes;
         if fits(batch, limit) {
-            return Ok(Form::Whole);
+            return Ok(BatchEncoding::Whole);
         }
         let Ok(_place) = self.uploads.acquire().await else {
             return Err(StoreError::Stopped("it was closed".to_owned()));
@@ -44,15 +48,17 @@ impl Engine {
         let mut changes = merged(batch, &[]);
         let mut parted = Vec::new();
         for (key, to) in &mut changes {
-            let To::Value(value) = to else { continue };
+            let KeyContent::Value(value) = to else {
+                continue;
+            };
             if value.len() > limit / 2 {
                 let parts = self.upload(held, value).await?;
                 parted.push((key.clone(), parts));
-                *to = To::Parts(parts);
+                *to = KeyContent::Parts(parts);
             }
         }
         if fits(&rest(&changes), limit) {
-            return Ok(Form::Parted(parted));
+            return Ok(BatchEncoding::Parted(parted));
         }
         let changes: Vec<Change> = changes
             .into_iter()
@@ -60,13 +66,13 @@ impl Engine {
             .collect();
         let written = postcard::to_allocvec(&changes).expect("changes are plain data");
         let parts = self.upload(held, &Bytes::from(written)).await?;
-        Ok(Form::Staged(parts, changes))
+        Ok(BatchEncoding::Staged(parts, changes))
     }
 
     /// Brings bytes to etcd in pieces.
-    async fn upload(&self, held: Held, bytes: &Bytes) -> Result<Parts, StoreError> {
+    async fn upload(&self, held: HeldLeadership, bytes: &Bytes) -> Result<ChunkSet, StoreError> {
         let size = self.config.request_bytes / 2;
-        let parts = Parts {
+        let parts = ChunkSet {
             fence: held.fence,
             stamp: self.stamp(),
             count: u32::try_from(bytes.len().div_ceil(size)).unwrap_or(u32::MAX),
@@ -76,7 +82,7 @@ impl Engine {
             let mut operations = Operations::default();
             operations.put(&self.layout.part(&parts, nth), &[piece], 0);
             // A late repetition must not put back what a later leader removed.
-            let holds = [Holds::Changed(&self.layout.leader, held.seated)];
+            let holds = [TxnCondition::Changed(&self.layout.leader, held.seated)];
             let body = json::transaction(&holds, operations, None, &[]);
             if let Err(error) = self.upload_one(held, body).await {
                 if let Err(fault) = self.remove_parts(&parts.id()).await {
@@ -88,13 +94,17 @@ impl Engine {
         Ok(parts)
     }
 
-    async fn upload_one(&self, held: Held, body: Bytes) -> Result<(), StoreError> {
-        let mut pause = Pause::default();
+    async fn upload_one(&self, held: HeldLeadership, body: Bytes) -> Result<(), StoreError> {
+        let mut pause = RetryBackoff::default();
         loop {
             if self.held() != Some(held) {
                 return Err(self.not_ours(Fence(held.fence)));
             }
-            match self.client.call::<Done>("/v3/kv/txn", body.clone()).await {
+            match self
+                .client
+                .call::<TxnResponse>("/v3/kv/txn", body.clone())
+                .await
+            {
                 Ok(done) if done.succeeded => return Ok(()),
                 Ok(_) => {
                     self.depose(
@@ -109,13 +119,13 @@ impl Engine {
     }
 
     /// Removes the pieces of one thing.
-    pub(crate) async fn remove_parts(&self, id: &str) -> Result<(), Fault> {
+    pub(crate) async fn remove_parts(&self, id: &str) -> Result<(), CallError> {
         let mut operations = Operations::default();
         let (all, _) = self.layout.all_parts();
         operations.delete(&span(&[&all, id.as_bytes(), b"/"].concat()));
         let body = json::transaction(&[], operations, None, &[]);
         self.client
-            .call::<Done>("/v3/kv/txn", body)
+            .call::<TxnResponse>("/v3/kv/txn", body)
             .await
             .map(|_| ())
     }
@@ -123,9 +133,9 @@ impl Engine {
     /// Brings a stage into its keys, if there is one; `changes` are its own when they are known here, `garbage` is what it replaces.
     pub(crate) async fn unfold(
         &self,
-        held: Held,
+        held: HeldLeadership,
         changes: Option<Vec<Change>>,
-        garbage: Vec<Parts>,
+        garbage: Vec<ChunkSet>,
     ) -> Result<(), StoreError> {
         let (_, head) = self.mirror.head();
         let Some(mut stage) = head.pending else {
@@ -144,16 +154,16 @@ impl Engine {
     /// One step of it; `None` after the last.
     pub(crate) async fn step(
         &self,
-        held: Held,
-        mut stage: Stage,
+        held: HeldLeadership,
+        mut stage: StagedCommit,
         changes: &[Change],
-        garbage: &[Parts],
-    ) -> Result<Option<Stage>, StoreError> {
+        garbage: &[ChunkSet],
+    ) -> Result<Option<StagedCommit>, StoreError> {
         let mut operations = Operations::default();
         let (mut bytes, mut count) = (0, 0);
         let from = usize::try_from(stage.done).unwrap_or(usize::MAX);
         for change in changes.iter().skip(from).take(OPERATIONS / 2) {
-            let value = if let To::Value(value) = &change.to {
+            let value = if let KeyContent::Value(value) = &change.to {
                 value.len()
             } else {
                 64
@@ -192,7 +202,7 @@ impl Engine {
         Ok(next)
     }
 
-    async fn read_stage(&self, stage: &Stage) -> Result<Vec<Change>, StoreError> {
+    async fn read_stage(&self, stage: &StagedCommit) -> Result<Vec<Change>, StoreError> {
         let read = staged(&self.client, &self.layout, stage, 0).await;
         read.map_err(|error| match error {
             LoadError::Fault(fault) => unavailable(&fault),
@@ -202,13 +212,13 @@ impl Engine {
 }
 
 /// What is left for a transaction when the pieces lie beside it.
-fn rest(changes: &BTreeMap<Key, To>) -> Batch {
+fn rest(changes: &BTreeMap<Key, KeyContent>) -> Batch {
     let mut batch = Batch::new();
     for (key, to) in changes {
         batch = match to {
-            To::Value(value) => batch.put(key.clone(), value.clone()),
-            To::Parts(_) => batch.put(key.clone(), Bytes::from_static(&[0; 64])),
-            To::Gone => batch.delete(key.clone()),
+            KeyContent::Value(value) => batch.put(key.clone(), value.clone()),
+            KeyContent::Parts(_) => batch.put(key.clone(), Bytes::from_static(&[0; 64])),
+            KeyContent::Gone => batch.delete(key.clone()),
         };
     }
     batch
@@ -219,7 +229,7 @@ pub(crate) async fn prepared(
     engine: Arc<Engine>,
     fence: Fence,
     batch: Batch,
-) -> Result<(Batch, Form), StoreError> {
+) -> Result<(Batch, BatchEncoding), StoreError> {
     let form = engine.prepare(fence, &batch).await?;
     Ok((batch, form))
 }

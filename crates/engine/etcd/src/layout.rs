@@ -49,12 +49,12 @@ impl Layout {
     }
 
     /// One piece.
-    pub(crate) fn part(&self, parts: &Parts, nth: u32) -> Vec<u8> {
+    pub(crate) fn part(&self, parts: &ChunkSet, nth: u32) -> Vec<u8> {
         [&self.parts_of(parts), format!("{nth:08x}").as_bytes()].concat()
     }
 
     /// What the pieces of one thing begin with.
-    pub(crate) fn parts_of(&self, parts: &Parts) -> Vec<u8> {
+    pub(crate) fn parts_of(&self, parts: &ChunkSet) -> Vec<u8> {
         [&self.parts, parts.id().as_bytes(), b"/"].concat()
     }
 
@@ -88,27 +88,27 @@ pub(crate) fn span(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
 
 /// Something in pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Parts {
+pub(crate) struct ChunkSet {
     /// The leadership that wrote it: pieces of older ones that nothing refers to are left-overs.
     pub(crate) fence: u64,
     /// Who wrote it, and its how-manyth.
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: WriteId,
     /// How many pieces.
     pub(crate) count: u32,
     /// Bytes of all.
     pub(crate) bytes: u64,
 }
 
-impl Parts {
+impl ChunkSet {
     pub(crate) fn id(&self) -> String {
-        let Stamp { writer, number } = self.stamp;
+        let WriteId { writer, number } = self.stamp;
         format!("{:016x}-{writer:016x}-{number:x}", self.fence)
     }
 }
 
 /// Names one thing that one process wrote; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-pub(crate) struct Stamp {
+pub(crate) struct WriteId {
     pub(crate) writer: u64,
     pub(crate) number: u64,
 }
@@ -116,8 +116,8 @@ pub(crate) struct Stamp {
 /// The last entry. Its key's version in etcd counts the entries, so that no entry is written twice and a reader sees
 /// that it has all.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Head {
-    pub(crate) stamp: Stamp,
+pub(crate) struct HeadRecord {
+    pub(crate) stamp: WriteId,
     /// The latest revision.
     pub(crate) revision: u64,
     /// The latest fence.
@@ -125,19 +125,19 @@ pub(crate) struct Head {
     /// Revisions before it were compacted.
     pub(crate) floor: u64,
     /// A commit that is durable but not yet in its keys.
-    pub(crate) pending: Option<Stage>,
-    pub(crate) what: What,
+    pub(crate) pending: Option<StagedCommit>,
+    pub(crate) what: HeadOperation,
 }
 
 /// What an entry did.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) enum What {
+pub(crate) enum HeadOperation {
     /// Nothing that a reader must know: a step of bringing a stage into its keys.
     #[default]
     Step,
     /// So many commits, up to the entry's revision. The puts are the keys' events, whose values say their revision;
     /// these are the changes without such an event: removals, and what a later commit of the entry replaced.
-    Commits(u32, Vec<Hidden>),
+    Commits(u32, Vec<HiddenChange>),
     /// The commit that is `pending` now.
     Staged,
     /// A leadership.
@@ -148,7 +148,7 @@ pub(crate) enum What {
 
 /// A change that the keys' events do not show.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Hidden {
+pub(crate) struct HiddenChange {
     pub(crate) revision: u64,
     pub(crate) key: Key,
     pub(crate) value: Option<Value>,
@@ -156,8 +156,8 @@ pub(crate) struct Hidden {
 
 /// A commit too large for one transaction: in pieces first, then in its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stage {
-    pub(crate) parts: Parts,
+pub(crate) struct StagedCommit {
+    pub(crate) parts: ChunkSet,
     pub(crate) revision: u64,
     /// Changes that are in their keys already.
     pub(crate) done: u64,
@@ -167,18 +167,18 @@ pub(crate) struct Stage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Change {
     pub(crate) key: Key,
-    pub(crate) to: To,
+    pub(crate) to: KeyContent,
 }
 
 /// What becomes of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum To {
+pub(crate) enum KeyContent {
     Value(Value),
-    Parts(Parts),
+    Parts(ChunkSet),
     Gone,
 }
 
-impl Head {
+impl HeadRecord {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let body = postcard::to_extend(self, vec![FORMAT]);
         body.expect("a vector takes all that is written to it")
@@ -197,9 +197,9 @@ impl Head {
 
 /// What lies at a key of the store: its revision, and its value or where that is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stored {
+pub(crate) struct StoredValue {
     pub(crate) revision: u64,
-    pub(crate) to: To,
+    pub(crate) to: KeyContent,
 }
 
 /// The bytes before a whole value.
@@ -210,25 +210,25 @@ pub(crate) fn before_value(revision: u64) -> [u8; 9] {
 }
 
 /// The bytes of a value in pieces.
-pub(crate) fn parted_value(revision: u64, parts: &Parts) -> Vec<u8> {
+pub(crate) fn parted_value(revision: u64, parts: &ChunkSet) -> Vec<u8> {
     let mut head = before_value(revision);
     head[0] = PARTED;
     postcard::to_extend(parts, head.to_vec()).expect("a vector takes all that is written to it")
 }
 
 /// Reads what lies at a key of the store.
-pub(crate) fn stored(bytes: &Bytes) -> Result<Stored, String> {
+pub(crate) fn stored(bytes: &Bytes) -> Result<StoredValue, String> {
     let (Some(kind), Some(revision)) = (bytes.first(), bytes.get(1..9)) else {
         return Err("it is too short".to_owned());
     };
     let revision = u64::from_le_bytes(revision.try_into().expect("it is eight bytes"));
     let rest = bytes.slice(9..);
     let to = match *kind {
-        WHOLE => To::Value(rest),
-        PARTED => To::Parts(postcard::from_bytes(&rest).map_err(|e| e.to_string())?),
+        WHOLE => KeyContent::Value(rest),
+        PARTED => KeyContent::Parts(postcard::from_bytes(&rest).map_err(|e| e.to_string())?),
         other => return Err(format!("its kind {other} is unknown")),
     };
-    Ok(Stored { revision, to })
+    Ok(StoredValue { revision, to })
 }
 
 #[cfg(test)]
@@ -237,32 +237,35 @@ mod tests {
 
     #[test]
     fn what_is_written_reads_back() {
-        let parts = Parts {
+        let parts = ChunkSet {
             fence: 3,
-            stamp: Stamp {
+            stamp: WriteId {
                 writer: 7,
                 number: 9,
             },
             count: 2,
             bytes: 5,
         };
-        let hidden = Hidden {
+        let hidden = HiddenChange {
             revision: 8,
             key: "a".into(),
             value: None,
         };
-        let head = Head {
+        let head = HeadRecord {
             revision: 9,
-            what: What::Commits(2, vec![hidden]),
-            ..Head::default()
+            what: HeadOperation::Commits(2, vec![hidden]),
+            ..HeadRecord::default()
         };
-        assert_eq!(Head::decode(&head.encode()), Ok(head));
-        assert_eq!(Head::decode(&[FORMAT + 1, 0]), Err(Ok(FORMAT + 1)));
+        assert_eq!(HeadRecord::decode(&head.encode()), Ok(head));
+        assert_eq!(HeadRecord::decode(&[FORMAT + 1, 0]), Err(Ok(FORMAT + 1)));
         let found = stored(&parted_value(4, &parts).into()).unwrap();
-        assert_eq!((found.revision, found.to), (4, To::Parts(parts)));
+        assert_eq!((found.revision, found.to), (4, KeyContent::Parts(parts)));
         let whole = [before_value(6).as_slice(), b"value"].concat();
         let found = stored(&whole.into()).unwrap();
-        assert_eq!((found.revision, found.to), (6, To::Value("value".into())));
+        assert_eq!(
+            (found.revision, found.to),
+            (6, KeyContent::Value("value".into()))
+        );
         assert!(stored(&Bytes::from_static(b"plain value")).is_err());
         let layout = Layout::new("/p/");
         assert_eq!(

@@ -9,11 +9,13 @@ use prism_store::{Leadership, StoreError};
 use prism_types::Fence;
 use tokio::task::JoinHandle;
 
-use crate::client::Pause;
-use crate::engine::{Engine, Held, Lease, Mode, Seat, boottime, unavailable};
-use crate::error::Fault;
-use crate::json::{self, Done, Found, Holds, Leased, Line, Operations, Pair};
-use crate::layout::What;
+use crate::client::RetryBackoff;
+use crate::engine::{Engine, FeedMode, HeldLeadership, LeaderRecord, Lease, boottime, unavailable};
+use crate::error::CallError;
+use crate::json::{
+    self, EtcdPair, LeaseResponse, Line, Operations, RangeResponse, TxnCondition, TxnResponse,
+};
+use crate::layout::HeadOperation;
 use crate::load::{PATIENCE, one};
 use crate::mirror::Entry;
 
@@ -26,7 +28,7 @@ fn shown(ttl: u64) -> Duration {
     ttl - ttl / 10
 }
 
-fn seat_of(pair: &Pair) -> Option<Seat> {
+fn seat_of(pair: &EtcdPair) -> Option<LeaderRecord> {
     serde_json::from_slice(&pair.value).ok()
 }
 
@@ -80,11 +82,11 @@ impl Engine {
         let patience = self.config.timeout;
         let answer = self
             .client
-            .ask::<Leased>("/v3/lease/grant", body, patience)
+            .ask::<LeaseResponse>("/v3/lease/grant", body, patience)
             .await;
         let granted = match answer {
             Ok(leased) => leased.ttl,
-            Err(Fault::Not(_, why)) if why.contains("already exists") => ttl,
+            Err(CallError::Not(_, why)) if why.contains("already exists") => ttl,
             Err(fault) => return Err(unavailable(&fault)),
         };
         let lease = Lease {
@@ -107,11 +109,11 @@ impl Engine {
     }
 
     /// One try to take the seat; `None` when something came between.
-    async fn sit(&self, seated: i64, lease: i64) -> Result<Option<Held>, StoreError> {
+    async fn sit(&self, seated: i64, lease: i64) -> Result<Option<HeldLeadership>, StoreError> {
         let (version, mut head) = self.next_head();
         head.fence += 1;
-        head.what = What::Granted;
-        let seat = Seat {
+        head.what = HeadOperation::Granted;
+        let seat = LeaderRecord {
             name: self.config.name.clone(),
             address: self.config.address.clone(),
             writer: self.writer,
@@ -123,19 +125,19 @@ impl Engine {
         let mut operations = Operations::default();
         operations.put(&layout.leader, &[&shown], lease);
         let holds = [
-            Holds::Version(&layout.head, version - 1),
-            Holds::Changed(&layout.leader, seated),
+            TxnCondition::Version(&layout.head, version - 1),
+            TxnCondition::Changed(&layout.leader, seated),
         ];
         let last = Some((layout.head.as_slice(), written.as_slice()));
         let body = json::transaction(&holds, operations, last, &[&layout.head, &layout.leader]);
         // A transaction that holds once only, so it may be sent again.
         let answer = self
             .client
-            .ask::<Done>("/v3/kv/txn", body, self.config.timeout)
+            .ask::<TxnResponse>("/v3/kv/txn", body, self.config.timeout)
             .await;
         let mut done = match answer {
             Ok(done) => done,
-            Err(Fault::Lost(why)) => {
+            Err(CallError::Lost(why)) => {
                 self.unsure();
                 return Err(StoreError::Unanswered(format!("etcd: {why}")));
             }
@@ -151,7 +153,7 @@ impl Engine {
             };
             earlier.mod_revision
         };
-        let held = Held {
+        let held = HeldLeadership {
             fence: head.fence,
             seated,
         };
@@ -164,7 +166,7 @@ impl Engine {
         self.leader_term().held = Some(held);
         self.seat.send_replace(Some(seat));
         self.mirror.apply(seated, &entry);
-        self.mode.send_replace(Mode::Lead);
+        self.mode.send_replace(FeedMode::Lead);
         Ok(Some(held))
     }
 
@@ -177,7 +179,7 @@ impl Engine {
     }
 
     /// Finishes what the leader before left half done, and removes what nothing refers to.
-    async fn tidy(&self, held: Held) -> Result<(), StoreError> {
+    async fn tidy(&self, held: HeldLeadership) -> Result<(), StoreError> {
         self.unfold(held, None, Vec::new()).await?;
         let (mut from, end) = self.layout.all_parts();
         let mut left = std::collections::BTreeSet::new();
@@ -185,7 +187,7 @@ impl Engine {
             let body = json::range(&(from, end.clone()), 0, 1000, true);
             let read = self
                 .client
-                .ask::<Found>("/v3/kv/range", body, PATIENCE)
+                .ask::<RangeResponse>("/v3/kv/range", body, PATIENCE)
                 .await;
             let page = read.map_err(|fault| unavailable(&fault))?;
             let Some(last) = page.kvs.last() else { break };
@@ -233,7 +235,10 @@ impl Engine {
             keeper.abort();
         }
         let body = Bytes::from(format!("{{\"ID\":\"{}\"}}", lease.id));
-        let asked = self.client.call::<Leased>("/v3/lease/revoke", body).await;
+        let asked = self
+            .client
+            .call::<LeaseResponse>("/v3/lease/revoke", body)
+            .await;
         if let Err(fault) = asked {
             tracing::info!(%fault, "cannot revoke the lease; it will expire");
         }
@@ -243,7 +248,7 @@ impl Engine {
 /// Renews a lease until it is lost; ends with it.
 async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
     let every = Duration::from_secs(ttl) / 3;
-    let mut pause = Pause::default();
+    let mut pause = RetryBackoff::default();
     let mut next = every;
     let why = loop {
         let Some(left) = engine.lease_left(id) else {
@@ -261,7 +266,7 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
         let asked = engine
             .client
             .call_within("/v3/lease/keepalive", body, left.min(every));
-        let answer: Result<Line<Leased>, Fault> = asked.await;
+        let answer: Result<Line<LeaseResponse>, CallError> = asked.await;
         match answer.map(|line| line.result.unwrap_or_default().ttl) {
             Ok(0) => break "its etcd lease expired".to_owned(),
             Ok(ttl) => {
@@ -274,7 +279,7 @@ async fn keep(engine: Arc<Engine>, id: i64, ttl: u64) {
                 {
                     lease.until = lease.until.max(until);
                 }
-                pause = Pause::default();
+                pause = RetryBackoff::default();
                 next = every;
             }
             Err(fault) => {

@@ -29,7 +29,7 @@ extern crate self as prism_etcd;
 mod tests;
 
 pub use config::{Config, Login, Tls};
-pub use engine::Seat;
+pub use engine::LeaderRecord;
 pub use error::OpenError;
 pub use health::Health;
 pub use store::{EtcdStore, open};

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use prism_store::{Key, Revision, Table, Value, Window};
+use prism_store::{HistoryLimits, Key, Revision, Table, Value};
 use prism_types::Fence;
 
 use crate::client::Client;
-use crate::error::{Fault, Kind, OpenError};
-use crate::json::{self, Found, Pair};
-use crate::layout::{Change, FORMAT, Head, Layout, Parts, Stage, To, span, stored};
+use crate::error::{CallError, OpenError, RejectionKind};
+use crate::json::{self, EtcdPair, RangeResponse};
+use crate::layout::{
+    Change, ChunkSet, FORMAT, HeadRecord, KeyContent, Layout, StagedCommit, span, stored,
+};
 use crate::mirror::Position;
 
 /// Longest time that one read is tried.
@@ -24,12 +26,12 @@ const TRIES: u32 = 5;
 /// Why the state cannot be read.
 #[derive(Debug)]
 pub(crate) enum LoadError {
-    Fault(Fault),
+    Fault(CallError),
     Open(OpenError),
 }
 
-impl From<Fault> for LoadError {
-    fn from(fault: Fault) -> Self {
+impl From<CallError> for LoadError {
+    fn from(fault: CallError) -> Self {
         Self::Fault(fault)
     }
 }
@@ -51,8 +53,8 @@ fn foreign(key: &[u8], why: impl Into<String>) -> LoadError {
 }
 
 /// Reads `head`, which a key of etcd must hold.
-pub(crate) fn head_of(pair: &Pair) -> Result<Head, LoadError> {
-    Head::decode(&pair.value).map_err(|wrong| match wrong {
+pub(crate) fn head_of(pair: &EtcdPair) -> Result<HeadRecord, LoadError> {
+    HeadRecord::decode(&pair.value).map_err(|wrong| match wrong {
         Err(why) => foreign(&pair.key, why),
         Ok(found) => LoadError::Open(OpenError::Newer {
             key: pair.key.escape_ascii().to_string(),
@@ -63,9 +65,9 @@ pub(crate) fn head_of(pair: &Pair) -> Result<Head, LoadError> {
 }
 
 /// Reads one key as it is now, linearizably, and the revision of etcd that shows it.
-pub(crate) async fn one(client: &Client, key: &[u8]) -> Result<(i64, Option<Pair>), Fault> {
+pub(crate) async fn one(client: &Client, key: &[u8]) -> Result<(i64, Option<EtcdPair>), CallError> {
     let body = json::range(&(key.to_vec(), Vec::new()), 0, 0, false);
-    let found: Found = client.ask("/v3/kv/range", body, PATIENCE).await?;
+    let found: RangeResponse = client.ask("/v3/kv/range", body, PATIENCE).await?;
     Ok((found.header.revision, found.kvs.into_iter().next()))
 }
 
@@ -73,13 +75,13 @@ pub(crate) async fn one(client: &Client, key: &[u8]) -> Result<(i64, Option<Pair
 pub(crate) async fn state(
     client: &Client,
     layout: &Layout,
-    window: Window,
+    window: HistoryLimits,
 ) -> Result<(Table, Position), LoadError> {
     let mut tries = 0;
     loop {
         match at_once(client, layout, window).await {
             Err(LoadError::Fault(fault))
-                if fault.kind() == Some(Kind::Compacted) && tries < TRIES =>
+                if fault.kind() == Some(RejectionKind::Compacted) && tries < TRIES =>
             {
                 tries += 1
             }
@@ -91,7 +93,7 @@ pub(crate) async fn state(
 async fn at_once(
     client: &Client,
     layout: &Layout,
-    window: Window,
+    window: HistoryLimits,
 ) -> Result<(Table, Position), LoadError> {
     let (etcd, head) = one(client, &layout.head).await?;
     let mut position = Position {
@@ -109,7 +111,7 @@ async fn at_once(
     let mut limit = FIRST;
     loop {
         let body = json::range(&(from, end.clone()), etcd, limit, false);
-        let page: Found = client.ask("/v3/kv/range", body, PATIENCE).await?;
+        let page: RangeResponse = client.ask("/v3/kv/range", body, PATIENCE).await?;
         let bytes: usize = page.kvs.iter().map(|pair| pair.value.len() + 64).sum();
         let Some(last) = page.kvs.last() else { break };
         from = [&last.key[..], &[0]].concat();
@@ -126,19 +128,19 @@ async fn at_once(
     if let Some(stage) = &position.head.pending {
         for change in staged(client, layout, stage, etcd).await? {
             match change.to {
-                To::Gone => items.remove(&change.key),
+                KeyContent::Gone => items.remove(&change.key),
                 to => items.insert(change.key, (stage.revision, to)),
             };
         }
     }
     for (key, (revision, to)) in items {
         let value = match to {
-            To::Value(value) => value,
-            To::Parts(parts) => {
+            KeyContent::Value(value) => value,
+            KeyContent::Parts(parts) => {
                 position.parted.insert(key.clone(), parts);
                 gather(client, layout, &parts, etcd).await?
             }
-            To::Gone => continue,
+            KeyContent::Gone => continue,
         };
         table.load(key, value, Revision(revision));
     }
@@ -149,7 +151,7 @@ async fn at_once(
 pub(crate) async fn gather(
     client: &Client,
     layout: &Layout,
-    parts: &Parts,
+    parts: &ChunkSet,
     etcd: i64,
 ) -> Result<Value, LoadError> {
     let name = layout.parts_of(parts);
@@ -159,7 +161,7 @@ pub(crate) async fn gather(
     let mut count = 0;
     loop {
         let body = json::range(&(from, end.clone()), etcd, 4, false);
-        let page: Found = client.ask("/v3/kv/range", body, PATIENCE).await?;
+        let page: RangeResponse = client.ask("/v3/kv/range", body, PATIENCE).await?;
         let Some(last) = page.kvs.last() else { break };
         from = [&last.key[..], &[0]].concat();
         for pair in &page.kvs {
@@ -181,7 +183,7 @@ pub(crate) async fn gather(
 pub(crate) async fn staged(
     client: &Client,
     layout: &Layout,
-    stage: &Stage,
+    stage: &StagedCommit,
     etcd: i64,
 ) -> Result<Vec<Change>, LoadError> {
     let bytes: Bytes = gather(client, layout, &stage.parts, etcd).await?;

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prism_store::{Batch, Key, Revision, SharedTable, Table, Window};
+use prism_store::{Batch, HistoryLimits, Key, Revision, SharedTable, Table};
 use prism_types::Fence;
 use tokio::sync::watch;
 
-use crate::layout::{Head, Parts, Stamp, What};
+use crate::layout::{ChunkSet, HeadOperation, HeadRecord, WriteId};
 
 /// Why etcd may hold less than the mirror, and what helps.
 pub(crate) const SET_BACK: &str = "it was restored from an older backup or Prism's keys were deleted; newer \
@@ -25,9 +25,9 @@ pub(crate) struct Position {
     /// The revision of etcd up to which nothing is missing.
     pub(crate) etcd: i64,
     /// The last entry.
-    pub(crate) head: Head,
+    pub(crate) head: HeadRecord,
     /// Keys whose value lies in pieces.
-    pub(crate) parted: BTreeMap<Key, Parts>,
+    pub(crate) parted: BTreeMap<Key, ChunkSet>,
 }
 
 /// One entry, ready to be applied.
@@ -35,16 +35,16 @@ pub(crate) struct Position {
 pub(crate) struct Entry {
     /// Its place: the version that `head` has with it.
     pub(crate) version: i64,
-    pub(crate) head: Head,
+    pub(crate) head: HeadRecord,
     /// Its commits, in order.
     pub(crate) batches: Vec<Batch>,
     /// Which of their keys lie in pieces.
-    pub(crate) parted: Vec<(Key, Parts)>,
+    pub(crate) parted: Vec<(Key, ChunkSet)>,
 }
 
 /// What became of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Applied {
+pub(crate) enum ApplyOutcome {
     /// It is in the table now, or was.
     Yes,
     /// Entries before it are missing.
@@ -56,16 +56,16 @@ pub(crate) enum Applied {
 pub(crate) struct Mirror {
     pub(crate) table: Arc<SharedTable>,
     position: Mutex<Position>,
-    recent: Mutex<VecDeque<(i64, Stamp)>>,
+    recent: Mutex<VecDeque<(i64, WriteId)>>,
     /// Entries applied, for who waits for one.
     applied: watch::Sender<i64>,
     /// What a leadership compares its fence with: greater means lost.
     fences: watch::Sender<u64>,
-    window: Window,
+    window: HistoryLimits,
 }
 
 impl Mirror {
-    pub(crate) fn new(window: Window, table: Table, position: Position) -> Self {
+    pub(crate) fn new(window: HistoryLimits, table: Table, position: Position) -> Self {
         Self {
             applied: watch::Sender::new(position.version),
             fences: watch::Sender::new(table.fence().0),
@@ -89,17 +89,17 @@ impl Mirror {
         self.lock().etcd
     }
 
-    pub(crate) fn head(&self) -> (i64, Head) {
+    pub(crate) fn head(&self) -> (i64, HeadRecord) {
         let at = self.lock();
         (at.version, at.head.clone())
     }
 
     /// Looks at what lies in pieces.
-    pub(crate) fn parted<T>(&self, look: impl FnOnce(&BTreeMap<Key, Parts>) -> T) -> T {
+    pub(crate) fn parted<T>(&self, look: impl FnOnce(&BTreeMap<Key, ChunkSet>) -> T) -> T {
         look(&self.lock().parted)
     }
 
-    pub(crate) fn window(&self) -> Window {
+    pub(crate) fn window(&self) -> HistoryLimits {
         self.window
     }
 
@@ -123,13 +123,13 @@ impl Mirror {
     }
 
     /// Applies an entry that etcd holds since its revision `etcd`.
-    pub(crate) fn apply(&self, etcd: i64, entry: &Entry) -> Applied {
+    pub(crate) fn apply(&self, etcd: i64, entry: &Entry) -> ApplyOutcome {
         let mut at = self.lock();
         if entry.version <= at.version {
-            return Applied::Yes;
+            return ApplyOutcome::Yes;
         }
         if entry.version != at.version + 1 {
-            return Applied::Gap;
+            return ApplyOutcome::Gap;
         }
         for batch in &entry.batches {
             let keys = batch.puts.iter().map(|(key, _)| key).chain(&batch.deletes);
@@ -146,7 +146,7 @@ impl Mirror {
                 let applied = table.apply(table.fence(), batch);
                 debug_assert!(applied.is_ok(), "its own fence is the latest");
             }
-            if entry.head.what == What::Granted {
+            if entry.head.what == HeadOperation::Granted {
                 table.grant();
             }
             let floor = Revision(entry.head.floor);
@@ -159,7 +159,7 @@ impl Mirror {
         drop(at);
         self.outdate(entry.head.fence);
         self.applied.send_replace(entry.version);
-        Applied::Yes
+        ApplyOutcome::Yes
     }
 
     fn remember(&self, entry: &Entry) {
@@ -171,7 +171,7 @@ impl Mirror {
     }
 
     /// Who wrote an entry, if that is still known.
-    pub(crate) fn author(&self, version: i64) -> Option<Stamp> {
+    pub(crate) fn author(&self, version: i64) -> Option<WriteId> {
         let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         let found = recent.iter().find(|(v, _)| *v == version);
         found.map(|(_, stamp)| *stamp)
@@ -224,18 +224,18 @@ impl Mirror {
 mod tests {
     use super::*;
 
-    fn entry(version: i64, revision: u64, what: What) -> Entry {
+    fn entry(version: i64, revision: u64, what: HeadOperation) -> Entry {
         let batches = match what {
-            What::Commits(..) => vec![Batch::new().put("k", version.to_string())],
+            HeadOperation::Commits(..) => vec![Batch::new().put("k", version.to_string())],
             _ => Vec::new(),
         };
         Entry {
             version,
-            head: Head {
+            head: HeadRecord {
                 revision,
                 fence: 1,
                 what,
-                ..Head::default()
+                ..HeadRecord::default()
             },
             batches,
             parted: Vec::new(),
@@ -244,18 +244,21 @@ mod tests {
 
     #[test]
     fn entries_are_applied_in_order_and_once_and_a_gap_is_seen() {
-        let window = Window::default();
+        let window = HistoryLimits::default();
         let mirror = Mirror::new(window, Table::new(window), Position::default());
-        assert_eq!(mirror.apply(5, &entry(1, 0, What::Granted)), Applied::Yes);
-        let commits = || What::Commits(1, Vec::new());
-        assert_eq!(mirror.apply(7, &entry(2, 1, commits())), Applied::Yes);
-        assert_eq!(mirror.apply(7, &entry(2, 1, commits())), Applied::Yes);
+        assert_eq!(
+            mirror.apply(5, &entry(1, 0, HeadOperation::Granted)),
+            ApplyOutcome::Yes
+        );
+        let commits = || HeadOperation::Commits(1, Vec::new());
+        assert_eq!(mirror.apply(7, &entry(2, 1, commits())), ApplyOutcome::Yes);
+        assert_eq!(mirror.apply(7, &entry(2, 1, commits())), ApplyOutcome::Yes);
         assert_eq!(
             mirror.table.status(true).revision,
             Revision(1),
             "applied once"
         );
-        assert_eq!(mirror.apply(9, &entry(4, 3, commits())), Applied::Gap);
+        assert_eq!(mirror.apply(9, &entry(4, 3, commits())), ApplyOutcome::Gap);
         assert_eq!((mirror.version(), mirror.etcd()), (2, 7));
         mirror.current(3, 20);
         assert_eq!(mirror.etcd(), 7, "it is not current with what it has not");
@@ -265,12 +268,12 @@ mod tests {
 
     #[test]
     fn an_etcd_that_was_set_back_is_noticed() {
-        let window = Window::default();
+        let window = HistoryLimits::default();
         let at = |version, revision| Position {
             version,
-            head: Head {
+            head: HeadRecord {
                 revision,
-                ..Head::default()
+                ..HeadRecord::default()
             },
             ..Position::default()
         };

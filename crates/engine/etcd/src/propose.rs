@@ -8,11 +8,11 @@ use bytes::Bytes;
 use prism_store::{Revision, StoreError};
 use prism_types::Fence;
 
-use crate::client::Pause;
-use crate::engine::{Engine, Held, Mode, Seat, unavailable};
-use crate::error::{Fault, Kind};
-use crate::json::{self, Done, Holds, Operations};
-use crate::layout::Head;
+use crate::client::RetryBackoff;
+use crate::engine::{Engine, FeedMode, HeldLeadership, LeaderRecord, unavailable};
+use crate::error::{CallError, RejectionKind};
+use crate::json::{self, Operations, TxnCondition, TxnResponse};
+use crate::layout::HeadRecord;
 use crate::load::one;
 use crate::mirror::Entry;
 
@@ -21,10 +21,10 @@ const LOOK: Duration = Duration::from_secs(3);
 
 impl Engine {
     /// What the next entry's head has in common with the last one's.
-    pub(crate) fn next_head(&self) -> (i64, Head) {
+    pub(crate) fn next_head(&self) -> (i64, HeadRecord) {
         let (version, mut head) = self.mirror.head();
         head.stamp = self.stamp();
-        head.what = crate::layout::What::Step;
+        head.what = crate::layout::HeadOperation::Step;
         (version + 1, head)
     }
 
@@ -34,7 +34,7 @@ impl Engine {
     /// What became of it, when it is not there.
     pub(crate) async fn propose(
         &self,
-        held: Held,
+        held: HeldLeadership,
         operations: Operations,
         entry: Entry,
     ) -> Result<Revision, StoreError> {
@@ -46,22 +46,26 @@ impl Engine {
 
     async fn carry(
         &self,
-        held: Held,
+        held: HeldLeadership,
         operations: Operations,
         entry: Entry,
     ) -> Result<Revision, StoreError> {
         let Self { layout, .. } = self;
         let head = entry.head.encode();
         let holds = [
-            Holds::Version(&layout.head, entry.version - 1),
-            Holds::Changed(&layout.leader, held.seated),
+            TxnCondition::Version(&layout.head, entry.version - 1),
+            TxnCondition::Changed(&layout.leader, held.seated),
         ];
         let last = Some((layout.head.as_slice(), head.as_slice()));
         let body = json::transaction(&holds, operations, last, &[&layout.head, &layout.leader]);
         let mut unsure = None;
-        let mut pause = Pause::default();
+        let mut pause = RetryBackoff::default();
         while self.held() == Some(held) {
-            match self.client.call::<Done>("/v3/kv/txn", body.clone()).await {
+            match self
+                .client
+                .call::<TxnResponse>("/v3/kv/txn", body.clone())
+                .await
+            {
                 Ok(done) if done.succeeded => {
                     self.mirror.apply(done.header.revision, &entry);
                     return Ok(Revision(entry.head.revision));
@@ -76,7 +80,7 @@ impl Engine {
                     self.unseated(held, done);
                     break;
                 }
-                Err(Fault::Lost(why)) => {
+                Err(CallError::Lost(why)) => {
                     unsure = Some(why);
                     pause.wait().await;
                 }
@@ -107,9 +111,9 @@ impl Engine {
     }
 
     /// Somebody else came between.
-    fn unseated(&self, held: Held, mut done: Done) {
+    fn unseated(&self, held: HeldLeadership, mut done: TxnResponse) {
         let leader = done.found(1);
-        let seat = leader.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
+        let seat = leader.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
         let why = match &seat {
             Some(seat) if seat.writer != self.writer => format!("{} took over", seat.name),
             Some(_) => "another client wrote under Prism's prefix in etcd".to_owned(),
@@ -120,9 +124,14 @@ impl Engine {
     }
 
     /// Finds out, after the leadership has ended, whether a write was done of which no answer came.
-    async fn outcome(&self, held: Held, entry: &Entry, why: &str) -> Result<Revision, StoreError> {
+    async fn outcome(
+        &self,
+        held: HeldLeadership,
+        entry: &Entry,
+        why: &str,
+    ) -> Result<Revision, StoreError> {
         debug_assert!(
-            *self.mode.borrow() == Mode::Follow,
+            *self.mode.borrow() == FeedMode::Follow,
             "the feed reads what others write now"
         );
         let reached = self.mirror.reached(entry.version);
@@ -142,8 +151,8 @@ impl Engine {
     }
 }
 
-fn refused(fault: &Fault, body: &Bytes) -> StoreError {
-    if fault.kind() == Some(Kind::TooLarge) {
+fn refused(fault: &CallError, body: &Bytes) -> StoreError {
+    if fault.kind() == Some(RejectionKind::TooLarge) {
         tracing::warn!(bytes = body.len(), %fault, "etcd rejected a request as too large");
     }
     unavailable(fault)

@@ -8,10 +8,10 @@ use prism_store::{Batch, Leadership, Revision, StoreError};
 use prism_types::Fence;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::engine::{Engine, Held};
-use crate::group::Group;
-use crate::large::Form;
-use crate::layout::{Change, Parts, Stage, What};
+use crate::engine::{Engine, HeldLeadership};
+use crate::group::CommitGroup;
+use crate::large::BatchEncoding;
+use crate::layout::{Change, ChunkSet, HeadOperation, StagedCommit};
 use crate::mirror::Entry;
 
 /// Callers that may wait in the queue; more wait for a place in it.
@@ -19,18 +19,18 @@ pub(crate) const WAITING: usize = 8192;
 /// Jobs that are taken from it at once.
 const TAKEN: usize = 1024;
 
-type Done<T> = oneshot::Sender<Result<T, StoreError>>;
+type EtcdResponder<T> = oneshot::Sender<Result<T, StoreError>>;
 
 /// What a caller waits for.
 #[derive(Debug)]
 pub(crate) enum Job {
-    Commit(Fence, Batch, Form, Done<Revision>),
-    Lead(Done<Leadership>),
-    Compact(Revision, Done<()>),
+    Commit(Fence, Batch, BatchEncoding, EtcdResponder<Revision>),
+    Lead(EtcdResponder<Leadership>),
+    Compact(Revision, EtcdResponder<()>),
     Stop,
 }
 
-fn send<T>(done: Done<T>, result: Result<T, StoreError>) {
+fn send<T>(done: EtcdResponder<T>, result: Result<T, StoreError>) {
     // A caller that has gone away does not want to know.
     let _gone = done.send(result);
 }
@@ -58,13 +58,15 @@ pub(crate) async fn run(engine: Arc<Engine>, mut jobs: mpsc::Receiver<Job>) {
             Job::Commit(fence, batch, form, done) => match ready(&engine, fence).await {
                 Err(error) => send(done, Err(error)),
                 Ok(held) => match form {
-                    Form::Whole => together(&engine, held, batch, done, &mut waiting).await,
-                    Form::Parted(parted) => {
-                        let mut group = Group::after(engine.mirror.head().1.revision);
+                    BatchEncoding::Whole => {
+                        together(&engine, held, batch, done, &mut waiting).await
+                    }
+                    BatchEncoding::Parted(parted) => {
+                        let mut group = CommitGroup::after(engine.mirror.head().1.revision);
                         group.add(batch, parted);
                         send(done, commit(&engine, held, group).await);
                     }
-                    Form::Staged(parts, changes) => {
+                    BatchEncoding::Staged(parts, changes) => {
                         stage(&engine, held, (batch, parts, changes), done).await;
                     }
                 },
@@ -74,7 +76,7 @@ pub(crate) async fn run(engine: Arc<Engine>, mut jobs: mpsc::Receiver<Job>) {
 }
 
 /// Whether a fence may write, with nothing half done before it.
-async fn ready(engine: &Arc<Engine>, fence: Fence) -> Result<Held, StoreError> {
+async fn ready(engine: &Arc<Engine>, fence: Fence) -> Result<HeldLeadership, StoreError> {
     let held = engine.may_write(fence)?;
     engine.unfold(held, None, Vec::new()).await?;
     Ok(held)
@@ -83,17 +85,17 @@ async fn ready(engine: &Arc<Engine>, fence: Fence) -> Result<Held, StoreError> {
 /// Commits one batch with those that wait right behind it.
 async fn together(
     engine: &Arc<Engine>,
-    held: Held,
+    held: HeldLeadership,
     batch: Batch,
-    done: Done<Revision>,
+    done: EtcdResponder<Revision>,
     waiting: &mut VecDeque<Job>,
 ) {
     let limit = engine.config.request_bytes;
     let before = engine.mirror.head().1.revision;
-    let mut group = Group::after(before);
+    let mut group = CommitGroup::after(before);
     group.add(batch, Vec::new());
     let mut callers = vec![done];
-    while let Some(Job::Commit(fence, batch, Form::Whole, _)) = waiting.front() {
+    while let Some(Job::Commit(fence, batch, BatchEncoding::Whole, _)) = waiting.front() {
         if fence.0 != held.fence || !group.takes(batch, limit) {
             break;
         }
@@ -108,14 +110,18 @@ async fn together(
     }
 }
 
-async fn commit(engine: &Engine, held: Held, mut group: Group) -> Result<Revision, StoreError> {
+async fn commit(
+    engine: &Engine,
+    held: HeldLeadership,
+    mut group: CommitGroup,
+) -> Result<Revision, StoreError> {
     let (version, mut head) = engine.next_head();
     head.revision = group.revision();
     let count = u32::try_from(group.batches.len()).expect("a group is small");
     let operations = engine
         .mirror
         .parted(|old| group.operations(&engine.layout, old));
-    head.what = What::Commits(count, std::mem::take(&mut group.hidden));
+    head.what = HeadOperation::Commits(count, std::mem::take(&mut group.hidden));
     let entry = Entry {
         version,
         head,
@@ -128,22 +134,22 @@ async fn commit(engine: &Engine, held: Held, mut group: Group) -> Result<Revisio
 /// Makes a commit that lies in pieces, answers, and brings it into its keys.
 async fn stage(
     engine: &Arc<Engine>,
-    held: Held,
-    (batch, parts, changes): (Batch, Parts, Vec<Change>),
-    done: Done<Revision>,
+    held: HeldLeadership,
+    (batch, parts, changes): (Batch, ChunkSet, Vec<Change>),
+    done: EtcdResponder<Revision>,
 ) {
     let (version, mut head) = engine.next_head();
     head.revision += 1;
-    head.what = What::Staged;
-    head.pending = Some(Stage {
+    head.what = HeadOperation::Staged;
+    head.pending = Some(StagedCommit {
         parts,
         revision: head.revision,
         done: 0,
     });
     let old = |change: &Change| engine.mirror.parted(|all| all.get(&change.key).copied());
-    let garbage: Vec<Parts> = changes.iter().filter_map(old).collect();
+    let garbage: Vec<ChunkSet> = changes.iter().filter_map(old).collect();
     let parted = changes.iter().filter_map(|change| match &change.to {
-        crate::layout::To::Parts(parts) => Some((change.key.clone(), *parts)),
+        crate::layout::KeyContent::Parts(parts) => Some((change.key.clone(), *parts)),
         _ => None,
     });
     let entry = Entry {
@@ -181,7 +187,7 @@ impl Engine {
         }
         let (version, mut head) = self.next_head();
         head.floor = to.0;
-        head.what = What::Compacted;
+        head.what = HeadOperation::Compacted;
         let entry = Entry {
             version,
             head,

@@ -10,10 +10,10 @@ use prism_types::Fence;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::client::Client;
-use crate::engine::{Engine, Seat};
+use crate::engine::{Engine, LeaderRecord};
 use crate::error::OpenError;
 use crate::health::{self, Health};
-use crate::large::{Form, prepared};
+use crate::large::{BatchEncoding, prepared};
 use crate::layout::Layout;
 use crate::lead::AbortOnDrop;
 use crate::mirror::Mirror;
@@ -50,7 +50,7 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<EtcdStore>, OpenErr
         let layout = Layout::new(&config.prefix);
         let (table, position) = load::state(&client, &layout, config.window).await?;
         let (_, leader) = load::one(&client, &layout.leader).await?;
-        let seat = leader.and_then(|pair| serde_json::from_slice::<Seat>(&pair.value).ok());
+        let seat = leader.and_then(|pair| serde_json::from_slice::<LeaderRecord>(&pair.value).ok());
         let mirror = Mirror::new(config.window, table, position);
         let engine = Arc::new(Engine::new(client, config, mirror, seat));
         let (jobs, inbox) = mpsc::channel(queue::WAITING);
@@ -135,7 +135,7 @@ impl EtcdStore {
     }
 
     /// Who leads, as far as this server has heard; changes when that does. While etcd cannot be reached it stays as it was.
-    pub fn seat(&self) -> watch::Receiver<Option<Seat>> {
+    pub fn seat(&self) -> watch::Receiver<Option<LeaderRecord>> {
         self.engine.seat.subscribe()
     }
 
@@ -148,7 +148,7 @@ impl EtcdStore {
     }
 
     /// Whether it is this process that a seat speaks of.
-    pub fn is_mine(&self, seat: &Seat) -> bool {
+    pub fn is_mine(&self, seat: &LeaderRecord) -> bool {
         seat.writer == self.engine.writer
     }
 
@@ -157,7 +157,8 @@ impl EtcdStore {
         Box::pin(async move {
             let mut seats = self.engine.seat.subscribe();
             let ours = self.engine.writer;
-            let vacant = |seat: &Option<Seat>| seat.as_ref().is_none_or(|seat| seat.writer == ours);
+            let vacant =
+                |seat: &Option<LeaderRecord>| seat.as_ref().is_none_or(|seat| seat.writer == ours);
             // The sender is here, so it cannot be gone.
             let _vacant = seats.wait_for(vacant).await;
         })
@@ -196,7 +197,7 @@ impl Store for EtcdStore {
             self.engine.may_write(fence)?;
             if group::fits(&batch, self.engine.config.request_bytes) {
                 return self
-                    .ask(|done| Job::Commit(fence, batch, Form::Whole, done))
+                    .ask(|done| Job::Commit(fence, batch, BatchEncoding::Whole, done))
                     .await;
             }
             let engine = Arc::clone(&self.engine);

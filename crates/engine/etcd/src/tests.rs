@@ -7,10 +7,10 @@ use prism_types::Fence;
 
 use crate::client::Client;
 use crate::config::Config;
-use crate::engine::{Engine, Mode};
+use crate::engine::{Engine, FeedMode};
 use crate::json::Operations;
-use crate::large::Form;
-use crate::layout::{Change, Layout, Parts, Stage, What};
+use crate::large::BatchEncoding;
+use crate::layout::{Change, ChunkSet, HeadOperation, Layout, StagedCommit};
 use crate::mirror::{Entry, Mirror, Position};
 use crate::{load, open};
 
@@ -33,9 +33,9 @@ fn batch() -> Batch {
     })
 }
 
-async fn prepared(engine: &Engine, fence: Fence) -> (Parts, Vec<Change>) {
+async fn prepared(engine: &Engine, fence: Fence) -> (ChunkSet, Vec<Change>) {
     match engine.prepare(fence, &batch()).await.unwrap() {
-        Form::Staged(parts, changes) => (parts, changes),
+        BatchEncoding::Staged(parts, changes) => (parts, changes),
         other => panic!("{other:?} is no stage"),
     }
 }
@@ -45,15 +45,15 @@ async fn stopped_after(config: &Config, steps: usize) {
     let engine = engine(config).await;
     let leadership = engine.take().await.unwrap();
     let held = engine.may_write(leadership.fence).unwrap();
-    assert_eq!(*engine.mode.borrow(), Mode::Lead);
+    assert_eq!(*engine.mode.borrow(), FeedMode::Lead);
     let (parts, changes) = prepared(&engine, leadership.fence).await;
     if steps == 0 {
         return engine.resign().await;
     }
     let (version, mut head) = engine.next_head();
     head.revision += 1;
-    head.what = What::Staged;
-    let stage = Stage {
+    head.what = HeadOperation::Staged;
+    let stage = StagedCommit {
         parts,
         revision: head.revision,
         done: 0,

@@ -39,13 +39,13 @@ struct Fault {
 }
 
 #[derive(Debug)]
-struct Armed {
+struct ArmedFaults {
     faults: Vec<Fault>,
     seen: Option<PathBuf>,
     passed: Vec<AtomicBool>,
 }
 
-static ARMED: OnceLock<Armed> = OnceLock::new();
+static ARMED: OnceLock<ArmedFaults> = OnceLock::new();
 
 /// Reads the environment. Called first thing in a process; a later call changes nothing. Answers what will fail, to be announced.
 ///
@@ -64,7 +64,7 @@ pub fn arm() -> Result<Option<String>, String> {
     if faults.is_empty() && seen.is_none() {
         return Ok(None);
     }
-    let armed = Armed {
+    let armed = ArmedFaults {
         faults,
         seen,
         passed: POINTS.iter().map(|_| AtomicBool::new(false)).collect(),
@@ -134,7 +134,7 @@ pub(crate) fn pass(id: Id) -> io::Result<()> {
     Ok(())
 }
 
-impl Armed {
+impl ArmedFaults {
     /// Whether no process before this one has had the fault; notes that this one has it.
     fn claims(&self, fault: &Fault) -> bool {
         let line = format!("failed {}\n", fault.text);

@@ -15,7 +15,7 @@ use base64::Engine;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
 
-pub use post::{Destination, Posted};
+pub use post::{Destination, PostResponse};
 pub use status::error_status;
 
 /// An answer whose body is yet to be read.

@@ -22,7 +22,7 @@ pub struct Destination {
 
 /// What the receiver said.
 #[derive(Debug)]
-pub struct Posted {
+pub struct PostResponse {
     /// Its status.
     pub status: u16,
     /// Its `Retry-After`.
@@ -54,7 +54,7 @@ impl Destination {
     ///
     /// # Errors
     /// Why there is no answer.
-    pub fn post(self, headers: &[(&str, String)], body: &[u8]) -> Result<Posted, String> {
+    pub fn post(self, headers: &[(&str, String)], body: &[u8]) -> Result<PostResponse, String> {
         let uri = self
             .url
             .as_str()
@@ -73,7 +73,7 @@ impl Destination {
                 request.header(*name, value)
             });
         let answer = request.send(body).map_err(|e| e.to_string())?;
-        Ok(Posted {
+        Ok(PostResponse {
             status: answer.status().as_u16(),
             retry_after: crate::header(&answer, "retry-after").map(str::to_owned),
         })

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// One reason to refuse an archive.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum ArchiveViolation {
     /// The entry has no name.
     #[error("the name is empty")]
     EmptyName,
@@ -109,7 +109,7 @@ pub enum Refusal {
     },
 }
 
-impl Refusal {
+impl ArchiveViolation {
     pub(crate) fn io(action: &'static str, error: impl Into<io::Error>) -> Self {
         Self::Io {
             action,
@@ -160,7 +160,7 @@ pub struct ArchiveError {
     /// The entry, escaped and shortened, or the offset when no entry has a name yet.
     pub place: String,
     /// Why it is refused.
-    pub reason: Refusal,
+    pub reason: ArchiveViolation,
 }
 
 /// Why an image cannot be loaded, found or removed. Nothing half-unpacked is left behind.

@@ -62,7 +62,7 @@ fn read(store: &Path, diff: &str) -> Result<Paths, ImageError> {
 pub(super) fn correction(store: &Path, layers: &[String]) -> Result<Option<String>, ImageError> {
     let mut below = Vec::with_capacity(layers.len());
     for diff in layers {
-        below.push(Below {
+        below.push(LowerLayer {
             files: layer::directory(store, diff),
             implied: read(store, diff)?,
         });
@@ -92,20 +92,20 @@ pub(super) fn correction(store: &Path, layers: &[String]) -> Result<Option<Strin
 }
 
 /// A layer, as far as it matters here.
-struct Below {
+struct LowerLayer {
     files: PathBuf,
     implied: Paths,
 }
 
 /// A directory as the overlay shows it.
-struct Shown {
+struct MergedDirectory {
     /// The layers whose files are seen in it, topmost first.
     parts: Vec<usize>,
     /// The topmost layer that says something of the directory itself.
     source: Option<usize>,
 }
 
-impl Shown {
+impl MergedDirectory {
     fn is_wrong(&self) -> bool {
         self.source.is_some_and(|source| source != self.parts[0])
     }
@@ -116,11 +116,11 @@ impl Shown {
 }
 
 /// Every directory that some layer implies, and its parents, unless a layer above hides it.
-fn shown(below: &[Below]) -> Result<BTreeMap<Vec<u8>, Shown>, ImageError> {
+fn shown(below: &[LowerLayer]) -> Result<BTreeMap<Vec<u8>, MergedDirectory>, ImageError> {
     let implied = below.iter().flat_map(|layer| &layer.implied);
     let wanted: Paths = implied.flat_map(|path| with_parents(path)).collect();
     let everywhere: Vec<usize> = (0..below.len()).collect();
-    let mut all: BTreeMap<Vec<u8>, Shown> = BTreeMap::new();
+    let mut all: BTreeMap<Vec<u8>, MergedDirectory> = BTreeMap::new();
     // A parent comes before what is in it.
     for path in wanted {
         let (parent, _) = split(&path);
@@ -138,8 +138,12 @@ fn shown(below: &[Below]) -> Result<BTreeMap<Vec<u8>, Shown>, ImageError> {
 }
 
 /// Looks for a directory in those layers that show in its parent.
-fn look(below: &[Below], within: &[usize], path: &[u8]) -> Result<Shown, ImageError> {
-    let mut found = Shown {
+fn look(
+    below: &[LowerLayer],
+    within: &[usize],
+    path: &[u8],
+) -> Result<MergedDirectory, ImageError> {
+    let mut found = MergedDirectory {
         parts: Vec::new(),
         source: None,
     };

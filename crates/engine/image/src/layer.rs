@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use prism_faults::point;
 
-use super::error::{ImageError, Refusal};
+use super::error::{ArchiveViolation, ImageError};
 use super::implied;
 use super::limits::Budget;
 use super::manifest::{Layer, mismatch};
-use super::metadata::Owners;
+use super::metadata::OwnerMapping;
 use super::source::Source;
-use super::stream::{Metered, Slice, plain};
-use super::unpack::{Rules, Unpacker};
+use super::stream::{MeteredReader, Slice, plain};
+use super::unpack::{UnpackRules, Unpacker};
 
 /// Where the layer with this unpacked digest lives.
 pub(super) fn directory(store: &Path, diff: &str) -> PathBuf {
@@ -111,8 +111,8 @@ fn unpack(
     let again = blob.clone();
     let stream_max = budget.stream_max();
     let stream = plain(blob, budget.limits, stream_max).map_err(|why| refuse(why.whole()))?;
-    let (metered, unpacked) = Metered::new(stream.reader);
-    let rules = Rules {
+    let (metered, unpacked) = MeteredReader::new(stream.reader);
+    let rules = UnpackRules {
         owners: owners(),
         snapshot: false,
     };
@@ -128,7 +128,7 @@ fn unpack(
     if let Some((digest, size)) = &layer.stored {
         if stream.stored.bytes() != *size {
             let why = "unexpected data after the compressed stream".to_owned();
-            return Err(refuse(Refusal::Damaged(why).whole()));
+            return Err(refuse(ArchiveViolation::Damaged(why).whole()));
         }
         let found = stream.stored.hex();
         if found != *digest {
@@ -153,7 +153,7 @@ fn check_stored(source: &Source, layer: &Layer, blob: Slice) -> Result<(), Image
     let Some((digest, _)) = &layer.stored else {
         return Ok(());
     };
-    let (mut metered, meter) = Metered::new(blob);
+    let (mut metered, meter) = MeteredReader::new(blob);
     io::copy(&mut metered, &mut io::sink())
         .map_err(|error| source.wrong(&layer.blob, format!("cannot read it: {error}")))?;
     let found = meter.hex();
@@ -164,11 +164,11 @@ fn check_stored(source: &Source, layer: &Layer, blob: Slice) -> Result<(), Image
 }
 
 /// As root the image's own ids, which the isolation maps into the sandbox's range when mounting.
-fn owners() -> Owners {
+fn owners() -> OwnerMapping {
     if rustix::process::geteuid().is_root() {
-        Owners::Offset(0)
+        OwnerMapping::Offset(0)
     } else {
-        Owners::Caller
+        OwnerMapping::Caller
     }
 }
 

@@ -26,16 +26,16 @@ mod unpack;
 
 pub mod snapshot;
 
-pub use error::{ArchiveError, ImageError, Refusal, printable};
+pub use error::{ArchiveError, ArchiveViolation, ImageError, printable};
 pub use limits::Limits;
-pub use manifest::Start as ImageConfig;
+pub use manifest::StartConfig as ImageConfig;
 pub use name::ImageName;
 pub use pax::parse_pax_time;
-pub use store::{ImageStore, LoadedImage, Removed};
+pub use store::{ImageStore, LoadedImage, RemovedLayers};
 
 pub(crate) use limits::Budget;
-pub(crate) use metadata::Owners;
+pub(crate) use metadata::OwnerMapping;
 pub(crate) use path::{DEPTH_MAX, NAME_MAX, PATH_MAX};
 pub(crate) use pax::{LITERAL_KEY, XATTR_PREFIX};
 pub(crate) use stream::{hex, plain};
-pub(crate) use unpack::{DIRECTORY_MODE_KEPT, Rules, Unpacker};
+pub(crate) use unpack::{DIRECTORY_MODE_KEPT, UnpackRules, Unpacker};

@@ -1,6 +1,6 @@
 //! Tracks and limits the resources used to unpack an archive.
 
-use super::error::Refusal;
+use super::error::ArchiveViolation;
 
 /// How much an archive may contain before it is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,16 +58,16 @@ impl Budget {
     }
 
     /// Counts one entry that announces `size` bytes of content.
-    pub(crate) fn charge(&mut self, size: u64) -> Result<(), Refusal> {
+    pub(crate) fn charge(&mut self, size: u64) -> Result<(), ArchiveViolation> {
         self.entries += 1;
         if self.entries > self.limits.entries_max {
-            return Err(Refusal::TooManyEntries {
+            return Err(ArchiveViolation::TooManyEntries {
                 max: self.limits.entries_max,
             });
         }
         self.bytes = self.bytes.saturating_add(size);
         if self.bytes > self.limits.bytes_max {
-            return Err(Refusal::TooManyBytes {
+            return Err(ArchiveViolation::TooManyBytes {
                 max: self.limits.bytes_max,
             });
         }

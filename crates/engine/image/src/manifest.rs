@@ -66,7 +66,7 @@ struct Config {
     #[serde(default)]
     os: String,
     #[serde(default)]
-    config: Option<Start>,
+    config: Option<StartConfig>,
     rootfs: RootFs,
 }
 
@@ -78,7 +78,7 @@ struct RootFs {
 
 /// How the image wants to be started, as its author wrote it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, Deserialize)]
-pub struct Start {
+pub struct StartConfig {
     /// `NAME=value` each.
     #[serde(rename = "Env", default, deserialize_with = "or_empty")]
     pub env: Vec<String>,
@@ -117,18 +117,18 @@ pub(super) struct Layer {
 
 /// An image of a layout, not loaded yet.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct LayoutImage {
     /// Names the layout gives it.
     pub(super) names: Vec<String>,
     /// `sha256:<hex>` of its manifest; of its configuration in a `docker save` archive.
     pub(super) digest: String,
     /// Bottom layer first.
     pub(super) layers: Vec<Layer>,
-    pub(super) start: Start,
+    pub(super) start: StartConfig,
 }
 
 /// The image of `source` to load: the only one, or the one called `wanted`.
-pub(super) fn find(source: &Source, wanted: Option<&str>) -> Result<Found, ImageError> {
+pub(super) fn find(source: &Source, wanted: Option<&str>) -> Result<LayoutImage, ImageError> {
     if let Some(bytes) = source.document("index.json")? {
         check_layout_version(source)?;
         return find_oci(source, &bytes, wanted);
@@ -144,14 +144,14 @@ pub(super) fn find(source: &Source, wanted: Option<&str>) -> Result<Found, Image
 
 fn check_layout_version(source: &Source) -> Result<(), ImageError> {
     #[derive(Deserialize)]
-    struct Marker {
+    struct LayoutMarker {
         #[serde(rename = "imageLayoutVersion")]
         version: String,
     }
     let Some(bytes) = source.document("oci-layout")? else {
         return Err(source.wrong("oci-layout", "missing: this is not an OCI image layout"));
     };
-    let marker: Marker = parse(source, "oci-layout", &bytes)?;
+    let marker: LayoutMarker = parse(source, "oci-layout", &bytes)?;
     if marker.version.starts_with("1.") {
         return Ok(());
     }
@@ -161,7 +161,11 @@ fn check_layout_version(source: &Source) -> Result<(), ImageError> {
     ))
 }
 
-fn find_oci(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Found, ImageError> {
+fn find_oci(
+    source: &Source,
+    bytes: &[u8],
+    wanted: Option<&str>,
+) -> Result<LayoutImage, ImageError> {
     let index: Index = parse(source, "index.json", bytes)?;
     if index.manifests.len() > MANIFESTS_MAX {
         return Err(source.wrong("index.json", format!("more than {MANIFESTS_MAX} manifests")));
@@ -200,7 +204,7 @@ fn find_oci(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Found
         });
     }
     let start = start(source, config)?;
-    Ok(Found {
+    Ok(LayoutImage {
         names,
         digest: format!("sha256:{hex}"),
         layers,
@@ -250,7 +254,11 @@ fn manifest_bytes(
     }
 }
 
-fn find_docker(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Found, ImageError> {
+fn find_docker(
+    source: &Source,
+    bytes: &[u8],
+    wanted: Option<&str>,
+) -> Result<LayoutImage, ImageError> {
     let entries: Vec<DockerEntry> = parse(source, "manifest.json", bytes)?;
     let tags = |entry: &DockerEntry| entry.repo_tags.clone().unwrap_or_default();
     let mut images: Vec<&DockerEntry> = entries.iter().collect();
@@ -283,7 +291,7 @@ fn find_docker(source: &Source, bytes: &[u8], wanted: Option<&str>) -> Result<Fo
     });
     let layers = layers.collect();
     let start = start(source, config)?;
-    Ok(Found {
+    Ok(LayoutImage {
         names: tags(entry),
         digest: format!("sha256:{hex}"),
         layers,
@@ -306,7 +314,7 @@ fn diffs<T>(source: &Source, config: &Config, layers: &[T]) -> Result<Vec<String
     ids.iter().map(|id| digest_hex(source, id)).collect()
 }
 
-fn start(source: &Source, config: Config) -> Result<Start, ImageError> {
+fn start(source: &Source, config: Config) -> Result<StartConfig, ImageError> {
     let wrong = |why: String| source.wrong("image configuration", why);
     let other_os = !config.os.is_empty() && config.os != "linux";
     let other_arch = !config.architecture.is_empty() && config.architecture != architecture();

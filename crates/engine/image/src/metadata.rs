@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use rustix::fs::{Gid, Timespec, Timestamps, UTIME_OMIT, Uid, XattrFlags};
 use rustix::io::Errno;
 
-use super::error::Refusal;
+use super::error::ArchiveViolation;
 
 /// Ids beyond what a sandbox's range holds become the overflow id.
 const ID_MAX: u64 = 65_535;
@@ -13,7 +13,7 @@ const ID_OVERFLOW: u32 = 65_534;
 
 /// To whom unpacked files belong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Owners {
+pub(crate) enum OwnerMapping {
     /// To the user of this process, whatever the archive says.
     Caller,
     /// To this base plus the archive's id (0 to 65535).
@@ -58,10 +58,10 @@ pub(super) fn times(mtime: Option<(i64, u32)>) -> Timestamps {
 pub(super) fn set_attributes(
     file: impl AsFd,
     attributes: &[(Vec<u8>, Vec<u8>)],
-) -> Result<(), Refusal> {
+) -> Result<(), ArchiveViolation> {
     for (name, value) in attributes {
         rustix::fs::fsetxattr(file.as_fd(), name.as_slice(), value, XattrFlags::empty())
-            .map_err(|error| Refusal::io("cannot set an extended attribute", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot set an extended attribute", error))?;
     }
     Ok(())
 }
@@ -89,10 +89,10 @@ pub(super) fn is_opaque(directory: &std::path::Path) -> bool {
 
 /// Hides what the layers below have here. Both spellings, where allowed: which one the kernel
 /// reads depends on how the overlay is mounted (`userxattr`), and the other is inert.
-pub(super) fn mark_opaque(directory: impl AsFd) -> Result<(), Refusal> {
+pub(super) fn mark_opaque(directory: impl AsFd) -> Result<(), ArchiveViolation> {
     let mark =
         |name: &str| rustix::fs::fsetxattr(directory.as_fd(), name, b"y", XattrFlags::empty());
-    let refused = |error| Refusal::io("cannot mark the directory opaque", error);
+    let refused = |error| ArchiveViolation::io("cannot mark the directory opaque", error);
     if rustix::process::geteuid().is_root() {
         match mark("trusted.overlay.opaque") {
             // Root of a container, whose overlays read the other one.

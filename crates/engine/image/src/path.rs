@@ -1,7 +1,7 @@
 //! Validates and normalizes archive paths. The kernel still confines accepted paths to the root
 //! when they are opened.
 
-use super::error::Refusal;
+use super::error::ArchiveViolation;
 
 /// The most directories inside one another, small enough to hold a descriptor for each.
 pub(crate) const DEPTH_MAX: usize = 128;
@@ -9,31 +9,31 @@ pub(crate) const PATH_MAX: usize = 4096;
 pub(crate) const NAME_MAX: usize = 255;
 
 /// A relative path without empty, `.` or `..` components; empty for the root itself.
-pub(crate) fn clean(raw: &[u8]) -> Result<Vec<u8>, Refusal> {
+pub(crate) fn clean(raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     if raw.is_empty() {
-        return Err(Refusal::EmptyName);
+        return Err(ArchiveViolation::EmptyName);
     }
     if raw.contains(&0) {
-        return Err(Refusal::NulInPath);
+        return Err(ArchiveViolation::NulInPath);
     }
     if raw[0] == b'/' {
-        return Err(Refusal::AbsolutePath);
+        return Err(ArchiveViolation::AbsolutePath);
     }
     if raw.len() > PATH_MAX {
-        return Err(Refusal::PathTooLong);
+        return Err(ArchiveViolation::PathTooLong);
     }
     let mut path = Vec::with_capacity(raw.len());
     let mut depth = 0;
     for component in raw.split(|byte| *byte == b'/') {
         match component {
             b"" | b"." => continue,
-            b".." => return Err(Refusal::ParentPath),
-            _ if component.len() > NAME_MAX => return Err(Refusal::PathTooLong),
+            b".." => return Err(ArchiveViolation::ParentPath),
+            _ if component.len() > NAME_MAX => return Err(ArchiveViolation::PathTooLong),
             _ => {}
         }
         depth += 1;
         if depth > DEPTH_MAX {
-            return Err(Refusal::TooDeep { max: DEPTH_MAX });
+            return Err(ArchiveViolation::TooDeep { max: DEPTH_MAX });
         }
         if !path.is_empty() {
             path.push(b'/');
@@ -44,7 +44,7 @@ pub(crate) fn clean(raw: &[u8]) -> Result<Vec<u8>, Refusal> {
 }
 
 /// The same for a name in a layer. Some builders write a `/` first; what is meant is beneath the layer's root all the same.
-pub(super) fn clean_in_layer(raw: &[u8]) -> Result<Vec<u8>, Refusal> {
+pub(super) fn clean_in_layer(raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     match raw.iter().position(|byte| *byte != b'/') {
         None if !raw.is_empty() => Ok(Vec::new()),
         at => clean(&raw[at.unwrap_or(0)..]),
@@ -61,7 +61,7 @@ pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
 
 /// What a name means in an OCI layer.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Meaning<'a> {
+pub(crate) enum NameKind<'a> {
     /// A file to unpack.
     File,
     /// Hides this name of the layers below.
@@ -73,27 +73,27 @@ pub(crate) enum Meaning<'a> {
 }
 
 /// Reads the `.wh.` conventions in the components of a clean path.
-pub(crate) fn meaning(path: &[u8]) -> Result<Meaning<'_>, Refusal> {
+pub(crate) fn meaning(path: &[u8]) -> Result<NameKind<'_>, ArchiveViolation> {
     let (parent, name) = split(path);
     for component in path.split(|byte| *byte == b'/') {
         if matches!(
             component,
             b".wh..wh.plnk" | b".wh..wh.aufs" | b".wh..wh.orph"
         ) {
-            return Ok(Meaning::Ignored);
+            return Ok(NameKind::Ignored);
         }
     }
     if parent
         .split(|byte| *byte == b'/')
         .any(|component| component.starts_with(b".wh."))
     {
-        return Err(Refusal::BadWhiteout);
+        return Err(ArchiveViolation::BadWhiteout);
     }
     match name.strip_prefix(b".wh.") {
-        None => Ok(Meaning::File),
-        Some(b".wh..opq") => Ok(Meaning::Opaque),
-        Some(b"" | b"." | b"..") => Err(Refusal::BadWhiteout),
-        Some(hidden) if hidden.starts_with(b".wh.") => Err(Refusal::BadWhiteout),
-        Some(hidden) => Ok(Meaning::Hides(hidden)),
+        None => Ok(NameKind::File),
+        Some(b".wh..opq") => Ok(NameKind::Opaque),
+        Some(b"" | b"." | b"..") => Err(ArchiveViolation::BadWhiteout),
+        Some(hidden) if hidden.starts_with(b".wh.") => Err(ArchiveViolation::BadWhiteout),
+        Some(hidden) => Ok(NameKind::Hides(hidden)),
     }
 }

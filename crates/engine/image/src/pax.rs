@@ -1,10 +1,10 @@
 //! Parses PAX records and GNU long names, rejecting oversized or ambiguous headers.
 
-use super::error::Refusal;
+use super::error::ArchiveViolation;
 
 /// How to read an entry of a snapshot that has a `.wh.` name on its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Literal {
+pub(crate) enum WhiteoutMode {
     /// The path names an ordinary file.
     File,
     /// The path names what is hidden.
@@ -39,7 +39,7 @@ pub(crate) struct Extensions {
     /// The size with holes of a sparse file in PAX format 1.0; its map precedes the content.
     pub(crate) sparse_size: Option<u64>,
     /// How a snapshot wants a name that looks like a whiteout to be read.
-    pub(crate) literal: Option<Literal>,
+    pub(crate) literal: Option<WhiteoutMode>,
     /// `user.*` attributes; others are dropped, those of the overlay are refused.
     pub(crate) attributes: Vec<(Vec<u8>, Vec<u8>)>,
     seen: u32,
@@ -52,10 +52,12 @@ impl Extensions {
     const ATTRIBUTES_MAX: usize = 256;
 
     /// Takes one extended header into account.
-    pub(crate) fn add(&mut self, kind: Extension, data: &[u8]) -> Result<(), Refusal> {
+    pub(crate) fn add(&mut self, kind: Extension, data: &[u8]) -> Result<(), ArchiveViolation> {
         self.seen += 1;
         if self.seen > Self::HEADERS_MAX {
-            return Err(Refusal::BadExtension("more than 8 before one entry"));
+            return Err(ArchiveViolation::BadExtension(
+                "more than 8 before one entry",
+            ));
         }
         match kind {
             Extension::Pax => self.records(data, false),
@@ -65,15 +67,16 @@ impl Extensions {
         }
     }
 
-    fn records(&mut self, mut data: &[u8], global: bool) -> Result<(), Refusal> {
+    fn records(&mut self, mut data: &[u8], global: bool) -> Result<(), ArchiveViolation> {
         while !data.is_empty() {
-            let (key, value, rest) = record(data).ok_or(Refusal::BadExtension("invalid record"))?;
+            let (key, value, rest) =
+                record(data).ok_or(ArchiveViolation::BadExtension("invalid record"))?;
             data = rest;
             let names_one_entry = matches!(key, "path" | "linkpath" | "size")
                 || key.starts_with("GNU.sparse.")
                 || key.starts_with(XATTR_PREFIX);
             if global && names_one_entry {
-                return Err(Refusal::BadExtension(
+                return Err(ArchiveViolation::BadExtension(
                     "a global header sets a per-entry field",
                 ));
             }
@@ -82,12 +85,14 @@ impl Extensions {
             }
         }
         if self.sparse_size.is_some() && self.sparse_version != [Some(1), Some(0)] {
-            return Err(Refusal::Sparse("only the PAX format 1.0 is supported"));
+            return Err(ArchiveViolation::Sparse(
+                "only the PAX format 1.0 is supported",
+            ));
         }
         Ok(())
     }
 
-    fn record(&mut self, key: &str, value: &[u8]) -> Result<(), Refusal> {
+    fn record(&mut self, key: &str, value: &[u8]) -> Result<(), ArchiveViolation> {
         match key {
             "path" => once(&mut self.path, value.to_vec()),
             "linkpath" => once(&mut self.link, value.to_vec()),
@@ -104,14 +109,14 @@ impl Extensions {
                 Ok(())
             }
             LITERAL_KEY => match value {
-                b"file" => once(&mut self.literal, Literal::File),
-                b"whiteout" => once(&mut self.literal, Literal::Whiteout),
-                b"mark" => once(&mut self.literal, Literal::Mark),
-                _ => Err(Refusal::BadExtension("unknown name type")),
+                b"file" => once(&mut self.literal, WhiteoutMode::File),
+                b"whiteout" => once(&mut self.literal, WhiteoutMode::Whiteout),
+                b"mark" => once(&mut self.literal, WhiteoutMode::Mark),
+                _ => Err(ArchiveViolation::BadExtension("unknown name type")),
             },
-            _ if key.starts_with("GNU.sparse.") => {
-                Err(Refusal::Sparse("only the PAX format 1.0 is supported"))
-            }
+            _ if key.starts_with("GNU.sparse.") => Err(ArchiveViolation::Sparse(
+                "only the PAX format 1.0 is supported",
+            )),
             _ => match key.strip_prefix(XATTR_PREFIX) {
                 Some(name) => self.attribute(name, value),
                 None => Ok(()),
@@ -119,9 +124,9 @@ impl Extensions {
         }
     }
 
-    fn attribute(&mut self, name: &str, value: &[u8]) -> Result<(), Refusal> {
+    fn attribute(&mut self, name: &str, value: &[u8]) -> Result<(), ArchiveViolation> {
         if name.starts_with("trusted.overlay.") || name.starts_with("user.overlay.") {
-            return Err(Refusal::OverlayAttribute(
+            return Err(ArchiveViolation::OverlayAttribute(
                 name.escape_default().take(80).collect(),
             ));
         }
@@ -129,7 +134,9 @@ impl Extensions {
             return Ok(());
         }
         if self.attributes.len() >= Self::ATTRIBUTES_MAX || name.contains('\0') {
-            return Err(Refusal::BadExtension("too many or misnamed attributes"));
+            return Err(ArchiveViolation::BadExtension(
+                "too many or misnamed attributes",
+            ));
         }
         self.attributes
             .push((name.as_bytes().to_vec(), value.to_vec()));
@@ -137,10 +144,12 @@ impl Extensions {
     }
 }
 
-fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), Refusal> {
+fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), ArchiveViolation> {
     match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(Refusal::BadExtension("one property is given twice")),
+        Some(_) => Err(ArchiveViolation::BadExtension(
+            "one property is given twice",
+        )),
     }
 }
 
@@ -162,18 +171,19 @@ fn record(data: &[u8]) -> Option<(&str, &[u8], &[u8])> {
     Some((key, &line[equals + 1..], rest))
 }
 
-fn decimal(value: &[u8]) -> Result<u64, Refusal> {
-    let bad = Refusal::BadExtension("invalid number");
+fn decimal(value: &[u8]) -> Result<u64, ArchiveViolation> {
+    let bad = ArchiveViolation::BadExtension("invalid number");
     if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
         return Err(bad);
     }
-    let text = std::str::from_utf8(value).map_err(|_| Refusal::BadExtension("invalid UTF-8"))?;
+    let text =
+        std::str::from_utf8(value).map_err(|_| ArchiveViolation::BadExtension("invalid UTF-8"))?;
     text.parse().map_err(|_| bad)
 }
 
 /// Seconds with an optional fraction; nothing finer than a nanosecond is kept.
-pub fn parse_pax_time(value: &[u8]) -> Result<(i64, u32), Refusal> {
-    let bad = || Refusal::BadExtension("invalid timestamp");
+pub fn parse_pax_time(value: &[u8]) -> Result<(i64, u32), ArchiveViolation> {
+    let bad = || ArchiveViolation::BadExtension("invalid timestamp");
     let text = std::str::from_utf8(value).map_err(|_| bad())?;
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let whole: i64 = seconds.parse().map_err(|_| bad())?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use prism_sys::beneath::{open_beneath, reopen};
 use rustix::fs::{FileType, Mode, OFlags};
 
-use super::error::{ArchiveError, ImageError, Refusal};
+use super::error::{ArchiveError, ArchiveViolation, ImageError};
 use super::limits::{Budget, Limits};
 use super::path::{clean, split};
 use super::stream::{Compression, Slice, plain};
@@ -161,7 +161,7 @@ fn archive(
     let read = file
         .read(&mut start)
         .and_then(|read| file.seek(SeekFrom::Start(0)).map(|_| read))
-        .map_err(|error| refuse(Refusal::reading(error).whole()))?;
+        .map_err(|error| refuse(ArchiveViolation::reading(error).whole()))?;
     if Compression::of(&start[..read]) != Compression::None {
         let stream_max = Budget::new(limits).stream_max();
         let mut stream = plain(file, limits, stream_max).map_err(|why| refuse(why.whole()))?;
@@ -171,22 +171,22 @@ fn archive(
     }
     let size = file
         .metadata()
-        .map_err(|error| refuse(Refusal::reading(error).whole()))?
+        .map_err(|error| refuse(ArchiveViolation::reading(error).whole()))?
         .len();
     let file = Arc::new(file);
     let members = index(Slice::new(Arc::clone(&file), 0, size), limits).map_err(refuse)?;
     Ok(Content::Archive { file, members })
 }
 
-fn spool_into(from: &mut impl Read, to: &mut File) -> Result<(), Refusal> {
+fn spool_into(from: &mut impl Read, to: &mut File) -> Result<(), ArchiveViolation> {
     let mut buffer = vec![0; 128 << 10];
     loop {
-        let read = from.read(&mut buffer).map_err(Refusal::reading)?;
+        let read = from.read(&mut buffer).map_err(ArchiveViolation::reading)?;
         if read == 0 {
             return Ok(());
         }
         std::io::Write::write_all(to, &buffer[..read])
-            .map_err(|error| Refusal::io("cannot spool the archive", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot spool the archive", error))?;
     }
 }
 
@@ -198,10 +198,12 @@ fn index(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, Arch
     });
     let mut tar = TarReader::new(slice, false);
     while let Some(header) = tar.next()? {
-        let refuse = |why: Refusal| why.at(&header.path);
+        let refuse = |why: ArchiveViolation| why.at(&header.path);
         budget.charge(0).map_err(refuse)?;
         if header.extensions.sparse_size.is_some() {
-            return Err(refuse(Refusal::Sparse("not allowed in image archives")));
+            return Err(refuse(ArchiveViolation::Sparse(
+                "not allowed in image archives",
+            )));
         }
         let path = clean(&header.path).map_err(refuse)?;
         let member = match header.kind {
@@ -212,26 +214,26 @@ fn index(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, Arch
             },
             Kind::Symlink => Member::Link(inside(&path, &header.link).map_err(refuse)?),
             Kind::HardLink => Member::Link(clean(&header.link).map_err(refuse)?),
-            Kind::Device => return Err(refuse(Refusal::DeviceNode)),
-            Kind::Fifo => return Err(refuse(Refusal::UnknownType('6'))),
+            Kind::Device => return Err(refuse(ArchiveViolation::DeviceNode)),
+            Kind::Fifo => return Err(refuse(ArchiveViolation::UnknownType('6'))),
         };
         if members.insert(path, member).is_some() {
-            return Err(refuse(Refusal::BadHeader("the name occurs twice")));
+            return Err(refuse(ArchiveViolation::BadHeader("the name occurs twice")));
         }
     }
     Ok(members)
 }
 
 /// The target of a link inside the archive: `../<layer>/layer.tar` as `docker save` once wrote.
-fn inside(path: &[u8], target: &[u8]) -> Result<Vec<u8>, Refusal> {
+fn inside(path: &[u8], target: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
     if target.starts_with(b"/") {
-        return Err(Refusal::AbsolutePath);
+        return Err(ArchiveViolation::AbsolutePath);
     }
     let (mut parent, _) = split(path);
     let mut target = target;
     while let Some(rest) = target.strip_prefix(b"../") {
         if parent.is_empty() {
-            return Err(Refusal::ParentPath);
+            return Err(ArchiveViolation::ParentPath);
         }
         parent = split(parent).0;
         target = rest;

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 
-use super::error::Refusal;
+use super::error::ArchiveViolation;
 use super::tar::BLOCK;
 use super::unpack::copy;
 
@@ -36,11 +36,11 @@ pub(crate) fn unpack(
     stored: u64,
     file: &mut File,
     apparent: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), ArchiveViolation> {
     if apparent > APPARENT_MAX {
-        return Err(Refusal::Sparse("the size is out of range"));
+        return Err(ArchiveViolation::Sparse("the size is out of range"));
     }
-    let mut numbers = Numbers {
+    let mut numbers = SparseMapReader {
         from,
         left: stored,
         block: Vec::new(),
@@ -48,7 +48,7 @@ pub(crate) fn unpack(
     };
     let count = numbers.next()?;
     if count > EXTENTS_MAX as u64 {
-        return Err(Refusal::Sparse("too many extents"));
+        return Err(ArchiveViolation::Sparse("too many extents"));
     }
     let mut extents = Vec::new();
     let mut end = 0;
@@ -57,33 +57,35 @@ pub(crate) fn unpack(
         let next = offset
             .checked_add(size)
             .filter(|next| offset >= end && *next <= apparent);
-        end = next.ok_or(Refusal::Sparse(
+        end = next.ok_or(ArchiveViolation::Sparse(
             "the extents overlap or extend past the end of the file",
         ))?;
         extents.push(Extent { offset, size });
     }
     if extents.iter().map(|extent| extent.size).sum::<u64>() != numbers.left {
-        return Err(Refusal::Sparse("the map and the content differ in size"));
+        return Err(ArchiveViolation::Sparse(
+            "the map and the content differ in size",
+        ));
     }
     for extent in extents {
         file.seek(SeekFrom::Start(extent.offset))
-            .map_err(|error| Refusal::io("cannot seek in it", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot seek in it", error))?;
         copy(from, file, extent.size)?;
     }
     file.set_len(apparent)
-        .map_err(|error| Refusal::io("cannot set its size", error))
+        .map_err(|error| ArchiveViolation::io("cannot set its size", error))
 }
 
 /// Reads the decimal lines of a map, block by block.
-struct Numbers<'a, R> {
+struct SparseMapReader<'a, R> {
     from: &'a mut R,
     left: u64,
     block: Vec<u8>,
     at: usize,
 }
 
-impl<R: Read> Numbers<'_, R> {
-    fn next(&mut self) -> Result<u64, Refusal> {
+impl<R: Read> SparseMapReader<'_, R> {
+    fn next(&mut self) -> Result<u64, ArchiveViolation> {
         let mut value: u64 = 0;
         let mut digits = 0;
         loop {
@@ -93,20 +95,20 @@ impl<R: Read> Numbers<'_, R> {
                     value = value * 10 + u64::from(digit - b'0');
                     digits += 1;
                 }
-                _ => return Err(Refusal::Sparse("the map is malformed")),
+                _ => return Err(ArchiveViolation::Sparse("the map is malformed")),
             }
         }
     }
 
-    fn byte(&mut self) -> Result<u8, Refusal> {
+    fn byte(&mut self) -> Result<u8, ArchiveViolation> {
         if self.at == self.block.len() {
             if self.left < BLOCK {
-                return Err(Refusal::Sparse("the map is truncated"));
+                return Err(ArchiveViolation::Sparse("the map is truncated"));
             }
             self.block.resize(BLOCK as usize, 0);
             self.from
                 .read_exact(&mut self.block)
-                .map_err(Refusal::reading)?;
+                .map_err(ArchiveViolation::reading)?;
             self.left -= BLOCK;
             self.at = 0;
         }

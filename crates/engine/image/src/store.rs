@@ -26,7 +26,7 @@ use super::error::ImageError;
 use super::implied;
 use super::layer;
 use super::limits::{Budget, Limits};
-use super::manifest::{self, Start};
+use super::manifest::{self, StartConfig};
 use super::name::ImageName;
 use super::source::{DOCUMENT_MAX, Source};
 use super::stream::hex;
@@ -41,12 +41,12 @@ pub struct LoadedImage {
     /// Directories for `lowerdir`, topmost first, none twice.
     pub layers: Vec<PathBuf>,
     /// How the image wants to be started.
-    pub config: Start,
+    pub config: StartConfig,
 }
 
 /// What a collection of garbage removed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Removed {
+pub struct RemovedLayers {
     /// Layers deleted.
     pub layers: u64,
 }
@@ -57,7 +57,7 @@ struct Record {
     digest: String,
     /// Diff digests (hex), topmost first.
     layers: Vec<String>,
-    config: Start,
+    config: StartConfig,
 }
 
 /// The images of one node.
@@ -208,14 +208,14 @@ impl ImageStore {
     /// # Errors
     /// When a record cannot be read or a layer not deleted; nothing that is referred to is
     /// touched.
-    pub fn collect_garbage(&self, in_use: &[PathBuf]) -> Result<Removed, ImageError> {
+    pub fn collect_garbage(&self, in_use: &[PathBuf]) -> Result<RemovedLayers, ImageError> {
         let lock = self.locked()?;
         self.clear_tmp(&lock)?;
         let records = self.records()?;
         let mut keep: BTreeSet<PathBuf> = in_use.iter().cloned().collect();
         let referred = records.iter().flat_map(|record| &record.layers);
         keep.extend(referred.map(|diff| layer::directory(&self.dir, diff)));
-        let mut removed = Removed::default();
+        let mut removed = RemovedLayers::default();
         let layers = self.dir.join("layers");
         for entry in entries(&layers)? {
             if keep.contains(&layers.join(&entry).join("fs")) {

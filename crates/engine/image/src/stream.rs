@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
-use super::error::Refusal;
+use super::error::ArchiveViolation;
 use super::limits::Limits;
 
 /// zstd frames may ask for at most this window (2^27 = 128 MiB), the reference decoder's default.
@@ -39,7 +39,7 @@ impl Compression {
 }
 
 /// Reading on without looking.
-pub(crate) trait Skip: Read + Sized {
+pub(crate) trait SkipRead: Read + Sized {
     /// Passes over exactly `count` bytes.
     fn skip(&mut self, count: u64) -> io::Result<()> {
         let passed = io::copy(&mut self.by_ref().take(count), &mut io::sink())?;
@@ -51,7 +51,7 @@ pub(crate) trait Skip: Read + Sized {
     }
 }
 
-impl<R: Read> Skip for BufReader<R> {}
+impl<R: Read> SkipRead for BufReader<R> {}
 
 /// A part of a file, read by position so that many can be open on one descriptor.
 #[derive(Debug, Clone)]
@@ -91,7 +91,7 @@ impl Read for Slice {
     }
 }
 
-impl Skip for Slice {
+impl SkipRead for Slice {
     fn skip(&mut self, count: u64) -> io::Result<()> {
         if count > self.left {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -138,12 +138,12 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 /// A reader under a [`Meter`].
 #[derive(Debug)]
-pub(crate) struct Metered<R> {
+pub(crate) struct MeteredReader<R> {
     inner: R,
     meter: Rc<Meter>,
 }
 
-impl<R: Read> Metered<R> {
+impl<R: Read> MeteredReader<R> {
     pub(crate) fn new(inner: R) -> (Self, Rc<Meter>) {
         let meter = Rc::new(Meter::default());
         (
@@ -156,7 +156,7 @@ impl<R: Read> Metered<R> {
     }
 }
 
-impl<R: Read> Read for Metered<R> {
+impl<R: Read> Read for MeteredReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
         self.meter.add(&buffer[..read]);
@@ -166,7 +166,7 @@ impl<R: Read> Read for Metered<R> {
 
 /// Ends a stream that grows beyond what was agreed.
 #[derive(Debug)]
-pub(crate) struct Limited<R> {
+pub(crate) struct LimitedReader<R> {
     inner: R,
     source: Rc<Meter>,
     produced: u64,
@@ -174,18 +174,18 @@ pub(crate) struct Limited<R> {
     limits: Limits,
 }
 
-impl<R: Read> Read for Limited<R> {
+impl<R: Read> Read for LimitedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
         self.produced += read as u64;
         if self.produced > self.stream_max {
-            return Err(io::Error::other(Refusal::TooManyBytes {
+            return Err(io::Error::other(ArchiveViolation::TooManyBytes {
                 max: self.limits.bytes_max,
             }));
         }
         let honest = self.source.bytes().saturating_mul(self.limits.ratio_max);
         if self.produced > self.limits.ratio_floor_bytes && self.produced > honest {
-            return Err(io::Error::other(Refusal::ExpandsTooMuch {
+            return Err(io::Error::other(ArchiveViolation::ExpandsTooMuch {
                 max: self.limits.ratio_max,
             }));
         }
@@ -194,8 +194,8 @@ impl<R: Read> Read for Limited<R> {
 }
 
 /// What [`plain`] makes of a compressed stream.
-pub(crate) struct Plain {
-    pub(crate) reader: Limited<Box<dyn Read>>,
+pub(crate) struct DecodedStream {
+    pub(crate) reader: LimitedReader<Box<dyn Read>>,
     /// Digest and size of the stream as stored.
     pub(crate) stored: Rc<Meter>,
 }
@@ -205,29 +205,29 @@ pub(crate) fn plain(
     source: impl Read + 'static,
     limits: Limits,
     stream_max: u64,
-) -> Result<Plain, Refusal> {
-    let (metered, stored) = Metered::new(source);
+) -> Result<DecodedStream, ArchiveViolation> {
+    let (metered, stored) = MeteredReader::new(source);
     let mut buffered = BufReader::with_capacity(128 << 10, metered);
-    let compression = Compression::of(buffered.fill_buf().map_err(Refusal::reading)?);
+    let compression = Compression::of(buffered.fill_buf().map_err(ArchiveViolation::reading)?);
     let inner: Box<dyn Read> = match compression {
         Compression::None => Box::new(buffered),
         Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(buffered)),
         Compression::Zstd => {
-            let mut decoder =
-                zstd::stream::read::Decoder::with_buffer(buffered).map_err(Refusal::reading)?;
+            let mut decoder = zstd::stream::read::Decoder::with_buffer(buffered)
+                .map_err(ArchiveViolation::reading)?;
             decoder
                 .window_log_max(ZSTD_WINDOW_LOG_MAX)
-                .map_err(Refusal::reading)?;
+                .map_err(ArchiveViolation::reading)?;
             Box::new(decoder)
         }
-        Compression::Unsupported(name) => return Err(Refusal::Compression(name)),
+        Compression::Unsupported(name) => return Err(ArchiveViolation::Compression(name)),
     };
-    let reader = Limited {
+    let reader = LimitedReader {
         inner,
         source: Rc::clone(&stored),
         produced: 0,
         stream_max,
         limits,
     };
-    Ok(Plain { reader, stored })
+    Ok(DecodedStream { reader, stored })
 }

@@ -3,9 +3,9 @@
 
 use std::io::Read;
 
-use super::error::{ArchiveError, Refusal};
+use super::error::{ArchiveError, ArchiveViolation};
 use super::pax::{Extension, Extensions};
-use super::stream::Skip;
+use super::stream::SkipRead;
 
 pub(crate) const BLOCK: u64 = 512;
 
@@ -51,7 +51,7 @@ pub(crate) struct TarReader<R> {
 
 type Block = [u8; BLOCK as usize];
 
-impl<R: Skip> TarReader<R> {
+impl<R: SkipRead> TarReader<R> {
     /// `strict_end` refuses an archive that stops without its closing block of zeros.
     pub(crate) fn new(inner: R, strict_end: bool) -> Self {
         Self {
@@ -94,7 +94,7 @@ impl<R: Skip> TarReader<R> {
     pub(crate) fn drain(&mut self) -> Result<(), ArchiveError> {
         self.skip_rest()?;
         std::io::copy(&mut self.inner, &mut std::io::sink())
-            .map_err(|error| Refusal::reading(error).at_byte(self.offset))?;
+            .map_err(|error| ArchiveViolation::reading(error).at_byte(self.offset))?;
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl<R: Skip> TarReader<R> {
         size: u64,
         path: Vec<u8>,
         mut extensions: Extensions,
-    ) -> Result<Header, Refusal> {
+    ) -> Result<Header, ArchiveViolation> {
         let kind = match block[156] {
             b'0' | 0 if path.ends_with(b"/") => Kind::Directory,
             b'0' | 0 | b'7' => Kind::File,
@@ -128,18 +128,24 @@ impl<R: Skip> TarReader<R> {
             b'3' | b'4' => Kind::Device,
             b'5' => Kind::Directory,
             b'6' => Kind::Fifo,
-            b'S' => return Err(Refusal::Sparse("the old GNU format is not supported")),
-            other => return Err(Refusal::UnknownType(printable_type(other))),
+            b'S' => {
+                return Err(ArchiveViolation::Sparse(
+                    "the old GNU format is not supported",
+                ));
+            }
+            other => return Err(ArchiveViolation::UnknownType(printable_type(other))),
         };
         let size = extensions.size.unwrap_or(size);
         if kind != Kind::File && size != 0 {
-            return Err(Refusal::BadHeader("an entry that is not a file has a size"));
+            return Err(ArchiveViolation::BadHeader(
+                "an entry that is not a file has a size",
+            ));
         }
         if size > i64::MAX as u64 {
-            return Err(Refusal::BadHeader("the size is out of range"));
+            return Err(ArchiveViolation::BadHeader("the size is out of range"));
         }
         if extensions.sparse_size.is_some() && kind != Kind::File {
-            return Err(Refusal::Sparse("only files can be sparse"));
+            return Err(ArchiveViolation::Sparse("only files can be sparse"));
         }
         self.left = size;
         self.padding = size.next_multiple_of(BLOCK) - size;
@@ -166,14 +172,18 @@ impl<R: Skip> TarReader<R> {
         })
     }
 
-    fn extension_data(&mut self, size: u64) -> Result<Vec<u8>, Refusal> {
+    fn extension_data(&mut self, size: u64) -> Result<Vec<u8>, ArchiveViolation> {
         if size > Extensions::BYTES_MAX {
-            return Err(Refusal::BadExtension("it is larger than 1 MiB"));
+            return Err(ArchiveViolation::BadExtension("it is larger than 1 MiB"));
         }
         let mut data = vec![0; usize::try_from(size).unwrap_or_default()];
-        self.inner.read_exact(&mut data).map_err(Refusal::reading)?;
+        self.inner
+            .read_exact(&mut data)
+            .map_err(ArchiveViolation::reading)?;
         let padding = size.next_multiple_of(BLOCK) - size;
-        self.inner.skip(padding).map_err(Refusal::reading)?;
+        self.inner
+            .skip(padding)
+            .map_err(ArchiveViolation::reading)?;
         self.offset += size + padding;
         Ok(data)
     }
@@ -189,7 +199,7 @@ impl<R: Skip> TarReader<R> {
         if filled == 0 {
             self.ended = true;
             if self.strict_end || start == 0 {
-                return Err(Refusal::Truncated.at_byte(start));
+                return Err(ArchiveViolation::Truncated.at_byte(start));
             }
             return Ok(None);
         }
@@ -197,7 +207,7 @@ impl<R: Skip> TarReader<R> {
             let why = if start == 0 {
                 not_tar(&block)
             } else {
-                Refusal::Truncated
+                ArchiveViolation::Truncated
             };
             return Err(why.at_byte(start));
         }
@@ -209,18 +219,18 @@ impl<R: Skip> TarReader<R> {
         match checksum_matches(&block) {
             true => Ok(Some(block)),
             false if start == 0 => Err(not_tar(&block).at_byte(start)),
-            false => Err(Refusal::BadHeader("the checksum does not match").at_byte(start)),
+            false => Err(ArchiveViolation::BadHeader("the checksum does not match").at_byte(start)),
         }
     }
 
-    fn fill(&mut self, block: &mut Block) -> Result<usize, Refusal> {
+    fn fill(&mut self, block: &mut Block) -> Result<usize, ArchiveViolation> {
         let mut filled = 0;
         while filled < block.len() {
             match self.inner.read(&mut block[filled..]) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(Refusal::reading(error)),
+                Err(error) => return Err(ArchiveViolation::reading(error)),
             }
         }
         Ok(filled)
@@ -230,7 +240,7 @@ impl<R: Skip> TarReader<R> {
         let rest = self.left + self.padding;
         if rest > 0 {
             let skipped = self.inner.skip(rest);
-            skipped.map_err(|error| Refusal::reading(error).at_byte(self.offset))?;
+            skipped.map_err(|error| ArchiveViolation::reading(error).at_byte(self.offset))?;
             self.offset += rest;
             self.left = 0;
             self.padding = 0;
@@ -255,7 +265,7 @@ impl<R: Read> Read for TarReader<R> {
     }
 }
 
-fn pick(extended: Option<u64>, field: &[u8], name: &'static str) -> Result<u64, Refusal> {
+fn pick(extended: Option<u64>, field: &[u8], name: &'static str) -> Result<u64, ArchiveViolation> {
     match extended {
         Some(value) => Ok(value),
         None => number(field, name),
@@ -288,14 +298,14 @@ fn printable_type(byte: u8) -> char {
 }
 
 /// Octal text, or big-endian binary when the first bit is set; never negative.
-fn number(field: &[u8], name: &'static str) -> Result<u64, Refusal> {
+fn number(field: &[u8], name: &'static str) -> Result<u64, ArchiveViolation> {
     if field[0] & 0x80 != 0 {
         if field[0] != 0x80 {
-            return Err(Refusal::BadHeader(name));
+            return Err(ArchiveViolation::BadHeader(name));
         }
         let (high, low) = field[1..].split_at(field.len() - 1 - 7);
         if high.iter().any(|byte| *byte != 0) {
-            return Err(Refusal::BadHeader(name));
+            return Err(ArchiveViolation::BadHeader(name));
         }
         return Ok(low
             .iter()
@@ -307,7 +317,7 @@ fn number(field: &[u8], name: &'static str) -> Result<u64, Refusal> {
         match byte {
             b'0'..=b'7' if value >> 60 == 0 => value = value << 3 | u64::from(byte - b'0'),
             b' ' | 0 => break,
-            _ => return Err(Refusal::BadHeader(name)),
+            _ => return Err(ArchiveViolation::BadHeader(name)),
         }
     }
     Ok(value)
@@ -343,9 +353,9 @@ fn checksum_matches(block: &Block) -> bool {
     stored == sum(i64::from) || stored == sum(|byte| i64::from(byte.cast_signed()))
 }
 
-fn not_tar(block: &Block) -> Refusal {
+fn not_tar(block: &Block) -> ArchiveViolation {
     match super::stream::Compression::of(block) {
-        super::stream::Compression::None => Refusal::NotTar,
-        _ => Refusal::NestedCompression,
+        super::stream::Compression::None => ArchiveViolation::NotTar,
+        _ => ArchiveViolation::NestedCompression,
     }
 }

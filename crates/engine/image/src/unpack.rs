@@ -12,12 +12,12 @@ use prism_sys::beneath::open_beneath;
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
-use super::error::{ArchiveError, Refusal};
+use super::error::{ArchiveError, ArchiveViolation};
 use super::limits::Budget;
-use super::metadata::{Owners, ids, mark_opaque, set_attributes, times};
-use super::path::{Meaning, clean, clean_in_layer, meaning, split};
-use super::pax::Literal;
-use super::stream::Skip;
+use super::metadata::{OwnerMapping, ids, mark_opaque, set_attributes, times};
+use super::path::{NameKind, clean, clean_in_layer, meaning, split};
+use super::pax::WhiteoutMode;
+use super::stream::SkipRead;
 use super::tar::{Header, Kind, TarReader};
 
 /// Permission bits that survive: no setuid, no setgid; the sticky bit of `/tmp` stays.
@@ -28,8 +28,8 @@ const SYMLINK_MAX: usize = 4095;
 
 /// What differs between layers and snapshots.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Rules {
-    pub(crate) owners: Owners,
+pub(crate) struct UnpackRules {
+    pub(crate) owners: OwnerMapping,
     /// A snapshot of ours: sparse files and literal names are allowed, the end must be there.
     pub(crate) snapshot: bool,
 }
@@ -50,7 +50,7 @@ struct Directory {
 #[derive(Debug)]
 pub(crate) struct Unpacker<'a> {
     root: OwnedFd,
-    rules: Rules,
+    rules: UnpackRules,
     budget: &'a mut Budget,
     directories: BTreeMap<Vec<u8>, Directory>,
     parent: Option<(Vec<u8>, OwnedFd)>,
@@ -58,7 +58,7 @@ pub(crate) struct Unpacker<'a> {
 
 impl<'a> Unpacker<'a> {
     /// Unpacks into `root`, an empty directory private to the caller.
-    pub(crate) fn new(root: OwnedFd, rules: Rules, budget: &'a mut Budget) -> Self {
+    pub(crate) fn new(root: OwnedFd, rules: UnpackRules, budget: &'a mut Budget) -> Self {
         let directories = BTreeMap::from([(Vec::new(), implied())]);
         Self {
             root,
@@ -70,7 +70,7 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Unpacks the whole stream, to its very end. Answers the directories that it only implies.
-    pub(crate) fn run<R: Skip>(mut self, stream: R) -> Result<Vec<Vec<u8>>, ArchiveError> {
+    pub(crate) fn run<R: SkipRead>(mut self, stream: R) -> Result<Vec<Vec<u8>>, ArchiveError> {
         let mut tar = TarReader::new(stream, self.rules.snapshot);
         while let Some(mut header) = tar.next()? {
             let name = header.path.clone();
@@ -81,19 +81,21 @@ impl<'a> Unpacker<'a> {
         self.finish()
     }
 
-    fn entry<R: Skip>(
+    fn entry<R: SkipRead>(
         &mut self,
         header: &mut Header,
         tar: &mut TarReader<R>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ArchiveViolation> {
         self.budget.charge(header.size)?;
         if !self.rules.snapshot && header.extensions.sparse_size.is_some() {
-            return Err(Refusal::Sparse("sparse files are not allowed in images"));
+            return Err(ArchiveViolation::Sparse(
+                "sparse files are not allowed in images",
+            ));
         }
         let path = self.clean(&header.path)?;
         if path.is_empty() {
             if header.kind != Kind::Directory {
-                return Err(Refusal::EmptyName);
+                return Err(ArchiveViolation::EmptyName);
             }
             self.describe(&path, header);
             return Ok(());
@@ -102,13 +104,13 @@ impl<'a> Unpacker<'a> {
         let literal = header.extensions.literal.filter(|_| self.rules.snapshot);
         let meant = match literal {
             None => meaning(&path)?,
-            Some(Literal::File) => Meaning::File,
-            Some(Literal::Whiteout) => Meaning::Hides(name),
-            Some(Literal::Mark) => meaning(name)?,
+            Some(WhiteoutMode::File) => NameKind::File,
+            Some(WhiteoutMode::Whiteout) => NameKind::Hides(name),
+            Some(WhiteoutMode::Mark) => meaning(name)?,
         };
         match meant {
-            Meaning::Ignored => Ok(()),
-            Meaning::Opaque => {
+            NameKind::Ignored => Ok(()),
+            NameKind::Opaque => {
                 self.parent(parent)?;
                 self.directories
                     .entry(parent.to_vec())
@@ -116,27 +118,27 @@ impl<'a> Unpacker<'a> {
                     .opaque = true;
                 Ok(())
             }
-            Meaning::Hides(hidden) => self.whiteout(parent, hidden),
-            Meaning::File => self.file(&path, parent, name, header, tar),
+            NameKind::Hides(hidden) => self.whiteout(parent, hidden),
+            NameKind::File => self.file(&path, parent, name, header, tar),
         }
     }
 
     /// Snapshots are written here, and never with a `/` first.
-    fn clean(&self, raw: &[u8]) -> Result<Vec<u8>, Refusal> {
+    fn clean(&self, raw: &[u8]) -> Result<Vec<u8>, ArchiveViolation> {
         match self.rules.snapshot {
             true => clean(raw),
             false => clean_in_layer(raw),
         }
     }
 
-    fn file<R: Skip>(
+    fn file<R: SkipRead>(
         &mut self,
         path: &[u8],
         parent: &[u8],
         name: &[u8],
         header: &mut Header,
         tar: &mut TarReader<R>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ArchiveViolation> {
         match header.kind {
             Kind::Directory => self.directory(path, parent, name, header),
             Kind::File => self.regular(parent, name, header, tar),
@@ -144,7 +146,7 @@ impl<'a> Unpacker<'a> {
             Kind::Symlink => {
                 let target = &header.link;
                 if target.is_empty() || target.len() > SYMLINK_MAX || target.contains(&0) {
-                    return Err(Refusal::BadSymlink);
+                    return Err(ArchiveViolation::BadSymlink);
                 }
                 self.create(parent, name, |at| {
                     rustix::fs::symlinkat(target.as_slice(), at, name)
@@ -153,7 +155,7 @@ impl<'a> Unpacker<'a> {
             }
             // Images that debootstrap or rpm made have them. A sandbox gets a `/dev` of its own.
             Kind::Device if !self.rules.snapshot && path.starts_with(b"dev/") => Ok(()),
-            Kind::Device => Err(Refusal::DeviceNode),
+            Kind::Device => Err(ArchiveViolation::DeviceNode),
             Kind::Fifo => {
                 let mode = Mode::from_raw_mode(0o600);
                 self.create(parent, name, |at| {
@@ -170,7 +172,7 @@ impl<'a> Unpacker<'a> {
         parent: &[u8],
         name: &[u8],
         header: &mut Header,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ArchiveViolation> {
         let at = self.parent(parent)?;
         let mut opaque = false;
         match rustix::fs::mkdirat(at, name, Mode::from_raw_mode(0o700)) {
@@ -181,11 +183,11 @@ impl<'a> Unpacker<'a> {
                 let at = self.parent(parent)?;
                 opaque = is_whiteout(at, name)?;
                 rustix::fs::unlinkat(at, name, AtFlags::empty())
-                    .map_err(|error| Refusal::io("cannot replace it", error))?;
+                    .map_err(|error| ArchiveViolation::io("cannot replace it", error))?;
                 rustix::fs::mkdirat(at, name, Mode::from_raw_mode(0o700))
-                    .map_err(|error| Refusal::io("cannot create the directory", error))?;
+                    .map_err(|error| ArchiveViolation::io("cannot create the directory", error))?;
             }
-            Err(error) => return Err(Refusal::io("cannot create the directory", error)),
+            Err(error) => return Err(ArchiveViolation::io("cannot create the directory", error)),
         }
         self.describe(path, header);
         if let Some(directory) = self.directories.get_mut(path) {
@@ -194,13 +196,13 @@ impl<'a> Unpacker<'a> {
         Ok(())
     }
 
-    fn regular<R: Skip>(
+    fn regular<R: SkipRead>(
         &mut self,
         parent: &[u8],
         name: &[u8],
         header: &mut Header,
         tar: &mut TarReader<R>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ArchiveViolation> {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::NOFOLLOW;
         let mode = Mode::from_raw_mode(0o600);
         let file = self.create(parent, name, |at| {
@@ -216,9 +218,9 @@ impl<'a> Unpacker<'a> {
         set_attributes(&file, &attributes)?;
         self.own(&file, header.uid, header.gid)?;
         rustix::fs::fchmod(&file, Mode::from_raw_mode(header.mode & MODE_KEPT))
-            .map_err(|error| Refusal::io("cannot set the mode", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         rustix::fs::futimens(&file, &times(Some((header.mtime_s, header.mtime_ns))))
-            .map_err(|error| Refusal::io("cannot set the time", error))
+            .map_err(|error| ArchiveViolation::io("cannot set the time", error))
     }
 
     fn hard_link(
@@ -227,27 +229,27 @@ impl<'a> Unpacker<'a> {
         parent: &[u8],
         name: &[u8],
         link: &[u8],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ArchiveViolation> {
         let target = self.clean(link)?;
         if target.is_empty() || target == path {
-            return Err(Refusal::BadLinkTarget);
+            return Err(ArchiveViolation::BadLinkTarget);
         }
         let (target_parent, target_name) = split(&target);
         let flags = OFlags::PATH | OFlags::DIRECTORY;
         let from = open_beneath(&self.root, os(target_parent), flags, Mode::empty())
-            .map_err(|_| Refusal::BadLinkTarget)?;
+            .map_err(|_| ArchiveViolation::BadLinkTarget)?;
         let stat = rustix::fs::statat(&from, target_name, AtFlags::SYMLINK_NOFOLLOW)
-            .map_err(|_| Refusal::BadLinkTarget)?;
+            .map_err(|_| ArchiveViolation::BadLinkTarget)?;
         match FileType::from_raw_mode(stat.st_mode) {
             FileType::RegularFile | FileType::Symlink | FileType::Fifo => {}
-            _ => return Err(Refusal::BadLinkTarget),
+            _ => return Err(ArchiveViolation::BadLinkTarget),
         }
         self.create(parent, name, |at| {
             rustix::fs::linkat(&from, target_name, at, name, AtFlags::empty())
         })
     }
 
-    fn whiteout(&mut self, parent: &[u8], hidden: &[u8]) -> Result<(), Refusal> {
+    fn whiteout(&mut self, parent: &[u8], hidden: &[u8]) -> Result<(), ArchiveViolation> {
         let at = self.parent(parent)?;
         match rustix::fs::mknodat(at, hidden, FileType::CharacterDevice, Mode::empty(), 0) {
             Ok(()) => Ok(()),
@@ -260,8 +262,10 @@ impl<'a> Unpacker<'a> {
                 }
                 Ok(())
             }
-            Err(Errno::PERM | Errno::OPNOTSUPP | Errno::ACCESS) => Err(Refusal::NoWhiteouts),
-            Err(error) => Err(Refusal::io("cannot create the whiteout", error)),
+            Err(Errno::PERM | Errno::OPNOTSUPP | Errno::ACCESS) => {
+                Err(ArchiveViolation::NoWhiteouts)
+            }
+            Err(error) => Err(ArchiveViolation::io("cannot create the whiteout", error)),
         }
     }
 
@@ -271,24 +275,26 @@ impl<'a> Unpacker<'a> {
         parent: &[u8],
         name: &[u8],
         make: impl Fn(&OwnedFd) -> Result<T, Errno>,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, ArchiveViolation> {
         let at = self.parent(parent)?;
         let made = match make(at) {
             Err(Errno::EXIST) => {
                 match rustix::fs::unlinkat(at, name, AtFlags::empty()) {
                     Ok(()) => {}
-                    Err(Errno::ISDIR | Errno::PERM) => return Err(Refusal::ReplacesDirectory),
-                    Err(error) => return Err(Refusal::io("cannot replace it", error)),
+                    Err(Errno::ISDIR | Errno::PERM) => {
+                        return Err(ArchiveViolation::ReplacesDirectory);
+                    }
+                    Err(error) => return Err(ArchiveViolation::io("cannot replace it", error)),
                 }
                 make(at)
             }
             other => other,
         };
-        made.map_err(|error| Refusal::io("cannot create it", error))
+        made.map_err(|error| ArchiveViolation::io("cannot create it", error))
     }
 
     /// The directory at `path`, made with its parents if need be, never through a link.
-    fn parent(&mut self, path: &[u8]) -> Result<&OwnedFd, Refusal> {
+    fn parent(&mut self, path: &[u8]) -> Result<&OwnedFd, ArchiveViolation> {
         let known = self.parent.as_ref().is_some_and(|(last, _)| last == path);
         if !known {
             let opened = match self.open_directory(path) {
@@ -299,14 +305,14 @@ impl<'a> Unpacker<'a> {
                 other => other,
             };
             let opened = opened.map_err(|error| match error {
-                Errno::LOOP | Errno::NOTDIR | Errno::XDEV => Refusal::ThroughNonDirectory,
-                other => Refusal::io("cannot open the parent directory", other),
+                Errno::LOOP | Errno::NOTDIR | Errno::XDEV => ArchiveViolation::ThroughNonDirectory,
+                other => ArchiveViolation::io("cannot open the parent directory", other),
             })?;
             self.parent = Some((path.to_vec(), opened));
         }
         match &self.parent {
             Some((_, opened)) => Ok(opened),
-            None => Err(Refusal::ThroughNonDirectory),
+            None => Err(ArchiveViolation::ThroughNonDirectory),
         }
     }
 
@@ -320,7 +326,7 @@ impl<'a> Unpacker<'a> {
         .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
     }
 
-    fn make_parents(&mut self, path: &[u8]) -> Result<(), Refusal> {
+    fn make_parents(&mut self, path: &[u8]) -> Result<(), ArchiveViolation> {
         let ends = path
             .iter()
             .enumerate()
@@ -336,11 +342,11 @@ impl<'a> Unpacker<'a> {
             let (parent, name) = split(prefix);
             let at = self
                 .open_directory(parent)
-                .map_err(|_| Refusal::ThroughNonDirectory)?;
+                .map_err(|_| ArchiveViolation::ThroughNonDirectory)?;
             match rustix::fs::mkdirat(&at, name, Mode::from_raw_mode(0o700)) {
                 Ok(()) => {}
-                Err(Errno::EXIST) => return Err(Refusal::ThroughNonDirectory),
-                Err(error) => return Err(Refusal::io("cannot create a parent", error)),
+                Err(Errno::EXIST) => return Err(ArchiveViolation::ThroughNonDirectory),
+                Err(error) => return Err(ArchiveViolation::io("cannot create a parent", error)),
             }
             self.directories.insert(prefix.to_vec(), implied());
         }
@@ -364,31 +370,31 @@ impl<'a> Unpacker<'a> {
         name: &[u8],
         header: &Header,
         mode: Option<u32>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ArchiveViolation> {
         let owners = self.rules.owners;
         let at = self.parent(parent)?;
-        if let Owners::Offset(base) = owners {
+        if let OwnerMapping::Offset(base) = owners {
             let (uid, gid) = ids(base, header.uid, header.gid);
             rustix::fs::chownat(at, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)
-                .map_err(|error| Refusal::io("cannot set the owner", error))?;
+                .map_err(|error| ArchiveViolation::io("cannot set the owner", error))?;
         }
         if let Some(mode) = mode {
             // The tree is private and the name is a pipe made just now: nothing to follow.
             rustix::fs::chmodat(at, name, Mode::from_raw_mode(mode), AtFlags::empty())
-                .map_err(|error| Refusal::io("cannot set the mode", error))?;
+                .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         }
         let times = times(Some((header.mtime_s, header.mtime_ns)));
         rustix::fs::utimensat(at, name, &times, AtFlags::SYMLINK_NOFOLLOW)
-            .map_err(|error| Refusal::io("cannot set the time", error))
+            .map_err(|error| ArchiveViolation::io("cannot set the time", error))
     }
 
-    fn own(&self, file: impl AsFd, uid: u64, gid: u64) -> Result<(), Refusal> {
-        let Owners::Offset(base) = self.rules.owners else {
+    fn own(&self, file: impl AsFd, uid: u64, gid: u64) -> Result<(), ArchiveViolation> {
+        let OwnerMapping::Offset(base) = self.rules.owners else {
             return Ok(());
         };
         let (uid, gid) = ids(base, uid, gid);
         rustix::fs::fchown(file, Some(uid), Some(gid))
-            .map_err(|error| Refusal::io("cannot set the owner", error))
+            .map_err(|error| ArchiveViolation::io("cannot set the owner", error))
     }
 
     fn finish(mut self) -> Result<Vec<Vec<u8>>, ArchiveError> {
@@ -404,19 +410,19 @@ impl<'a> Unpacker<'a> {
         Ok(implied)
     }
 
-    fn close(&self, path: &[u8], directory: &Directory) -> Result<(), Refusal> {
+    fn close(&self, path: &[u8], directory: &Directory) -> Result<(), ArchiveViolation> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
         let opened = open_beneath(&self.root, os(path), flags, Mode::empty())
-            .map_err(|error| Refusal::io("cannot open the directory", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot open the directory", error))?;
         if directory.opaque {
             mark_opaque(&opened)?;
         }
         set_attributes(&opened, &directory.attributes)?;
         self.own(&opened, directory.uid, directory.gid)?;
         rustix::fs::fchmod(&opened, Mode::from_raw_mode(directory.mode))
-            .map_err(|error| Refusal::io("cannot set the mode", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot set the mode", error))?;
         rustix::fs::futimens(&opened, &times(directory.mtime))
-            .map_err(|error| Refusal::io("cannot set the time", error))
+            .map_err(|error| ArchiveViolation::io("cannot set the time", error))
     }
 }
 
@@ -440,9 +446,9 @@ fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
     }
 }
 
-fn is_whiteout(at: &OwnedFd, name: &[u8]) -> Result<bool, Refusal> {
+fn is_whiteout(at: &OwnedFd, name: &[u8]) -> Result<bool, ArchiveViolation> {
     let stat = rustix::fs::statat(at, name, AtFlags::SYMLINK_NOFOLLOW)
-        .map_err(|error| Refusal::io("cannot stat it", error))?;
+        .map_err(|error| ArchiveViolation::io("cannot stat it", error))?;
     let device = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice;
     Ok(device && stat.st_rdev == 0)
 }
@@ -452,19 +458,19 @@ pub(super) fn copy(
     from: &mut impl Read,
     to: &mut impl io::Write,
     size: u64,
-) -> Result<(), Refusal> {
+) -> Result<(), ArchiveViolation> {
     let mut buffer = vec![0; 64 << 10];
     let mut left = size;
     while left > 0 {
         let wanted = usize::try_from(left).map_or(buffer.len(), |left| left.min(buffer.len()));
         let read = match from.read(&mut buffer[..wanted]) {
-            Ok(0) => return Err(Refusal::Truncated),
+            Ok(0) => return Err(ArchiveViolation::Truncated),
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(Refusal::reading(error)),
+            Err(error) => return Err(ArchiveViolation::reading(error)),
         };
         to.write_all(&buffer[..read])
-            .map_err(|error| Refusal::io("cannot write it", error))?;
+            .map_err(|error| ArchiveViolation::io("cannot write it", error))?;
         left -= read as u64;
     }
     Ok(())

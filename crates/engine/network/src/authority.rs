@@ -17,7 +17,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::settings::{KEY, ROOTS};
 
-pub(crate) type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) type BoxedResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -42,7 +42,7 @@ pub(crate) fn generate() -> Result<(String, String), rcgen::Error> {
 }
 
 impl Authority {
-    pub(crate) fn read(dir: &Path) -> Fallible<Self> {
+    pub(crate) fn read(dir: &Path) -> BoxedResult<Self> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(
             CertificateDer::pem_file_iter(dir.join(ROOTS))?.map_while(Result::ok),
@@ -59,7 +59,7 @@ impl Authority {
     }
 
     /// Stands in for a host.
-    pub(crate) fn acceptor(&self, host: &str) -> Fallible<TlsAcceptor> {
+    pub(crate) fn acceptor(&self, host: &str) -> BoxedResult<TlsAcceptor> {
         let (mut params, key) = (
             CertificateParams::new([host.to_owned()])?,
             KeyPair::generate()?,

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Mutex;
 
-use crate::authority::Fallible;
+use crate::authority::BoxedResult;
 use crate::policy::{Policy, Route};
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -66,7 +66,7 @@ pub(crate) async fn carry(
     to: Server<'_>,
     run: Box<dyn Stream>,
     server: Box<dyn Stream>,
-) -> Fallible<()> {
+) -> BoxedResult<()> {
     let (sender, upstream) = hyper::client::conn::http1::Builder::new()
         .preserve_header_case(true)
         .title_case_headers(true)
@@ -81,7 +81,7 @@ pub(crate) async fn carry(
             let why = Full::new(Bytes::from_static(
                 b"prism: `network` does not allow this request's host\n",
             ));
-            return Fallible::Ok(
+            return BoxedResult::Ok(
                 Response::builder()
                     .status(StatusCode::FORBIDDEN)
                     .body(Either::Left(why))?,
@@ -97,7 +97,7 @@ pub(crate) async fn carry(
             .iter()
             .any(|name| response.headers().contains_key(name));
         Ok(response.map(|body| {
-            Either::Right(Answer {
+            Either::Right(UpstreamBody {
                 body,
                 ends_by_closing,
             })
@@ -137,12 +137,12 @@ pub(crate) async fn carry(
 }
 
 /// A server's. Many close without TLS's own end, which clients take as that of a body without a length.
-struct Answer {
+struct UpstreamBody {
     body: Incoming,
     ends_by_closing: bool,
 }
 
-impl Body for Answer {
+impl Body for UpstreamBody {
     type Data = Bytes;
     type Error = hyper::Error;
 

@@ -6,7 +6,7 @@ use std::io::Cursor;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::authority::Fallible;
+use crate::authority::BoxedResult;
 use crate::policy::Route;
 use crate::relay::Relay;
 use crate::{http, tcp};
@@ -62,7 +62,7 @@ fn protocol(mut opening: &[u8]) -> Option<Protocol> {
 }
 
 /// Ends a connection in which no host can be read.
-fn unknown(relay: &Relay, route: &Route, what: &str) -> Fallible<()> {
+fn unknown(relay: &Relay, route: &Route, what: &str) -> BoxedResult<()> {
     relay
         .policy
         .note_refused(format!("{} ({what} needs its address listed)", route.to));
@@ -74,7 +74,7 @@ pub(crate) async fn carry(
     route: &Route,
     mut run: TcpStream,
     server: TcpStream,
-) -> Fallible<()> {
+) -> BoxedResult<()> {
     let (mut opening, mut greeting) = (Vec::with_capacity(4_096), [0]);
     let protocol = loop {
         tokio::select! {
@@ -100,7 +100,7 @@ async fn carry_as(
     opening: Vec<u8>,
     run: TcpStream,
     mut server: TcpStream,
-) -> Fallible<()> {
+) -> BoxedResult<()> {
     let replayed = |opening: Vec<u8>, run: TcpStream| {
         let (from, to) = run.into_split();
         tokio::io::join(Cursor::new(opening).chain(from), to)

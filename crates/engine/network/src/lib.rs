@@ -16,4 +16,4 @@ mod tcp;
 mod udp;
 
 pub use relay::maybe_relay;
-pub use settings::{Credential, Files, Settings, take_refusals};
+pub use settings::{Credential, GuestFiles, Settings, take_refusals};

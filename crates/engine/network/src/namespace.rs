@@ -53,12 +53,12 @@ impl Addresses {
 
 /// A thread that lives in the namespace, and makes a socket for an address.
 #[derive(Clone)]
-pub(crate) struct Inside(mpsc::Sender<(IpAddr, oneshot::Sender<io::Result<TcpSocket>>)>);
+pub(crate) struct SocketFactory(mpsc::Sender<(IpAddr, oneshot::Sender<io::Result<TcpSocket>>)>);
 
 /// Sets a namespace up. Answers its device and a listener for each family too.
-pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(Inside, File, Vec<TcpListener>)> {
+pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(SocketFactory, File, Vec<TcpListener>)> {
     let ((tell, told), (ask, asked)) = (mpsc::channel(), mpsc::channel());
-    let inside = Inside(ask);
+    let inside = SocketFactory(ask);
     std::thread::Builder::new().spawn(move || {
         let _relay_is_gone = tell.send(set_up(&namespace));
         for (address, answer) in asked {
@@ -73,7 +73,7 @@ pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(Inside, File, Vec<TcpList
     Ok((inside, device, listeners))
 }
 
-impl Inside {
+impl SocketFactory {
     /// Connects to a port of the run, at whichever of its addresses that listens.
     pub(crate) async fn connect(&self, port: u16) -> Option<TcpStream> {
         for address in [

@@ -11,10 +11,10 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Where a packet is from, and where it goes.
-pub(crate) type Ends = (SocketAddr, SocketAddr);
+pub(crate) type AddressPair = (SocketAddr, SocketAddr);
 
 /// One of TCP, with its header, or of UDP.
-pub(crate) fn parse(bytes: &[u8]) -> Option<(Ends, Option<TcpHeader>, &[u8])> {
+pub(crate) fn parse(bytes: &[u8]) -> Option<(AddressPair, Option<TcpHeader>, &[u8])> {
     let packet = SlicedPacket::from_ip(bytes).ok()?;
     let (from, to): (IpAddr, IpAddr) = match packet.net? {
         NetSlice::Ipv4(ip) => (
@@ -48,7 +48,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<(Ends, Option<TcpHeader>, &[u8])> {
     }
 }
 
-fn between((from, to): Ends) -> Option<PacketBuilderStep<IpHeaders>> {
+fn between((from, to): AddressPair) -> Option<PacketBuilderStep<IpHeaders>> {
     match (from.ip(), to.ip()) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
             Some(PacketBuilder::ipv4(from.octets(), to.octets(), 64))
@@ -70,7 +70,7 @@ impl Device {
             .await
     }
 
-    pub(crate) fn send_tcp(&self, ends: Ends, mut header: TcpHeader, payload: &[u8]) {
+    pub(crate) fn send_tcp(&self, ends: AddressPair, mut header: TcpHeader, payload: &[u8]) {
         (header.source_port, header.destination_port) = (ends.0.port(), ends.1.port());
         let mut bytes = Vec::with_capacity(payload.len() + 100);
         if between(ends).is_some_and(|ip| ip.tcp_header(header).write(&mut bytes, payload).is_ok())
@@ -80,14 +80,14 @@ impl Device {
     }
 
     /// Answers a segment with a reset.
-    pub(crate) fn reset(&self, (from, to): Ends, segment: &TcpHeader) {
+    pub(crate) fn reset(&self, (from, to): AddressPair, segment: &TcpHeader) {
         let mut header = TcpHeader::new(0, 0, segment.acknowledgment_number, 0);
         (header.rst, header.ack, header.acknowledgment_number) =
             (true, true, segment.sequence_number.wrapping_add(1));
         self.send_tcp((to, from), header, &[]);
     }
 
-    pub(crate) fn send_udp(&self, ends: Ends, payload: &[u8]) {
+    pub(crate) fn send_udp(&self, ends: AddressPair, payload: &[u8]) {
         let mut bytes = Vec::new();
         if between(ends).is_some_and(|ip| {
             ip.udp(ends.0.port(), ends.1.port())

@@ -17,8 +17,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, LocalSet, spawn_local};
 use tokio::time::sleep;
 
-use crate::authority::{Authority, Fallible};
-use crate::namespace::{self, Inside, MTU};
+use crate::authority::{Authority, BoxedResult};
+use crate::namespace::{self, MTU, SocketFactory};
 use crate::packet::{self, Device};
 use crate::policy::Policy;
 use crate::{Settings, settings, tcp, udp};
@@ -50,7 +50,7 @@ pub fn maybe_relay() {
     }
 }
 
-fn live(dir: &Path, run: &str) -> Fallible<()> {
+fn live(dir: &Path, run: &str) -> BoxedResult<()> {
     let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     set_socket_timeout(&listener, Timeout::Recv, Some(ARRIVAL))?;
     let (mut first, _) = listener.accept()?;
@@ -104,7 +104,7 @@ pub(crate) fn drop_privileges() -> io::Result<()> {
     prism_sys::creds::no_new_privs()
 }
 
-async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> Fallible<(Rc<Relay>, JoinSet<()>)> {
+async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Relay>, JoinSet<()>)> {
     let settings = Settings::read(dir)?;
     let (inside, device, listeners) = namespace::enter(namespace)?;
     let mut ports = Vec::new();
@@ -187,7 +187,7 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-async fn publish(relay: Rc<Relay>, listener: TcpListener, inside: Inside, port: u16) {
+async fn publish(relay: Rc<Relay>, listener: TcpListener, inside: SocketFactory, port: u16) {
     loop {
         let ((client, _), inside, relay) = (accept(&listener).await, inside.clone(), relay.clone());
         if relay.tcp.borrow().open >= tcp::OPEN_MAX {

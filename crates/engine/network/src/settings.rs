@@ -46,7 +46,7 @@ impl std::fmt::Debug for Credential {
 
 /// What a run is to see.
 #[derive(Debug)]
-pub struct Files {
+pub struct GuestFiles {
     /// Its `/etc/resolv.conf`.
     pub resolver: PathBuf,
     /// The roots that it has to trust, if the relay stands in for a server.
@@ -58,7 +58,7 @@ impl Settings {
     ///
     /// # Errors
     /// The disk's.
-    pub fn write(&self, dir: &Path, roots: impl FnOnce() -> String) -> io::Result<Files> {
+    pub fn write(&self, dir: &Path, roots: impl FnOnce() -> String) -> io::Result<GuestFiles> {
         // By another name first: a run from before a restart keeps the file that it has.
         let put = |name: &str, text: &str| {
             let (new, path) = (dir.join("new"), dir.join(name));
@@ -67,7 +67,7 @@ impl Settings {
             fs::rename(new, &path).map(|()| path)
         };
         put(FILE, &serde_json::to_string(self)?)?;
-        let mut files = Files {
+        let mut files = GuestFiles {
             resolver: put(
                 "resolv.conf",
                 &format!("nameserver {}\n", namespace::RESOLVER),

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 
 use crate::namespace::Addresses;
-use crate::packet::Ends;
+use crate::packet::AddressPair;
 use crate::relay::Relay;
 
 /// The ports of translated connections are taken in turn. One that is over keeps its own until then, for its last segments.
@@ -29,7 +29,7 @@ enum State {
 }
 
 struct Flow {
-    ends: Ends,
+    ends: AddressPair,
     /// The sequence number of its first segment; another one begins a new connection.
     first: u32,
     state: State,
@@ -38,7 +38,7 @@ struct Flow {
 #[derive(Default)]
 pub(crate) struct Flows {
     by_port: HashMap<u16, Flow>,
-    ports: HashMap<Ends, u16>,
+    ports: HashMap<AddressPair, u16>,
     last: u16,
     pub open: usize,
 }
@@ -47,7 +47,7 @@ impl Flows {
     pub(crate) fn take(
         &mut self,
         relay: &Rc<Relay>,
-        ends @ (from, to): Ends,
+        ends @ (from, to): AddressPair,
         header: TcpHeader,
         payload: &[u8],
     ) {
@@ -156,7 +156,12 @@ impl Flows {
 }
 
 /// The life of a connection; `None` if it never came about.
-async fn connect(relay: &Rc<Relay>, ends: Ends, translated: Ends, first: &TcpHeader) -> Option<()> {
+async fn connect(
+    relay: &Rc<Relay>,
+    ends: AddressPair,
+    translated: AddressPair,
+    first: &TcpHeader,
+) -> Option<()> {
     let route = relay.policy.route(ends.1)?;
     let server = match TcpStream::connect(route.to).await {
         // Some servers take `localhost` for the other loopback alone.

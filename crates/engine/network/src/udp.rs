@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_local};
 
 use crate::namespace::{MTU, RESOLVER};
-use crate::packet::Ends;
+use crate::packet::AddressPair;
 use crate::relay::Relay;
 
 const FLOWS_MAX: usize = 256;
@@ -19,7 +19,7 @@ const IDLE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(crate) struct Flows {
-    open: HashMap<Ends, mpsc::Sender<Vec<u8>>>,
+    open: HashMap<AddressPair, mpsc::Sender<Vec<u8>>>,
     questions: JoinSet<()>,
 }
 
@@ -36,7 +36,12 @@ pub(crate) fn connected(to: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 impl Flows {
-    pub(crate) fn take(&mut self, relay: &Rc<Relay>, ends @ (from, to): Ends, payload: Vec<u8>) {
+    pub(crate) fn take(
+        &mut self,
+        relay: &Rc<Relay>,
+        ends @ (from, to): AddressPair,
+        payload: Vec<u8>,
+    ) {
         let relay = relay.clone();
         if to == (RESOLVER, 53).into() {
             while self.questions.try_join_next().is_some() {}
@@ -68,7 +73,7 @@ impl Flows {
 
 async fn carry(
     relay: Rc<Relay>,
-    (from, to): Ends,
+    (from, to): AddressPair,
     real: SocketAddr,
     mut queue: mpsc::Receiver<Vec<u8>>,
 ) -> Option<()> {

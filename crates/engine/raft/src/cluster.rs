@@ -16,7 +16,7 @@ use prism_types::Fence;
 use tokio::sync::watch;
 
 use crate::RaftStore;
-use crate::peers::{Progress, Server, Standing};
+use crate::peers::{Progress, RaftStatus, Server};
 use crate::raft::{Raft, Types};
 
 /// How long a change of the configuration may take. One that takes longer may still come about.
@@ -31,9 +31,9 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// When a leader was heard of last.
 #[derive(Debug)]
-pub(crate) struct Heard(Mutex<std::time::Instant>);
+pub(crate) struct LeaderContact(Mutex<std::time::Instant>);
 
-impl Heard {
+impl LeaderContact {
     pub(crate) fn new() -> Self {
         Self(Mutex::new(std::time::Instant::now()))
     }
@@ -48,7 +48,7 @@ impl Heard {
     }
 }
 
-fn standing(metrics: &RaftServerMetrics<Types>) -> Standing {
+fn standing(metrics: &RaftServerMetrics<Types>) -> RaftStatus {
     let membership = metrics.membership_config.membership();
     // While one configuration goes over into the next, the votes of both count: who is in one of them only is no voter yet, or no more.
     let configurations = membership.get_joint_config();
@@ -72,7 +72,7 @@ fn standing(metrics: &RaftServerMetrics<Types>) -> Standing {
         voter: false,
     });
     let committed = metrics.committed_membership_config == metrics.membership_config;
-    Standing {
+    RaftStatus {
         term: metrics.vote.leader_id.term,
         leader: metrics.current_leader,
         leading,
@@ -91,9 +91,9 @@ pub(crate) fn alone(raft: &Raft, me: u64) -> bool {
 /// Follows where the cluster stands, and lets consensus have its timers while there is more than one server.
 pub(crate) fn keep_time(
     raft: &Raft,
-    heard: Arc<Heard>,
+    heard: Arc<LeaderContact>,
 ) -> (
-    watch::Receiver<Standing>,
+    watch::Receiver<RaftStatus>,
     impl Future<Output = ()> + Send + 'static,
 ) {
     let raft = raft.clone();
@@ -125,7 +125,10 @@ pub(crate) fn keep_time(
 }
 
 /// A leadership that is lost as well when consensus says that another server leads: whoever is cut off hears of no greater fence.
-pub(crate) fn watched(granted: Leadership, mut standing: watch::Receiver<Standing>) -> Leadership {
+pub(crate) fn watched(
+    granted: Leadership,
+    mut standing: watch::Receiver<RaftStatus>,
+) -> Leadership {
     let fence = granted.fence;
     let (sender, latest) = watch::channel(fence.0);
     let mut granted = granted;
@@ -164,9 +167,9 @@ pub(crate) async fn confirm(store: &RaftStore, fence: Fence) -> Result<(), Store
     Ok(())
 }
 
-type Written = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
+type WriteResult = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>;
 
-async fn made(change: impl Future<Output = Written>) -> Result<(), StoreError> {
+async fn made(change: impl Future<Output = WriteResult>) -> Result<(), StoreError> {
     match tokio::time::timeout(CHANGE, change).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {

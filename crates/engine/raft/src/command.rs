@@ -4,7 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use prism_store::{Batch, Refusal, Revision};
+use prism_store::{Batch, Revision, TableRejection};
 use prism_types::Fence;
 use serde::{Deserialize, Serialize};
 
@@ -53,13 +53,13 @@ impl fmt::Display for Proposal {
 
 /// What an entry was answered with.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum ApplyResponse {
     /// Entries of consensus itself have none.
     None,
     /// For each batch its revision, or why it was refused.
-    Commit(Vec<Result<Revision, Refusal>>),
+    Commit(Vec<Result<Revision, TableRejection>>),
     /// The fence.
     Grant(Fence),
     /// Whether the revision exists.
-    Compact(Result<(), Refusal>),
+    Compact(Result<(), TableRejection>),
 }

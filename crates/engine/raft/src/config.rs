@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use prism_store::Window;
+use prism_store::HistoryLimits;
 
 use crate::Dial;
 
@@ -20,7 +20,7 @@ pub struct Config {
     /// The way to other servers; without it the store is alone.
     pub dial: Option<Arc<dyn Dial>>,
     /// How much of the past can be read and watched from.
-    pub window: Window,
+    pub window: HistoryLimits,
     /// A snapshot is taken, and the log before it dropped, when the log is larger than this and than twice the last
     /// snapshot. In bytes.
     pub log_bytes: u64,
@@ -39,7 +39,7 @@ impl Config {
             election_timeout_ms: 500,
             bootstrap: true,
             dial: None,
-            window: Window::default(),
+            window: HistoryLimits::default(),
             log_bytes: 64 * 1024 * 1024,
             segment_bytes: 16 * 1024 * 1024,
         }

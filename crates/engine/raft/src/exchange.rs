@@ -32,15 +32,15 @@ pub(crate) struct Hello {
 
 /// A question.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum RaftRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
     PreVote(VoteRequest<Types>),
     Transfer(TransferLeaderRequest<Types>),
-    Snapshot(Piece),
+    Snapshot(SnapshotChunk),
 }
 
-impl Question {
+impl RaftRequest {
     /// Its name.
     fn name(&self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ impl Question {
 
 /// A part of a snapshot, in order.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Piece {
+pub(crate) struct SnapshotChunk {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     pub(crate) offset: u64,
@@ -65,7 +65,7 @@ pub(crate) struct Piece {
 
 /// An answer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum RaftResponse {
     Append(AppendEntriesResponse<Types>),
     Vote(VoteResponse<Types>),
     Transfer(TransferLeaderResponse<Types>),
@@ -147,7 +147,7 @@ pub async fn check_messages(mut bytes: &[u8]) -> String {
         Err(why) => return why.to_string(),
     };
     loop {
-        match receive::<_, Question>(from).await {
+        match receive::<_, RaftRequest>(from).await {
             Ok(question) => {
                 // What was read can be said.
                 let again = encode(&question).map_or("unsaid", |_| question.name());

@@ -28,5 +28,5 @@ pub use config::Config;
 pub use error::OpenError;
 pub use exchange::check_messages;
 pub use offline_store::{OfflineStore, open_offline};
-pub use peers::{Dial, Pipe, Progress, Server, Standing};
+pub use peers::{Dial, PeerStream, Progress, RaftStatus, Server};
 pub use store::{RaftStore, open};

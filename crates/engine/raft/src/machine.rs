@@ -7,32 +7,32 @@ use futures::{Stream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use prism_store::{SharedTable, Window};
+use prism_store::{HistoryLimits, SharedTable};
 
-use crate::command::{Answer, Command};
+use crate::command::{ApplyResponse, Command};
 use crate::log::Log;
 use crate::raft::{LogId, Membership, SnapshotMeta, Types};
 use crate::snapshot::{Builder, SnapshotFile, Snapshots};
 
 /// The state of the store and how far the log is applied to it.
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     pub(crate) table: Arc<SharedTable>,
     pub(crate) log: Log,
     pub(crate) snapshots: Arc<Snapshots>,
-    pub(crate) window: Window,
+    pub(crate) window: HistoryLimits,
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: Membership,
 }
 
-impl Machine {
-    pub(crate) fn run(&self, command: &Command) -> Answer {
+impl StateMachine {
+    pub(crate) fn run(&self, command: &Command) -> ApplyResponse {
         self.table.update(|table| match command {
             Command::Commit(writes) => {
                 let apply = |write: &crate::command::Write| table.apply(write.fence, &write.batch);
-                Answer::Commit(writes.iter().map(apply).collect())
+                ApplyResponse::Commit(writes.iter().map(apply).collect())
             }
-            Command::Grant => Answer::Grant(table.grant()),
-            Command::Compact(to) => Answer::Compact(table.compact(*to)),
+            Command::Grant => ApplyResponse::Grant(table.grant()),
+            Command::Compact(to) => ApplyResponse::Compact(table.compact(*to)),
         })
     }
 
@@ -42,7 +42,7 @@ impl Machine {
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = SnapshotFile;
     type SnapshotBuilder = Builder;
 
@@ -57,11 +57,11 @@ impl RaftStateMachine<Types> for Machine {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let answer = match &entry.payload {
-                EntryPayload::Blank => Answer::None,
+                EntryPayload::Blank => ApplyResponse::None,
                 EntryPayload::Normal(proposal) => self.run(&proposal.0),
                 EntryPayload::Membership(membership) => {
                     self.membership = Membership::new(Some(entry.log_id), membership.clone());
-                    Answer::None
+                    ApplyResponse::None
                 }
             };
             self.applied = Some(entry.log_id);

@@ -19,8 +19,8 @@ use openraft::{BasicNode, OptionalSend};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::exchange::{self, Answer, Hello, Piece, Question, VERSION};
-use crate::peers::{Dial, Pipe};
+use crate::exchange::{self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
+use crate::peers::{Dial, PeerStream};
 use crate::raft::{SnapshotMeta, Types, Vote};
 use crate::snapshot::SnapshotFile;
 
@@ -48,21 +48,21 @@ pub(crate) struct Network {
 struct Call {
     message: Vec<u8>,
     patience: Duration,
-    answer: oneshot::Sender<io::Result<Answer>>,
+    answer: oneshot::Sender<io::Result<RaftResponse>>,
 }
 
 /// The way to one server.
 #[derive(Debug)]
-pub(crate) struct Way {
+pub(crate) struct PeerClient {
     me: u64,
     target: u64,
     calls: mpsc::Sender<Call>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = Way;
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, node: &BasicNode) -> Way {
+    async fn new_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
         let (calls, inbox) = mpsc::channel(1);
         let (me, address) = (self.me, node.addr.clone());
         if let Some(dial) = self.dial.clone() {
@@ -73,7 +73,7 @@ impl RaftNetworkFactory<Types> for Network {
             };
             tokio::spawn(carry(dial, address, hello, inbox));
         }
-        Way { me, target, calls }
+        PeerClient { me, target, calls }
     }
 }
 
@@ -102,7 +102,7 @@ async fn carry(
     hello: Hello,
     mut calls: mpsc::Receiver<Call>,
 ) {
-    let mut stream: Option<Box<dyn Pipe>> = None;
+    let mut stream: Option<Box<dyn PeerStream>> = None;
     while let Some(call) = calls.recv().await {
         if call.answer.is_closed() {
             continue;
@@ -110,7 +110,7 @@ async fn carry(
         let asked = ask(&dial, &address, hello, &mut stream, &call).await;
         // Whoever says no may have stopped, and another be there instead.
         let asked = match asked {
-            Ok(Answer::No(why)) => Err(io::Error::other(why)),
+            Ok(RaftResponse::No(why)) => Err(io::Error::other(why)),
             asked => asked,
         };
         if asked.is_err() {
@@ -125,9 +125,9 @@ async fn ask(
     dial: &Arc<dyn Dial>,
     address: &str,
     hello: Hello,
-    stream: &mut Option<Box<dyn Pipe>>,
+    stream: &mut Option<Box<dyn PeerStream>>,
     call: &Call,
-) -> io::Result<Answer> {
+) -> io::Result<RaftResponse> {
     let open = match stream {
         Some(open) => open,
         None => {
@@ -146,13 +146,13 @@ async fn ask(
     .await
 }
 
-impl Way {
-    async fn call(&self, question: &Question) -> io::Result<Answer> {
+impl PeerClient {
+    async fn call(&self, question: &RaftRequest) -> io::Result<RaftResponse> {
         let gone = || io::Error::other("this server has no transport to other servers");
         let (answer, waits) = oneshot::channel();
         let message = exchange::encode(question)?;
         let patience = match question {
-            Question::Snapshot(piece) if piece.last => INSTALL,
+            RaftRequest::Snapshot(piece) if piece.last => INSTALL,
             _ => patience(message.len()),
         };
         let call = Call {
@@ -166,10 +166,10 @@ impl Way {
 
     async fn ask<T>(
         &self,
-        question: Question,
+        question: RaftRequest,
         limit: Duration,
         kind: RPCTypes,
-        pick: impl FnOnce(Answer) -> Option<T>,
+        pick: impl FnOnce(RaftResponse) -> Option<T>,
     ) -> Result<T, RPCError<Types>> {
         match tokio::time::timeout(limit, self.call(&question)).await {
             Ok(Ok(answer)) => pick(answer).ok_or_else(|| {
@@ -203,17 +203,17 @@ impl Way {
             let mut part = (&mut file).take(PIECE);
             let count = part.read_to_end(&mut bytes).await.map_err(unsent)? as u64;
             let last = offset + count >= size;
-            let piece = Piece {
+            let piece = SnapshotChunk {
                 vote,
                 meta: meta.clone(),
                 offset,
                 bytes,
                 last,
             };
-            let asked = self.call(&Question::Snapshot(piece)).await;
+            let asked = self.call(&RaftRequest::Snapshot(piece)).await;
             match asked.map_err(unsent)? {
-                Answer::More if !last => offset += count,
-                Answer::Snapshot(answer) => return Ok(answer),
+                RaftResponse::More if !last => offset += count,
+                RaftResponse::Snapshot(answer) => return Ok(answer),
                 _ => {
                     return Err(unsent(io::Error::other(
                         "the response does not match the request",
@@ -224,7 +224,7 @@ impl Way {
     }
 }
 
-impl RaftNetworkV2<Types> for Way {
+impl RaftNetworkV2<Types> for PeerClient {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
@@ -238,9 +238,9 @@ impl RaftNetworkV2<Types> for Way {
         } else {
             DIAL + patience(MOST_SENT)
         };
-        let question = Question::Append(request);
+        let question = RaftRequest::Append(request);
         self.ask(question, limit, RPCTypes::AppendEntries, |a| match a {
-            Answer::Append(answer) => Some(answer),
+            RaftResponse::Append(answer) => Some(answer),
             _ => None,
         })
         .await
@@ -251,9 +251,9 @@ impl RaftNetworkV2<Types> for Way {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let question = Question::Vote(request);
+        let question = RaftRequest::Vote(request);
         self.ask(question, option.soft_ttl(), RPCTypes::Vote, |a| match a {
-            Answer::Vote(answer) => Some(answer),
+            RaftResponse::Vote(answer) => Some(answer),
             _ => None,
         })
         .await
@@ -264,9 +264,9 @@ impl RaftNetworkV2<Types> for Way {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let question = Question::PreVote(request);
+        let question = RaftRequest::PreVote(request);
         self.ask(question, option.soft_ttl(), RPCTypes::Vote, |a| match a {
-            Answer::Vote(answer) => Some(answer),
+            RaftResponse::Vote(answer) => Some(answer),
             _ => None,
         })
         .await
@@ -291,13 +291,13 @@ impl RaftNetworkV2<Types> for Way {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let question = Question::Transfer(request);
+        let question = RaftRequest::Transfer(request);
         self.ask(
             question,
             option.soft_ttl(),
             RPCTypes::TransferLeader,
             |a| match a {
-                Answer::Transfer(answer) => Some(answer),
+                RaftResponse::Transfer(answer) => Some(answer),
                 _ => None,
             },
         )

@@ -14,7 +14,7 @@ use prism_types::Fence;
 use crate::command::{Command, Proposal, Write};
 use crate::peers::Server;
 use crate::raft::{Entry, LeaderId, LogId, Membership, Vote};
-use crate::store::Opened;
+use crate::store::OpenedStorage;
 use crate::{Config, OpenError, disk};
 
 /// Entries read at once.
@@ -24,7 +24,7 @@ const PAGE: usize = 1024;
 
 /// A stopped store. Its directory is locked until this is dropped or [`OfflineStore::recover`] returns.
 pub struct OfflineStore {
-    opened: Opened,
+    opened: OpenedStorage,
     membership: Membership,
     server: u64,
     vote: Vote,
@@ -60,7 +60,8 @@ pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStor
         config.server = server;
         let config = config.fitted();
         let reading = config.clone();
-        let opened = tokio::task::spawn_blocking(move || Opened::read(&reading, disk::sync_file));
+        let opened =
+            tokio::task::spawn_blocking(move || OpenedStorage::read(&reading, disk::sync_file));
         let opened = opened.await.map_err(|e| consensus(dir, &e))??;
         let path = config.dir.clone();
         let written = newest(&path.join("log"));

@@ -8,9 +8,9 @@ use prism_store::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A stream of bytes between two servers.
-pub trait Pipe: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait PeerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Pipe for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> PeerStream for T {}
 
 /// Makes streams to other servers.
 pub trait Dial: Send + Sync + fmt::Debug {
@@ -18,7 +18,11 @@ pub trait Dial: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// When nobody is there, or it is not to be trusted.
-    fn dial(&self, server: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Pipe>>>;
+    fn dial(
+        &self,
+        server: u64,
+        address: &str,
+    ) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>>;
 }
 
 /// A server of the cluster, as its configuration says.
@@ -34,7 +38,7 @@ pub struct Server {
 
 /// Where the cluster stands, as far as this server knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftStatus {
     /// The term.
     pub term: u64,
     /// The number of the server that leads.
@@ -49,7 +53,7 @@ pub struct Standing {
     pub settled: bool,
 }
 
-impl Standing {
+impl RaftStatus {
     /// All servers that may still be needed.
     pub fn with_leaving(&self) -> impl Iterator<Item = &Server> {
         self.servers.iter().chain(&self.leaving)

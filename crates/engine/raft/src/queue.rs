@@ -9,7 +9,7 @@ use prism_store::{Leadership, Revision, SharedTable, StoreError};
 use prism_types::Fence;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use crate::command::{Answer, Command, Proposal, Write};
+use crate::command::{ApplyResponse, Command, Proposal, Write};
 use crate::raft::{Raft, Reply, Types};
 
 /// Callers that may wait in the queue; more wait for a place in it.
@@ -22,21 +22,21 @@ const GROUP_BYTES: usize = 4 * 1024 * 1024;
 /// Entries under way at once: while one is being synced, the next is put together and waits behind it.
 const UNDER_WAY: usize = 4;
 
-type Done<T> = oneshot::Sender<Result<T, StoreError>>;
+type RaftResponder<T> = oneshot::Sender<Result<T, StoreError>>;
 
 /// What a caller waits for.
 pub(crate) enum Job {
-    Commit(Write, Done<Revision>),
-    Lead(Done<Leadership>),
-    Compact(Revision, Done<()>),
+    Commit(Write, RaftResponder<Revision>),
+    Lead(RaftResponder<Leadership>),
+    Compact(Revision, RaftResponder<()>),
     Stop,
 }
 
 /// Who waits for an entry.
-enum Callers {
-    Commit(Vec<(Fence, Done<Revision>)>),
-    Lead(Done<Leadership>),
-    Compact(Revision, Done<()>),
+enum EntryWaiters {
+    Commit(Vec<(Fence, RaftResponder<Revision>)>),
+    Lead(RaftResponder<Leadership>),
+    Compact(Revision, RaftResponder<()>),
 }
 
 /// Turns jobs into entries until it is stopped.
@@ -69,7 +69,7 @@ pub(crate) async fn run(raft: Raft, table: Arc<SharedTable>, mut jobs: mpsc::Rec
 }
 
 /// Takes the next entry's worth from the front; `None` says to stop.
-fn group(waiting: &mut VecDeque<Job>) -> Option<(Command, Callers)> {
+fn group(waiting: &mut VecDeque<Job>) -> Option<(Command, EntryWaiters)> {
     let mut writes = Vec::new();
     let mut callers = Vec::new();
     let mut bytes = 0;
@@ -84,15 +84,15 @@ fn group(waiting: &mut VecDeque<Job>) -> Option<(Command, Callers)> {
                 waiting.push_front(other);
                 break;
             }
-            Some(Job::Lead(done)) => return Some((Command::Grant, Callers::Lead(done))),
+            Some(Job::Lead(done)) => return Some((Command::Grant, EntryWaiters::Lead(done))),
             Some(Job::Compact(to, done)) => {
-                return Some((Command::Compact(to), Callers::Compact(to, done)));
+                return Some((Command::Compact(to), EntryWaiters::Compact(to, done)));
             }
             Some(Job::Stop) => return None,
             None => break,
         }
     }
-    Some((Command::Commit(writes), Callers::Commit(callers)))
+    Some((Command::Commit(writes), EntryWaiters::Commit(callers)))
 }
 
 /// Hands an entry to consensus; returns false when consensus has stopped.
@@ -101,7 +101,7 @@ async fn propose(
     table: &Arc<SharedTable>,
     permit: OwnedSemaphorePermit,
     command: Command,
-    callers: Callers,
+    callers: EntryWaiters,
 ) -> bool {
     let table = Arc::clone(table);
     let reply = Reply::new(move |result: ClientWriteResult<Types>| {
@@ -129,22 +129,24 @@ fn not_written(error: &ClientWriteError<Types>) -> StoreError {
     }
 }
 
-fn send<T>(done: Done<T>, result: Result<T, StoreError>) {
+fn send<T>(done: RaftResponder<T>, result: Result<T, StoreError>) {
     // A caller that has gone away does not want to know.
     let _gone = done.send(result);
 }
 
-impl Callers {
-    fn answer(self, answer: Answer, table: &SharedTable) {
+impl EntryWaiters {
+    fn answer(self, answer: ApplyResponse, table: &SharedTable) {
         match (self, answer) {
-            (Self::Commit(callers), Answer::Commit(results)) => {
+            (Self::Commit(callers), ApplyResponse::Commit(results)) => {
                 for ((fence, done), result) in callers.into_iter().zip(results) {
                     let result = result.map_err(|no| no.into_error(fence, Revision(0)));
                     send(done, result);
                 }
             }
-            (Self::Lead(done), Answer::Grant(fence)) => send(done, Ok(table.leadership(fence))),
-            (Self::Compact(to, done), Answer::Compact(result)) => {
+            (Self::Lead(done), ApplyResponse::Grant(fence)) => {
+                send(done, Ok(table.leadership(fence)))
+            }
+            (Self::Compact(to, done), ApplyResponse::Compact(result)) => {
                 send(done, result.map_err(|no| no.into_error(Fence(0), to)));
             }
             (callers, answer) => {

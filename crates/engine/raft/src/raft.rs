@@ -6,8 +6,8 @@ use openraft::impls::{self, leader_id_adv};
 use openraft::raft::responder::Responder;
 use openraft::{BasicNode, OptionalSend, RaftTypeConfig, SnapshotPolicy};
 
-use crate::command::{Answer, Proposal};
-use crate::machine::Machine;
+use crate::command::{ApplyResponse, Proposal};
+use crate::machine::StateMachine;
 
 /// The types of this store. Written out, because the macro of the library cannot name a responder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,7 +15,7 @@ pub(crate) struct Types;
 
 impl RaftTypeConfig for Types {
     type D = Proposal;
-    type R = Answer;
+    type R = ApplyResponse;
     type NodeId = u64;
     type Node = BasicNode;
     type Term = u64;
@@ -35,7 +35,7 @@ impl RaftTypeConfig for Types {
     type ErrorSource = impls::BoxedErrorSource;
 }
 
-pub(crate) type Raft = openraft::Raft<Types, Machine>;
+pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type LeaderId = openraft::alias::LeaderIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;

@@ -8,20 +8,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use openraft::alias::SnapshotOf;
 use openraft::raft::AppendEntriesResponse;
 
-use crate::cluster::Heard;
-use crate::exchange::{self, Answer, Hello, OLDEST, Piece, Question, VERSION};
-use crate::peers::Pipe;
+use crate::cluster::LeaderContact;
+use crate::exchange::{self, Hello, OLDEST, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
+use crate::peers::PeerStream;
 use crate::raft::{Raft, Types};
 use crate::snapshot::SnapshotFile;
 
 /// A snapshot that comes in; its file goes when it is dropped.
-struct Incoming {
+struct IncomingSnapshot {
     file: File,
     path: PathBuf,
     size: u64,
 }
 
-impl Drop for Incoming {
+impl Drop for IncomingSnapshot {
     fn drop(&mut self) {
         // What is left is swept at the next start.
         let _left = std::fs::remove_file(&self.path);
@@ -30,18 +30,18 @@ impl Drop for Incoming {
 
 /// Who answers.
 #[derive(Clone, Copy)]
-pub(crate) struct Here<'a> {
+pub(crate) struct RaftHandler<'a> {
     pub(crate) raft: &'a Raft,
     pub(crate) me: u64,
     pub(crate) dir: &'a Path,
-    pub(crate) heard: &'a Heard,
+    pub(crate) heard: &'a LeaderContact,
 }
 
 /// Answers until the stream ends.
 ///
 /// # Errors
 /// Why it ended, if not by its other end.
-pub(crate) async fn serve(here: Here<'_>, mut stream: impl Pipe) -> io::Result<()> {
+pub(crate) async fn serve(here: RaftHandler<'_>, mut stream: impl PeerStream) -> io::Result<()> {
     let me = here.me;
     let hello: Hello = exchange::receive(&mut stream).await?;
     let wrong = if hello.to != me {
@@ -64,13 +64,13 @@ pub(crate) async fn serve(here: Here<'_>, mut stream: impl Pipe) -> io::Result<(
     if let Some(why) = wrong {
         // Told as the answer to its first question, whatever that is.
         exchange::discard(&mut stream).await?;
-        let answer = exchange::encode(&Answer::No(why.clone()))?;
+        let answer = exchange::encode(&RaftResponse::No(why.clone()))?;
         exchange::send(&mut stream, &answer).await?;
         return Err(io::Error::other(why));
     }
     let mut incoming = None;
     loop {
-        let question: Question = match exchange::receive(&mut stream).await {
+        let question: RaftRequest = match exchange::receive(&mut stream).await {
             Ok(question) => question,
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(e) => return Err(e),
@@ -80,34 +80,38 @@ pub(crate) async fn serve(here: Here<'_>, mut stream: impl Pipe) -> io::Result<(
     }
 }
 
-async fn answer(here: Here<'_>, incoming: &mut Option<Incoming>, question: Question) -> Answer {
+async fn answer(
+    here: RaftHandler<'_>,
+    incoming: &mut Option<IncomingSnapshot>,
+    question: RaftRequest,
+) -> RaftResponse {
     let raft = here.raft;
-    let no = |why: &dyn ToString| Answer::No(why.to_string());
+    let no = |why: &dyn ToString| RaftResponse::No(why.to_string());
     match question {
-        Question::Append(request) => match raft.append_entries(request).await {
+        RaftRequest::Append(request) => match raft.append_entries(request).await {
             Ok(answer) => {
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                     here.heard.now();
                 }
-                Answer::Append(answer)
+                RaftResponse::Append(answer)
             }
             Err(why) => no(&why),
         },
-        Question::Vote(request) => match raft.vote(request).await {
-            Ok(answer) => Answer::Vote(answer),
+        RaftRequest::Vote(request) => match raft.vote(request).await {
+            Ok(answer) => RaftResponse::Vote(answer),
             Err(why) => no(&why),
         },
-        Question::PreVote(request) => match raft.pre_vote(request).await {
-            Ok(answer) => Answer::Vote(answer),
+        RaftRequest::PreVote(request) => match raft.pre_vote(request).await {
+            Ok(answer) => RaftResponse::Vote(answer),
             Err(why) => no(&why),
         },
-        Question::Transfer(request) => match raft.handle_transfer_leader(request).await {
-            Ok(answer) => Answer::Transfer(answer),
+        RaftRequest::Transfer(request) => match raft.handle_transfer_leader(request).await {
+            Ok(answer) => RaftResponse::Transfer(answer),
             Err(why) => no(&why),
         },
-        Question::Snapshot(piece) => {
+        RaftRequest::Snapshot(piece) => {
             let taken = take(raft, here.dir, incoming, piece).await;
-            if !matches!(taken, Ok(Answer::More)) {
+            if !matches!(taken, Ok(RaftResponse::More)) {
                 *incoming = None;
             }
             taken.unwrap_or_else(|why| no(&why))
@@ -118,9 +122,9 @@ async fn answer(here: Here<'_>, incoming: &mut Option<Incoming>, question: Quest
 async fn take(
     raft: &Raft,
     dir: &Path,
-    incoming: &mut Option<Incoming>,
-    piece: Piece,
-) -> io::Result<Answer> {
+    incoming: &mut Option<IncomingSnapshot>,
+    piece: SnapshotChunk,
+) -> io::Result<RaftResponse> {
     if piece.offset == 0 {
         *incoming = Some(begin(dir)?);
     }
@@ -131,17 +135,19 @@ async fn take(
     open.file.write_all(&piece.bytes)?;
     open.size += piece.bytes.len() as u64;
     if !piece.last {
-        return Ok(Answer::More);
+        return Ok(RaftResponse::More);
     }
     let snapshot = SnapshotOf::<Types, SnapshotFile> {
         meta: piece.meta,
         snapshot: SnapshotFile(open.path.clone()),
     };
     let installed = raft.install_full_snapshot(piece.vote, snapshot).await;
-    installed.map(Answer::Snapshot).map_err(io::Error::other)
+    installed
+        .map(RaftResponse::Snapshot)
+        .map_err(io::Error::other)
 }
 
-fn begin(dir: &Path) -> io::Result<Incoming> {
+fn begin(dir: &Path) -> io::Result<IncomingSnapshot> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let path = dir.join(format!("incoming-{number}.tmp"));
@@ -151,7 +157,7 @@ fn begin(dir: &Path) -> io::Result<Incoming> {
         .create(true)
         .truncate(true)
         .open(&path)?;
-    Ok(Incoming {
+    Ok(IncomingSnapshot {
         file,
         path,
         size: 0,

@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex};
 use openraft::RaftSnapshotBuilder;
 use openraft::alias::SnapshotOf;
 use prism_faults::point;
-use prism_store::{Item, KeyRange, Revision, SnapshotPin, Table, Window};
+use prism_store::{HistoryLimits, Item, KeyRange, Revision, SnapshotPin, Table};
 use prism_types::Fence;
 use serde::{Deserialize, Serialize};
 
 use crate::OpenError;
-use crate::disk::{Disk, SNAPSHOT, Vital};
+use crate::disk::{Disk, SNAPSHOT, WriterPanicGuard};
 use crate::raft::{LogId, Membership, SnapshotMeta, Types};
 
 const MAGIC: &[u8; 8] = b"PRISMSNP";
@@ -30,13 +30,13 @@ pub(crate) struct SnapshotFile(pub(crate) PathBuf);
 /// One block of the file.
 #[derive(Debug, Serialize, Deserialize)]
 enum Block {
-    Head(Head),
+    Head(SnapshotHeader),
     Items(Vec<Item>),
     End { items: u64 },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Head {
+struct SnapshotHeader {
     last: Option<LogId>,
     membership: Membership,
     revision: Revision,
@@ -44,7 +44,7 @@ struct Head {
 }
 
 /// What a snapshot held.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedSnapshot {
     pub(crate) last: Option<LogId>,
     pub(crate) membership: Membership,
     pub(crate) table: Table,
@@ -69,8 +69,8 @@ impl Snapshots {
     /// Reads the snapshot, if there is one.
     pub(crate) fn open(
         disk: &Disk,
-        window: Window,
-    ) -> Result<(Arc<Self>, Option<Loaded>), OpenError> {
+        window: HistoryLimits,
+    ) -> Result<(Arc<Self>, Option<LoadedSnapshot>), OpenError> {
         let path = disk.path("snapshot");
         let loaded = match File::open(&path) {
             Ok(file) => Some(load(file, &path, window)?),
@@ -132,7 +132,7 @@ impl Snapshots {
     }
 
     /// Takes in a file that another server sent, and returns what it holds.
-    pub(crate) fn install(&self, from: &Path, window: Window) -> io::Result<Loaded> {
+    pub(crate) fn install(&self, from: &Path, window: HistoryLimits) -> io::Result<LoadedSnapshot> {
         let mut state = self.state();
         let loaded = File::open(from)
             .map_err(OpenError::io("open", from))
@@ -151,8 +151,8 @@ impl Snapshots {
         Ok(loaded)
     }
 
-    fn write(&self, head: &Head, pin: &SnapshotPin) -> io::Result<()> {
-        let _vital = Vital("the snapshot writer");
+    fn write(&self, head: &SnapshotHeader, pin: &SnapshotPin) -> io::Result<()> {
+        let _vital = WriterPanicGuard("the snapshot writer");
         let mut state = self.state();
         if state.closed {
             return Err(io::Error::other("the store is closing"));
@@ -176,7 +176,7 @@ impl Snapshots {
     }
 }
 
-fn write_all(sink: &mut impl Write, head: &Head, pin: &SnapshotPin) -> io::Result<()> {
+fn write_all(sink: &mut impl Write, head: &SnapshotHeader, pin: &SnapshotPin) -> io::Result<()> {
     sink.write_all(MAGIC)?;
     sink.write_all(&VERSION.to_le_bytes())?;
     write_block(sink, &Block::Head(head.clone()))?;
@@ -211,14 +211,14 @@ fn write_block(sink: &mut impl Write, block: &Block) -> io::Result<()> {
 }
 
 /// Reads blocks one by one, keeping count of where it is.
-struct Blocks<'a> {
+struct BlockReader<'a> {
     source: BufReader<File>,
     path: &'a Path,
     at: u64,
     size: u64,
 }
 
-impl Blocks<'_> {
+impl BlockReader<'_> {
     fn corrupt(&self, why: &str) -> OpenError {
         OpenError::corrupt(self.path, self.at, why)
     }
@@ -255,9 +255,9 @@ impl Blocks<'_> {
     }
 }
 
-fn load(file: File, path: &Path, window: Window) -> Result<Loaded, OpenError> {
+fn load(file: File, path: &Path, window: HistoryLimits) -> Result<LoadedSnapshot, OpenError> {
     let size = file.metadata().map_err(OpenError::io("read", path))?.len();
-    let mut blocks = Blocks {
+    let mut blocks = BlockReader {
         source: BufReader::new(file),
         path,
         at: 0,
@@ -299,7 +299,7 @@ fn load(file: File, path: &Path, window: Window) -> Result<Loaded, OpenError> {
             _ => return Err(blocks.corrupt("its end marker is missing or misplaced")),
         }
     }
-    Ok(Loaded {
+    Ok(LoadedSnapshot {
         last: head.last,
         membership: head.membership,
         table,
@@ -310,7 +310,7 @@ fn load(file: File, path: &Path, window: Window) -> Result<Loaded, OpenError> {
 /// Writes one snapshot of the state that it pinned.
 pub(crate) struct Builder {
     snapshots: Arc<Snapshots>,
-    head: Head,
+    head: SnapshotHeader,
     pin: Arc<SnapshotPin>,
 }
 
@@ -321,7 +321,7 @@ impl Builder {
         last: Option<LogId>,
         membership: Membership,
     ) -> Self {
-        let head = Head {
+        let head = SnapshotHeader {
             last,
             membership,
             revision: pin.revision,

@@ -14,13 +14,13 @@ use prism_types::Fence;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::cluster::Heard;
+use crate::cluster::LeaderContact;
 use crate::command::Write;
 use crate::disk::{self, DirLock, Disk};
 use crate::log::{self, Log};
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::network::Network;
-use crate::peers::{Pipe, Standing};
+use crate::peers::{PeerStream, RaftStatus};
 use crate::queue::{self, Job};
 use crate::raft::{self, Membership, Raft};
 use crate::snapshot::{self, Snapshots};
@@ -34,11 +34,11 @@ pub struct RaftStore {
     pub(crate) raft: Raft,
     pub(crate) server: u64,
     dir: PathBuf,
-    heard: Arc<Heard>,
+    heard: Arc<LeaderContact>,
     log: Log,
     snapshots: Arc<Snapshots>,
     lock: Arc<DirLock>,
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<RaftStatus>,
     keepers: [JoinHandle<()>; 2],
 }
 
@@ -62,17 +62,18 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<RaftStore>, OpenErr
 /// As [`open`], making files durable as `sync` does; tests give one that fails.
 pub(crate) async fn open_with(
     config: Config,
-    sync: disk::Sync,
+    sync: disk::SyncFn,
 ) -> Result<Arc<RaftStore>, OpenError> {
     let config = config.fitted();
     let dir = config.dir.clone();
     let failed = |why: String| OpenError::Consensus { dir, why };
     let reading = config.clone();
-    let opened = match tokio::task::spawn_blocking(move || Opened::read(&reading, sync)).await {
-        Ok(opened) => opened?,
-        Err(error) => return Err(failed(error.to_string())),
-    };
-    let Opened {
+    let opened =
+        match tokio::task::spawn_blocking(move || OpenedStorage::read(&reading, sync)).await {
+            Ok(opened) => opened?,
+            Err(error) => return Err(failed(error.to_string())),
+        };
+    let OpenedStorage {
         lock,
         log,
         snapshots,
@@ -88,7 +89,7 @@ pub(crate) async fn open_with(
         Arc::clone(&snapshots),
         config.log_bytes,
     );
-    let heard = Arc::new(Heard::new());
+    let heard = Arc::new(LeaderContact::new());
     let (standing, time) = cluster::keep_time(&raft, Arc::clone(&heard));
     Ok(Arc::new(RaftStore {
         table,
@@ -106,15 +107,15 @@ pub(crate) async fn open_with(
 }
 
 /// What was read from disk, before consensus runs.
-pub(crate) struct Opened {
+pub(crate) struct OpenedStorage {
     pub(crate) lock: Arc<DirLock>,
     pub(crate) log: Log,
     snapshots: Arc<Snapshots>,
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
 }
 
-impl Opened {
-    pub(crate) fn read(config: &Config, sync: disk::Sync) -> Result<Self, OpenError> {
+impl OpenedStorage {
+    pub(crate) fn read(config: &Config, sync: disk::SyncFn) -> Result<Self, OpenError> {
         let disk = Disk::take(config, sync)?;
         snapshot::sweep(&disk)?;
         disk::prepare(&disk, config.server)?;
@@ -125,7 +126,7 @@ impl Opened {
             Some(loaded) => (loaded.table, loaded.membership),
             None => (Table::new(config.window), Membership::default()),
         };
-        let machine = Machine {
+        let machine = StateMachine {
             table: SharedTable::new(table),
             log: log.clone(),
             snapshots: Arc::clone(&snapshots),
@@ -143,7 +144,7 @@ impl Opened {
 }
 
 /// Starts consensus. A server that is alone waits until it leads and has applied all that is durable.
-async fn start(config: &Config, log: Log, machine: Machine) -> Result<Raft, String> {
+async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft, String> {
     let server = config.server;
     let network = Network {
         me: server,
@@ -238,7 +239,7 @@ impl RaftStore {
     }
 
     /// Where the cluster stands; changes when that does.
-    pub fn standing(&self) -> watch::Receiver<Standing> {
+    pub fn standing(&self) -> watch::Receiver<RaftStatus> {
         self.standing.clone()
     }
 
@@ -246,8 +247,8 @@ impl RaftStore {
     ///
     /// # Errors
     /// Why it ended, if not by its other end.
-    pub async fn serve(&self, stream: impl Pipe) -> io::Result<()> {
-        let here = serve::Here {
+    pub async fn serve(&self, stream: impl PeerStream) -> io::Result<()> {
+        let here = serve::RaftHandler {
             raft: &self.raft,
             me: self.server,
             dir: &self.dir,

@@ -15,15 +15,16 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prism_runtime::{
-    BootMs, Capability, EventSink, Exec, Launch, Observed, RunEvent, Runtime, RuntimeError, Usage,
+    BootMs, Capability, EventSink, Exec, Launch, RunEvent, RunObservation, Runtime, RuntimeError,
+    Usage,
 };
 use prism_sys::processors;
 use prism_types::{Millis, RunId};
 
 use crate::hints;
-use crate::login::{self, Stay};
+use crate::login::{self, RunLifetime};
 use crate::supervisor::{moved_from, still_runs};
-use crate::wire::{Answer, ProtocolVersion, Question, Reply, Request};
+use crate::wire::{ProtocolVersion, QueryResponse, Reply, Request, SupervisorQuery};
 
 /// How a [`ProcessRuntime`] is opened.
 pub struct Config {
@@ -34,7 +35,7 @@ pub struct Config {
     /// How long the supervisor stays without a daemon and without runs.
     pub idle_exit: Duration,
     /// How long what runs is to stay.
-    pub stay: Stay,
+    pub stay: RunLifetime,
     /// Whether it is only to be ended, wherever it began.
     pub only_ends: bool,
 }
@@ -54,7 +55,7 @@ impl Config {
             dir: dir.into(),
             sink,
             idle_exit: Duration::from_secs(30),
-            stay: Stay::Login,
+            stay: RunLifetime::Login,
             only_ends: false,
         }
     }
@@ -66,17 +67,17 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Hundredths of a second in which a supervisor without work ends.
 const ENDS_WITHIN: u32 = 1_000;
 
-type Waiting = HashMap<u64, SyncSender<Result<Answer, RuntimeError>>>;
+type PendingReplies = HashMap<u64, SyncSender<Result<QueryResponse, RuntimeError>>>;
 
 type VersionedSocket = (UnixStream, ProtocolVersion);
 
-struct Shared {
+struct ClientShared {
     dir: PathBuf,
     idle: Duration,
-    stay: Stay,
+    stay: RunLifetime,
     sink: EventSink,
     writer: Mutex<Option<VersionedSocket>>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingReplies>,
     next: AtomicU64,
     closed: AtomicBool,
     /// Set when the reading thread has ended.
@@ -90,7 +91,7 @@ struct Shared {
 
 /// The runtime of processes and sandboxes on this host. Dropping it leaves everything running.
 pub struct ProcessRuntime {
-    shared: Arc<Shared>,
+    shared: Arc<ClientShared>,
 }
 
 impl std::fmt::Debug for ProcessRuntime {
@@ -119,7 +120,7 @@ pub(crate) fn dial(dir: &Path) -> io::Result<UnixStream> {
 }
 
 /// Starts a supervisor and waits until it is ready (or there is one already).
-fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
+fn start(dir: &Path, idle: Duration, stay: RunLifetime) -> Result<(), RuntimeError> {
     if let Some(why) = hints::no_supervisor() {
         return Err(RuntimeError::Unsupported(why.to_owned()));
     }
@@ -152,14 +153,14 @@ fn start(dir: &Path, idle: Duration, stay: Stay) -> Result<(), RuntimeError> {
 }
 
 /// A connection whose greeting is done.
-struct Connected {
+struct GreetedSocket {
     socket: UnixStream,
     version: ProtocolVersion,
     life: u64,
     lost: bool,
 }
 
-fn connect(dir: &Path, idle: Duration, stay: Stay) -> Result<Connected, RuntimeError> {
+fn connect(dir: &Path, idle: Duration, stay: RunLifetime) -> Result<GreetedSocket, RuntimeError> {
     const ATTEMPTS: u32 = 5;
     let mut last = unavailable("no attempt was made");
     for _ in 0..ATTEMPTS {
@@ -212,7 +213,7 @@ fn leave_old_place(dir: &Path) -> Result<(), RuntimeError> {
     ))
 }
 
-fn greet(mut socket: UnixStream) -> io::Result<Result<Connected, String>> {
+fn greet(mut socket: UnixStream) -> io::Result<Result<GreetedSocket, String>> {
     socket.set_read_timeout(Some(PATIENCE))?;
     let mut theirs = [0; 8];
     socket.read_exact(&mut theirs)?;
@@ -225,7 +226,7 @@ fn greet(mut socket: UnixStream) -> io::Result<Result<Connected, String>> {
         return Err(io::Error::other("the supervisor did not send a handshake"));
     };
     socket.set_read_timeout(None)?;
-    Ok(Ok(Connected {
+    Ok(Ok(GreetedSocket {
         socket,
         version,
         life,
@@ -259,7 +260,7 @@ impl ProcessRuntime {
             leave_old_place(&config.dir)?;
         }
         let connected = connect(&config.dir, config.idle_exit, config.stay)?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ClientShared {
             dir: config.dir,
             idle: config.idle_exit,
             stay: config.stay,
@@ -291,7 +292,7 @@ impl ProcessRuntime {
         self.shared.send(request)
     }
 
-    fn ask(&self, question: Question) -> Result<Answer, RuntimeError> {
+    fn ask(&self, question: SupervisorQuery) -> Result<QueryResponse, RuntimeError> {
         let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let (to, from) = sync_channel(1);
         self.shared.waiting().insert(number, to);
@@ -313,12 +314,12 @@ impl Drop for ProcessRuntime {
     }
 }
 
-impl Shared {
+impl ClientShared {
     fn writer(&self) -> MutexGuard<'_, Option<VersionedSocket>> {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, PendingReplies> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -330,7 +331,7 @@ impl Shared {
     }
 
     /// Makes a connection the one that is written to, and returns its reading end.
-    fn take_up(&self, connected: &Connected) -> Result<VersionedSocket, RuntimeError> {
+    fn take_up(&self, connected: &GreetedSocket) -> Result<VersionedSocket, RuntimeError> {
         let writer = connected.socket.try_clone().map_err(unavailable)?;
         let reader = connected.socket.try_clone().map_err(unavailable)?;
         *self.writer() = Some((writer, connected.version));
@@ -419,14 +420,14 @@ impl Shared {
 }
 
 /// What only a mismatch of versions could bring about.
-fn unexpected(answer: &Answer) -> RuntimeError {
+fn unexpected(answer: &QueryResponse) -> RuntimeError {
     unavailable(format_args!("unexpected response: {answer:?}"))
 }
 
 impl Runtime for ProcessRuntime {
     fn capabilities(&self) -> Vec<Capability> {
-        match self.ask(Question::Capabilities) {
-            Ok(Answer::Capabilities(list)) => list,
+        match self.ask(SupervisorQuery::Capabilities) {
+            Ok(QueryResponse::Capabilities(list)) => list,
             Ok(_) => Vec::new(),
             Err(e) => vec![Capability {
                 name: "supervisor".into(),
@@ -448,7 +449,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn input(&self, id: &RunId, bytes: &[u8], eof: bool) -> Result<(), RuntimeError> {
-        self.ask(Question::Input {
+        self.ask(SupervisorQuery::Input {
             id: id.clone(),
             bytes: bytes.to_vec(),
             eof,
@@ -457,7 +458,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn signal(&self, id: &RunId, signal: i32) -> Result<(), RuntimeError> {
-        self.ask(Question::Signal {
+        self.ask(SupervisorQuery::Signal {
             id: id.clone(),
             signal,
         })
@@ -465,7 +466,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn resize(&self, id: &RunId, rows: u16, columns: u16) -> Result<(), RuntimeError> {
-        self.ask(Question::Resize {
+        self.ask(SupervisorQuery::Resize {
             id: id.clone(),
             rows,
             columns,
@@ -491,23 +492,23 @@ impl Runtime for ProcessRuntime {
         self.send(&Request::Forget(ids.to_vec()))
     }
 
-    fn observe(&self) -> Result<Vec<Observed>, RuntimeError> {
-        match self.ask(Question::Observe)? {
-            Answer::Runs(runs) => Ok(runs),
+    fn observe(&self) -> Result<Vec<RunObservation>, RuntimeError> {
+        match self.ask(SupervisorQuery::Observe)? {
+            QueryResponse::Runs(runs) => Ok(runs),
             other => Err(unexpected(&other)),
         }
     }
 
     fn usage(&self, id: &RunId) -> Result<Usage, RuntimeError> {
-        match self.ask(Question::Usage(id.clone()))? {
-            Answer::Usage(usage) => Ok(usage),
+        match self.ask(SupervisorQuery::Usage(id.clone()))? {
+            QueryResponse::Usage(usage) => Ok(usage),
             other => Err(unexpected(&other)),
         }
     }
 
     fn root(&self, id: &RunId) -> Result<PathBuf, RuntimeError> {
-        match self.ask(Question::FirstProcess(id.clone()))? {
-            Answer::Process(pid) => Ok(PathBuf::from(format!("/proc/{pid}/root"))),
+        match self.ask(SupervisorQuery::FirstProcess(id.clone()))? {
+            QueryResponse::Process(pid) => Ok(PathBuf::from(format!("/proc/{pid}/root"))),
             other => Err(unexpected(&other)),
         }
     }

@@ -111,9 +111,9 @@ const LARGE: u64 = 4 << 20;
 
 /// When that of this was last changed which tells where programs and libraries are, and what is mounted beneath `/usr`. Differs once something was installed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp([(i64, i64); 4], u64);
+pub struct HostFingerprint([(i64, i64); 4], u64);
 
-impl Stamp {
+impl HostFingerprint {
     /// That of the host now.
     pub fn now() -> Self {
         let all = ["alternatives", "ld.so.cache", "localtime", "ssl/certs"];

@@ -19,7 +19,7 @@ use rustix::net::{
 use serde::{Deserialize, Serialize};
 
 use crate::child::{self, Stdio};
-use crate::spawner::Brought;
+use crate::spawner::SpawnFds;
 use crate::supervisor::COMMAND;
 
 /// The word on the command line.
@@ -32,7 +32,7 @@ const GONE: &str = "the launcher for unsandboxed tasks on this node was killed; 
 
 /// Which descriptors an order brings after the pipe of its answer, in this order.
 #[derive(Debug, Serialize, Deserialize)]
-struct Head {
+struct LaunchHeader {
     index: usize,
     grouped: bool,
     into: bool,
@@ -91,7 +91,7 @@ impl Launcher {
         &self,
         (index, launch): (usize, &Launch),
         grouped: bool,
-        brought: &Brought<'_>,
+        brought: &SpawnFds<'_>,
         ends: &Stdio,
     ) -> io::Result<u32> {
         let socket = self
@@ -105,7 +105,7 @@ impl Launcher {
             &ends.terminal,
             &ends.begun,
         ];
-        let head = Head {
+        let head = LaunchHeader {
             index,
             grouped,
             into: brought.into.is_some(),
@@ -191,7 +191,7 @@ fn work() -> Option<()> {
 fn fork(
     proof: SingleThread,
     table: &'static [Entry],
-    (head, launch): (&Head, &Launch),
+    (head, launch): (&LaunchHeader, &Launch),
     fds: Vec<OwnedFd>,
 ) -> Option<()> {
     let mut fds = fds.into_iter();

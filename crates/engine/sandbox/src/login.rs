@@ -8,7 +8,7 @@ use crate::cgroup;
 
 /// How long what runs is to stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stay {
+pub enum RunLifetime {
     /// As long as the login it was begun in, at most.
     Login,
     /// Also after it. The user manager ends all that is its own when its user's last login ends, unless the user lingers.
@@ -17,13 +17,15 @@ pub enum Stay {
 
 /// A command that starts this program again under the user manager, for its arguments to be added; `None` where that is not needed, or
 /// would end what is to stay.
-pub fn under_user_manager(stay: Stay) -> Option<Command> {
+pub fn under_user_manager(stay: RunLifetime) -> Option<Command> {
     let uid = rustix::process::getuid();
     if uid.is_root() || cgroup::may_make_groups() || !is_of_login(uid.as_raw()) {
         return None;
     }
     let runtime = PathBuf::from(format!("/run/user/{}", uid.as_raw()));
-    if !runtime.join("systemd/private").exists() || stay == Stay::Longer && !lingers(uid.as_raw()) {
+    if !runtime.join("systemd/private").exists()
+        || stay == RunLifetime::Longer && !lingers(uid.as_raw())
+    {
         return None;
     }
     let mut command = Command::new("systemd-run");

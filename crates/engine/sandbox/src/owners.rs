@@ -10,13 +10,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use prism_sys::beneath::{chmod_path_fd, open_beneath_same_mount};
-use prism_sys::mounts::{self, Tree};
+use prism_sys::mounts::{self, DetachedMount};
 use prism_sys::process::{self, Fork, SingleThread};
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid};
 
 /// How files come to be a sandbox's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owners {
+pub enum OwnershipMode {
     /// There is one user only, who is root inside.
     Same,
     /// Mounts show them through the sandbox's ids. `in_memory` says whether those of a tmpfs do so too (Linux 6.3).
@@ -33,7 +33,7 @@ const RANGE: u32 = 0xffff_0000;
 
 /// Finds out, in a child that is thrown away, how it has to be here: whether an overlay can be mounted over what is seen through
 /// `ids`, of this directory's file system and of one in memory. `range` begins at `base`, for the other way.
-pub fn choose(proof: SingleThread, home: &Path, ids: BorrowedFd<'_>, base: u32) -> Owners {
+pub fn choose(proof: SingleThread, home: &Path, ids: BorrowedFd<'_>, base: u32) -> OwnershipMode {
     match process::fork(proof, 0, None) {
         Ok(Fork::Child) => {
             let shown = process::unshare(proof, libc::CLONE_NEWNS)
@@ -44,15 +44,15 @@ pub fn choose(proof: SingleThread, home: &Path, ids: BorrowedFd<'_>, base: u32) 
         Ok(Fork::Parent(pid)) => match process::reap(Some(pid), true) {
             Ok(Some(ended)) if libc::WIFEXITED(ended.status) => {
                 match libc::WEXITSTATUS(ended.status) {
-                    0 => Owners::Given(base),
-                    shown => Owners::Shown {
+                    0 => OwnershipMode::Given(base),
+                    shown => OwnershipMode::Shown {
                         in_memory: shown == 2,
                     },
                 }
             }
-            _ => Owners::Given(base),
+            _ => OwnershipMode::Given(base),
         },
-        Err(_) => Owners::Given(base),
+        Err(_) => OwnershipMode::Given(base),
     }
 }
 
@@ -79,7 +79,7 @@ fn try_overlays(home: &Path, ids: BorrowedFd<'_>) -> io::Result<i32> {
     Ok(shown)
 }
 
-fn overlay(mut tree: Tree, lower: &str, ids: BorrowedFd<'_>) -> io::Result<()> {
+fn overlay(mut tree: DetachedMount, lower: &str, ids: BorrowedFd<'_>) -> io::Result<()> {
     tree.restrict(true, Some(ids))?;
     tree.attach(Path::new(lower))?;
     let options = format!("lowerdir={lower},upperdir=upper,workdir=work");

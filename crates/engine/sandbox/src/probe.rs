@@ -257,14 +257,14 @@ const PROBES: &[Probe] = &[
 ];
 
 /// A check that goes on in a child, and the pipe in which it says what it found.
-pub(crate) struct Begun {
+pub(crate) struct RunningProbe {
     probe: &'static Probe,
     child: Result<(u32, PipeReader), String>,
 }
 
 /// Begins all checks at once: they mostly wait for the kernel.
-pub(crate) fn begin(proof: SingleThread) -> Vec<Begun> {
-    let begin = |probe: &'static Probe| Begun {
+pub(crate) fn begin(proof: SingleThread) -> Vec<RunningProbe> {
+    let begin = |probe: &'static Probe| RunningProbe {
         probe,
         child: in_child(proof, probe.check),
     };
@@ -272,11 +272,11 @@ pub(crate) fn begin(proof: SingleThread) -> Vec<Begun> {
 }
 
 /// What they found; `groups` is what the cgroup driver says of itself.
-pub(crate) fn all(begun: Vec<Begun>, groups: Vec<Capability>) -> Vec<Capability> {
+pub(crate) fn all(begun: Vec<RunningProbe>, groups: Vec<Capability>) -> Vec<Capability> {
     begun.into_iter().map(end).chain(groups).collect()
 }
 
-fn end(Begun { probe, child }: Begun) -> Capability {
+fn end(RunningProbe { probe, child }: RunningProbe) -> Capability {
     let (works, found) = match child.and_then(|(pid, from)| hear(pid, from)) {
         Ok(found) => (true, found),
         Err(why) => (false, why),

@@ -28,7 +28,7 @@ pub fn children(pid: u32) -> Vec<u32> {
 
 /// Whom a process belongs to.
 #[derive(Clone, Copy, Debug)]
-pub struct Family {
+pub struct ProcessStat {
     pub parent: u32,
     pub group: u32,
     pub session: u32,
@@ -40,13 +40,13 @@ pub struct Family {
 }
 
 /// That of a process that is there.
-pub fn family(pid: u32) -> Option<Family> {
+pub fn family(pid: u32) -> Option<ProcessStat> {
     let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
     let text = String::from_utf8_lossy(&text);
     // The name may hold anything, so count from its closing parenthesis.
     let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').take(7).collect();
     let number = |i: usize| fields.get(i)?.parse().ok();
-    Some(Family {
+    Some(ProcessStat {
         parent: number(1)?,
         group: number(2)?,
         session: number(3)?,

@@ -12,7 +12,7 @@ use prism_sys::process::SingleThread;
 use prism_sys::{creds, namespaces};
 
 use crate::cgroup::{Driver, Group};
-use crate::owners::{self, Owners};
+use crate::owners::{self, OwnershipMode};
 use crate::subids;
 
 /// Ids that one slot owns.
@@ -85,7 +85,7 @@ impl Slot {
 
 /// What a run needs of its slot.
 #[derive(Clone, Copy, Debug)]
-pub struct Needs {
+pub struct SlotNeeds {
     /// Namespaces; only plain runs do without.
     pub namespaces: bool,
     /// A cgroup. A sandbox gets along without until its first program: nothing but our own code runs in it, and the kernel's cost
@@ -93,7 +93,7 @@ pub struct Needs {
     pub group: bool,
 }
 
-impl Needs {
+impl SlotNeeds {
     /// How many slots are worth preparing ahead once there is a run with these needs beside others.
     fn worth_ahead(self, live: usize) -> usize {
         let sandbox = self.namespaces && !self.group;
@@ -162,14 +162,14 @@ impl Slots {
     ///
     /// # Errors
     /// When there can be no user namespace.
-    pub fn settle_owners(&mut self, home: &Path) -> io::Result<Owners> {
+    pub fn settle_owners(&mut self, home: &Path) -> io::Result<OwnershipMode> {
         if !self.mapped {
-            return Ok(Owners::Same);
+            return Ok(OwnershipMode::Same);
         }
         let base = self.base(0);
         let ids = namespaces::users(self.proof, |pid| map_child(pid, &range(base)))?;
         let owners = owners::choose(self.proof, home, ids.as_fd(), base);
-        self.share_ids = matches!(owners, Owners::Given(_));
+        self.share_ids = matches!(owners, OwnershipMode::Given(_));
         Ok(owners)
     }
 
@@ -187,7 +187,7 @@ impl Slots {
         &mut self,
         driver: Option<&dyn Driver>,
         limits: &Limits,
-        needs: Needs,
+        needs: SlotNeeds,
     ) -> Result<Slot, String> {
         let mut slot = match self.free.pop() {
             Some(slot) => slot,
@@ -248,7 +248,7 @@ impl Slots {
         slot: &mut Slot,
         driver: Option<&dyn Driver>,
         limits: &Limits,
-        needs: Needs,
+        needs: SlotNeeds,
     ) -> Result<(), String> {
         if let (Some(driver), true) = (driver, needs.group) {
             if slot.group.is_none() {
@@ -414,7 +414,7 @@ mod tests {
 
     #[test]
     fn sandboxes_have_slots_made_ahead_and_tasks_have_as_many_as_they_were_at_once() {
-        let needs = |namespaces, group| Needs { namespaces, group };
+        let needs = |namespaces, group| SlotNeeds { namespaces, group };
         let (sandbox, task, plain) = (needs(true, false), needs(true, true), needs(false, true));
         assert_eq!(sandbox.worth_ahead(1), MAX_POOLED);
         for each in [task, plain] {

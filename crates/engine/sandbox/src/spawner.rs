@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use prism_runtime::{Launch, Program};
 use prism_sys::process::{self, SingleThread};
-use prism_sys::sibling::{self, Left, Stack};
+use prism_sys::sibling::{self, SiblingExit, Stack};
 use prism_sys::start_error::StartError;
 use prism_sys::table::Entry;
 use prism_sys::{first, stdio};
@@ -19,7 +19,7 @@ use rustix::net::{
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Driver;
-use crate::child::{self, Context, Each, Place, Stdio, Wake};
+use crate::child::{self, Context, ProcessLimits, SlotHandles, Stdio, WakeChannel};
 use crate::slots::Slot;
 
 /// Largest order, in bytes; what is larger (files sent along) is not for this way.
@@ -30,23 +30,23 @@ const MAX_FDS: usize = 12;
 
 /// What is to be made.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub enum Work<'a> {
+pub enum SpawnWork<'a> {
     /// The first process of a sandbox, with ids from this number on.
     First(u32, &'a Launch),
     /// A program in a sandbox: the number of its first process, and its limits.
-    Exec(u32, Each, &'a Program),
+    Exec(u32, ProcessLimits, &'a Program),
 }
 
 /// The same as it arrives.
 #[derive(Debug, Deserialize)]
-enum Received {
+enum ReceivedWork {
     First(u32, Box<Launch>),
-    Exec(u32, Each, Program),
+    Exec(u32, ProcessLimits, Program),
 }
 
 /// Which descriptors an order brings, in this order.
 #[derive(Debug, Serialize, Deserialize)]
-struct Head {
+struct SpawnHeader {
     index: u32,
     net: bool,
     user: bool,
@@ -57,7 +57,7 @@ struct Head {
 
 /// Descriptors for an order.
 #[derive(Debug, Default)]
-pub struct Brought<'a> {
+pub struct SpawnFds<'a> {
     /// The network namespace of a new sandbox.
     pub net: Option<BorrowedFd<'a>>,
     /// Its user namespace.
@@ -68,11 +68,11 @@ pub struct Brought<'a> {
     pub joins: Vec<BorrowedFd<'a>>,
 }
 
-impl<'a> Brought<'a> {
+impl<'a> SpawnFds<'a> {
     /// Those of a slot.
     pub fn of(driver: Option<&dyn Driver>, slot: &'a Slot) -> Self {
         let group = driver.zip(slot.group.as_ref());
-        let place = Place::of(driver, slot);
+        let place = SlotHandles::of(driver, slot);
         Self {
             net: place.net,
             user: place.user,
@@ -95,12 +95,12 @@ pub fn fits(launch: &Launch) -> bool {
 pub fn order(
     socket: BorrowedFd<'_>,
     index: usize,
-    work: Work<'_>,
-    brought: &Brought<'_>,
+    work: SpawnWork<'_>,
+    brought: &SpawnFds<'_>,
     ends: &Stdio,
 ) -> Option<io::Result<()>> {
     let streams = [&ends.input, &ends.output, &ends.error, &ends.terminal].map(Option::as_ref);
-    let head = Head {
+    let head = SpawnHeader {
         index: u32::try_from(index).ok()?,
         net: brought.net.is_some(),
         user: brought.user.is_some(),
@@ -127,9 +127,9 @@ pub fn order(
 }
 
 /// What came of an order.
-struct Order {
-    head: Head,
-    work: Received,
+struct SpawnRequest {
+    head: SpawnHeader,
+    work: ReceivedWork,
     net: Option<OwnedFd>,
     user: Option<OwnedFd>,
     into: Option<OwnedFd>,
@@ -138,7 +138,7 @@ struct Order {
 }
 
 /// Waits for an order; `None` when there will be none.
-fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<Order> {
+fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<SpawnRequest> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let parts = &mut [IoSliceMut::new(buffer)];
@@ -154,14 +154,15 @@ fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> Option<Order> {
             fds.extend(got);
         }
     }
-    let (head, work): (Head, Received) = postcard::from_bytes(buffer.get(..got.bytes)?).ok()?;
+    let (head, work): (SpawnHeader, ReceivedWork) =
+        postcard::from_bytes(buffer.get(..got.bytes)?).ok()?;
     let mut fds = fds.into_iter();
     let net = head.net.then(|| fds.next()).flatten();
     let user = head.user.then(|| fds.next()).flatten();
     let into = head.into.then(|| fds.next()).flatten();
     let joins = fds.by_ref().take(usize::from(head.joins)).collect();
     let [input, output, error, terminal] = head.streams.map(|on| on.then(|| fds.next()).flatten());
-    Some(Order {
+    Some(SpawnRequest {
         head,
         work,
         net,
@@ -185,13 +186,13 @@ pub fn receive_launch(
 ) -> Option<(usize, Box<Launch>, Stdio)> {
     let order = receive(socket, buffer)?;
     match order.work {
-        Received::First(_, launch) => Some((order.head.index as usize, launch, order.stdio)),
-        Received::Exec(..) => None,
+        ReceivedWork::First(_, launch) => Some((order.head.index as usize, launch, order.stdio)),
+        ReceivedWork::Exec(..) => None,
     }
 }
 
 /// What a maker needs beside its orders, all from the supervisor that it was forked from.
-pub struct Tools<'a> {
+pub struct SpawnerContext<'a> {
     /// Proof that forking was sound.
     pub proof: SingleThread,
     /// Where it is told that this maker is free: `running`.
@@ -226,14 +227,14 @@ pub fn read_tag(tag: [u8; first::TAG]) -> Option<(usize, bool)> {
 }
 
 /// The life of a maker, in a process of its own.
-pub fn serve(tools: &Tools<'_>, socket: &OwnedFd) -> ! {
+pub fn serve(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> ! {
     process::die_with_parent();
     // Nothing here may unwind into the supervisor's loop, of which this process is a copy.
     let served = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(tools, socket)));
     process::exit(i32::from(!matches!(served, Ok(Ok(())))))
 }
 
-fn work(tools: &Tools<'_>, socket: &OwnedFd) -> io::Result<()> {
+fn work(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> io::Result<()> {
     let mut kept: Vec<u32> = process::lifeline()
         .into_iter()
         .chain([
@@ -252,7 +253,7 @@ fn work(tools: &Tools<'_>, socket: &OwnedFd) -> io::Result<()> {
     let mut buffer = vec![0; MAX_ORDER];
     stdio::close_all_but(&kept)?;
     while let Some(order) = receive(socket.as_fd(), &mut buffer) {
-        if make(tools, &mut stack, order) == Left::Cut {
+        if make(tools, &mut stack, order) == SiblingExit::Cut {
             // Killed in the middle of changing what is this process's too.
             process::exit(2);
         }
@@ -263,14 +264,14 @@ fn work(tools: &Tools<'_>, socket: &OwnedFd) -> io::Result<()> {
     Ok(())
 }
 
-fn make(tools: &Tools<'_>, stack: &mut Stack, mut order: Order) -> Left {
+fn make(tools: &SpawnerContext<'_>, stack: &mut Stack, mut order: SpawnRequest) -> SiblingExit {
     let Some(entry) = tools.table.get(order.head.index as usize) else {
-        return Left::Orderly;
+        return SiblingExit::Orderly;
     };
     let into = order.into.take();
     let flags = match order.work {
-        Received::First(..) => u64::from(libc::CLONE_NEWPID.cast_unsigned()),
-        Received::Exec(..) => 0,
+        ReceivedWork::First(..) => u64::from(libc::CLONE_NEWPID.cast_unsigned()),
+        ReceivedWork::Exec(..) => 0,
     };
     let place = (flags, into.as_ref().map(AsFd::as_fd));
     // The rest of the order is dropped by whoever is made.
@@ -279,17 +280,17 @@ fn make(tools: &Tools<'_>, stack: &mut Stack, mut order: Order) -> Left {
     made.unwrap_or_else(|e| {
         entry.failed(&format!("start a process: {e}"));
         stdio::write_to(tools.wake.as_raw_fd(), &1u64.to_ne_bytes());
-        Left::Orderly
+        SiblingExit::Orderly
     })
 }
 
 /// What the new process does.
 fn prepare(
-    tools: &Tools<'_>,
+    tools: &SpawnerContext<'_>,
     entry: &'static Entry,
-    order: Order,
-) -> Result<Option<sibling::Then>, StartError> {
-    let Order {
+    order: SpawnRequest,
+) -> Result<Option<sibling::NextProgram>, StartError> {
+    let SpawnRequest {
         head,
         work,
         net,
@@ -304,8 +305,8 @@ fn prepare(
         ..tools.context
     };
     let done = match work {
-        Received::First(base, launch) => {
-            let place = Place {
+        ReceivedWork::First(base, launch) => {
+            let place = SlotHandles {
                 joins: files,
                 base,
                 net: net.as_ref().map(AsFd::as_fd),
@@ -313,7 +314,7 @@ fn prepare(
             };
             first_process(tools, &ctx, head.index, &place, &launch, stdio).map(Some)
         }
-        Received::Exec(init, each, program) => {
+        ReceivedWork::Exec(init, each, program) => {
             child::enter_sandbox(&ctx, (init, each), &files, &program, stdio).map(|()| None)
         }
     };
@@ -324,18 +325,21 @@ fn prepare(
 }
 
 fn first_process(
-    tools: &Tools<'_>,
+    tools: &SpawnerContext<'_>,
     ctx: &Context<'_>,
     index: u32,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
-) -> Result<sibling::Then, StartError> {
+) -> Result<sibling::NextProgram, StartError> {
     let in_memory = matches!(launch.scratch, prism_runtime::Scratch::Memory { .. });
     let [idle, waiting] = tools.programs;
     let (program, wake) = match launch.program {
-        Some(_) => (waiting, Wake::News(tools.news, tag(index, in_memory))),
-        None => (idle, Wake::Event(tools.wake)),
+        Some(_) => (
+            waiting,
+            WakeChannel::News(tools.news, tag(index, in_memory)),
+        ),
+        None => (idle, WakeChannel::Event(tools.wake)),
     };
     let ctx = Context { wake, ..*ctx };
     child::first(&ctx, place, launch, stdio, program)

@@ -12,8 +12,8 @@ use prism_sys::beneath::remove_tree;
 use prism_sys::mounts;
 use prism_sys::process::{self, Fork, SingleThread};
 
-use crate::etc::{self, Stamp};
-use crate::owners::{self, Owners};
+use crate::etc::{self, HostFingerprint};
+use crate::owners::{self, OwnershipMode};
 
 /// The prepared parts. In the namespace's root are `b` (where scratch space is mounted), `dev`, `empty`, `l` (layers), `m` (the
 /// merged root), `skel`, the host's directories, and for a normal user `proc`.
@@ -26,29 +26,29 @@ pub struct Template {
     /// Masked in `/proc`: (name, whether it is a directory).
     pub masked: Vec<(&'static str, bool)>,
     /// How files become a sandbox's own.
-    pub owners: Owners,
+    pub owners: OwnershipMode,
     /// Whether sandboxes see this process's `/proc`, because the kernel allows no other where parts of it are covered.
     pub shares_proc: bool,
     /// What the host's programs were when it was made; nothing where no sandbox can be.
-    pub of: Option<Stamp>,
+    pub of: Option<HostFingerprint>,
     /// Tells it from others, also those of earlier supervisors. What it is `of` does not: the host may be again as it was.
     pub number: u64,
 }
 
 /// What a template is made with.
 #[derive(Clone, Copy, Debug)]
-pub struct Plan<'a> {
+pub struct TemplatePlan<'a> {
     /// The supervisor's directory.
     pub home: &'a Path,
     /// Whether this is the supervisor of a normal user.
     pub user: bool,
     /// How files become a sandbox's own.
-    pub owners: Owners,
+    pub owners: OwnershipMode,
     /// See [`Template::number`].
     pub number: u64,
 }
 
-impl Plan<'_> {
+impl TemplatePlan<'_> {
     /// Where to mount on meanwhile.
     fn at(&self) -> PathBuf {
         self.home.join("t")
@@ -56,7 +56,7 @@ impl Plan<'_> {
 
     /// The skeleton's place on disk, if it has to be there.
     fn skeleton(&self) -> Option<PathBuf> {
-        let on_disk = self.owners == Owners::Shown { in_memory: false };
+        let on_disk = self.owners == OwnershipMode::Shown { in_memory: false };
         on_disk.then(|| self.home.join(format!("{SKELETON}-{}", self.number)))
     }
 
@@ -131,7 +131,7 @@ impl Template {
             namespace: fs::File::open("/proc/self/ns/mnt")?.into(),
             host_dirs: Vec::new(),
             masked: Vec::new(),
-            owners: Owners::Same,
+            owners: OwnershipMode::Same,
             shares_proc: false,
             of: None,
             number: 0,
@@ -140,18 +140,18 @@ impl Template {
 
     /// Whether the host has the programs that it had then.
     pub fn is_current(&self) -> bool {
-        self.of.is_none_or(|then| then == Stamp::now())
+        self.of.is_none_or(|then| then == HostFingerprint::now())
     }
 
     /// Makes it.
     ///
     /// # Errors
     /// What failed, and why.
-    pub fn make(proof: SingleThread, plan: &Plan<'_>) -> Result<Self, String> {
+    pub fn make(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<Self, String> {
         let at = plan.at();
         fs::create_dir_all(&at).map_err(|e| format!("create {}: {e}", at.display()))?;
         crate::host_mounts::demand(proof);
-        let of = Some(Stamp::now());
+        let of = Some(HostFingerprint::now());
         let shares_proc = plan.user && !can_mount_proc(proof, &at);
         let (mut from, mut to) = io::pipe().map_err(|e| e.to_string())?;
         // A namespace needs a process to be born with; it lives on by its descriptor.
@@ -220,7 +220,7 @@ fn can_mount_proc(proof: SingleThread, at: &Path) -> bool {
 }
 
 /// Makes the namespace and what is in it, and leaves everything else behind.
-fn furnish(proof: SingleThread, plan: &Plan<'_>) -> Result<(), String> {
+fn furnish(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<(), String> {
     let (at, user) = (&*plan.at(), plan.user);
     let err = |what: &str, e: io::Error| format!("{what}: {e}");
     process::unshare(proof, libc::CLONE_NEWNS).map_err(|e| err("create a mount namespace", e))?;
@@ -346,12 +346,12 @@ fn device(dev: &Path, name: &str, major: u32, minor: u32) -> io::Result<()> {
 }
 
 /// Puts the skeleton where its files can become a sandbox's own, and shows it at `at`.
-fn skeleton_at(plan: &Plan<'_>, at: &Path) -> io::Result<()> {
+fn skeleton_at(plan: &TemplatePlan<'_>, at: &Path) -> io::Result<()> {
     let Some(dir) = plan.skeleton() else {
         skeleton(at)?;
         return match plan.owners {
-            Owners::Given(base) => owners::give(at, base),
-            Owners::Same | Owners::Shown { .. } => Ok(()),
+            OwnershipMode::Given(base) => owners::give(at, base),
+            OwnershipMode::Same | OwnershipMode::Shown { .. } => Ok(()),
         };
     };
     // That of an attempt that failed.

@@ -11,7 +11,9 @@ mod version;
 
 use std::io::{self, Read};
 
-use prism_runtime::{BootMs, Capability, Exec, Launch, Observed, RunEvent, RuntimeError, Usage};
+use prism_runtime::{
+    BootMs, Capability, Exec, Launch, RunEvent, RunObservation, RuntimeError, Usage,
+};
 use prism_types::{Millis, RunId, named};
 use serde::{Deserialize, Serialize};
 
@@ -35,13 +37,16 @@ pub enum Request {
     Shutdown,
     /// Move the ends of leases.
     Renew { ids: Vec<RunId>, until: BootMs },
-    /// Something that is answered by an [`Answer`] with the same number.
-    Ask { number: u64, question: Question },
+    /// Something that is answered by an [`QueryResponse`] with the same number.
+    Ask {
+        number: u64,
+        question: SupervisorQuery,
+    },
 }
 
 /// From the daemon, to be answered.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub enum Question {
+pub enum SupervisorQuery {
     /// Feed standard input, and close it if so told.
     Input {
         id: RunId,
@@ -65,11 +70,11 @@ pub enum Question {
 
 /// To the daemon, in answer.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum QueryResponse {
     /// It is done.
     Done,
     /// Every run.
-    Runs(Vec<Observed>),
+    Runs(Vec<RunObservation>),
     /// What it uses.
     Usage(Usage),
     /// The number of a process on the host.
@@ -91,7 +96,7 @@ pub enum Reply {
     /// The answer to a question.
     Answer {
         number: u64,
-        answer: Result<Answer, RuntimeError>,
+        answer: Result<QueryResponse, RuntimeError>,
     },
     /// What happened since.
     Events(Vec<RunEvent>),

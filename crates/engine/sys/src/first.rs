@@ -327,7 +327,7 @@ const MACHINE: u16 = 183;
 
 /// Which program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum InitKind {
     /// Collects for ever what others leave to it.
     Idle,
     /// Waits for the one program it has started, and for what that has left; tells of both by a [`Record`] on descriptor 3.
@@ -393,17 +393,17 @@ impl Record {
     }
 }
 
-fn code(kind: Kind) -> &'static [u8] {
+fn code(kind: InitKind) -> &'static [u8] {
     let (start, end) = match kind {
-        Kind::Idle => (&raw const prism_idle_code, &raw const prism_idle_end),
-        Kind::Waiting => (&raw const prism_waiting_code, &raw const prism_waiting_end),
+        InitKind::Idle => (&raw const prism_idle_code, &raw const prism_idle_end),
+        InitKind::Waiting => (&raw const prism_waiting_code, &raw const prism_waiting_end),
     };
     // SAFETY: both labels are in one piece of one read-only section, the second after the first, and nothing ever changes it.
     unsafe { std::slice::from_raw_parts(start, end as usize - start as usize) }
 }
 
 /// The program as an ELF file: a header, a segment that is loaded whole, and one that says that the stack is no code.
-fn image(kind: Kind) -> Vec<u8> {
+fn image(kind: InitKind) -> Vec<u8> {
     let code = code(kind);
     let start = HEADER + 2 * SEGMENT;
     let size = start + code.len() as u64;
@@ -437,7 +437,7 @@ fn image(kind: Kind) -> Vec<u8> {
 ///
 /// # Errors
 /// The kernel's, such as EACCES where programs in memory are forbidden (`vm.memfd_noexec`).
-pub fn program(kind: Kind) -> io::Result<OwnedFd> {
+pub fn program(kind: InitKind) -> io::Result<OwnedFd> {
     let flags = MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING;
     let fd = match rustix::fs::memfd_create(NAME, flags | MemfdFlags::EXEC) {
         // Before Linux 6.3 there was no other kind.
@@ -453,7 +453,7 @@ pub fn program(kind: Kind) -> io::Result<OwnedFd> {
 
 /// What the waiting one waits for.
 #[derive(Clone, Copy, Debug)]
-pub struct Awaited {
+pub struct AwaitedChild {
     /// The name of its records, of text.
     pub tag: [u8; TAG],
     /// The program's number.
@@ -462,11 +462,11 @@ pub struct Awaited {
 
 /// Turns this process into the program behind descriptor `number`. SIGCHLD is to be blocked for the idle one; the waiting one is
 /// told what it waits for. Returns only to say why that failed.
-pub fn become_it(_proof: SingleThread, number: u32, awaited: Option<Awaited>) -> io::Error {
+pub fn become_it(_proof: SingleThread, number: u32, awaited: Option<AwaitedChild>) -> io::Error {
     // Ten digits, and the null.
     let mut text = [0; TAG + 11];
     let argument = match awaited {
-        Some(Awaited { tag, pid }) => {
+        Some(AwaitedChild { tag, pid }) => {
             text[..TAG].copy_from_slice(&tag);
             let _always_fits = write!(&mut text[TAG..], "{pid}");
             text.as_ptr().cast()
@@ -498,7 +498,7 @@ mod tests {
 
     #[test]
     fn they_are_small_programs() {
-        for kind in [Kind::Idle, Kind::Waiting] {
+        for kind in [InitKind::Idle, InitKind::Waiting] {
             let image = image(kind);
             assert_eq!(
                 image.len() as u64,

@@ -83,12 +83,12 @@ pub fn cover_root_with_here() -> io::Result<()> {
 
 /// A detached copy of a mount, on its way to another place.
 #[derive(Debug)]
-pub struct Tree {
+pub struct DetachedMount {
     fd: OwnedFd,
     deep: bool,
     /// Whether it is cut off from what is mounted and unmounted where it was copied.
     apart: bool,
-    /// What [`Tree::attach`] has still to restrict: whether it is to be read-only.
+    /// What [`DetachedMount::attach`] has still to restrict: whether it is to be read-only.
     pending: Option<bool>,
 }
 
@@ -96,7 +96,7 @@ pub struct Tree {
 ///
 /// # Errors
 /// The kernel's.
-pub fn clone_tree(path: &Path, deep: bool) -> io::Result<Tree> {
+pub fn clone_tree(path: &Path, deep: bool) -> io::Result<DetachedMount> {
     let path = path_text(path)?;
     let flags =
         libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | if deep { AT_RECURSIVE } else { 0 };
@@ -105,7 +105,7 @@ pub fn clone_tree(path: &Path, deep: bool) -> io::Result<Tree> {
         libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
     })?;
     let fd = i32::try_from(fd).map_err(io::Error::other)?;
-    Ok(Tree {
+    Ok(DetachedMount {
         // SAFETY: the kernel just gave us this descriptor.
         fd: unsafe { OwnedFd::from_raw_fd(fd) },
         deep,
@@ -127,7 +127,7 @@ const ATTR_NOSUID: u64 = 2;
 const ATTR_NODEV: u64 = 4;
 const ATTR_IDMAP: u64 = 0x0010_0000;
 
-impl Tree {
+impl DetachedMount {
     /// Restricts it and what is mounted beneath it: no set-user-id, no devices, optionally read-only, optionally seen through a
     /// user namespace's ids. Before Linux 5.12 that is done as soon as it is attached.
     ///

@@ -127,7 +127,7 @@ pub fn users(_proof: SingleThread, map: impl FnOnce(u32) -> io::Result<()>) -> i
     let flags = libc::CLONE_NEWUSER | libc::CLONE_FILES;
     // SAFETY: `End` ends the helper and waits for that before `stack` and `task` go, also if `map` panics.
     let pid = unsafe { helper(flags, &mut stack, stay, &task) }?;
-    let end = End(pid);
+    let end = HelperGuard(pid);
     map(pid)?;
     let made = std::fs::File::open(format!("/proc/{pid}/ns/user"))?;
     drop(end);
@@ -135,9 +135,9 @@ pub fn users(_proof: SingleThread, map: impl FnOnce(u32) -> io::Result<()>) -> i
 }
 
 /// A helper that is to end.
-struct End(u32);
+struct HelperGuard(u32);
 
-impl Drop for End {
+impl Drop for HelperGuard {
     fn drop(&mut self) {
         let _gone = process::kill(self.0.cast_signed(), libc::SIGKILL);
         let _gone = process::reap(Some(self.0), true);

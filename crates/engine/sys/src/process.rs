@@ -111,7 +111,7 @@ pub fn fork(_proof: SingleThread, flags: u64, cgroup: Option<BorrowedFd<'_>>) ->
 
 /// What a program needs to be started with [`spawn`]. Everything is allocated beforehand.
 #[derive(Debug)]
-pub struct Plan {
+pub struct SpawnPlan {
     paths: Vec<CString>,
     argv: Vec<CString>,
     env: Vec<CString>,
@@ -127,7 +127,7 @@ pub struct Plan {
     pub entry: Option<&'static Entry>,
 }
 
-impl Plan {
+impl SpawnPlan {
     /// `paths` are tried in order.
     ///
     /// # Errors
@@ -184,7 +184,7 @@ struct Exec<'a> {
     paths: &'a [*const libc::c_char],
     argv: *const *const libc::c_char,
     env: *const *const libc::c_char,
-    plan: &'a Plan,
+    plan: &'a SpawnPlan,
     error: i32,
 }
 
@@ -246,7 +246,7 @@ fn become_program(exec: &Exec<'_>) -> i32 {
 }
 
 /// Hands the texts of a plan to `then` as the kernel wants them.
-fn with_exec<T>(plan: &Plan, then: impl FnOnce(&mut Exec<'_>) -> T) -> T {
+fn with_exec<T>(plan: &SpawnPlan, then: impl FnOnce(&mut Exec<'_>) -> T) -> T {
     let [paths, argv, env] = plan.pointers();
     then(&mut Exec {
         paths: &paths[..plan.paths.len()],
@@ -259,7 +259,7 @@ fn with_exec<T>(plan: &Plan, then: impl FnOnce(&mut Exec<'_>) -> T) -> T {
 
 /// Turns this process into the program of `plan`, with its descriptors as they are (those marked close-on-exec excepted).
 /// Returns only to say why that failed.
-pub fn exec(_proof: SingleThread, plan: &Plan) -> io::Error {
+pub fn exec(_proof: SingleThread, plan: &SpawnPlan) -> io::Error {
     io::Error::from_raw_os_error(with_exec(plan, |exec| become_program(exec)))
 }
 
@@ -271,7 +271,7 @@ const STACK: usize = 16 * 1024 / 16;
 ///
 /// # Errors
 /// Why the exec failed, or why no process could be made.
-pub fn spawn(_proof: SingleThread, plan: &Plan) -> io::Result<u32> {
+pub fn spawn(_proof: SingleThread, plan: &SpawnPlan) -> io::Result<u32> {
     // Not zeroed: each page that is touched is a fault of this process, which was just forked.
     let mut stack = Box::new([MaybeUninit::<u128>::uninit(); STACK]);
     let mut flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD;
@@ -303,7 +303,7 @@ pub fn spawn(_proof: SingleThread, plan: &Plan) -> io::Result<u32> {
 
 /// A child that ended.
 #[derive(Clone, Copy, Debug)]
-pub struct Ended {
+pub struct ChildExit {
     /// Its number.
     pub pid: u32,
     /// The raw wait status.
@@ -318,7 +318,7 @@ pub struct Ended {
 ///
 /// # Errors
 /// The kernel's, except for having no children, which is `None` too.
-pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<Ended>> {
+pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<ChildExit>> {
     let pid = match which {
         Some(pid) => i32::try_from(pid).map_err(io::Error::other)?,
         None => -1,
@@ -349,7 +349,7 @@ pub fn reap(which: Option<u32>, block: bool) -> io::Result<Option<Ended>> {
                 };
             }
             Ok(pid) => {
-                return Ok(Some(Ended {
+                return Ok(Some(ChildExit {
                     pid: u32::try_from(pid).expect("a process number is positive"),
                     status,
                     cpu_us: micros(usage.ru_utime) + micros(usage.ru_stime),

@@ -56,23 +56,23 @@ impl Drop for Stack {
 
 /// What the new process becomes after its work: the program behind a descriptor; see [`first::become_it`].
 #[derive(Clone, Copy, Debug)]
-pub struct Then {
+pub struct NextProgram {
     /// Number of the descriptor.
     pub program: u32,
     /// For a waiting one.
-    pub awaited: Option<first::Awaited>,
+    pub awaited: Option<first::AwaitedChild>,
 }
 
 /// How a new process left this one's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum SiblingExit {
     /// It became its program, or has told why it could not and ended.
     Orderly,
     /// It was killed on its way: nothing of this memory can be trusted any more but what the caller has not shared with it.
     Cut,
 }
 
-struct Life<F> {
+struct SiblingContext<F> {
     work: Option<F>,
     entry: &'static Entry,
     proof: SingleThread,
@@ -85,13 +85,13 @@ struct Life<F> {
 ///
 /// # Errors
 /// When no process could be made.
-pub fn begin<F: FnOnce() -> Result<Option<Then>, StartError>>(
+pub fn begin<F: FnOnce() -> Result<Option<NextProgram>, StartError>>(
     proof: SingleThread,
     (flags, into): (u64, Option<BorrowedFd<'_>>),
     stack: &mut Stack,
     entry: &'static Entry,
     work: F,
-) -> io::Result<Left> {
+) -> io::Result<SiblingExit> {
     // SAFETY: clone_args is plain data for which all zeroes means "nothing asked for".
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
     let own = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PARENT | libc::CLONE_PARENT_SETTID;
@@ -103,13 +103,13 @@ pub fn begin<F: FnOnce() -> Result<Option<Then>, StartError>>(
         args.flags |= CLONE_INTO_CGROUP;
         args.cgroup = fd.as_raw_fd().cast_unsigned().into();
     }
-    let mut life = ManuallyDrop::new(Life {
+    let mut life = ManuallyDrop::new(SiblingContext {
         work: Some(work),
         entry,
         proof,
         orderly: false,
     });
-    let life: *mut Life<F> = &raw mut *life;
+    let life: *mut SiblingContext<F> = &raw mut *life;
     // SAFETY: the stack is page-aligned and is this call's alone (`&mut`); `life` lives in this frame, which stands still
     // (CLONE_VFORK) for as long as the new process shares this memory, and there is no other thread (`proof`).
     let made = unsafe { raw::clone_apart(&args, live::<F>, life.cast_const().cast()) };
@@ -120,12 +120,16 @@ pub fn begin<F: FnOnce() -> Result<Option<Then>, StartError>>(
     }
     // SAFETY: the new process has let go of it; the read is volatile because that one wrote it behind the compiler's back.
     let orderly = unsafe { std::ptr::read_volatile(&raw const (*life).orderly) };
-    Ok(if orderly { Left::Orderly } else { Left::Cut })
+    Ok(if orderly {
+        SiblingExit::Orderly
+    } else {
+        SiblingExit::Cut
+    })
 }
 
-extern "C" fn live<F: FnOnce() -> Result<Option<Then>, StartError>>(arg: *const u8) -> ! {
+extern "C" fn live<F: FnOnce() -> Result<Option<NextProgram>, StartError>>(arg: *const u8) -> ! {
     // SAFETY: `begin` passes a pointer to its own Life and stands still meanwhile, so this is the only reference.
-    let life = unsafe { &mut *arg.cast_mut().cast::<Life<F>>() };
+    let life = unsafe { &mut *arg.cast_mut().cast::<SiblingContext<F>>() };
     let work = life.work.take();
     let done = catch_unwind(AssertUnwindSafe(|| work.map(|work| work())));
     let why: StartError = match done {
@@ -157,14 +161,16 @@ mod tests {
 
     /// Forks a process that makes a sibling with `work` and ends with 0 if it left orderly; answers the entry's state then. The
     /// thread that forks is one of several, so what runs in the fork is kept small; the proof is given by the test.
-    fn sibling(work: impl FnOnce() -> Result<Option<Then>, StartError>) -> (Option<i32>, State) {
+    fn sibling(
+        work: impl FnOnce() -> Result<Option<NextProgram>, StartError>,
+    ) -> (Option<i32>, State) {
         let proof = process::SingleThread::unproven();
         let entry = &table::map(1).unwrap()[0];
         match process::fork(proof, 0, None).unwrap() {
             Fork::Child => {
                 let mut stack = Stack::new().unwrap();
                 let left = begin(proof, (0, None), &mut stack, entry, work);
-                process::exit(i32::from(!matches!(left, Ok(Left::Orderly))));
+                process::exit(i32::from(!matches!(left, Ok(SiblingExit::Orderly))));
             }
             Fork::Parent(pid) => {
                 let maker = process::reap(Some(pid), true).unwrap().unwrap();
@@ -193,7 +199,7 @@ mod tests {
     #[test]
     fn one_that_cannot_become_its_program_says_so() {
         let (code, state) = sibling(|| {
-            Ok(Some(Then {
+            Ok(Some(NextProgram {
                 program: 9_999,
                 awaited: None,
             }))

@@ -9,13 +9,13 @@ use crate::check;
 /// A list of at most so many items, which takes memory only for those that are there. In a forked child its memory is absent:
 /// whoever looks at it there ends with a segmentation fault, and nothing worse.
 #[derive(Debug)]
-pub struct Unforked<T> {
+pub struct DontForkVec<T> {
     at: NonNull<T>,
     len: usize,
     capacity: usize,
 }
 
-impl<T> Unforked<T> {
+impl<T> DontForkVec<T> {
     /// Sets the room aside.
     ///
     /// # Errors
@@ -60,7 +60,7 @@ impl<T> Unforked<T> {
     }
 }
 
-impl<T> Deref for Unforked<T> {
+impl<T> Deref for DontForkVec<T> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
@@ -69,14 +69,14 @@ impl<T> Deref for Unforked<T> {
     }
 }
 
-impl<T> DerefMut for Unforked<T> {
+impl<T> DerefMut for DontForkVec<T> {
     fn deref_mut(&mut self) -> &mut [T] {
         // SAFETY: as above, and `self` is borrowed for as long.
         unsafe { std::slice::from_raw_parts_mut(self.at.as_ptr(), self.len) }
     }
 }
 
-impl<T> Drop for Unforked<T> {
+impl<T> Drop for DontForkVec<T> {
     fn drop(&mut self) {
         let bytes = (self.capacity * mem::size_of::<T>()).max(1);
         let items: *mut [T] = &raw mut **self;
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn it_is_a_list() {
-        let mut list = Unforked::new(3).unwrap();
+        let mut list = DontForkVec::new(3).unwrap();
         for n in 0..3 {
             list.push(Some(n.to_string()));
         }

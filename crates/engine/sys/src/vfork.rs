@@ -9,7 +9,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
 use crate::creds::Resource;
-use crate::process::{CLONE_INTO_CGROUP, Plan, SingleThread};
+use crate::process::{CLONE_INTO_CGROUP, SingleThread, SpawnPlan};
 use crate::processors;
 use crate::raw;
 use crate::table::Entry;
@@ -42,7 +42,7 @@ pub struct Setup<'a> {
 /// What the new process was doing when it failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-pub enum Step {
+pub enum VforkStep {
     /// Joining a control group.
     Join = 1,
     /// Setting a limit.
@@ -55,7 +55,7 @@ pub enum Step {
     Exec = 5,
 }
 
-impl Step {
+impl VforkStep {
     const ALL: [Self; 5] = [
         Self::Join,
         Self::Limit,
@@ -82,20 +82,20 @@ struct Inner {
     paths: Vec<*const c_char>,
     argv: Vec<*const c_char>,
     env: Vec<*const c_char>,
-    _texts: Plan,
+    _texts: SpawnPlan,
     stack: Box<[MaybeUninit<u128>; STACK]>,
 }
 
 /// A program on its way. To be kept until it has begun or is over; dropped earlier, its memory is not given back.
-pub struct Start(Option<Box<Inner>>);
+pub struct VforkHandle(Option<Box<Inner>>);
 
-impl std::fmt::Debug for Start {
+impl std::fmt::Debug for VforkHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Start").field(&self.failure()).finish()
+        f.debug_tuple("VforkHandle").field(&self.failure()).finish()
     }
 }
 
-impl Start {
+impl VforkHandle {
     /// Starts a process that joins, limits itself and places its streams as `setup` says, waits for [`Entry::release`] if
     /// `entry` holds it, and becomes the program of `plan`; dies with this process. Answers its number. All other descriptors
     /// of this process must be close-on-exec. `plan.terminal` and `plan.sibling` are not for this way.
@@ -104,7 +104,7 @@ impl Start {
     /// The kernel's, when no process could be made; EINVAL for streams below 3 or too many groups.
     pub fn begin(
         _proof: SingleThread,
-        plan: Plan,
+        plan: SpawnPlan,
         setup: &Setup<'_>,
         entry: &'static Entry,
     ) -> io::Result<(Self, u32)> {
@@ -185,16 +185,18 @@ impl Start {
     }
 
     /// What went wrong in the new process, if it failed before its program began.
-    pub fn failure(&self) -> Option<(Step, io::Error)> {
+    pub fn failure(&self) -> Option<(VforkStep, io::Error)> {
         let inner = self.0.as_ref()?;
         let failed = inner.failed.load(Ordering::Acquire);
-        let step = Step::ALL.into_iter().find(|step| *step as u32 == failed)?;
+        let step = VforkStep::ALL
+            .into_iter()
+            .find(|step| *step as u32 == failed)?;
         let errno = inner.errno.load(Ordering::Relaxed);
         Some((step, io::Error::from_raw_os_error(errno)))
     }
 }
 
-impl Drop for Start {
+impl Drop for VforkHandle {
     fn drop(&mut self) {
         if !self.has_left()
             && let Some(inner) = self.0.take()
@@ -216,7 +218,7 @@ extern "C" fn child(arg: *const u8) -> ! {
 }
 
 /// Answers only if something failed.
-fn prepare(inner: &Inner) -> (Step, i32) {
+fn prepare(inner: &Inner) -> (VforkStep, i32) {
     use raw::{call, failed};
     /// Close-on-exec instead of closing (`CLOSE_RANGE_CLOEXEC`).
     const MARK: usize = 4;
@@ -242,7 +244,7 @@ fn prepare(inner: &Inner) -> (Step, i32) {
                 libc::SYS_write,
                 [at(*fd), c"0".as_ptr() as usize, 1, 0, 0],
             )) {
-                return (Step::Join, e);
+                return (VforkStep::Join, e);
             }
         }
         for (resource, pair) in &inner.limits {
@@ -251,21 +253,21 @@ fn prepare(inner: &Inner) -> (Step, i32) {
                 libc::SYS_prlimit64,
                 [0, *resource as usize, new, 0, 0],
             )) {
-                return (Step::Limit, e);
+                return (VforkStep::Limit, e);
             }
         }
         call(libc::SYS_umask, [inner.umask as usize, 0, 0, 0, 0]);
         if let Some(e) = failed(call(libc::SYS_fchdir, [at(inner.directory), 0, 0, 0, 0])) {
-            return (Step::Directory, e);
+            return (VforkStep::Directory, e);
         }
         for (number, fd) in inner.streams.iter().enumerate() {
             if let Some(e) = failed(call(libc::SYS_dup3, [at(*fd), number, 0, 0, 0])) {
-                return (Step::Streams, e);
+                return (VforkStep::Streams, e);
             }
         }
         call(libc::SYS_close_range, [3, u32::MAX as usize, MARK, 0, 0]);
     }
-    (Step::Exec, become_program(inner))
+    (VforkStep::Exec, become_program(inner))
 }
 
 /// Waits for its time and becomes the program; answers only why it could not.

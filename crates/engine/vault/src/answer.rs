@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 /// A certificate that was signed. What it says was not looked at.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Signed {
+pub struct SignedCert {
     /// It, DER.
     pub certificate: Vec<u8>,
     /// That of what signed it, as Vault says, DER.
@@ -15,7 +15,7 @@ pub struct Signed {
 }
 
 #[derive(Deserialize)]
-struct Answer<T> {
+struct VaultResponse<T> {
     data: T,
 }
 
@@ -36,7 +36,7 @@ struct Errors {
 }
 
 fn data<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    let read: Result<Answer<T>, _> = serde_json::from_slice(body);
+    let read: Result<VaultResponse<T>, _> = serde_json::from_slice(body);
     read.map(|answer| answer.data)
         .map_err(|why| format!("cannot parse the response: {why}"))
 }
@@ -54,9 +54,9 @@ fn one(what: &str, pem: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-pub(crate) fn signed(body: &[u8]) -> Result<Signed, String> {
+pub(crate) fn signed(body: &[u8]) -> Result<SignedCert, String> {
     let data: SignData = data(body)?;
-    Ok(Signed {
+    Ok(SignedCert {
         certificate: one("data.certificate", &data.certificate)?,
         issuer: one("data.issuing_ca", &data.issuing_ca)?,
     })

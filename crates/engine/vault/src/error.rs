@@ -61,7 +61,7 @@ pub enum VaultError {
 
 /// The same before it is told.
 #[derive(Debug)]
-pub(crate) enum Failed {
+pub(crate) enum CallFailure {
     Away(String),
     Unavailable(u16, String),
     Refused(u16, String),
@@ -79,7 +79,7 @@ pub(crate) fn tame(text: &str) -> String {
     words.join(" ").chars().take(TOLD).collect()
 }
 
-impl Failed {
+impl CallFailure {
     /// What is told never has the token in it.
     pub(crate) fn without(self, token: &Token) -> Self {
         let clean = |text: String| tame(&text.replace(&token.0, "(the token)"));

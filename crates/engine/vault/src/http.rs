@@ -19,7 +19,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::answer;
 use crate::config::{Config, Token};
-use crate::error::{Failed, VaultError, tame};
+use crate::error::{CallFailure, VaultError, tame};
 
 /// Most bytes of an answer's body, and of its head.
 const BODY_MAX: usize = 128 << 10;
@@ -27,7 +27,7 @@ const HEAD_MAX: usize = 32 << 10;
 
 /// How Vault is reached.
 #[derive(Clone, Debug)]
-pub(crate) struct Wire {
+pub(crate) struct VaultTransport {
     config: Config,
     secure: bool,
     host: String,
@@ -41,7 +41,7 @@ fn wrong(what: &'static str, why: impl Into<String>) -> VaultError {
     }
 }
 
-impl Wire {
+impl VaultTransport {
     pub(crate) fn new(config: &Config) -> Result<Self, VaultError> {
         let what = "the Vault address";
         let given = &config.address;
@@ -155,10 +155,10 @@ impl Wire {
         path: &str,
         token: &Token,
         body: Option<Value>,
-    ) -> Result<Request<Full<Bytes>>, Failed> {
+    ) -> Result<Request<Full<Bytes>>, CallFailure> {
         let header = |text: &str| {
             let made = HeaderValue::from_str(text);
-            made.map_err(|_| Failed::Strange("cannot build a request header".to_owned()))
+            made.map_err(|_| CallFailure::Strange("cannot build a request header".to_owned()))
         };
         let mut secret = header(&token.0)?;
         secret.set_sensitive(true);
@@ -182,7 +182,7 @@ impl Wire {
             None => Bytes::new(),
         };
         let made = request.body(Full::new(body));
-        made.map_err(|_| Failed::Strange("cannot build the request".to_owned()))
+        made.map_err(|_| CallFailure::Strange("cannot build the request".to_owned()))
     }
 
     /// Asks, and answers the body of what was answered, if that is a yes.
@@ -192,15 +192,15 @@ impl Wire {
         path: &str,
         token: &Token,
         body: Option<Value>,
-    ) -> Result<Vec<u8>, Failed> {
-        let away = |e: io::Error| Failed::Away(e.to_string());
+    ) -> Result<Vec<u8>, CallFailure> {
+        let away = |e: io::Error| CallFailure::Away(e.to_string());
         let request = self.request(method, path, token, body)?;
-        let tls = self.tls().map_err(Failed::File)?;
+        let tls = self.tls().map_err(CallFailure::File)?;
         let stream = self.connected().await.map_err(away)?;
         match tls.filter(|_| self.secure) {
             Some(tls) => {
                 let name = ServerName::try_from(self.host.clone());
-                let name = name.map_err(|e| Failed::Away(e.to_string()))?;
+                let name = name.map_err(|e| CallFailure::Away(e.to_string()))?;
                 let connector = TlsConnector::from(tls);
                 let stream = connector.connect(name, stream).await.map_err(away)?;
                 exchange(TokioIo::new(stream), request).await
@@ -210,13 +210,13 @@ impl Wire {
     }
 }
 
-async fn exchange<I>(io: I, request: Request<Full<Bytes>>) -> Result<Vec<u8>, Failed>
+async fn exchange<I>(io: I, request: Request<Full<Bytes>>) -> Result<Vec<u8>, CallFailure>
 where
     I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
     let broken = |e: hyper::Error| match e.is_parse() {
-        true => Failed::Strange(e.to_string()),
-        false => Failed::Away(e.to_string()),
+        true => CallFailure::Strange(e.to_string()),
+        false => CallFailure::Away(e.to_string()),
     };
     let mut builder = http1::Builder::new();
     builder.max_buf_size(HEAD_MAX);
@@ -229,7 +229,7 @@ where
         let body = Limited::new(body, BODY_MAX).collect().await;
         let body = body.map_err(|e| match e.downcast::<hyper::Error>() {
             Ok(e) => broken(*e),
-            Err(_) => Failed::Strange(format!("the response is larger than {BODY_MAX} bytes")),
+            Err(_) => CallFailure::Strange(format!("the response is larger than {BODY_MAX} bytes")),
         })?;
         Ok((head, body.to_bytes()))
     };
@@ -244,16 +244,16 @@ where
         300..=308 => {
             let to = head.headers.get(hyper::header::LOCATION);
             let to = to.and_then(|to| to.to_str().ok()).unwrap_or("nowhere");
-            Err(Failed::Strange(format!(
+            Err(CallFailure::Strange(format!(
                 "the redirect to {} is not followed; use the address of the active server or its load balancer",
                 tame(to)
             )))
         }
         // 429, 472, 473: one that stands by.
         status @ (408 | 412 | 429 | 472 | 473 | 500..) => {
-            Err(Failed::Unavailable(status, answer::errors(&body)))
+            Err(CallFailure::Unavailable(status, answer::errors(&body)))
         }
-        status @ ..300 => Err(Failed::Strange(format!("HTTP status {status}"))),
-        status => Err(Failed::Refused(status, answer::errors(&body))),
+        status @ ..300 => Err(CallFailure::Strange(format!("HTTP status {status}"))),
+        status => Err(CallFailure::Refused(status, answer::errors(&body))),
     }
 }

@@ -19,11 +19,11 @@ use prism_store::BoxFuture;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-pub use answer::Signed;
+pub use answer::SignedCert;
 pub use config::Config;
 pub use error::VaultError;
 
-use crate::http::Wire;
+use crate::http::VaultTransport;
 
 /// How long a request may take in all. Whoever asks for a certificate waits ten seconds for it.
 const PATIENCE: Duration = Duration::from_secs(6);
@@ -34,7 +34,7 @@ const AT_ONCE: usize = 16;
 #[derive(Debug)]
 pub struct Vault {
     config: Config,
-    wire: Wire,
+    wire: VaultTransport,
     room: Arc<Semaphore>,
 }
 
@@ -45,7 +45,7 @@ impl Vault {
     /// [`VaultError::Config`] when they cannot be used, [`VaultError::File`] when the authorities cannot be read.
     pub fn new(config: Config) -> Result<Self, VaultError> {
         config.check()?;
-        let wire = Wire::new(&config)?;
+        let wire = VaultTransport::new(&config)?;
         Ok(Self {
             config,
             wire,
@@ -82,7 +82,7 @@ impl Vault {
         request: &'a str,
         uri: &'a str,
         life: Duration,
-    ) -> BoxFuture<'a, Result<Signed, VaultError>> {
+    ) -> BoxFuture<'a, Result<SignedCert, VaultError>> {
         let body = json!({
             "csr": request,
             "uri_sans": uri,
@@ -123,7 +123,7 @@ impl Vault {
         };
         let answered = match tokio::time::timeout(PATIENCE, asked).await {
             Ok(answered) => answered,
-            Err(_) => Err(error::Failed::Away(format!(
+            Err(_) => Err(error::CallFailure::Away(format!(
                 "no answer within {} seconds",
                 PATIENCE.as_secs()
             ))),
@@ -133,6 +133,6 @@ impl Vault {
     }
 
     fn strange(&self, why: String) -> VaultError {
-        error::Failed::Strange(why).told(self)
+        error::CallFailure::Strange(why).told(self)
     }
 }

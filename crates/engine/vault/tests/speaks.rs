@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use prism_vault::{Config, Vault, VaultError};
-use prism_vault_kit::{MOUNT, Manner, ROLE, StandIn};
+use prism_vault_kit::{MOUNT, ROLE, SigningMode, StandIn};
 use rcgen::{CertificateParams, KeyPair};
 
 const TOKEN: &str = "hvs.CAESIJ-secret-of-this-test";
@@ -80,11 +80,11 @@ async fn what_it_signs_comes_back_and_the_token_is_read_at_each_use() {
 }
 
 /// What it answers, of which kind that is, and what is said of it.
-fn answers() -> Vec<(Manner, &'static str, &'static str)> {
+fn answers() -> Vec<(SigningMode, &'static str, &'static str)> {
     let strange = "unexpected response";
     let refuse = |status, errors: &[&str]| {
         let errors = errors.iter().map(|e| (*e).to_owned());
-        Manner::Refuse(status, errors.collect())
+        SigningMode::Refuse(status, errors.collect())
     };
     let echo = format!("bad token \r\n {TOKEN}");
     let long = "x".repeat(5_000);
@@ -104,15 +104,15 @@ fn answers() -> Vec<(Manner, &'static str, &'static str)> {
         ),
         (refuse(403, &[]), "rejected", "vault token lookup"),
         (refuse(204, &[]), strange, "204"),
-        (Manner::Giant(1 << 20), strange, "131072 bytes"),
-        (Manner::SendOn, strange, "elsewhere is not followed"),
-        (Manner::Raw(head), strange, ""),
-        (Manner::Raw("no HTTP\r\n\r\n".to_owned()), strange, ""),
-        (Manner::Raw(cut.to_owned()), "", ""),
-        (Manner::Raw(String::new()), "unavailable", ""),
+        (SigningMode::Giant(1 << 20), strange, "131072 bytes"),
+        (SigningMode::SendOn, strange, "elsewhere is not followed"),
+        (SigningMode::Raw(head), strange, ""),
+        (SigningMode::Raw("no HTTP\r\n\r\n".to_owned()), strange, ""),
+        (SigningMode::Raw(cut.to_owned()), "", ""),
+        (SigningMode::Raw(String::new()), "unavailable", ""),
     ];
     for text in ["{", "", "<html>", "{\"data\":{}}", "{\"data\":[]}"] {
-        all.push((Manner::Says(text.to_owned()), strange, "cannot parse"));
+        all.push((SigningMode::Says(text.to_owned()), strange, "cannot parse"));
     }
     all
 }
@@ -135,7 +135,7 @@ async fn whatever_it_answers_is_bounded_in_time_and_bytes_and_told_in_words() {
             .iter()
             .all(|path| !path.contains("elsewhere"))
     );
-    stand_in.behave(Manner::Slow(Duration::from_secs(30)));
+    stand_in.behave(SigningMode::Slow(Duration::from_secs(30)));
     let began = Instant::now();
     let why = refused(&vault).await.to_string();
     assert!(why.contains("no answer within 6 seconds"), "{why}");
@@ -144,7 +144,7 @@ async fn whatever_it_answers_is_bounded_in_time_and_bytes_and_told_in_words() {
     let why = refused(&vault).await;
     assert!(matches!(why, VaultError::Away { .. }), "{why:?}");
     stand_in.back();
-    stand_in.behave(Manner::Well);
+    stand_in.behave(SigningMode::Well);
     assert!(vault.sign(&request(), URI, DAY).await.is_ok());
 }
 

@@ -20,12 +20,12 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::bootstrap::Said;
-use crate::cluster_listener::{ClusterListener, Hook};
-use crate::exchange::{self, Answer, AskByVault, PATIENCE, WhoLeads};
+use crate::bootstrap::BootstrapStatus;
+use crate::cluster_listener::{ClusterListener, StreamHandler};
+use crate::exchange::{self, AskByVault, JoinResponse, PATIENCE, WhoLeads};
 use crate::rotation::AskRoot;
-use crate::tls::Purpose;
-use crate::vault::Beneath;
+use crate::tls::TlsPurpose;
+use crate::vault::ClusterBackends;
 
 /// Most who are not known yet, usually.
 pub const UNKNOWN: usize = 1_024;
@@ -41,7 +41,7 @@ const LAST_ANSWER: Duration = Duration::from_secs(1);
 struct PendingHandshakes(Mutex<BTreeMap<u64, CancellationToken>>);
 
 /// A place there.
-struct Place {
+struct HandshakeSlot {
     pending_handshakes: Arc<PendingHandshakes>,
     number: u64,
     /// Cancelled when it is to be left.
@@ -54,7 +54,7 @@ impl PendingHandshakes {
     }
 
     /// Takes one in, and sends the first away if there are more than `most`; says whether it did.
-    fn enter(self: &Arc<Self>, number: u64, most: usize) -> (Place, bool) {
+    fn enter(self: &Arc<Self>, number: u64, most: usize) -> (HandshakeSlot, bool) {
         let leave = CancellationToken::new();
         let mut all = self.all();
         all.insert(number, leave.clone());
@@ -62,7 +62,7 @@ impl PendingHandshakes {
         if full && let Some((_, first)) = all.pop_first() {
             first.cancel();
         }
-        let place = Place {
+        let place = HandshakeSlot {
             pending_handshakes: Arc::clone(self),
             number,
             leave,
@@ -71,27 +71,27 @@ impl PendingHandshakes {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         self.pending_handshakes.all().remove(&self.number);
     }
 }
 
 /// How a connection ended, if not well.
-enum Ended {
+enum ConnectionEnd {
     /// Nobody was refused, or it was counted and told of where it was.
     Over(io::Error),
     /// What came was not taken; a word for why.
     Refused(&'static str, io::Error),
 }
 
-impl From<io::Error> for Ended {
+impl From<io::Error> for ConnectionEnd {
     fn from(error: io::Error) -> Self {
         Self::Refused(handshake_kind(&error), error)
     }
 }
 
-impl From<WireError> for Ended {
+impl From<WireError> for ConnectionEnd {
     fn from(why: WireError) -> Self {
         let reason = match &why {
             WireError::Stranger | WireError::Protocol(_) => "malformed",
@@ -105,8 +105,8 @@ impl From<WireError> for Ended {
 }
 
 /// Of one that is not to be counted as refused, or was.
-fn over(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Ended {
-    Ended::Over(io::Error::other(why))
+fn over(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ConnectionEnd {
+    ConnectionEnd::Over(io::Error::other(why))
 }
 
 /// Takes in who comes until it is told to stop, which also ends all connections. At most so many may be unknown at once.
@@ -147,7 +147,7 @@ async fn welcome(
     stream: TcpStream,
     from: SocketAddr,
     listener: Arc<ClusterListener>,
-    place: Place,
+    place: HandshakeSlot,
     stop: CancellationToken,
 ) {
     // Small messages that are waited for.
@@ -173,33 +173,33 @@ async fn welcome(
     };
     let leave = place.leave.clone();
     let done = match purpose {
-        Purpose::Join | Purpose::JoinEtcd | Purpose::JoinVault => tokio::select! {
+        TlsPurpose::Join | TlsPurpose::JoinEtcd | TlsPurpose::JoinVault => tokio::select! {
             done = Box::pin(join(&mut stream, from.ip(), &listener, purpose, format)) => done,
             () = leave.cancelled() => return,
         },
-        Purpose::Renew | Purpose::Return => Box::pin(renew(&mut stream, &listener)).await,
-        Purpose::Where => Box::pin(directions(&mut stream, &listener)).await,
-        Purpose::Root => Box::pin(root(&mut stream, &listener)).await,
-        Purpose::Cohort => Box::pin(cohort(&mut stream, &listener)).await,
-        Purpose::Raft | Purpose::Api => {
+        TlsPurpose::Renew | TlsPurpose::Return => Box::pin(renew(&mut stream, &listener)).await,
+        TlsPurpose::Where => Box::pin(directions(&mut stream, &listener)).await,
+        TlsPurpose::Root => Box::pin(root(&mut stream, &listener)).await,
+        TlsPurpose::Cohort => Box::pin(cohort(&mut stream, &listener)).await,
+        TlsPurpose::Raft | TlsPurpose::Api => {
             drop(place);
             let hook = match purpose {
-                Purpose::Raft => (listener.links.raft.clone(), Duration::ZERO),
+                TlsPurpose::Raft => (listener.links.raft.clone(), Duration::ZERO),
                 _ => (listener.links.api.clone(), LAST_ANSWER),
             };
             Box::pin(linked(stream, &listener, hook, &stop)).await
         }
-        Purpose::Session => {
+        TlsPurpose::Session => {
             drop(place);
             Box::pin(session(stream, &listener, &stop)).await
         }
     };
     match done {
         Ok(()) => {}
-        Err(Ended::Over(error)) => {
+        Err(ConnectionEnd::Over(error)) => {
             tracing::info!(%from, ?purpose, %error, "cluster connection closed");
         }
-        Err(Ended::Refused(reason, error)) => {
+        Err(ConnectionEnd::Refused(reason, error)) => {
             listener.connections.refuse(reason);
             tracing::info!(%from, ?purpose, reason, %error, "refused a cluster connection");
         }
@@ -210,15 +210,15 @@ async fn welcome(
 async fn shake(
     stream: TcpStream,
     listener: &ClusterListener,
-) -> io::Result<(Purpose, DataFormat, TlsStream<TcpStream>)> {
+) -> io::Result<(TlsPurpose, DataFormat, TlsStream<TcpStream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let asked = start.client_hello().alpn();
     let asked: Vec<&[u8]> = asked.into_iter().flatten().collect();
     let strange = |why: String| io::Error::new(io::ErrorKind::Unsupported, why);
-    let Some(purpose) = asked.iter().find_map(|name| Purpose::of(name)) else {
+    let Some(purpose) = asked.iter().find_map(|name| TlsPurpose::of(name)) else {
         let why = other_version(&asked);
         // Refused in TLS's own words, so that it learns why.
-        if let Some(face) = listener.face(Purpose::Join) {
+        if let Some(face) = listener.face(TlsPurpose::Join) {
             let _refused = start.into_stream(face).await;
         }
         return Err(strange(why));
@@ -247,7 +247,7 @@ fn other_version(asked: &[&[u8]]) -> String {
 }
 
 /// A session that did not begin; one of another version is told by its name.
-async fn not_begun(control: &Control, member: NodeId, why: WireError) -> Ended {
+async fn not_begun(control: &Control, member: NodeId, why: WireError) -> ConnectionEnd {
     let WireError::Version {
         theirs_min,
         theirs_max,
@@ -265,39 +265,39 @@ async fn not_begun(control: &Control, member: NodeId, why: WireError) -> Ended {
         versions(ours_min, ours_max)
     );
     tracing::warn!(%member, %why, "rejected a node with an incompatible version");
-    Ended::Refused("version", io::Error::other(why))
+    ConnectionEnd::Refused("version", io::Error::other(why))
 }
 
 async fn join(
     stream: &mut TlsStream<TcpStream>,
     from: IpAddr,
     listener: &ClusterListener,
-    purpose: Purpose,
+    purpose: TlsPurpose,
     data_format: DataFormat,
-) -> Result<(), Ended> {
-    let by_vault = purpose == Purpose::JoinVault;
+) -> Result<(), ConnectionEnd> {
+    let by_vault = purpose == TlsPurpose::JoinVault;
     let AskByVault { ask, on_etcd } = match by_vault {
         true => exchange::receive(stream).await?,
         false => AskByVault {
             ask: exchange::receive(stream).await?,
-            on_etcd: purpose == Purpose::JoinEtcd,
+            on_etcd: purpose == TlsPurpose::JoinEtcd,
         },
     };
     let (node, name) = (ask.node, ask.name.clone());
-    let beneath = Beneath {
+    let beneath = ClusterBackends {
         on_etcd,
         by_vault,
         data_format,
     };
     let answer = listener.admit(ask, from, beneath).await;
     match &answer {
-        Answer::Given(_) | Answer::ByVault(_) => {
+        JoinResponse::Given(_) | JoinResponse::ByVault(_) => {
             tracing::info!(%node, %name, %from, "a node has joined");
         }
-        Answer::Elsewhere(leader) => {
+        JoinResponse::Elsewhere(leader) => {
             tracing::debug!(%node, %leader, "redirected a node to the leader")
         }
-        Answer::No(why) => {
+        JoinResponse::No(why) => {
             listener.connections.refuse("join");
             tracing::warn!(%node, %name, %from, %why, "rejected a join request");
         }
@@ -305,18 +305,24 @@ async fn join(
     Ok(tell(stream, &answer).await?)
 }
 
-async fn renew(stream: &mut TlsStream<TcpStream>, listener: &ClusterListener) -> Result<(), Ended> {
+async fn renew(
+    stream: &mut TlsStream<TcpStream>,
+    listener: &ClusterListener,
+) -> Result<(), ConnectionEnd> {
     let peer = peer(stream)?;
     let request: Vec<u8> = exchange::receive(stream).await?;
     let answer = listener.renew(&peer, &request).await;
-    if let Answer::No(why) = &answer {
+    if let JoinResponse::No(why) = &answer {
         listener.connections.refuse("renew");
         tracing::warn!(member = %peer.holder, %why, "rejected a certificate renewal");
     }
     Ok(tell(stream, &answer).await?)
 }
 
-async fn root(stream: &mut TlsStream<TcpStream>, listener: &ClusterListener) -> Result<(), Ended> {
+async fn root(
+    stream: &mut TlsStream<TcpStream>,
+    listener: &ClusterListener,
+) -> Result<(), ConnectionEnd> {
     let peer = peer(stream)?;
     let question: AskRoot = exchange::receive(stream).await?;
     let answer = listener.give_root(&question);
@@ -327,7 +333,7 @@ async fn root(stream: &mut TlsStream<TcpStream>, listener: &ClusterListener) -> 
 async fn directions(
     stream: &mut TlsStream<TcpStream>,
     listener: &ClusterListener,
-) -> Result<(), Ended> {
+) -> Result<(), ConnectionEnd> {
     let peer = peer(stream)?;
     note_root(stream, &peer, listener);
     let question: WhoLeads = exchange::receive(stream).await?;
@@ -338,10 +344,10 @@ async fn directions(
 async fn cohort(
     stream: &mut TlsStream<TcpStream>,
     listener: &ClusterListener,
-) -> Result<(), Ended> {
+) -> Result<(), ConnectionEnd> {
     let belongs = listener.belongs();
     let belongs = belongs.ok_or_else(|| io::Error::other("this server has no root certificate"))?;
-    let said = Said::Belongs(belongs);
+    let said = BootstrapStatus::Belongs(belongs);
     let told = crate::bootstrap::answer(stream, &said);
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out sending the response");
     tokio::time::timeout(PATIENCE, told).await.map_err(late)??;
@@ -352,11 +358,12 @@ async fn cohort(
 async fn linked(
     stream: TlsStream<TcpStream>,
     listener: &ClusterListener,
-    (hook, grace): (Option<Hook>, Duration),
+    (hook, grace): (Option<StreamHandler>, Duration),
     stop: &CancellationToken,
-) -> Result<(), Ended> {
+) -> Result<(), ConnectionEnd> {
     let connection = listener.connections.enter(peer(&stream)?, &listener.trust);
-    let connection = connection.map_err(|why| Ended::Refused(why.kind(), io::Error::other(why)))?;
+    let connection =
+        connection.map_err(|why| ConnectionEnd::Refused(why.kind(), io::Error::other(why)))?;
     let hook =
         hook.ok_or_else(|| over("this server does not accept connections from other servers"))?;
     let sent_away = async {
@@ -369,10 +376,10 @@ async fn linked(
         () = stop.cancelled() => Ok(()),
     };
     served.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => Ended::Refused("malformed", error),
-        io::ErrorKind::Other => Ended::Refused("protocol", error),
+        io::ErrorKind::InvalidData => ConnectionEnd::Refused("malformed", error),
+        io::ErrorKind::Other => ConnectionEnd::Refused("protocol", error),
         // Servers come and go.
-        _ => Ended::Over(error),
+        _ => ConnectionEnd::Over(error),
     })
 }
 
@@ -407,12 +414,13 @@ async fn session(
     stream: TlsStream<TcpStream>,
     listener: &ClusterListener,
     stop: &CancellationToken,
-) -> Result<(), Ended> {
+) -> Result<(), ConnectionEnd> {
     let peer = peer(&stream)?;
     note_root(&stream, &peer, listener);
     let member = peer.holder.id;
     let connection = listener.connections.enter(peer, &listener.trust);
-    let connection = connection.map_err(|why| Ended::Refused(why.kind(), io::Error::other(why)))?;
+    let connection =
+        connection.map_err(|why| ConnectionEnd::Refused(why.kind(), io::Error::other(why)))?;
     let control = listener.links.seats.here();
     let control = control.ok_or_else(|| over("this server is not the leader"))?;
     let (end, far) = prism_protocol::pair();

@@ -9,8 +9,8 @@ use prism_types::{NodeId, Reason, Rejection};
 
 use crate::ClusterListener;
 use crate::cluster_listener::unix_now;
-use crate::exchange::{Answer, Ask, ForServer, Given};
-use crate::vault::{Beneath, other_issuer};
+use crate::exchange::{ForServer, JoinGrant, JoinRequest, JoinResponse};
+use crate::vault::{ClusterBackends, other_issuer};
 
 pub(crate) fn no_issuer() -> Rejection {
     let why =
@@ -41,24 +41,32 @@ pub(crate) fn refusal(why: &IdentityError) -> Rejection {
 
 impl ClusterListener {
     /// The leader, if it is here; otherwise what to answer.
-    fn leader(&self) -> Result<Control, Answer> {
+    fn leader(&self) -> Result<Control, JoinResponse> {
         match self.links.seats.now() {
             LeaderState::Here(control) => Ok(control),
-            LeaderState::There(address) => Err(Answer::Elsewhere(address)),
+            LeaderState::There(address) => Err(JoinResponse::Elsewhere(address)),
             LeaderState::Nowhere => {
                 let why = "the cluster currently has no leader; nothing was changed; try again";
-                Err(Answer::No(Rejection::retryable(Reason::NotLeader, why)))
+                Err(JoinResponse::No(Rejection::retryable(
+                    Reason::NotLeader,
+                    why,
+                )))
             }
         }
     }
 
     /// Decides about a node that asks to join. The certificate is signed after the commit, but by Vault before it: that may fail.
-    pub(crate) async fn admit(&self, ask: Ask, address: IpAddr, beneath: Beneath) -> Answer {
+    pub(crate) async fn admit(
+        &self,
+        ask: JoinRequest,
+        address: IpAddr,
+        beneath: ClusterBackends,
+    ) -> JoinResponse {
         if ask.server.is_some() && beneath.on_etcd != self.links.on_etcd {
-            return Answer::No(other_store(self.links.on_etcd));
+            return JoinResponse::No(other_store(self.links.on_etcd));
         }
         if ask.server.is_some() && beneath.by_vault != self.is_vaulted() {
-            return Answer::No(other_issuer(self.is_vaulted()));
+            return JoinResponse::No(other_issuer(self.is_vaulted()));
         }
         let control = match self.leader() {
             Ok(control) => control,
@@ -66,16 +74,16 @@ impl ClusterListener {
         };
         self.admitted(&control, ask, address, beneath.data_format)
             .await
-            .unwrap_or_else(Answer::No)
+            .unwrap_or_else(JoinResponse::No)
     }
 
     async fn admitted(
         &self,
         control: &Control,
-        ask: Ask,
+        ask: JoinRequest,
         address: IpAddr,
         data_format: DataFormat,
-    ) -> Result<Answer, Rejection> {
+    ) -> Result<JoinResponse, Rejection> {
         let key = requested(&ask.request).map_err(|why| refusal(&why))?;
         self.may_sign_with(control).await?;
         let (role, kind) = match ask.server {
@@ -111,11 +119,13 @@ impl ClusterListener {
                 )
             })?;
             if by_vault {
-                return Ok(Answer::ByVault(Box::new(self.as_vaulted(given, number)?)));
+                return Ok(JoinResponse::ByVault(Box::new(
+                    self.as_vaulted(given, number)?,
+                )));
             }
             given.server = Some(self.as_server(&server.request, ask.node, number)?);
         }
-        Ok(Answer::Given(Box::new(given)))
+        Ok(JoinResponse::Given(Box::new(given)))
     }
 
     /// What a new server is given beside its certificate.
@@ -133,14 +143,16 @@ impl ClusterListener {
     }
 
     /// A new certificate for a member, for the key that it joined with.
-    pub(crate) async fn renew(&self, peer: &Peer, request: &[u8]) -> Answer {
+    pub(crate) async fn renew(&self, peer: &Peer, request: &[u8]) -> JoinResponse {
         let control = match self.leader() {
             Ok(control) => control,
             Err(answer) => return answer,
         };
         self.renewed(&control, peer, request)
             .await
-            .map_or_else(Answer::No, |given| Answer::Given(Box::new(given)))
+            .map_or_else(JoinResponse::No, |given| {
+                JoinResponse::Given(Box::new(given))
+            })
     }
 
     async fn renewed(
@@ -148,7 +160,7 @@ impl ClusterListener {
         control: &Control,
         peer: &Peer,
         request: &[u8],
-    ) -> Result<Given, Rejection> {
+    ) -> Result<JoinGrant, Rejection> {
         let id = peer.holder.id;
         let key = requested(request).map_err(|why| refusal(&why))?;
         self.may_sign_with(control).await?;
@@ -164,12 +176,12 @@ impl ClusterListener {
         signed.map_or_else(|| self.sign(request, peer.holder.role, id), Ok)
     }
 
-    fn sign(&self, request: &[u8], role: Role, id: NodeId) -> Result<Given, Rejection> {
+    fn sign(&self, request: &[u8], role: Role, id: NodeId) -> Result<JoinGrant, Rejection> {
         let me = self.me();
         let authority = me.authority.as_ref().ok_or_else(no_issuer)?;
         let issued = authority.sign(request, role, id, unix_now());
         let issued = issued.map_err(|why| refusal(&why))?;
-        Ok(Given {
+        Ok(JoinGrant {
             cluster: self.cluster,
             chain: issued.chain,
             roots: me.roots.clone(),
@@ -181,8 +193,8 @@ impl ClusterListener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Links, Membership};
-    use prism_control::Seats;
+    use crate::{ListenerDeps, Membership};
+    use prism_control::LeaderWatch;
     use prism_pki::ClusterId;
     use prism_pki::{Key, Pin};
     use prism_state::MemberRecord;
@@ -212,8 +224,8 @@ mod tests {
             joined: TimeMs(0),
         };
         let key = me.key.pin();
-        let (seat, seats) = Seats::new();
-        let links = Links {
+        let (seat, seats) = LeaderWatch::new();
+        let links = ListenerDeps {
             seats,
             store,
             address: "10.0.0.1:4200".to_owned(),
@@ -223,15 +235,15 @@ mod tests {
         };
         let listener = ClusterListener::new(links, me).unwrap();
         let renewed = async |request: &[u8]| match listener.renew(&peer, request).await {
-            Answer::Given(given) => Ok(given.cluster),
-            Answer::No(why) => Err(why.reason),
-            Answer::Elsewhere(_) => Err(Reason::NotLeader),
-            Answer::ByVault(_) => Err(Reason::Internal),
+            JoinResponse::Given(given) => Ok(given.cluster),
+            JoinResponse::No(why) => Err(why.reason),
+            JoinResponse::Elsewhere(_) => Err(Reason::NotLeader),
+            JoinResponse::ByVault(_) => Err(Reason::Internal),
         };
         assert_eq!(renewed(&own).await, Err(Reason::NotLeader), "nobody leads");
         seat.send_replace(LeaderState::There("10.0.0.2:4200".to_owned()));
         let sent_on = listener.renew(&peer, &own).await;
-        assert!(matches!(sent_on, Answer::Elsewhere(to) if to == "10.0.0.2:4200"));
+        assert!(matches!(sent_on, JoinResponse::Elsewhere(to) if to == "10.0.0.2:4200"));
         seat.send_replace(LeaderState::Here(control.clone()));
         assert_eq!(renewed(&own).await, Err(Reason::Forbidden), "no member");
         let found = Command::Found {

@@ -91,7 +91,7 @@ impl ClusterListener {
     }
 
     /// Whom it takes for a client of its API.
-    pub fn client_trust(&self) -> Arc<prism_pki::Trust> {
+    pub fn client_trust(&self) -> Arc<prism_pki::TrustStore> {
         self.client_trust.clone()
     }
 

@@ -1,6 +1,6 @@
 //! A server's signing keys and CA certificates.
 
-use prism_pki::{ClusterId, IdentityError, Issued, Issuer, Key, Lifetime, Role, Root};
+use prism_pki::{ClusterId, IdentityError, IssuedCert, Issuer, Key, Lifetime, Role, Root};
 use prism_types::NodeId;
 
 /// The authority of a server: its own issuer, and the certificate of the root above it. The server that founded the cluster has the
@@ -67,7 +67,7 @@ impl Authority {
         role: Role,
         id: NodeId,
         now: i64,
-    ) -> Result<Issued, IdentityError> {
+    ) -> Result<IssuedCert, IdentityError> {
         let issued = self.issuer.sign(request, (role, id), Lifetime::day(now))?;
         Ok(self.whole(issued))
     }
@@ -81,13 +81,13 @@ impl Authority {
         request: &[u8],
         id: NodeId,
         life: Lifetime,
-    ) -> Result<Issued, IdentityError> {
+    ) -> Result<IssuedCert, IdentityError> {
         let issued = self.issuer.sign(request, (Role::Client, id), life)?;
         Ok(self.whole(issued))
     }
 
     /// With the way to the old root, while there is one.
-    fn whole(&self, mut issued: Issued) -> Issued {
+    fn whole(&self, mut issued: IssuedCert) -> IssuedCert {
         issued.chain.extend(self.also.clone());
         issued
     }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use prism_control::Seats;
-use prism_pki::{ClusterId, CommonToken, Trust};
+use prism_control::LeaderWatch;
+use prism_pki::{ClusterId, CommonToken, TrustStore};
 use prism_store::{BoxFuture, Store};
 use prism_types::NodeId;
 use rustls::ServerConfig;
@@ -15,39 +15,40 @@ use tokio_rustls::server::TlsStream;
 
 use crate::alpn;
 use crate::api::ApiFace;
-use crate::bootstrap::Belongs;
+use crate::bootstrap::JoinedServer;
 use crate::connections::{Connections, Counts};
-use crate::rotation::Watch;
+use crate::rotation::RotationWatch;
 use crate::server_addresses::ServerAddresses;
 use crate::tls::{ServerTlsConfigs, tls_configs};
-use crate::{Dialled, MemberError, Membership};
+use crate::{DialedSession, MemberError, Membership};
 
 /// A connection with another server at its end.
 pub type Stream = TlsStream<TcpStream>;
 
 /// What is done with one, until it ends; why, if what came was not taken (invalid data, or another error).
-pub type Hook = Arc<dyn Fn(Stream) -> BoxFuture<'static, std::io::Result<()>> + Send + Sync>;
+pub type StreamHandler =
+    Arc<dyn Fn(Stream) -> BoxFuture<'static, std::io::Result<()>> + Send + Sync>;
 
 /// What a listener is linked with.
 #[derive(Clone)]
-pub struct Links {
+pub struct ListenerDeps {
     /// Who leads.
-    pub seats: Seats,
+    pub seats: LeaderWatch,
     /// What this server knows when it does not.
     pub store: Arc<dyn Store>,
     /// Where the others reach it.
     pub address: String,
     /// For connections that replicate the store, if there are other servers.
-    pub raft: Option<Hook>,
+    pub raft: Option<StreamHandler>,
     /// For connections with requests to the API.
-    pub api: Option<Hook>,
+    pub api: Option<StreamHandler>,
     /// Whether an etcd keeps the cluster's state: servers that take it to be elsewhere are not let in.
     pub on_etcd: bool,
 }
 
-impl std::fmt::Debug for Links {
+impl std::fmt::Debug for ListenerDeps {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Links")
+        f.debug_struct("ListenerDeps")
             .field("address", &self.address)
             .finish_non_exhaustive()
     }
@@ -55,14 +56,14 @@ impl std::fmt::Debug for Links {
 
 /// A server of a cluster, to which others come.
 pub struct ClusterListener {
-    pub(crate) links: Links,
-    pub(crate) trust: Arc<Trust>,
+    pub(crate) links: ListenerDeps,
+    pub(crate) trust: Arc<TrustStore>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) cluster: ClusterId,
     /// Whom the API takes for clients.
-    pub(crate) client_trust: Arc<Trust>,
+    pub(crate) client_trust: Arc<TrustStore>,
     pub(crate) api: Mutex<Option<ApiFace>>,
-    pub(crate) rotation: Mutex<Watch>,
+    pub(crate) rotation: Mutex<RotationWatch>,
     /// What signs for members, if that is not the cluster's own authority.
     pub(crate) vault: OnceLock<Arc<prism_vault::Vault>>,
     me: Mutex<Membership>,
@@ -95,7 +96,7 @@ impl ClusterListener {
     ///
     /// # Errors
     /// When it is no server, or its certificate is not good.
-    pub fn new(links: Links, me: Membership) -> Result<Arc<Self>, MemberError> {
+    pub fn new(links: ListenerDeps, me: Membership) -> Result<Arc<Self>, MemberError> {
         let trust = me.trust()?;
         let connections = Arc::default();
         Ok(Arc::new(Self {
@@ -120,7 +121,7 @@ impl ClusterListener {
         &'a self,
         address: &'a str,
         protocol: &'static [u8],
-    ) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+    ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
         Box::pin(async move {
             let me = self.me().copy()?;
             let mut last = None;
@@ -143,7 +144,7 @@ impl ClusterListener {
     pub fn dial_raft<'a>(
         &'a self,
         address: &'a str,
-    ) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+    ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
         self.dial(address, alpn::RAFT)
     }
 
@@ -151,7 +152,10 @@ impl ClusterListener {
     ///
     /// # Errors
     /// As of [`ClusterListener::dial_raft`].
-    pub fn dial_api<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+    pub fn dial_api<'a>(
+        &'a self,
+        address: &'a str,
+    ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
         self.dial(address, alpn::API)
     }
 
@@ -162,7 +166,7 @@ impl ClusterListener {
     pub fn dial_session<'a>(
         &'a self,
         address: &'a str,
-    ) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+    ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
         self.dial(address, alpn::SESSION)
     }
 
@@ -203,9 +207,9 @@ impl ClusterListener {
     }
 
     /// What it tells them.
-    pub(crate) fn belongs(&self) -> Option<Belongs> {
+    pub(crate) fn belongs(&self) -> Option<JoinedServer> {
         let me = self.me();
-        Some(Belongs {
+        Some(JoinedServer {
             cluster: self.cluster,
             pin: me.root_pin()?.0,
             address: self.links.address.clone(),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use prism_pki::{NotTrusted, Peer, Role, Trust};
+use prism_pki::{NotTrusted, Peer, Role, TrustStore};
 use tokio_util::sync::CancellationToken;
 
 /// How many came and how many were refused, by reason.
@@ -18,7 +18,7 @@ pub struct Counts {
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct ConnectionTable {
     connections: HashMap<u64, (Peer, CancellationToken, Instant)>,
     refused: BTreeMap<&'static str, u64>,
 }
@@ -26,7 +26,7 @@ struct Book {
 /// The members that are connected.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    book: Mutex<Book>,
+    book: Mutex<ConnectionTable>,
     next: AtomicU64,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Connection {
 }
 
 impl Connections {
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn book(&self) -> MutexGuard<'_, ConnectionTable> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -61,7 +61,7 @@ impl Connections {
     pub(crate) fn enter(
         self: &Arc<Self>,
         peer: Peer,
-        trust: &Trust,
+        trust: &TrustStore,
     ) -> Result<Connection, NotTrusted> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let leave = CancellationToken::new();
@@ -96,9 +96,9 @@ impl Connections {
     }
 
     /// Sends those away who are not let in any more.
-    pub(crate) fn judge_again(&self, trust: &Trust) {
+    pub(crate) fn judge_again(&self, trust: &TrustStore) {
         let mut book = self.book();
-        let Book {
+        let ConnectionTable {
             connections,
             refused,
         } = &mut *book;

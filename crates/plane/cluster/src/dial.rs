@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use prism_pki::{
-    IdentityError, Issued, Issuer, JoinToken, Key, NotTrusted, Peer, Pin, Role, Root, Trust,
-    connect, connect_pinned, life_of,
+    IdentityError, IssuedCert, Issuer, JoinToken, Key, NotTrusted, Peer, Pin, Role, Root,
+    TrustStore, connect, connect_pinned, life_of,
 };
 use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
@@ -19,16 +19,17 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::exchange::{
-    self, Answer, AsServer, Ask, AskByVault, Directions, Given, GivenByVault, PATIENCE, WhoLeads,
+    self, AsServer, AskByVault, GivenByVault, JoinGrant, JoinRequest, JoinResponse, PATIENCE,
+    ServerDirectory, WhoLeads,
 };
-use crate::{Authority, MemberError, Membership, Vaulted, alpn};
+use crate::{Authority, MemberError, Membership, VaultMembership, alpn};
 
 /// How often one is sent on to another server.
 const HOPS: usize = 4;
 
 /// Who wants to join.
 #[derive(Clone, Debug)]
-pub struct Joining {
+pub struct JoiningNode {
     /// The node.
     pub node: NodeId,
     /// Its name.
@@ -47,7 +48,7 @@ const UNACKNOWLEDGED_MS: u32 = 7_000;
 
 /// A connection for a session.
 #[derive(Debug)]
-pub struct Dialled {
+pub struct DialedSession {
     /// It.
     pub stream: TlsStream<TcpStream>,
     /// Which server is at the other end.
@@ -169,12 +170,12 @@ async fn led(from: SocketAddr, to: &str) -> Result<SocketAddr, MemberError> {
 }
 
 /// What was given, if it is of this key.
-fn issued(address: SocketAddr, key: &Key, given: &Given) -> Result<Issued, MemberError> {
+fn issued(address: SocketAddr, key: &Key, given: &JoinGrant) -> Result<IssuedCert, MemberError> {
     let leaf = given.chain.first().ok_or(MemberError::Protocol {
         address,
         what: "no certificate",
     })?;
-    Ok(Issued {
+    Ok(IssuedCert {
         life: life_of(key, leaf)?,
         chain: given.chain.clone(),
     })
@@ -188,7 +189,7 @@ fn issued(address: SocketAddr, key: &Key, given: &Given) -> Result<Issued, Membe
 pub fn join<'a>(
     address: SocketAddr,
     token: &'a JoinToken,
-    who: &'a Joining,
+    who: &'a JoiningNode,
     key: Key,
 ) -> BoxFuture<'a, Result<Membership, MemberError>> {
     Box::pin(async move {
@@ -208,7 +209,7 @@ pub fn join<'a>(
                     address: address.clone(),
                 })
             });
-            let question = Ask {
+            let question = JoinRequest {
                 token: token.id,
                 secret: token.secret.expose(),
                 node: who.node,
@@ -227,13 +228,17 @@ pub fn join<'a>(
                 false => ask(address, &mut stream, &question).await?,
             };
             match answer {
-                Answer::ByVault(given) if by_vault => return vaulted(address, who, key, *given),
-                Answer::Given(given) if !by_vault => {
+                JoinResponse::ByVault(given) if by_vault => {
+                    return vaulted(address, who, key, *given);
+                }
+                JoinResponse::Given(given) if !by_vault => {
                     return member(address, who, key, issuer, *given);
                 }
-                Answer::Given(_) | Answer::ByVault(_) => return Err(other_role(address)),
-                Answer::No(why) => return Err(why.into()),
-                Answer::Elsewhere(leader) => address = led(address, &leader).await?,
+                JoinResponse::Given(_) | JoinResponse::ByVault(_) => {
+                    return Err(other_role(address));
+                }
+                JoinResponse::No(why) => return Err(why.into()),
+                JoinResponse::Elsewhere(leader) => address = led(address, &leader).await?,
             }
         }
         Err(undecided())
@@ -248,10 +253,10 @@ fn undecided() -> MemberError {
 /// The member that one has become.
 fn member(
     address: SocketAddr,
-    who: &Joining,
+    who: &JoiningNode,
     key: Key,
     issuer: Key,
-    given: Given,
+    given: JoinGrant,
 ) -> Result<Membership, MemberError> {
     let issued = issued(address, &key, &given)?;
     let authority = match (given.server, &who.server) {
@@ -294,7 +299,7 @@ fn other_role(address: SocketAddr) -> MemberError {
 /// The server that one has become in a cluster whose certificates Vault signs.
 fn vaulted(
     address: SocketAddr,
-    who: &Joining,
+    who: &JoiningNode,
     key: Key,
     answer: GivenByVault,
 ) -> Result<Membership, MemberError> {
@@ -313,13 +318,13 @@ fn vaulted(
         life: issued.life,
         roots: given.roots,
         authority: None,
-        vault: Some(Vaulted { number, secret }),
+        vault: Some(VaultMembership { number, secret }),
     };
     me.take_signed(issued);
     Ok(me)
 }
 
-fn mutual(me: &Membership, trust: Arc<Trust>) -> Result<ClientConfig, IdentityError> {
+fn mutual(me: &Membership, trust: Arc<TrustStore>) -> Result<ClientConfig, IdentityError> {
     connect(
         trust,
         &[Role::Server],
@@ -344,8 +349,8 @@ fn note_mistrust(why: &NotTrusted) {
 pub fn dial_session(
     address: SocketAddr,
     me: &Membership,
-    trust: Arc<Trust>,
-) -> BoxFuture<'_, Result<Dialled, MemberError>> {
+    trust: Arc<TrustStore>,
+) -> BoxFuture<'_, Result<DialedSession, MemberError>> {
     Box::pin(async move {
         let dialled = dial(address, me, trust, alpn::SESSION).await?;
         let _silence_ends_it_later =
@@ -358,9 +363,9 @@ pub fn dial_session(
 pub(crate) fn dial<'a>(
     address: SocketAddr,
     me: &'a Membership,
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     protocol: &'static [u8],
-) -> BoxFuture<'a, Result<Dialled, MemberError>> {
+) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
     Box::pin(async move {
         let stream = reach(address, mutual(me, trust.clone())?, protocol).await?;
         let shown = stream.get_ref().1.peer_certificates();
@@ -374,7 +379,7 @@ pub(crate) fn dial<'a>(
             why,
             has_unknown_root: false,
         })?;
-        Ok(Dialled {
+        Ok(DialedSession {
             stream,
             peer,
             address,
@@ -390,8 +395,8 @@ pub(crate) fn dial<'a>(
 pub fn who_leads(
     address: SocketAddr,
     me: &Membership,
-    trust: Arc<Trust>,
-) -> BoxFuture<'_, Result<Directions, MemberError>> {
+    trust: Arc<TrustStore>,
+) -> BoxFuture<'_, Result<ServerDirectory, MemberError>> {
     Box::pin(async move {
         let mut dialled = dial(address, me, trust, alpn::WHERE).await?;
         let question = WhoLeads {
@@ -403,9 +408,9 @@ pub fn who_leads(
 }
 
 pub(crate) async fn ask_directions(
-    dialled: &mut Dialled,
+    dialled: &mut DialedSession,
     question: WhoLeads,
-) -> Result<Directions, MemberError> {
+) -> Result<ServerDirectory, MemberError> {
     ask(dialled.address, &mut dialled.stream, &question).await
 }
 
@@ -417,7 +422,7 @@ pub(crate) async fn ask_directions(
 pub fn renew(
     address: SocketAddr,
     me: &mut Membership,
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
 ) -> BoxFuture<'_, Result<(), MemberError>> {
     Box::pin(async move {
         let mut address = address;
@@ -429,16 +434,16 @@ pub fn renew(
             };
             let mut stream = reach(address, mutual(me, trust.clone())?, protocol).await?;
             match ask(address, &mut stream, &me.key.request()?).await? {
-                Answer::Given(given) => {
+                JoinResponse::Given(given) => {
                     let issued = issued(address, &me.key, &given)?;
                     trust.set_roots(&given.roots)?;
                     me.renewed(issued);
                     me.roots = given.roots;
                     return Ok(());
                 }
-                Answer::ByVault(_) => return Err(other_role(address)),
-                Answer::No(why) => return Err(why.into()),
-                Answer::Elsewhere(leader) => address = led(address, &leader).await?,
+                JoinResponse::ByVault(_) => return Err(other_role(address)),
+                JoinResponse::No(why) => return Err(why.into()),
+                JoinResponse::Elsewhere(leader) => address = led(address, &leader).await?,
             }
         }
         Err(undecided())

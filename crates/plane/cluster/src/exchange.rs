@@ -17,7 +17,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What a new node asks.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct JoinRequest {
     pub(crate) token: TokenId,
     pub(crate) secret: [u8; 32],
     pub(crate) node: NodeId,
@@ -80,7 +80,7 @@ pub struct ServerToken {
 
 /// Who leads, as far as a server knows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Leads {
+pub enum LeaderHint {
     /// The one that was asked.
     Me,
     /// Another, to which members come at this address.
@@ -91,16 +91,16 @@ pub enum Leads {
 
 /// Where the servers of a cluster are, as one of them knows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Directions {
+pub struct ServerDirectory {
     /// Who leads.
-    pub leads: Leads,
+    pub leads: LeaderHint,
     /// All servers, `HOST:PORT`.
     pub servers: Vec<String>,
 }
 
 /// What it is given.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Given {
+pub(crate) struct JoinGrant {
     pub(crate) cluster: ClusterId,
     /// Its certificate and those above it up to its issuer's, DER.
     pub(crate) chain: Vec<Vec<u8>>,
@@ -113,7 +113,7 @@ pub(crate) struct Given {
 /// What a new server asks that has its certificates from Vault.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AskByVault {
-    pub(crate) ask: Ask,
+    pub(crate) ask: JoinRequest,
     /// Whether it takes the cluster's state to be in an etcd.
     pub(crate) on_etcd: bool,
 }
@@ -121,7 +121,7 @@ pub(crate) struct AskByVault {
 /// What it is given.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GivenByVault {
-    pub(crate) given: Given,
+    pub(crate) given: JoinGrant,
     /// Its number in the configuration of the store.
     pub(crate) number: u64,
     /// What servers seal for each other follows from it.
@@ -138,8 +138,8 @@ impl std::fmt::Debug for GivenByVault {
 
 /// An answer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
-    Given(Box<Given>),
+pub(crate) enum JoinResponse {
+    Given(Box<JoinGrant>),
     No(Rejection),
     /// Ask the server at this address, which leads.
     Elsewhere(String),
@@ -200,15 +200,15 @@ pub async fn check_messages(bytes: &[u8]) -> String {
         receive::<_, T>(&mut bytes).await.map(|_| name.to_owned())
     }
     let all = [
-        one::<Ask>(bytes, "join").await,
+        one::<JoinRequest>(bytes, "join").await,
         one::<AskByVault>(bytes, "join by Vault").await,
         one::<WhoLeads>(bytes, "where").await,
         one::<Vec<u8>>(bytes, "request").await,
         one::<crate::rotation::AskRoot>(bytes, "root").await,
         one::<Option<crate::rotation::GivenRoot>>(bytes, "given root").await,
-        one::<Answer>(bytes, "answer").await,
-        one::<Directions>(bytes, "directions").await,
-        one::<crate::bootstrap::Said>(bytes, "cohort").await,
+        one::<JoinResponse>(bytes, "answer").await,
+        one::<ServerDirectory>(bytes, "directions").await,
+        one::<crate::bootstrap::BootstrapStatus>(bytes, "cohort").await,
     ];
     let said = all.map(|read| read.unwrap_or_else(|why| why.to_string()));
     said.join("; ")

@@ -39,16 +39,16 @@ mod vault_root;
 
 pub use accept::{UNKNOWN, serve};
 pub use authority::Authority;
-pub use cluster_listener::{ClusterListener, Hook, Links, Stream, unix_now};
+pub use cluster_listener::{ClusterListener, ListenerDeps, Stream, StreamHandler, unix_now};
 pub use connections::Counts;
-pub use dial::{Dialled, Joining, dial_session, join, probe, renew, who_leads};
+pub use dial::{DialedSession, JoiningNode, dial_session, join, probe, renew, who_leads};
 pub use error::MemberError;
-pub use exchange::{Directions, Leads, ServerToken, check_messages};
+pub use exchange::{LeaderHint, ServerDirectory, ServerToken, check_messages};
 pub use membership::Membership;
 pub use private_file::replace_private;
 pub use revocable_connection::RevocableConnection;
 pub use server_addresses::note_token;
-pub use vault::Vaulted;
+pub use vault::VaultMembership;
 
 /// Protocol names, as in TLS.
 pub(crate) mod alpn {

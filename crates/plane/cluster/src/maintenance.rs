@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_control::{Control, LeaderState};
-use prism_pki::{Denied, Fingerprint};
+use prism_pki::{DenyList, Fingerprint};
 use prism_state::{DenyTarget, ServerRecord, State};
 use prism_store::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -22,8 +22,8 @@ const SELDOM: Duration = Duration::from_secs(3600);
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Whom a state keeps out, where the servers are, and which were taken out.
-fn kept_out(state: &State) -> (Denied, Vec<ServerRecord>, Vec<ServerRecord>) {
-    let mut denied = Denied::default();
+fn kept_out(state: &State) -> (DenyList, Vec<ServerRecord>, Vec<ServerRecord>) {
+    let mut denied = DenyList::default();
     for record in state.denied() {
         match record.whom {
             DenyTarget::Node(id) => denied.nodes.insert(id),

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use prism_pki::{ClusterId, Issued, Issuer, Key, Lifetime, Role, Root, Trust, life_of};
+use prism_pki::{ClusterId, IssuedCert, Issuer, Key, Lifetime, Role, Root, TrustStore, life_of};
 use prism_runtime::sealed;
 use prism_types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::{Authority, MemberError, Vaulted};
+use crate::{Authority, MemberError, VaultMembership};
 
 /// Its file, in the data directory.
 const FILE: &str = "identity.json";
@@ -39,13 +39,13 @@ pub struct Membership {
     /// What it signs with, if it is a server.
     pub authority: Option<Authority>,
     /// If it is a server of a cluster whose certificates Vault signs; then there is no authority here.
-    pub vault: Option<Vaulted>,
+    pub vault: Option<VaultMembership>,
 }
 
 /// As it is written.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Kept {
+struct MembershipFile {
     version: u32,
     cluster: ClusterId,
     node: NodeId,
@@ -171,8 +171,8 @@ impl Membership {
     ///
     /// # Errors
     /// When a root is no certificate.
-    pub fn trust(&self) -> Result<Arc<Trust>, MemberError> {
-        Ok(Arc::new(Trust::new(self.cluster, &self.roots)?))
+    pub fn trust(&self) -> Result<Arc<TrustStore>, MemberError> {
+        Ok(Arc::new(TrustStore::new(self.cluster, &self.roots)?))
     }
 
     /// A new certificate from this server's own issuer, if it is a server.
@@ -190,7 +190,7 @@ impl Membership {
     }
 
     /// Takes a new certificate.
-    pub(crate) fn renewed(&mut self, issued: Issued) {
+    pub(crate) fn renewed(&mut self, issued: IssuedCert) {
         self.chain = issued.chain;
         self.life = issued.life;
     }
@@ -221,7 +221,7 @@ impl Membership {
     }
 
     fn write(&self, dir: &Path) -> io::Result<()> {
-        let kept = Kept {
+        let kept = MembershipFile {
             version: VERSION,
             cluster: self.cluster,
             node: self.node,
@@ -263,7 +263,7 @@ fn read(path: &Path, sealed: &[u8]) -> io::Result<Membership> {
         );
         return Err(io::Error::new(io::ErrorKind::Unsupported, what));
     }
-    let kept: Kept = serde_json::from_slice(json).map_err(|e| wrong(path, e))?;
+    let kept: MembershipFile = serde_json::from_slice(json).map_err(|e| wrong(path, e))?;
     let chain = all_bytes(path, &kept.chain)?;
     let key = Key::from_pem(&kept.key).map_err(|e| wrong(path, e))?;
     let leaf = chain
@@ -294,10 +294,10 @@ fn read(path: &Path, sealed: &[u8]) -> io::Result<Membership> {
     })
 }
 
-fn vaulted(path: &Path, kept: &KeptVault) -> io::Result<Vaulted> {
+fn vaulted(path: &Path, kept: &KeptVault) -> io::Result<VaultMembership> {
     let secret = BASE64.decode(&kept.secret).ok();
     let secret = secret.and_then(|bytes| bytes.try_into().ok());
-    Ok(Vaulted {
+    Ok(VaultMembership {
         number: kept.number,
         secret: secret.ok_or_else(|| wrong(path, "the servers' shared secret is invalid"))?,
     })

@@ -5,18 +5,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use prism_pki::Trust;
+use prism_pki::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::{ClusterListener, Dialled};
+use crate::{ClusterListener, DialedSession};
 
 /// See the module.
 #[derive(Debug)]
-pub struct RevocableConnection(Dialled, Arc<Trust>);
+pub struct RevocableConnection(DialedSession, Arc<TrustStore>);
 
 impl ClusterListener {
     /// For a connection that lasts, and over which the state is sent.
-    pub fn judged(&self, dialled: Dialled) -> RevocableConnection {
+    pub fn judged(&self, dialled: DialedSession) -> RevocableConnection {
         RevocableConnection(dialled, self.trust.clone())
     }
 }

@@ -46,7 +46,7 @@ impl std::fmt::Debug for GivenRoot {
 
 /// What is seen of the change of the root.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct RotationWatch {
     /// As the cluster says.
     pub(crate) record: Option<RotationRecord>,
     /// Since when its last step is known here.
@@ -63,7 +63,7 @@ pub(crate) struct Watch {
 
 /// How a server stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Standing {
+struct RotationStatus {
     /// The root above its issuer.
     root: Pin,
     /// Roots whose keys it has.
@@ -76,7 +76,7 @@ struct Standing {
 
 /// What is to be done next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Todo {
+enum RotationStep {
     Nothing,
     /// Another server has the key of this root.
     Fetch(Pin),
@@ -88,27 +88,29 @@ enum Todo {
     LeftBehind,
 }
 
-fn todo(me: &Standing, rotation: &RotationRecord) -> Todo {
+fn todo(me: &RotationStatus, rotation: &RotationRecord) -> RotationStep {
     let (old, new) = (Pin(rotation.old.pin), Pin(rotation.new.pin));
     let has = |pin: &Pin| me.keys.contains(pin);
     match rotation.ended {
-        None if !has(&new) => Todo::Fetch(new),
-        None if !has(&old) => Todo::Fetch(old),
+        None if !has(&new) => RotationStep::Fetch(new),
+        None if !has(&old) => RotationStep::Fetch(old),
         None if me.root != new || !me.both || me.trusted != BTreeSet::from([old, new]) => {
-            Todo::TakeOver
+            RotationStep::TakeOver
         }
-        None => Todo::Nothing,
-        Some(_) if me.root != new && has(&new) && has(&old) => Todo::TakeOver,
-        Some(_) if me.root != new => Todo::LeftBehind,
-        Some(_) if me.both || has(&old) || me.trusted != BTreeSet::from([new]) => Todo::Forget,
-        Some(_) => Todo::Nothing,
+        None => RotationStep::Nothing,
+        Some(_) if me.root != new && has(&new) && has(&old) => RotationStep::TakeOver,
+        Some(_) if me.root != new => RotationStep::LeftBehind,
+        Some(_) if me.both || has(&old) || me.trusted != BTreeSet::from([new]) => {
+            RotationStep::Forget
+        }
+        Some(_) => RotationStep::Nothing,
     }
 }
 
-fn standing(me: &Membership) -> Option<Standing> {
+fn standing(me: &Membership) -> Option<RotationStatus> {
     let authority = me.authority.as_ref()?;
     let keys = authority.root_key.iter().chain(&authority.others);
-    Some(Standing {
+    Some(RotationStatus {
         root: pins_in(std::slice::from_ref(&authority.root)).ok()?.pop()?,
         keys: keys.map(Root::pin).collect(),
         both: authority.also.is_some(),
@@ -171,16 +173,19 @@ impl ClusterListener {
         }
         // A few steps at most, then it is looked at again.
         for _ in 0..4 {
-            let next = standing(&self.me()).map_or(Todo::Nothing, |me| todo(&me, &rotation));
+            let next =
+                standing(&self.me()).map_or(RotationStep::Nothing, |me| todo(&me, &rotation));
             let done = match next {
-                Todo::Nothing => break,
-                Todo::LeftBehind => {
+                RotationStep::Nothing => break,
+                RotationStep::LeftBehind => {
                     self.left_behind();
                     break;
                 }
-                Todo::Fetch(pin) => self.fetch_root(pin, dir).await,
-                Todo::TakeOver => self.changed(dir, |me| me.take_over(&rotation, unix_now())),
-                Todo::Forget => self.changed(dir, |me| me.forget(&rotation, unix_now())),
+                RotationStep::Fetch(pin) => self.fetch_root(pin, dir).await,
+                RotationStep::TakeOver => {
+                    self.changed(dir, |me| me.take_over(&rotation, unix_now()))
+                }
+                RotationStep::Forget => self.changed(dir, |me| me.forget(&rotation, unix_now())),
             };
             match done {
                 Ok(()) => tracing::info!(step = ?next, "root CA rotation step completed"),
@@ -203,7 +208,7 @@ impl ClusterListener {
         self.me().sealing_secrets()
     }
 
-    pub(crate) fn watch(&self) -> std::sync::MutexGuard<'_, Watch> {
+    pub(crate) fn watch(&self) -> std::sync::MutexGuard<'_, RotationWatch> {
         self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -312,7 +317,9 @@ impl ClusterListener {
         let me = self.me().node;
         let moved = match self.is_vaulted() {
             true => self.is_beneath_new(rotation),
-            false => standing(&self.me()).is_some_and(|s| todo(&s, rotation) == Todo::Nothing),
+            false => {
+                standing(&self.me()).is_some_and(|s| todo(&s, rotation) == RotationStep::Nothing)
+            }
         };
         let Some(control) = leader else {
             if moved
@@ -438,8 +445,8 @@ impl ClusterListener {
         let record = self.watch().record.clone();
         let behind = record.is_some_and(|rotation| {
             let standing = standing(&self.me());
-            let next = standing.map_or(Todo::Nothing, |me| todo(&me, &rotation));
-            !matches!(next, Todo::Nothing | Todo::Forget)
+            let next = standing.map_or(RotationStep::Nothing, |me| todo(&me, &rotation));
+            !matches!(next, RotationStep::Nothing | RotationStep::Forget)
         });
         if behind && self.watch().left_behind {
             return Err(Rejection::new(
@@ -520,9 +527,9 @@ mod tests {
         }
     }
 
-    fn me(root: u8, keys: &[u8], both: bool, trusted: &[u8]) -> Standing {
+    fn me(root: u8, keys: &[u8], both: bool, trusted: &[u8]) -> RotationStatus {
         let pins = |all: &[u8]| all.iter().map(|n| Pin([*n; 32])).collect::<Vec<_>>();
-        Standing {
+        RotationStatus {
             root: Pin([root; 32]),
             keys: pins(keys),
             both,
@@ -532,27 +539,35 @@ mod tests {
 
     #[test]
     fn each_standing_has_one_next_step_and_the_last_has_none() {
-        let fetch = |n: u8| Todo::Fetch(Pin([n; 32]));
+        let fetch = |n: u8| RotationStep::Fetch(Pin([n; 32]));
         let table = [
             // Under way: 1 to 2.
             (me(1, &[1], false, &[1]), false, fetch(2)),
-            (me(1, &[1, 2], false, &[1]), false, Todo::TakeOver),
-            (me(2, &[2, 1], true, &[1, 2]), false, Todo::Nothing),
+            (me(1, &[1, 2], false, &[1]), false, RotationStep::TakeOver),
+            (me(2, &[2, 1], true, &[1, 2]), false, RotationStep::Nothing),
             // It joined in between.
             (me(2, &[2], false, &[1, 2]), false, fetch(1)),
-            (me(2, &[2, 1], false, &[1, 2]), false, Todo::TakeOver),
+            (
+                me(2, &[2, 1], false, &[1, 2]),
+                false,
+                RotationStep::TakeOver,
+            ),
             // The one before was given up for this one.
             (me(3, &[3, 1], true, &[1, 3]), false, fetch(2)),
-            (me(3, &[3, 1, 2], true, &[1, 3]), false, Todo::TakeOver),
+            (
+                me(3, &[3, 1, 2], true, &[1, 3]),
+                false,
+                RotationStep::TakeOver,
+            ),
             // Over.
-            (me(2, &[2, 1], true, &[1, 2]), true, Todo::Forget),
-            (me(2, &[2], false, &[1, 2]), true, Todo::Forget),
-            (me(2, &[2], false, &[2]), true, Todo::Nothing),
+            (me(2, &[2, 1], true, &[1, 2]), true, RotationStep::Forget),
+            (me(2, &[2], false, &[1, 2]), true, RotationStep::Forget),
+            (me(2, &[2], false, &[2]), true, RotationStep::Nothing),
             // The key of the next root is there before its change has begun: it stays.
-            (me(2, &[2, 3], false, &[2]), true, Todo::Nothing),
-            (me(2, &[2, 1, 3], true, &[1, 2]), true, Todo::Forget),
-            (me(1, &[1, 2], false, &[1]), true, Todo::TakeOver),
-            (me(1, &[1], false, &[1]), true, Todo::LeftBehind),
+            (me(2, &[2, 3], false, &[2]), true, RotationStep::Nothing),
+            (me(2, &[2, 1, 3], true, &[1, 2]), true, RotationStep::Forget),
+            (me(1, &[1, 2], false, &[1]), true, RotationStep::TakeOver),
+            (me(1, &[1], false, &[1]), true, RotationStep::LeftBehind),
         ];
         for (standing, ended, wanted) in table {
             let found = todo(&standing, &record(1, 2, ended));
@@ -582,7 +597,8 @@ mod tests {
         };
         let is_good = |me: &Membership, root: &RootRecord| {
             let trust =
-                prism_pki::Trust::new(cluster, std::slice::from_ref(&root.certificate)).unwrap();
+                prism_pki::TrustStore::new(cluster, std::slice::from_ref(&root.certificate))
+                    .unwrap();
             let chain: Vec<_> = me.chain.iter().map(|c| c.clone().into()).collect();
             trust.is_beneath(&root.certificate, &chain, now)
         };
@@ -590,18 +606,30 @@ mod tests {
         me.authority.as_mut().unwrap().others.push(next);
         me.save(dir.path()).unwrap();
         let mut me = again();
-        assert_eq!(todo(&standing(&me).unwrap(), &rotation), Todo::TakeOver);
+        assert_eq!(
+            todo(&standing(&me).unwrap(), &rotation),
+            RotationStep::TakeOver
+        );
         me.take_over(&rotation, now).unwrap();
         me.save(dir.path()).unwrap();
         let mut me = again();
-        assert_eq!(todo(&standing(&me).unwrap(), &rotation), Todo::Nothing);
+        assert_eq!(
+            todo(&standing(&me).unwrap(), &rotation),
+            RotationStep::Nothing
+        );
         assert!(is_good(&me, &rotation.old) && is_good(&me, &rotation.new));
         rotation.ended = Some(TimeMs(1));
-        assert_eq!(todo(&standing(&me).unwrap(), &rotation), Todo::Forget);
+        assert_eq!(
+            todo(&standing(&me).unwrap(), &rotation),
+            RotationStep::Forget
+        );
         me.forget(&rotation, now).unwrap();
         me.save(dir.path()).unwrap();
         let me = again();
-        assert_eq!(todo(&standing(&me).unwrap(), &rotation), Todo::Nothing);
+        assert_eq!(
+            todo(&standing(&me).unwrap(), &rotation),
+            RotationStep::Nothing
+        );
         assert!(!is_good(&me, &rotation.old) && is_good(&me, &rotation.new));
         assert!(me.authority.unwrap().others.is_empty());
     }

@@ -11,7 +11,7 @@ use prism_store::BoxFuture;
 use prism_types::{NodeId, Outcome, Rejection};
 use tokio::task::JoinSet;
 
-use crate::exchange::{Directions, Leads, ServerToken, WhoLeads};
+use crate::exchange::{LeaderHint, ServerDirectory, ServerToken, WhoLeads};
 use crate::{ClusterListener, MemberError, alpn};
 
 /// So long it is tried who answers at a new address.
@@ -19,10 +19,10 @@ const ASKING: Duration = Duration::from_secs(1);
 
 /// What a server knows of where it and the others are.
 #[derive(Debug)]
-pub(crate) struct ServerAddresses(Mutex<Known>);
+pub(crate) struct ServerAddresses(Mutex<KnownAddresses>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct KnownAddresses {
     /// Of all servers, by the state.
     addresses: Vec<String>,
     /// When one was among them that was not before.
@@ -37,13 +37,13 @@ struct Known {
 impl ServerAddresses {
     /// Of a server at this address that knows no other yet.
     pub(crate) fn new(address: &str) -> Self {
-        Self(Mutex::new(Known {
+        Self(Mutex::new(KnownAddresses {
             addresses: vec![address.to_owned()],
-            ..Known::default()
+            ..KnownAddresses::default()
         }))
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, KnownAddresses> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -137,7 +137,7 @@ impl ClusterListener {
                 {
                     known = said.servers;
                     // The others may be behind.
-                    if said.leads == Leads::Me {
+                    if said.leads == LeaderHint::Me {
                         break;
                     }
                 }
@@ -159,7 +159,7 @@ impl ClusterListener {
     fn ask_each(
         self: &Arc<Self>,
         servers: Vec<String>,
-    ) -> JoinSet<Option<(String, NodeId, Directions)>> {
+    ) -> JoinSet<Option<(String, NodeId, ServerDirectory)>> {
         let ask = |address: String| {
             let this = self.clone();
             let answer = async move {
@@ -184,7 +184,7 @@ impl ClusterListener {
         &'a self,
         address: &'a str,
         token: Option<ServerToken>,
-    ) -> BoxFuture<'a, Result<Directions, MemberError>> {
+    ) -> BoxFuture<'a, Result<ServerDirectory, MemberError>> {
         Box::pin(async move {
             let mut dialled = self.dial(address, alpn::WHERE).await?;
             self.server_addresses
@@ -240,7 +240,7 @@ impl ClusterListener {
     }
 
     /// Who leads; a server that says where it is now is found there from now on.
-    pub(crate) async fn directions(&self, peer: &Peer, mut asked: WhoLeads) -> Directions {
+    pub(crate) async fn directions(&self, peer: &Peer, mut asked: WhoLeads) -> ServerDirectory {
         let seat = self.links.seats.now();
         let mut again = false;
         if peer.holder.id == self.me().node {
@@ -273,13 +273,13 @@ impl ClusterListener {
         }
         let leads = match seat {
             // Whoever leads next is to be told, and would not be if this one said that it leads.
-            LeaderState::Here(_) if again => Leads::Nobody,
-            LeaderState::Here(_) => Leads::Me,
-            LeaderState::There(address) => Leads::Other(address),
-            LeaderState::Nowhere => Leads::Nobody,
+            LeaderState::Here(_) if again => LeaderHint::Nobody,
+            LeaderState::Here(_) => LeaderHint::Me,
+            LeaderState::There(address) => LeaderHint::Other(address),
+            LeaderState::Nowhere => LeaderHint::Nobody,
         };
         let servers = self.server_addresses.known().addresses.clone();
-        Directions { leads, servers }
+        ServerDirectory { leads, servers }
     }
 
     /// Servers, as far as this one knows, but for itself.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, PoisonError};
 
 use prism_pki::{
-    IdentityError, NotTrusted, Role, Trust, accept, accept_returning, accept_strangers,
+    IdentityError, NotTrusted, Role, TrustStore, accept, accept_returning, accept_strangers,
 };
 use rustls::ServerConfig;
 
@@ -12,7 +12,7 @@ use crate::{ClusterListener, MemberError, Membership, alpn};
 
 /// What a connection may be for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum TlsPurpose {
     Join,
     JoinEtcd,
     JoinVault,
@@ -26,7 +26,7 @@ pub(crate) enum Purpose {
     Cohort,
 }
 
-impl Purpose {
+impl TlsPurpose {
     const ALL: [(Self, &[u8]); 11] = [
         (Self::Return, alpn::RETURN),
         (Self::Where, alpn::WHERE),
@@ -59,7 +59,7 @@ pub(crate) struct ServerTlsConfigs {
 
 pub(crate) fn tls_configs(
     me: &Membership,
-    trust: &Arc<Trust>,
+    trust: &Arc<TrustStore>,
     connections: &Arc<Connections>,
 ) -> Result<ServerTlsConfigs, MemberError> {
     let refused = || {
@@ -108,26 +108,26 @@ pub(crate) fn tls_configs(
 
 impl ClusterListener {
     /// How it shows itself to those who come for this, if it does.
-    pub(crate) fn face(&self, purpose: Purpose) -> Option<Arc<ServerConfig>> {
+    pub(crate) fn face(&self, purpose: TlsPurpose) -> Option<Arc<ServerConfig>> {
         let tls_configs = self
             .tls_configs
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         Some(match purpose {
-            Purpose::Cohort => {
+            TlsPurpose::Cohort => {
                 let cohort = self.cohort.lock().unwrap_or_else(PoisonError::into_inner);
                 return cohort.clone();
             }
-            Purpose::Join => tls_configs.join[0].clone(),
-            Purpose::JoinEtcd => tls_configs.join[1].clone(),
-            Purpose::JoinVault => tls_configs.join[2].clone(),
-            Purpose::Renew => tls_configs.members[0].clone(),
-            Purpose::Return => tls_configs.returning.clone(),
-            Purpose::Session => tls_configs.members[1].clone(),
-            Purpose::Where => tls_configs.members[2].clone(),
-            Purpose::Raft => tls_configs.servers[0].clone(),
-            Purpose::Api => tls_configs.servers[1].clone(),
-            Purpose::Root => tls_configs.servers[2].clone(),
+            TlsPurpose::Join => tls_configs.join[0].clone(),
+            TlsPurpose::JoinEtcd => tls_configs.join[1].clone(),
+            TlsPurpose::JoinVault => tls_configs.join[2].clone(),
+            TlsPurpose::Renew => tls_configs.members[0].clone(),
+            TlsPurpose::Return => tls_configs.returning.clone(),
+            TlsPurpose::Session => tls_configs.members[1].clone(),
+            TlsPurpose::Where => tls_configs.members[2].clone(),
+            TlsPurpose::Raft => tls_configs.servers[0].clone(),
+            TlsPurpose::Api => tls_configs.servers[1].clone(),
+            TlsPurpose::Root => tls_configs.servers[2].clone(),
         })
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use prism_control::Control;
 use prism_pki::{
-    ClusterId, Holder, IdentityError, Issued, Key, NotAsAsked, NotTrusted, Pin, Role, Wanted,
-    again_in, check_authority, renew_at, requested,
+    CertSubject, ClusterId, ExpectedCert, IdentityError, IssuedCert, Key, NotAsAsked, NotTrusted,
+    Pin, Role, again_in, check_authority, renew_at, requested,
 };
 use prism_state::{Command, Join};
 use prism_store::BoxFuture;
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::refusal;
 use crate::cluster_listener::{ClusterListener, unix_now};
-use crate::exchange::{Given, GivenByVault};
+use crate::exchange::{GivenByVault, JoinGrant};
 use crate::{MemberError, Membership};
 
 /// For how long a certificate is asked: a day.
@@ -26,16 +26,16 @@ const LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// What a server keeps whose cluster has its certificates from Vault.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Vaulted {
+pub struct VaultMembership {
     /// The server's number in the configuration of the store.
     pub number: u64,
     /// What servers seal for each other is sealed with what follows from it; every server has it.
     pub secret: [u8; 32],
 }
 
-impl std::fmt::Debug for Vaulted {
+impl std::fmt::Debug for VaultMembership {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Vaulted")
+        f.debug_struct("VaultMembership")
             .field("number", &self.number)
             .finish_non_exhaustive()
     }
@@ -43,7 +43,7 @@ impl std::fmt::Debug for Vaulted {
 
 /// What a node that asks to join takes the cluster to stand on.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Beneath {
+pub(crate) struct ClusterBackends {
     /// An etcd keeps its state.
     pub(crate) on_etcd: bool,
     /// Vault signs for it.
@@ -109,10 +109,10 @@ fn no_vault() -> Rejection {
 /// Has Vault sign for a member. Without roots what has signed is taken for the root, if it is an authority.
 async fn signed(
     vault: &Vault,
-    holder: Holder,
+    holder: CertSubject,
     request: &[u8],
     roots: &[Vec<u8>],
-) -> Result<Issued, Rejection> {
+) -> Result<IssuedCert, Rejection> {
     let key = requested(request).map_err(|why| refusal(&why))?;
     let given = vault.sign(&pem(request), &holder.to_string(), LIFE).await;
     let given = given.map_err(|why| not_signed(&why))?;
@@ -126,7 +126,7 @@ async fn signed(
         }
         false => roots,
     };
-    let wanted = Wanted {
+    let wanted = ExpectedCert {
         holder,
         key,
         roots,
@@ -150,7 +150,7 @@ impl Membership {
         Box::pin(async move {
             let key = Key::generate()?;
             let role = Role::Server;
-            let holder = Holder {
+            let holder = CertSubject {
                 cluster,
                 role,
                 id: node,
@@ -170,7 +170,7 @@ impl Membership {
                 life: issued.life,
                 roots: issued.chain.get(1..).unwrap_or_default().to_vec(),
                 authority: None,
-                vault: Some(Vaulted { number: 1, secret }),
+                vault: Some(VaultMembership { number: 1, secret }),
             };
             me.take_signed(issued);
             Ok(me)
@@ -197,8 +197,8 @@ impl Membership {
         })
     }
 
-    fn holder(&self) -> Holder {
-        Holder {
+    fn holder(&self) -> CertSubject {
+        CertSubject {
             cluster: self.cluster,
             role: self.role,
             id: self.node,
@@ -206,7 +206,7 @@ impl Membership {
     }
 
     /// Takes a certificate that Vault has signed. The root above it is the first from now on: it is what join tokens pin.
-    pub(crate) fn take_signed(&mut self, issued: Issued) {
+    pub(crate) fn take_signed(&mut self, issued: IssuedCert) {
         self.life = issued.life;
         let mut chain = issued.chain;
         if let Some(root) = chain.get(1).cloned() {
@@ -270,16 +270,16 @@ impl ClusterListener {
         request: &[u8],
         role: Role,
         id: NodeId,
-    ) -> Result<Option<Given>, Rejection> {
+    ) -> Result<Option<JoinGrant>, Rejection> {
         if !self.is_vaulted() {
             return Ok(None);
         }
         let roots = self.me().roots.clone();
         let cluster = self.cluster;
-        let holder = Holder { cluster, role, id };
+        let holder = CertSubject { cluster, role, id };
         let issued = signed(self.vault()?, holder, request, &roots).await?;
         self.note_given(id, &issued);
-        Ok(Some(Given {
+        Ok(Some(JoinGrant {
             cluster,
             chain: issued.chain,
             roots,
@@ -294,7 +294,7 @@ impl ClusterListener {
         control: &Control,
         join: &Join,
         (request, role): (&[u8], Role),
-    ) -> Result<Option<Given>, Rejection> {
+    ) -> Result<Option<JoinGrant>, Rejection> {
         if !self.is_vaulted() {
             return Ok(None);
         }
@@ -309,7 +309,11 @@ impl ClusterListener {
     }
 
     /// What a new server is given beside its certificate.
-    pub(crate) fn as_vaulted(&self, given: Given, number: u64) -> Result<GivenByVault, Rejection> {
+    pub(crate) fn as_vaulted(
+        &self,
+        given: JoinGrant,
+        number: u64,
+    ) -> Result<GivenByVault, Rejection> {
         let me = self.me();
         let own = me.vault.as_ref().ok_or_else(no_vault)?;
         Ok(GivenByVault {

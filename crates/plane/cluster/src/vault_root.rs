@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use prism_pki::{Issued, Pin, check_authority};
+use prism_pki::{IssuedCert, Pin, check_authority};
 use prism_state::RotationRecord;
 use prism_store::BoxFuture;
 use prism_types::{NodeId, Reason, Rejection};
@@ -86,7 +86,7 @@ impl ClusterListener {
     }
 
     /// Notes who was given a certificate of the new root: it is to come again and show it.
-    pub(crate) fn note_given(&self, id: NodeId, issued: &Issued) {
+    pub(crate) fn note_given(&self, id: NodeId, issued: &IssuedCert) {
         let mut watch = self.watch();
         let new = watch.record.as_ref().filter(|r| r.ended.is_none());
         if new.is_some_and(|r| issued.chain.get(1) == Some(&r.new.certificate)) {

@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_cluster::bootstrap::{Belongs, Kept, Round, Said, Step, Waits, decide};
+use prism_cluster::bootstrap::{
+    BootstrapState, BootstrapStatus, BootstrapStep, JoinedServer, PollRound, WaitingServer, decide,
+};
 use prism_pki::ClusterId;
 use prism_types::{Id, NodeId};
 
-type Decide = fn(&Waits, &Kept, &Round, bool) -> Step;
+type Decide = fn(&WaitingServer, &BootstrapState, &PollRound, bool) -> BootstrapStep;
 
 /// Random numbers that follow from a seed (SplitMix64).
 struct Dice(u64);
@@ -41,18 +43,18 @@ struct Busy {
     asked: BTreeSet<usize>,
     /// Those who have to answer.
     named: BTreeSet<usize>,
-    round: Round,
+    round: PollRound,
     /// Decided and not done yet.
-    step: Option<(Step, Kept)>,
+    step: Option<(BootstrapStep, BootstrapState)>,
     /// Rounds since anything was kept.
     idle: u32,
 }
 
 struct Server {
     id: NodeId,
-    kept: Kept,
+    kept: BootstrapState,
     /// What it tells of that: what was kept before it was told.
-    told: Kept,
+    told: BootstrapState,
     cluster: Option<ClusterId>,
     up: bool,
     busy: Busy,
@@ -111,8 +113,8 @@ impl World {
             let id = NodeId(Id(u128::from(world.dice.next())));
             world.servers.push(Server {
                 id,
-                kept: Kept::default(),
-                told: Kept::default(),
+                kept: BootstrapState::default(),
+                told: BootstrapState::default(),
                 cluster: (slot < survivors).then_some(old),
                 up: !world.dice.one_in(3),
                 busy: Busy::default(),
@@ -137,7 +139,7 @@ impl World {
         server.told = server.kept.clone();
     }
 
-    fn said(&self, slot: usize) -> Option<Said> {
+    fn said(&self, slot: usize) -> Option<BootstrapStatus> {
         let server = &self.servers[slot];
         if !server.up
             || self.frozen.contains(&slot)
@@ -146,18 +148,18 @@ impl World {
             return None;
         }
         Some(match server.cluster {
-            Some(cluster) => Said::Belongs(Belongs {
+            Some(cluster) => BootstrapStatus::Belongs(JoinedServer {
                 cluster,
                 pin: [0; 32],
                 address: slot.to_string(),
             }),
-            None => Said::Waits(Box::new(self.waits(slot))),
+            None => BootstrapStatus::Waits(Box::new(self.waits(slot))),
         })
     }
 
-    fn waits(&self, slot: usize) -> Waits {
+    fn waits(&self, slot: usize) -> WaitingServer {
         let server = &self.servers[slot];
-        Waits {
+        WaitingServer {
             id: server.id,
             boot: server.busy.boot,
             name: format!("s{slot}").parse().unwrap(),
@@ -204,7 +206,7 @@ impl World {
                     .iter()
                     .map(|p| p.parse::<usize>().unwrap()),
             );
-            server.busy.round = Round::default();
+            server.busy.round = PollRound::default();
             server.busy.asked = BTreeSet::from([slot]);
             for other in next {
                 if server.busy.asked.insert(other) {
@@ -234,8 +236,8 @@ impl World {
                 .round
                 .silent
                 .push((other.to_string(), "silent".to_owned())),
-            Some(Said::Belongs(belongs)) => busy.round.belongs.push(belongs),
-            Some(Said::Waits(waits)) => {
+            Some(BootstrapStatus::Belongs(belongs)) => busy.round.belongs.push(belongs),
+            Some(BootstrapStatus::Waits(waits)) => {
                 for name in &waits.told {
                     let name = name.parse().unwrap();
                     busy.named.insert(name);
@@ -271,7 +273,7 @@ impl World {
         self.servers[slot].busy.step = Some((step, next));
     }
 
-    fn carry_out(&mut self, slot: usize, step: &Step, next: Kept) {
+    fn carry_out(&mut self, slot: usize, step: &BootstrapStep, next: BootstrapState) {
         let server = &mut self.servers[slot];
         if next != server.kept {
             server.busy.idle = 0;
@@ -283,7 +285,7 @@ impl World {
             let server = &mut self.servers[slot];
             server.told = server.kept.clone();
         }
-        if let Step::Join(belongs) = step {
+        if let BootstrapStep::Join(belongs) = step {
             let by: usize = belongs.address.parse().unwrap();
             let reached = self.servers[by].up && !self.cut.contains(&(slot, by));
             if reached && self.servers[by].cluster == Some(belongs.cluster) {
@@ -296,7 +298,7 @@ impl World {
         let server = &mut self.servers[slot];
         server.up = false;
         if self.forgets && !server.kept.founds {
-            server.kept = Kept::default();
+            server.kept = BootstrapState::default();
         }
     }
 
@@ -329,7 +331,7 @@ impl World {
                 let server = &mut self.servers[slot];
                 if server.cluster.is_none() && !server.kept.founds && !named {
                     server.id = NodeId(Id(u128::from(self.dice.next())));
-                    server.kept = Kept::default();
+                    server.kept = BootstrapState::default();
                     self.boot(slot);
                 }
             }
@@ -419,7 +421,7 @@ fn found_by(bug: Decide, forgets: bool) -> bool {
 #[test]
 fn planted_faults_are_found() {
     let hasty: Decide = |me, kept, round, stalled| match decide(me, kept, round, stalled) {
-        Step::Promise(p) if p.set.first() == Some(&me.id) => Step::Found,
+        BootstrapStep::Promise(p) if p.set.first() == Some(&me.id) => BootstrapStep::Found,
         other => other,
     };
     assert!(
@@ -441,7 +443,7 @@ fn planted_faults_are_found() {
     };
     assert!(found_by(deaf, false), "does not care who is silent");
     let fickle: Decide = |me, kept, round, stalled| match decide(me, kept, round, stalled) {
-        Step::Wait(_) if kept.promise.is_some() && stalled => Step::Release,
+        BootstrapStep::Wait(_) if kept.promise.is_some() && stalled => BootstrapStep::Release,
         other => other,
     };
     assert!(
@@ -455,44 +457,47 @@ fn planted_faults_are_found() {
 fn strangers_copies_and_other_numbers_hold_everything_up() {
     let server = |n: u64| {
         let name = format!("s{n}").parse().unwrap();
-        let mut waits = Waits::new(NodeId::new(1, u128::from(n)), name, format!("h{n}:1"));
+        let mut waits = WaitingServer::new(NodeId::new(1, u128::from(n)), name, format!("h{n}:1"));
         waits.expect = 2;
         waits.whole = true;
         waits.view = [NodeId::new(1, 1), NodeId::new(1, 2)].into();
         waits
     };
     let (me, other) = (server(1), server(2));
-    let good = Round {
+    let good = PollRound {
         waits: BTreeMap::from([(other.id, other.clone())]),
-        ..Round::default()
+        ..PollRound::default()
     };
-    let kept = Kept::default();
-    assert!(matches!(decide(&me, &kept, &good, false), Step::Promise(_)));
+    let kept = BootstrapState::default();
+    assert!(matches!(
+        decide(&me, &kept, &good, false),
+        BootstrapStep::Promise(_)
+    ));
     let cluster = |n| ClusterId(Id(n));
-    let belongs = |n| Belongs {
+    let belongs = |n| JoinedServer {
         cluster: cluster(n),
         pin: [0; 32],
         address: "h:1".to_owned(),
     };
-    let with = |change: fn(&mut Round)| {
+    let with = |change: fn(&mut PollRound)| {
         let mut round = good.clone();
         change(&mut round);
         decide(&me, &kept, &round, true)
     };
     assert!(matches!(
         with(|r| r.twice = Some(NodeId::new(1, 2))),
-        Step::Wait(_)
+        BootstrapStep::Wait(_)
     ));
     assert!(matches!(
         with(|r| r.silent.push(("h".into(), "x".into()))),
-        Step::Wait(_)
+        BootstrapStep::Wait(_)
     ));
     assert!(matches!(
         with(|r| r.strangers.push(("h".into(), ClusterId(Id(3))))),
-        Step::Stop(_)
+        BootstrapStep::Stop(_)
     ));
     for change in [
-        (|w: &mut Waits| w.expect = 3) as fn(&mut Waits),
+        (|w: &mut WaitingServer| w.expect = 3) as fn(&mut WaitingServer),
         |w| w.whole = false,
         |w| w.name = "s1".parse().unwrap(),
         |w| {
@@ -501,11 +506,20 @@ fn strangers_copies_and_other_numbers_hold_everything_up() {
     ] {
         let mut round = good.clone();
         change(round.waits.values_mut().next().unwrap());
-        assert!(matches!(decide(&me, &kept, &round, true), Step::Wait(_)));
+        assert!(matches!(
+            decide(&me, &kept, &round, true),
+            BootstrapStep::Wait(_)
+        ));
     }
     let mut two = good.clone();
     two.belongs = vec![belongs(3), belongs(3)];
-    assert_eq!(decide(&me, &kept, &two, false), Step::Join(belongs(3)));
+    assert_eq!(
+        decide(&me, &kept, &two, false),
+        BootstrapStep::Join(belongs(3))
+    );
     two.belongs.push(belongs(4));
-    assert!(matches!(decide(&me, &kept, &two, false), Step::Stop(_)));
+    assert!(matches!(
+        decide(&me, &kept, &two, false),
+        BootstrapStep::Stop(_)
+    ));
 }

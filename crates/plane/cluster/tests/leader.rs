@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use kit::{cluster, hello, nobody, node, until};
 use prism_control::Control;
-use prism_protocol::{Hello, Holding, Readings, ToControl, ToWorker, WorkerEnd, pair};
+use prism_protocol::{Hello, Readings, TaskPhase, ToControl, ToWorker, WorkerEnd, pair};
 use prism_spec::WireKind;
 use prism_state::{Command, State, Submission};
 use prism_types::{JobId, NodeState, Resources, TaskRef, TimeMs};
@@ -154,7 +154,7 @@ async fn a_session_begins_however_many_jobs_its_worker_has() {
     let mut again = roomy();
     again.tasks = tasks
         .iter()
-        .map(|t| (*t, Holding::Running(TimeMs(1))))
+        .map(|t| (*t, TaskPhase::Running(TimeMs(1))))
         .collect();
     let mut worker = session(&c.control, again).await;
     assert!(c.is_there(7).await);

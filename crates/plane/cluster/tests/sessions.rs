@@ -210,7 +210,7 @@ async fn what_was_not_noted_is_not_said_to_be() {
     let known = |s: &prism_state::State| s.token(own.id).is_some();
     let at = c.address.to_string();
     let said = c.listener.introduce(&at, Some(own.clone())).await.unwrap();
-    assert_eq!(said.leads, prism_cluster::Leads::Me);
+    assert_eq!(said.leads, prism_cluster::LeaderHint::Me);
     assert!(c.control.read(known).await);
     // It decides no more, and nobody has said so yet.
     let other = prism_cluster::ServerToken {
@@ -220,5 +220,5 @@ async fn what_was_not_noted_is_not_said_to_be() {
     };
     c.lead_ends().await;
     let said = c.listener.introduce(&at, Some(other)).await.unwrap();
-    assert_eq!(said.leads, prism_cluster::Leads::Nobody);
+    assert_eq!(said.leads, prism_cluster::LeaderHint::Nobody);
 }

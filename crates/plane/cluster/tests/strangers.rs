@@ -169,7 +169,7 @@ async fn nothing_is_said_to_a_server_of_another_cluster() {
     let me = c.member(8).await;
     let why = prism_cluster::dial_session(other.address, &me, me.trust().unwrap()).await;
     assert!(matches!(why, Err(MemberError::NotTrusted { .. })));
-    let theirs = prism_pki::Trust::new(me.cluster, &[other_root(&other).await]).unwrap();
+    let theirs = prism_pki::TrustStore::new(me.cluster, &[other_root(&other).await]).unwrap();
     let dialled = prism_cluster::dial_session(other.address, &me, Arc::new(theirs)).await;
     if let Ok(dialled) = dialled {
         let (far, _worker) = prism_protocol::pair();

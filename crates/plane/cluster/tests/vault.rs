@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::{
-    ClusterListener, Joining, MemberError, Membership, dial_session, join, renew, who_leads,
+    ClusterListener, JoiningNode, MemberError, Membership, dial_session, join, renew, who_leads,
 };
 use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
 use prism_state::{Command, MemberRole};
 use prism_types::{Id, Reason, TokenId};
 use prism_vault::{Config, Vault};
-use prism_vault_kit::{MOUNT, Manner, ROLE, StandIn};
+use prism_vault_kit::{MOUNT, ROLE, SigningMode, StandIn};
 
 use kit::{Cluster, SERVER, UNKNOWN_HERE, cluster_of, joining, node, now};
 
@@ -79,13 +79,17 @@ impl Site {
         self.control.read(uses).await
     }
 
-    async fn try_join(&self, token: &JoinToken, who: &Joining) -> Result<Membership, MemberError> {
+    async fn try_join(
+        &self,
+        token: &JoinToken,
+        who: &JoiningNode,
+    ) -> Result<Membership, MemberError> {
         join(self.address, token, who, Key::generate().unwrap()).await
     }
 }
 
-fn server(n: u128) -> Joining {
-    Joining {
+fn server(n: u128) -> JoiningNode {
+    JoiningNode {
         server: Some(format!("127.0.0.1:{n}")),
         by_vault: true,
         ..joining(n)
@@ -93,40 +97,43 @@ fn server(n: u128) -> Joining {
 }
 
 /// How no Vault should answer, and what is said of it.
-fn hostile() -> Vec<(Manner, &'static str)> {
+fn hostile() -> Vec<(SigningMode, &'static str)> {
     let uri = |role: &str, n: u128| format!("spiffe://{}/{role}/{}", cluster(), node(n));
     let other = format!("spiffe://{}/worker/{}", ClusterId(Id::new(1, 8)), node(7));
-    let named = |all: &[String]| Manner::Named(all.to_vec());
+    let named = |all: &[String]| SigningMode::Named(all.to_vec());
     let name = "must name only";
     vec![
-        (Manner::WrongKey, "public key does not match"),
+        (SigningMode::WrongKey, "public key does not match"),
         (named(&[uri("worker", 8)]), name),
         (named(&[uri("server", 7)]), name),
         (named(&[other]), name),
         (named(&[uri("worker", 7), uri("server", 1)]), name),
         (named(&[uri("worker", 7).to_uppercase()]), name),
         (named(&[]), name),
-        (Manner::NamedBeside("w7.example.org".to_owned()), name),
-        (Manner::Authority, "authority"),
-        (Manner::Longer(3600), "were requested"),
-        (Manner::Longer(365 * 24 * 3600), "were requested"),
-        (Manner::Over, "expired"),
-        (Manner::NotYet, "not yet valid"),
-        (Manner::NoClient, "other nodes would reject it"),
-        (Manner::WrongChain, "prismctl ca rotate"),
-        (Manner::WrongSigner, "prismctl ca rotate"),
-        (Manner::Giant(1 << 20), "131072"),
-        (Manner::SendOn, "not followed"),
-        (Manner::Slow(Duration::from_secs(12)), "within 6 seconds"),
+        (SigningMode::NamedBeside("w7.example.org".to_owned()), name),
+        (SigningMode::Authority, "authority"),
+        (SigningMode::Longer(3600), "were requested"),
+        (SigningMode::Longer(365 * 24 * 3600), "were requested"),
+        (SigningMode::Over, "expired"),
+        (SigningMode::NotYet, "not yet valid"),
+        (SigningMode::NoClient, "other nodes would reject it"),
+        (SigningMode::WrongChain, "prismctl ca rotate"),
+        (SigningMode::WrongSigner, "prismctl ca rotate"),
+        (SigningMode::Giant(1 << 20), "131072"),
+        (SigningMode::SendOn, "not followed"),
         (
-            Manner::Refuse(403, vec!["permission denied".to_owned()]),
+            SigningMode::Slow(Duration::from_secs(12)),
+            "within 6 seconds",
+        ),
+        (
+            SigningMode::Refuse(403, vec!["permission denied".to_owned()]),
             "may update",
         ),
         (
-            Manner::Refuse(503, vec!["Vault is sealed".to_owned()]),
+            SigningMode::Refuse(503, vec!["Vault is sealed".to_owned()]),
             "sealed",
         ),
-        (Manner::Says("{\"data\":".to_owned()), "cannot parse"),
+        (SigningMode::Says("{\"data\":".to_owned()), "cannot parse"),
     ]
 }
 
@@ -157,7 +164,7 @@ async fn what_vault_should_not_have_signed_is_given_to_nobody_and_uses_no_token_
         assert!(!known, "{manner:?}");
     }
     // Nobody who has no good token has Vault sign anything.
-    stand_in.behave(Manner::Well);
+    stand_in.behave(SigningMode::Well);
     let before = stand_in.asked().len();
     let mut wrong = token;
     wrong.secret = JoinSecret::generate().unwrap();
@@ -171,7 +178,7 @@ async fn what_vault_should_not_have_signed_is_given_to_nobody_and_uses_no_token_
     let trust = me.trust().unwrap();
     let (chain, roots) = (me.chain.clone(), me.roots.clone());
     for (manner, says) in hostile() {
-        if matches!(manner, Manner::Slow(_)) {
+        if matches!(manner, SigningMode::Slow(_)) {
             continue;
         }
         stand_in.behave(manner.clone());
@@ -180,7 +187,7 @@ async fn what_vault_should_not_have_signed_is_given_to_nobody_and_uses_no_token_
         assert_eq!((&me.chain, &me.roots), (&chain, &roots));
     }
     assert!(dial_session(s.address, &me, trust.clone()).await.is_ok());
-    stand_in.behave(Manner::Well);
+    stand_in.behave(SigningMode::Well);
     renew(s.address, &mut me, trust.clone()).await.unwrap();
     assert_ne!(me.chain[0], chain[0]);
     let dialled = dial_session(s.address, &me, trust).await.unwrap();
@@ -193,10 +200,10 @@ async fn founding_takes_what_vault_signs_with_for_the_root_and_nothing_that_is_n
     let vault = vault_of(&dir, &stand_in);
     for (manner, says) in hostile() {
         let says = match &manner {
-            Manner::Slow(_) => continue,
+            SigningMode::Slow(_) => continue,
             // There is no other root yet.
-            Manner::WrongChain => continue,
-            Manner::WrongSigner => "does not chain to a root CA",
+            SigningMode::WrongChain => continue,
+            SigningMode::WrongSigner => "does not chain to a root CA",
             _ => says,
         };
         stand_in.behave(manner.clone());
@@ -204,7 +211,7 @@ async fn founding_takes_what_vault_signs_with_for_the_root_and_nothing_that_is_n
         let why = why.unwrap_err().to_string();
         assert!(why.contains(says), "{manner:?}: {why}");
     }
-    stand_in.behave(Manner::Well);
+    stand_in.behave(SigningMode::Well);
     let mut me = Membership::found_by(&vault, cluster(), node(1))
         .await
         .unwrap();
@@ -237,11 +244,11 @@ async fn a_server_joins_by_vault_where_vault_signs_and_nowhere_else() {
     let stand_in = StandIn::start(TOKEN);
     let s = site(&stand_in).await;
     let token = s.token(MemberRole::Server).await;
-    let plain = Joining {
+    let plain = JoiningNode {
         by_vault: false,
         ..server(2)
     };
-    let etcd = Joining {
+    let etcd = JoiningNode {
         on_etcd: true,
         ..server(2)
     };
@@ -249,9 +256,9 @@ async fn a_server_joins_by_vault_where_vault_signs_and_nowhere_else() {
         let why = s.try_join(&token, &who).await.unwrap_err().to_string();
         assert!(why.contains(says) && why.contains("not consumed"), "{why}");
     }
-    stand_in.behave(Manner::NoClient);
+    stand_in.behave(SigningMode::NoClient);
     assert!(s.try_join(&token, &server(2)).await.is_err());
-    stand_in.behave(Manner::Well);
+    stand_in.behave(SigningMode::Well);
     let me = s.try_join(&token, &server(2)).await.unwrap();
     assert_eq!((me.number(), me.role), (2, Role::Server));
     assert_eq!(me.sealing_secrets(), s.listener.sealing_secrets());
@@ -259,7 +266,7 @@ async fn a_server_joins_by_vault_where_vault_signs_and_nowhere_else() {
     let said = who_leads(s.address, &me, me.trust().unwrap())
         .await
         .unwrap();
-    assert_eq!(said.leads, prism_cluster::Leads::Me);
+    assert_eq!(said.leads, prism_cluster::LeaderHint::Me);
     // The other way round.
     let c = kit::cluster().await;
     let token = c.token(|t| t.role = MemberRole::Server).await;

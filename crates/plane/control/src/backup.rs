@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use prism_backup::{Head, Summary, Writer};
+use prism_backup::{BackupHeader, Summary, Writer};
 use prism_state::BACKUP_PREFIXES;
 use prism_store::{KeyRange, SnapshotPin, StoreError};
 use prism_types::{Reason, Rejection};
@@ -34,7 +34,7 @@ impl Control {
         let pin = self.shared.store.snapshot().map_err(|why| unread(&why))?;
         // What was pinned is the truth: another server may lead by now.
         self.confirm().await?;
-        let head = Head {
+        let head = BackupHeader {
             cluster: cluster.to_string(),
             revision: pin.revision.0,
             made_ms: ms,
@@ -48,7 +48,11 @@ impl Control {
     }
 }
 
-fn copy<W: Write>(pin: &SnapshotPin, sink: W, head: Head) -> Result<(Summary, W), Rejection> {
+fn copy<W: Write>(
+    pin: &SnapshotPin,
+    sink: W,
+    head: BackupHeader,
+) -> Result<(Summary, W), Rejection> {
     let unwritten = |why: std::io::Error| {
         let why = format!("the backup cannot be written: {why}; nothing was changed");
         Rejection::retryable(Reason::Pressure, why)

@@ -1,6 +1,6 @@
 //! Errors that prevent the leader from starting or force it to stop.
 
-use prism_state::Corrupt;
+use prism_state::CorruptRecord;
 use prism_store::StoreError;
 
 /// Why the leader cannot start or had to stop. What was acknowledged is in the store in every case.
@@ -14,7 +14,7 @@ pub enum ControlError {
     #[error(
         "the stored state cannot be read; nothing was changed; restore a backup, or report this with the key"
     )]
-    Corrupt(#[source] Corrupt),
+    Corrupt(#[source] CorruptRecord),
     /// The cluster goes on without this server.
     #[error("{0}")]
     TakenOut(String),

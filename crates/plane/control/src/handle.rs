@@ -15,7 +15,7 @@ use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 
 use crate::Clock;
 use crate::session::{RELIABILITY_STEP, Session};
-use crate::waits::{Wait, Waits};
+use crate::waits::{ChangeWaiter, WaitRegistry};
 
 /// What the loop is asked.
 pub(crate) struct Request {
@@ -24,7 +24,7 @@ pub(crate) struct Request {
 }
 
 /// What the loop, the sessions and the handles share.
-pub(crate) struct Shared {
+pub(crate) struct ControlShared {
     pub(crate) state: RwLock<State>,
     pub(crate) store: Arc<dyn Store>,
     /// Whether this leader decides no more: what it holds may never have been committed.
@@ -34,12 +34,12 @@ pub(crate) struct Shared {
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) restores: mpsc::Sender<crate::restore::Job>,
     pub(crate) changed: watch::Sender<u64>,
-    pub(crate) waits: Arc<Waits>,
-    pub(crate) holds: crate::retention::Holds,
+    pub(crate) waits: Arc<WaitRegistry>,
+    pub(crate) holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
     pub(crate) sessions: Mutex<BTreeMap<NodeId, Session>>,
     /// What is known of nodes from sessions that are over: the end of one alone makes no node late, nor good again.
-    pub(crate) past: Mutex<BTreeMap<NodeId, Past>>,
+    pub(crate) past: Mutex<BTreeMap<NodeId, NodeHistory>>,
     pub(crate) poke: Notify,
     pub(crate) clock: Clock,
     pub(crate) numbers: Counters,
@@ -56,7 +56,7 @@ pub(crate) struct Counters {
 
 /// What the loop has done since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Numbers {
+pub struct LoopStats {
     /// Commits; each is one write to disk.
     pub rounds: u64,
     /// Commands carried out.
@@ -71,14 +71,14 @@ pub struct Numbers {
 
 /// What is known of a node from sessions that are over.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Past {
+pub(crate) struct NodeHistory {
     /// Last word from it.
     pub(crate) heard: TimeMs,
     /// Decayed share of runs that it did not lose.
     pub(crate) reliability: f64,
 }
 
-impl Default for Past {
+impl Default for NodeHistory {
     fn default() -> Self {
         Self {
             heard: TimeMs(0),
@@ -105,7 +105,7 @@ pub struct LiveNode {
 /// A handle on the leader. Cheap to clone.
 #[derive(Clone)]
 pub struct Control {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<ControlShared>,
 }
 
 impl std::fmt::Debug for Control {
@@ -214,7 +214,7 @@ impl Control {
 
     /// For waiting until the record of one job, instance or workload changes. A change of a
     /// workload's instance also counts for the workload.
-    pub fn await_change(&self, id: Id) -> Wait {
+    pub fn await_change(&self, id: Id) -> ChangeWaiter {
         self.shared.waits.begin(id)
     }
 
@@ -301,7 +301,7 @@ impl Control {
     }
 
     /// What is known of a node from its earlier sessions with this leader.
-    pub(crate) fn past(&self, node: NodeId) -> Past {
+    pub(crate) fn past(&self, node: NodeId) -> NodeHistory {
         self.all_past().get(&node).copied().unwrap_or_default()
     }
 
@@ -314,7 +314,7 @@ impl Control {
         }
     }
 
-    fn all_past(&self) -> MutexGuard<'_, BTreeMap<NodeId, Past>> {
+    fn all_past(&self) -> MutexGuard<'_, BTreeMap<NodeId, NodeHistory>> {
         self.shared
             .past
             .lock()
@@ -365,10 +365,10 @@ impl Control {
     }
 
     /// What the loop has done since it started.
-    pub fn numbers(&self) -> Numbers {
+    pub fn numbers(&self) -> LoopStats {
         let n = &self.shared.numbers;
         let get = |c: &AtomicU64| c.load(Ordering::Relaxed);
-        Numbers {
+        LoopStats {
             rounds: get(&n.rounds),
             commands: get(&n.commands),
             rejected: get(&n.rejected),

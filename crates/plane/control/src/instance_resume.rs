@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_protocol::ToWorker;
-use prism_protocol::resume::{Item, Phase, RunDigest};
+use prism_protocol::resume::{RunDigest, SyncItem, SyncPhase};
 use prism_spec::InstanceOrder;
 use prism_state::{Command, InstanceRecord, State};
 use prism_types::{DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, NodeId};
@@ -63,23 +63,23 @@ pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> 
 }
 
 /// The leader's digest items for the instances on a node.
-pub fn digest_items(state: &State, node: NodeId) -> Vec<Item> {
+pub fn digest_items(state: &State, node: NodeId) -> Vec<SyncItem> {
     active_on(state, node).map(digest_item).collect()
 }
 
-fn digest_item(record: &InstanceRecord) -> Item {
+fn digest_item(record: &InstanceRecord) -> SyncItem {
     let backoff = record.next_restart.is_some();
     let phase = match record.started {
-        _ if backoff => Phase::Waiting,
-        Some(_) => Phase::Running,
-        None => return Item::instance(record.id, None),
+        _ if backoff => SyncPhase::Waiting,
+        Some(_) => SyncPhase::Running,
+        None => return SyncItem::instance(record.id, None),
     };
     let run = RunDigest {
         restarts: record.restarts,
         backoff,
         health: record.health,
     };
-    Item::Instance(record.id, phase, run)
+    SyncItem::Instance(record.id, phase, run)
 }
 
 fn active_on(state: &State, node: NodeId) -> impl Iterator<Item = &InstanceRecord> {
@@ -110,16 +110,16 @@ impl HeldInstances {
     }
 
     /// From a comparison. `items` is the worker's complete state. `differing` holds the instances
-    /// in its [`prism_protocol::resume::Difference`], and is empty if none was needed.
+    /// in its [`prism_protocol::resume::InventoryDiff`], and is empty if none was needed.
     pub fn summed(
-        items: &BTreeSet<Item>,
+        items: &BTreeSet<SyncItem>,
         differing: &[(InstanceId, Option<InstanceStatus>)],
     ) -> Self {
         let mut held = BTreeMap::new();
         for item in items {
-            if let Item::Instance(id, phase, run) = *item {
+            if let SyncItem::Instance(id, phase, run) = *item {
                 let status = match phase {
-                    Phase::Waiting if !run.backoff => HeldStatus::Starting,
+                    SyncPhase::Waiting if !run.backoff => HeldStatus::Starting,
                     _ => HeldStatus::Matching,
                 };
                 held.insert(id, status);
@@ -147,7 +147,7 @@ impl HeldInstances {
             Some(HeldStatus::Matching) => None,
             Some(HeldStatus::Listed(status)) => {
                 let status: &InstanceStatus = status;
-                let differs = Item::instance(record.id, Some(status)) != digest_item(record);
+                let differs = SyncItem::instance(record.id, Some(status)) != digest_item(record);
                 differs.then(|| status.clone())
             }
             // A replacement may need the instance's ports or volumes, so wait for the worker.

@@ -15,7 +15,7 @@ use prism_types::{Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Re
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::handle::{Counters, Request, Shared};
+use crate::handle::{ControlShared, Counters, Request};
 use crate::{Clock, Control, ControlError};
 
 /// Proposals that wait for the loop; more callers wait in turn.
@@ -37,7 +37,7 @@ const LEASE_CHECK: Duration = Duration::from_secs(1);
 /// A look at the leases that comes so late says that this leader itself was held up: stopped, or by a slow disk.
 const HELD_UP: Duration = Duration::from_secs(3);
 
-type Answer = (
+type ProposalReply = (
     oneshot::Sender<Result<Reply, Rejection>>,
     Result<Reply, Rejection>,
 );
@@ -119,7 +119,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
     let clock = Clock::start(&state);
     let (sender, requests) = mpsc::channel(QUEUE);
     let (restores, inbox) = mpsc::channel(1);
-    let shared = Shared {
+    let shared = ControlShared {
         state: RwLock::new(state),
         store,
         over: AtomicBool::new(false),
@@ -128,7 +128,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         restores,
         changed: watch::channel(0).0,
         waits: Arc::default(),
-        holds: crate::retention::Holds::new(),
+        holds: crate::retention::RetentionHolds::new(),
         admission: watch::channel(0).0,
         sessions: std::sync::Mutex::default(),
         past: std::sync::Mutex::default(),
@@ -351,7 +351,7 @@ impl Leader {
         let now = shared.clock.now();
         let mut state = shared.state.write().await;
         state.set_time(now);
-        let mut round = Round::default();
+        let mut round = CommitRound::default();
         // Checked under the state lock, so that no server can join between check and upgrade.
         if self.can_upgrade_format(&state) {
             round.command(&mut state, &Command::UpgradeFormat, now);
@@ -407,7 +407,7 @@ impl Leader {
     }
 
     /// Visits a bounded number of the parents that have changed or are due.
-    fn run_controllers(&mut self, state: &mut State, round: &mut Round, now: TimeMs) {
+    fn run_controllers(&mut self, state: &mut State, round: &mut CommitRound, now: TimeMs) {
         for parent in self.reconcile_queue.take_due(now, ROUND_PARENTS) {
             if let Some(time) = round.reconcile(state, parent, now) {
                 self.reconcile_queue.wake_at(parent, time);
@@ -416,7 +416,7 @@ impl Leader {
     }
 
     /// Places what waits, as far as one round goes.
-    fn plan(&mut self, state: &mut State, round: &mut Round, now: TimeMs) {
+    fn plan(&mut self, state: &mut State, round: &mut CommitRound, now: TimeMs) {
         self.plan_again = None;
         if !prism_scheduler::has_work(state) {
             return;
@@ -474,7 +474,7 @@ impl Leader {
     }
 
     /// After the commit: tells everyone.
-    async fn finish(&self, round: Round, requests: impl Iterator<Item = Request>) {
+    async fn finish(&self, round: CommitRound, requests: impl Iterator<Item = Request>) {
         let numbers = &self.control.shared.numbers;
         let refused = round.answers.iter().filter(|a| a.is_err()).count() as u64;
         numbers
@@ -484,7 +484,7 @@ impl Leader {
         // Before the answers: a node goes on with a job once the failure in it is acknowledged.
         let (stops, actions): (Vec<_>, _) = round.actions.into_iter().partition(ends_for_failures);
         self.control.act(stops, &[]).await;
-        let answers: Vec<Answer> = requests.map(|r| r.answer).zip(round.answers).collect();
+        let answers: Vec<ProposalReply> = requests.map(|r| r.answer).zip(round.answers).collect();
         for (sender, answer) in answers {
             // A caller that is gone does not change what was decided.
             let _gone = sender.send(answer);
@@ -526,7 +526,7 @@ fn ends_for_failures(action: &Action) -> bool {
 
 /// What one round has decided so far.
 #[derive(Default)]
-struct Round {
+struct CommitRound {
     changes: Vec<Change>,
     actions: Vec<Action>,
     answers: Vec<Result<Reply, Rejection>>,
@@ -534,7 +534,7 @@ struct Round {
     bytes: usize,
 }
 
-impl Round {
+impl CommitRound {
     fn propose(&mut self, state: &mut State, request: &Request, now: TimeMs) {
         self.bytes += size_of(&request.proposal.command);
         let decided = prism_state::propose(state, &request.proposal, now);

@@ -20,13 +20,13 @@ pub enum LeaderState {
 
 /// Follows who leads. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Seats {
+pub struct LeaderWatch {
     seat: watch::Receiver<LeaderState>,
     /// For a seat that never changes.
     _kept: Option<Arc<watch::Sender<LeaderState>>>,
 }
 
-impl Seats {
+impl LeaderWatch {
     /// What tells who leads, and those who follow it.
     pub fn new() -> (watch::Sender<LeaderState>, Self) {
         let (sender, seat) = watch::channel(LeaderState::Nowhere);
@@ -55,12 +55,12 @@ impl Seats {
         }
     }
 
-    /// Who leads now, and from when on [`Seats::changed`] counts.
+    /// Who leads now, and from when on [`LeaderWatch::changed`] counts.
     pub fn look(&mut self) -> LeaderState {
         self.seat.borrow_and_update().clone()
     }
 
-    /// Waits for a change since the last [`Seats::look`]; for ever once nobody tells of any more.
+    /// Waits for a change since the last [`LeaderWatch::look`]; for ever once nobody tells of any more.
     pub async fn changed(&mut self) {
         if self.seat.changed().await.is_err() {
             std::future::pending().await

@@ -25,12 +25,12 @@ mod worker_requests;
 
 pub use clock::Clock;
 pub use error::ControlError;
-pub use handle::{Control, LiveNode, Numbers};
+pub use handle::{Control, LiveNode, LoopStats};
 pub use leader::{Leader, admission, frozen, open, servers};
-pub use leader_state::{LeaderState, Seats};
+pub use leader_state::{LeaderState, LeaderWatch};
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};
-pub use retention::{Janitor, JobHold, room_for_jobs};
-pub use snapshots::{Located, snapshot_namespace, snapshots_of};
-pub use waits::Wait;
+pub use retention::{JobHold, RetentionSweeper, room_for_jobs};
+pub use snapshots::{LocatedSnapshot, snapshot_namespace, snapshots_of};
+pub use waits::ChangeWaiter;
 pub use worker_requests::DataNode;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::io::{Read, Seek};
 use std::sync::atomic::Ordering;
 
-use prism_backup::{BackupError, Head, Item, Reader};
+use prism_backup::{BackupError, BackupHeader, Item, Reader};
 use prism_state::{
-    BACKUP_PREFIXES, BackupOf, KeyValue, Origin, RESTORED_FIRST, Restored, State, decode_blob,
-    decode_results,
+    BACKUP_PREFIXES, BackupOf, KeyValue, Origin, RESTORED_FIRST, RestoredRecords, State,
+    decode_blob, decode_results,
 };
 use prism_store::{Batch, BoxFuture, KeyRange, MAX_BATCH_BYTES, Store, StoreError};
 use prism_types::{Fence, Reason, Rejection, TimeMs};
@@ -37,7 +37,7 @@ impl<T: Read + Seek + Send> Source for T {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreOutcome {
     /// What it was a backup of.
-    pub head: Head,
+    pub head: BackupHeader,
     /// Jobs.
     pub jobs: u32,
     /// Tasks that were on nodes, and are tried again.
@@ -50,15 +50,15 @@ pub struct RestoreOutcome {
 
 /// A restore that waits for the loop.
 pub(crate) struct Job {
-    backup: Checked,
+    backup: VerifiedBackup,
     origin: Option<Origin>,
     answer: oneshot::Sender<Result<RestoreOutcome, Rejection>>,
 }
 
 /// A backup that was read once, to its end.
-struct Checked {
+struct VerifiedBackup {
     source: Box<dyn Source>,
-    head: Head,
+    head: BackupHeader,
     state: State,
     events: BTreeMap<Vec<u8>, Vec<u8>>,
 }
@@ -80,7 +80,7 @@ fn is_payload(key: &[u8]) -> bool {
 }
 
 /// Reads all of it, and keeps what is not to be read again.
-fn check(mut source: Box<dyn Source>) -> Result<Checked, Rejection> {
+fn check(mut source: Box<dyn Source>) -> Result<VerifiedBackup, Rejection> {
     source.rewind().map_err(invalid)?;
     let mut reader = Reader::open(&mut source).map_err(invalid)?;
     let head = reader.head().clone();
@@ -112,7 +112,7 @@ fn check(mut source: Box<dyn Source>) -> Result<Checked, Rejection> {
         }
     }
     let state = State::load(state).map_err(invalid)?;
-    Ok(Checked {
+    Ok(VerifiedBackup {
         source,
         head,
         state,
@@ -211,7 +211,7 @@ impl Leader {
             origin,
             answer,
         } = job;
-        let Checked {
+        let VerifiedBackup {
             source,
             head,
             state,
@@ -250,11 +250,11 @@ impl Leader {
                 let _gone = answer.send(Ok(outcome));
                 Err(ControlError::Replaced)
             }
-            Err(Broken::Source(why)) => {
+            Err(RestoreFailure::Source(why)) => {
                 let _gone = answer.send(Err(invalid(why)));
                 Err(ControlError::Replaced)
             }
-            Err(Broken::Store(why)) => {
+            Err(RestoreFailure::Store(why)) => {
                 let _gone = answer.send(Err(stopped()));
                 Err(why)
             }
@@ -266,9 +266,9 @@ impl Leader {
         &self,
         state: State,
         events: BTreeMap<Vec<u8>, Vec<u8>>,
-        head: &Head,
+        head: &BackupHeader,
         origin: Option<Origin>,
-    ) -> Result<Restored, Rejection> {
+    ) -> Result<RestoredRecords, Rejection> {
         let own = self.control.read(|own| {
             prism_state::is_restorable(own)?;
             Ok::<_, Rejection>(own.clone())
@@ -285,7 +285,11 @@ impl Leader {
         made.await.unwrap_or_else(|_| Err(defect()))
     }
 
-    async fn write(&self, source: Box<dyn Source>, made: Restored) -> Result<(), Broken> {
+    async fn write(
+        &self,
+        source: Box<dyn Source>,
+        made: RestoredRecords,
+    ) -> Result<(), RestoreFailure> {
         let (store, fence) = (&*self.control.shared.store, self.leadership.fence);
         commit(store, fence, Batch::new().put(MARKER, "1")).await?;
         let mut batch = Batch::new();
@@ -326,18 +330,18 @@ fn pair_bytes((key, value): &KeyValue) -> usize {
 }
 
 /// Why it is not written.
-enum Broken {
+enum RestoreFailure {
     Source(BackupError),
     Store(ControlError),
 }
 
-impl From<BackupError> for Broken {
+impl From<BackupError> for RestoreFailure {
     fn from(why: BackupError) -> Self {
         Self::Source(why)
     }
 }
 
-impl From<ControlError> for Broken {
+impl From<ControlError> for RestoreFailure {
     fn from(why: ControlError) -> Self {
         Self::Store(why)
     }
@@ -345,13 +349,13 @@ impl From<ControlError> for Broken {
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-) -> Result<T, Broken> {
+) -> Result<T, RestoreFailure> {
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|e| Err(std::io::Error::other(e).into()));
-    done.map_err(Broken::Source)
+    done.map_err(RestoreFailure::Source)
 }
 
-impl From<StoreError> for Broken {
+impl From<StoreError> for RestoreFailure {
     fn from(why: StoreError) -> Self {
         Self::Store(ControlError::Store(why))
     }

@@ -5,9 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use prism_protocol::resume::{Compared, Holdings, Item, Phase, Summary, compare};
-use prism_protocol::{ControlEnd, Hello, Holding, ToControl, ToWorker};
-use prism_state::{Command, Desired, DesiredJob, State, TaskResult};
+use prism_protocol::resume::{
+    Summary, SummaryMatch, SyncItem, SyncPhase, WorkerInventory, compare,
+};
+use prism_protocol::{ControlEnd, Hello, TaskPhase, ToControl, ToWorker};
+use prism_state::{Command, DesiredJob, DesiredWork, State, TaskResult};
 use prism_types::{JobId, NodeId, Reason, Rejection, RunReport, StopCause, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
@@ -28,7 +30,7 @@ async fn room(to: &mpsc::Sender<ToWorker>) -> bool {
 
 /// What a worker holds as its session begins.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct WorkerState {
     tasks: BTreeSet<TaskRef>,
     /// Those that run and that the state may not know to.
     started: Vec<(TaskRef, TimeMs)>,
@@ -39,7 +41,7 @@ pub(crate) struct Held {
     summed: bool,
 }
 
-impl Held {
+impl WorkerState {
     /// By a greeting that lists it.
     pub(crate) fn listed(hello: &Hello) -> Self {
         Self {
@@ -51,7 +53,7 @@ impl Held {
     }
 
     /// By a summary, once all of it is known.
-    fn summed(items: BTreeSet<Item>, differing: &Holdings) -> Self {
+    fn summed(items: BTreeSet<SyncItem>, differing: &WorkerInventory) -> Self {
         let mut held = Self {
             summed: true,
             instances: HeldInstances::summed(&items, &differing.instances),
@@ -59,34 +61,34 @@ impl Held {
         };
         for item in items {
             match item {
-                Item::Task(task, _) => _ = held.tasks.insert(task),
-                Item::Instance(..) => {}
-                Item::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
+                SyncItem::Task(task, _) => _ = held.tasks.insert(task),
+                SyncItem::Instance(..) => {}
+                SyncItem::Job(job, lanes) => _ = held.jobs.insert(job, lanes),
             }
         }
         held
     }
 }
 
-fn running((task, holding): &(TaskRef, Holding)) -> Option<(TaskRef, TimeMs)> {
+fn running((task, holding): &(TaskRef, TaskPhase)) -> Option<(TaskRef, TimeMs)> {
     match holding {
-        Holding::Running(at) => Some((*task, *at)),
-        Holding::Waiting | Holding::Over => None,
+        TaskPhase::Running(at) => Some((*task, *at)),
+        TaskPhase::Waiting | TaskPhase::Over => None,
     }
 }
 
 /// What a node holds as the state sees it.
-fn seen(state: &State, node: NodeId) -> Vec<Item> {
+fn seen(state: &State, node: NodeId) -> Vec<SyncItem> {
     let desired = state.desired_for(node);
     let phase = |started: bool| match started {
-        true => Phase::Running,
-        false => Phase::Waiting,
+        true => SyncPhase::Running,
+        false => SyncPhase::Waiting,
     };
     let mut items = Vec::new();
     for job in &desired.jobs {
-        items.push(Item::Job(job.job, job.lanes));
+        items.push(SyncItem::Job(job.job, job.lanes));
         let runs = job.runs();
-        items.extend(runs.map(|(task, t)| Item::Task(task, phase(t.started))));
+        items.extend(runs.map(|(task, t)| SyncItem::Task(task, phase(t.started))));
     }
     items.extend(digest_items(state, node));
     items
@@ -99,11 +101,13 @@ impl Control {
         node: NodeId,
         summary: Summary,
         end: &mut ControlEnd,
-    ) -> Result<Held, Rejection> {
+    ) -> Result<WorkerState, Rejection> {
         let own = self.read(|s| seen(s, node)).await;
         let comparison = match compare(summary, own) {
-            Compared::Known(items) => return Ok(Held::summed(items, &Holdings::default())),
-            Compared::Differs(comparison) => comparison,
+            SummaryMatch::Known(items) => {
+                return Ok(WorkerState::summed(items, &WorkerInventory::default()));
+            }
+            SummaryMatch::Differs(comparison) => comparison,
         };
         let gone = || {
             Rejection::retryable(
@@ -121,20 +125,25 @@ impl Control {
             Err(_) => return Err(invalid("it did not respond in time")),
         };
         let news = &answer.holdings;
-        let unseen = |t: &&(TaskRef, Holding)| !comparison.sees(Item::Task(t.0, Phase::Running));
+        let unseen =
+            |t: &&(TaskRef, TaskPhase)| !comparison.sees(SyncItem::Task(t.0, SyncPhase::Running));
         let started = news.tasks.iter().filter(unseen).filter_map(running);
         let started = started.collect();
         let items = comparison.settle(&answer);
         let items = items.map_err(|why| invalid(&why.to_string()))?;
         tracing::debug!(%node, holds = items.len(), buckets = answer.buckets.len(), "the work on a node differs from the cluster state");
-        Ok(Held {
+        Ok(WorkerState {
             started,
-            ..Held::summed(items, news)
+            ..WorkerState::summed(items, news)
         })
     }
 
     /// Settles the differences between what the state says of a node and what the node holds.
-    pub(crate) async fn reconcile(&self, node: NodeId, held: &Held) -> Result<(), Rejection> {
+    pub(crate) async fn reconcile(
+        &self,
+        node: NodeId,
+        held: &WorkerState,
+    ) -> Result<(), Rejection> {
         let desired = self.read(|s| s.desired_for(node)).await;
         let (mut returned, mut lost) = (Vec::new(), Vec::new());
         for job in &desired.jobs {
@@ -194,7 +203,7 @@ impl Control {
     pub(crate) async fn send_desired(
         &self,
         node: NodeId,
-        held: &Held,
+        held: &WorkerState,
         to: &mpsc::Sender<ToWorker>,
     ) {
         let desired = self.read(|s| s.desired_for(node)).await;
@@ -222,7 +231,12 @@ impl Control {
 
     /// Tells a worker what it needs for what it holds, and what of it to stop or to start: of a few jobs at a time, so that what is
     /// said never fills the queue that everything else is said through, however many jobs there are.
-    pub(crate) async fn send_rest(&self, node: NodeId, held: &Held, to: &mpsc::Sender<ToWorker>) {
+    pub(crate) async fn send_rest(
+        &self,
+        node: NodeId,
+        held: &WorkerState,
+        to: &mpsc::Sender<ToWorker>,
+    ) {
         if !self.forget_jobs(node, held, to).await {
             return;
         }
@@ -243,7 +257,7 @@ impl Control {
                 self.send_job(node, *job).await;
             }
             // As it is at the moment at which it is said: the leader says what changes later after this.
-            let say = |desired: &Desired| {
+            let say = |desired: &DesiredWork| {
                 let these = desired.jobs.iter().filter(|j| jobs.contains(&j.job));
                 these.for_each(|job| self.tell_job(node, job));
             };
@@ -263,7 +277,12 @@ impl Control {
 
     /// Tells a worker which of the jobs that it has are over: they may have come to their end while it was away. False when nobody
     /// reads it any more.
-    async fn forget_jobs(&self, node: NodeId, held: &Held, to: &mpsc::Sender<ToWorker>) -> bool {
+    async fn forget_jobs(
+        &self,
+        node: NodeId,
+        held: &WorkerState,
+        to: &mpsc::Sender<ToWorker>,
+    ) -> bool {
         let over = |s: &State| -> Vec<JobId> {
             let live = |job: &JobId| s.job(*job).is_some_and(|j| !j.record().state.is_final());
             held.jobs.keys().copied().filter(|job| !live(job)).collect()

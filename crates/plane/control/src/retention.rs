@@ -23,18 +23,18 @@ pub struct JobHold(#[expect(dead_code, reason = "it counts by being there")] Arc
 
 /// The jobs that are held.
 #[derive(Debug)]
-pub(crate) struct Holds {
-    jobs: Mutex<HashMap<JobId, Held>>,
+pub(crate) struct RetentionHolds {
+    jobs: Mutex<HashMap<JobId, HoldEntry>>,
     since: Instant,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct HoldEntry {
     readers: Weak<()>,
     until: Option<Instant>,
 }
 
-impl Holds {
+impl RetentionHolds {
     pub(crate) fn new() -> Self {
         Self {
             jobs: Mutex::default(),
@@ -49,7 +49,7 @@ impl Holds {
         led < RENEWAL && state.jobs().next().is_some_and(is_older)
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<JobId, Held>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<JobId, HoldEntry>> {
         self.jobs.lock().expect("no holder of this lock panics")
     }
 
@@ -96,7 +96,7 @@ pub fn room_for_jobs(memory: Bytes) -> Bytes {
 
 /// Removes what is kept beyond the rule.
 #[derive(Debug)]
-pub struct Janitor {
+pub struct RetentionSweeper {
     rule: Retention,
     memory: Bytes,
     /// The time of day at its last look, and when that was.
@@ -105,7 +105,7 @@ pub struct Janitor {
     snapshots_seen: Instant,
 }
 
-impl Janitor {
+impl RetentionSweeper {
     /// For a server that was told this rule, and has so much memory.
     pub fn new(rule: Retention, memory: Bytes) -> Self {
         Self {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_jumps_ahead_by_days_is_not_believed_at_once() {
-        let mut janitor = Janitor::new(Retention::default(), Bytes(0));
+        let mut janitor = RetentionSweeper::new(Retention::default(), Bytes(0));
         let day = Millis::DAY.0;
         assert!(janitor.trusts(TimeMs(100 * day)));
         assert!(janitor.trusts(TimeMs(100 * day + day / 2)));

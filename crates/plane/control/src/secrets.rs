@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prism_protocol::{DataCall, Opaque};
+use prism_protocol::{DataCall, RedactedBytes};
 use prism_secrets::{SealingKey, key_id};
 use prism_state::State;
 use prism_types::{Id, InstanceId, JobId, Name, NodeId, Reason, Rejection};
@@ -51,7 +51,7 @@ impl Control {
 
     /// Answers how many servers have it now.
     async fn give_to_servers(&self, key: &SealingKey) -> usize {
-        let call = DataCall::KeepKey(key.id(), Opaque(Bytes::copy_from_slice(&key.0)));
+        let call = DataCall::KeepKey(key.id(), RedactedBytes(Bytes::copy_from_slice(&key.0)));
         let nodes = self.data_nodes().await;
         let asked: Vec<_> = nodes
             .iter()

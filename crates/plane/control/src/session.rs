@@ -14,7 +14,7 @@ use prism_types::{JobId, NodeId, NodeState, Reason, Rejection, StopCause, TaskRe
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::resume::Held;
+use crate::resume::WorkerState;
 use crate::{Control, LiveNode};
 
 /// Reports taken at once.
@@ -69,20 +69,20 @@ impl Session {
 }
 
 /// What a worker says first.
-struct Greeting {
+struct WorkerGreeting {
     hello: Hello,
     /// Of all that it holds; `None`: the greeting lists that.
     summary: Option<Summary>,
 }
 
 /// What a worker says first; `None` when it says nothing.
-async fn greeting(end: &mut ControlEnd) -> Result<Option<Greeting>, Rejection> {
+async fn greeting(end: &mut ControlEnd) -> Result<Option<WorkerGreeting>, Rejection> {
     match end.from_worker.recv().await {
-        Some(ToControl::Hello(hello)) => Ok(Some(Greeting {
+        Some(ToControl::Hello(hello)) => Ok(Some(WorkerGreeting {
             hello: *hello,
             summary: None,
         })),
-        Some(ToControl::Resume(resume)) => Ok(Some(Greeting {
+        Some(ToControl::Resume(resume)) => Ok(Some(WorkerGreeting {
             hello: resume.hello,
             summary: Some(resume.summary),
         })),
@@ -95,7 +95,7 @@ async fn greeting(end: &mut ControlEnd) -> Result<Option<Greeting>, Rejection> {
     }
 }
 
-type Pending = (Vec<TaskRef>, oneshot::Receiver<Result<Reply, Rejection>>);
+type PendingReport = (Vec<TaskRef>, oneshot::Receiver<Result<Reply, Rejection>>);
 
 impl Control {
     /// Serves a worker of this process until it goes away.
@@ -159,7 +159,7 @@ impl Control {
 
     async fn serve(
         &self,
-        Greeting { hello, summary }: Greeting,
+        WorkerGreeting { hello, summary }: WorkerGreeting,
         bound: bool,
         mut end: ControlEnd,
         service: Arc<dyn NodeRpc>,
@@ -173,7 +173,7 @@ impl Control {
         self.note_there(node);
         let reports_only = self.register(&hello).await?;
         let held = match summary {
-            None => Held::listed(&hello),
+            None => WorkerState::listed(&hello),
             Some(summary) => self.compared(node, summary, &mut end).await?,
         };
         self.reconcile(node, &held).await?;
@@ -277,7 +277,7 @@ impl Control {
     async fn read_reports(&self, node: NodeId, from: &mut mpsc::Receiver<ToControl>) {
         let mut reports = Vec::new();
         while from.recv_many(&mut reports, TAKE).await > 0 {
-            let mut pending: Vec<Pending> = Vec::new();
+            let mut pending: Vec<PendingReport> = Vec::new();
             for report in reports.drain(..) {
                 match self.report(node, report).await {
                     Ok(Some(p)) => pending.push(p),
@@ -301,7 +301,11 @@ impl Control {
         }
     }
 
-    async fn report(&self, node: NodeId, report: ToControl) -> Result<Option<Pending>, Rejection> {
+    async fn report(
+        &self,
+        node: NodeId,
+        report: ToControl,
+    ) -> Result<Option<PendingReport>, Rejection> {
         let (tasks, command) = match report {
             ToControl::Heartbeat { readings, credits } => {
                 self.heartbeat(node, readings, credits).await;

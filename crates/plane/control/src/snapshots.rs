@@ -17,7 +17,7 @@ const NODE_WAIT: Duration = Duration::from_secs(5);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// A snapshot, and where it is.
-pub struct Located {
+pub struct LocatedSnapshot {
     /// It.
     pub snapshot: Snapshot,
     /// Its node.
@@ -26,7 +26,7 @@ pub struct Located {
     pub node: Arc<dyn NodeRpc>,
 }
 
-impl std::fmt::Debug for Located {
+impl std::fmt::Debug for LocatedSnapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "snapshot {} on {}", self.snapshot.info.id, self.on)
     }
@@ -77,7 +77,7 @@ impl Control {
     }
 
     /// All snapshots, or those that were `unused` for so long; and how many nodes did not say.
-    pub async fn snapshots(&self, unused: Option<Millis>) -> (Vec<Located>, usize) {
+    pub async fn snapshots(&self, unused: Option<Millis>) -> (Vec<LocatedSnapshot>, usize) {
         let ids = |s: &State| -> Vec<NodeId> { s.nodes().map(|n| n.record().id).collect() };
         let of = |on: NodeId| async move {
             let node = self.connected(on).await?;
@@ -85,7 +85,7 @@ impl Control {
                 Some(age) => node.snapshot_call(SnapshotCall::Unused(age)).await,
                 None => snapshots_of(&*node).await,
             };
-            let located = move |snapshot| Located {
+            let located = move |snapshot| LocatedSnapshot {
                 snapshot,
                 on,
                 node: node.clone(),
@@ -117,7 +117,7 @@ impl Control {
         let (all, _) = self.snapshots(None).await;
         let changed = |state: &State| -> Vec<Command> {
             let mut sums: BTreeMap<&Name, u64> = BTreeMap::new();
-            for Located { snapshot, .. } in &all {
+            for LocatedSnapshot { snapshot, .. } in &all {
                 if let Some(namespace) = snapshot_namespace(state, snapshot) {
                     *sums.entry(&namespace.name).or_default() += snapshot.info.bytes;
                 }
@@ -164,7 +164,7 @@ impl Control {
     /// Removes those that were unused for as long as their namespace keeps things, and that no sandbox has come from which is still there.
     pub(crate) async fn expire_snapshots(&self, ages: BTreeSet<Millis>) {
         for age in ages {
-            for Located { snapshot, node, .. } in self.snapshots(Some(age)).await.0 {
+            for LocatedSnapshot { snapshot, node, .. } in self.snapshots(Some(age)).await.0 {
                 let id = &snapshot.info.id;
                 let is_due = |s: &State| {
                     let namespace = snapshot_namespace(s, &snapshot).map(|n| &n.name);

@@ -10,16 +10,16 @@ use tokio::sync::futures::OwnedNotified;
 
 /// Who waits for what.
 #[derive(Debug, Default)]
-pub(crate) struct Waits(Mutex<HashMap<Id, Waited>>);
+pub(crate) struct WaitRegistry(Mutex<HashMap<Id, WaitEntry>>);
 
 #[derive(Debug, Default)]
-struct Waited {
+struct WaitEntry {
     by: usize,
     wake: Arc<Notify>,
 }
 
-impl Waits {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Id, Waited>> {
+impl WaitRegistry {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Id, WaitEntry>> {
         self.0.lock().expect("no holder of this lock panics")
     }
 
@@ -30,11 +30,11 @@ impl Waits {
         }
     }
 
-    pub(crate) fn begin(self: &Arc<Self>, id: Id) -> Wait {
+    pub(crate) fn begin(self: &Arc<Self>, id: Id) -> ChangeWaiter {
         let mut all = self.lock();
         let waited = all.entry(id).or_default();
         waited.by += 1;
-        Wait {
+        ChangeWaiter {
             id,
             wake: waited.wake.clone(),
             waits: self.clone(),
@@ -44,13 +44,13 @@ impl Waits {
 
 /// Wakes whoever waits for one sandbox or job; see [`crate::Control::await_change`].
 #[derive(Debug)]
-pub struct Wait {
+pub struct ChangeWaiter {
     id: Id,
     wake: Arc<Notify>,
-    waits: Arc<Waits>,
+    waits: Arc<WaitRegistry>,
 }
 
-impl Wait {
+impl ChangeWaiter {
     /// Ends with the next change of it that is committed after this call: so call it, look, and only
     /// then wait.
     pub fn change(&self) -> OwnedNotified {
@@ -58,7 +58,7 @@ impl Wait {
     }
 }
 
-impl Drop for Wait {
+impl Drop for ChangeWaiter {
     fn drop(&mut self) {
         let mut all = self.waits.lock();
         if let Some(waited) = all.get_mut(&self.id) {
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_change_wakes_those_that_wait_for_it_and_no_others() {
-        let waits = Arc::new(Waits::default());
+        let waits = Arc::new(WaitRegistry::default());
         let [a, b] = [1, 2].map(Id);
         let (first, second, other) = (waits.begin(a), waits.begin(a), waits.begin(b));
         let (mut one, mut two, mut three) = (
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn nothing_is_kept_when_nobody_waits() {
-        let waits = Arc::new(Waits::default());
+        let waits = Arc::new(WaitRegistry::default());
         let id = Id(1);
         let (first, second) = (waits.begin(id), waits.begin(id));
         drop(first);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeRpc, ToWorker, Want};
+use prism_protocol::{ContentQuery, DataAnswer, DataCall, DataRequest, NodeRpc, ToWorker};
 use prism_types::NodeId;
 
 use crate::Control;
@@ -113,7 +113,7 @@ impl Control {
     }
 
     /// Answers beside the session, which goes on meanwhile.
-    pub(crate) fn give(&self, node: NodeId, number: u64, want: Want) {
+    pub(crate) fn give(&self, node: NodeId, number: u64, want: DataRequest) {
         let Some(turn) = self
             .sessions()
             .get(&node)
@@ -133,15 +133,15 @@ impl Control {
         let control = self.clone();
         tokio::spawn(async move {
             let answer = match want {
-                Want::Secret(owner, name) => control
+                DataRequest::Secret(owner, name) => control
                     .secret_for(node, owner, &name)
                     .await
                     .map(DataAnswer::bytes),
-                Want::Image(owner) => control
+                DataRequest::Image(owner) => control
                     .pull_for(node, owner)
                     .await
                     .ok_or_else(|| "no other node can pull the image".to_owned()),
-                Want::Content(scope, image, query) => {
+                DataRequest::Content(scope, image, query) => {
                     control.relay(node, scope, image, query).await
                 }
             };

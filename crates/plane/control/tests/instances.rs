@@ -9,7 +9,7 @@ use prism_control::instance_resume::{
     HeldInstances, digest_items, instance_order, instance_orders,
 };
 use prism_protocol::ToWorker;
-use prism_protocol::resume::Item;
+use prism_protocol::resume::SyncItem;
 use prism_state::{Command, NodeFacts, Plan, Registration, State, decide, encode_batch};
 use prism_store::{Batch, Store};
 use prism_store_kit::FakeStore;
@@ -124,7 +124,7 @@ fn the_digest_matches_the_worker_after_each_status() {
             health,
             ..InstanceStatus::new(1, phase)
         };
-        let item = Item::instance(id, Some(&status));
+        let item = SyncItem::instance(id, Some(&status));
         assert!(greet(&mut state, &[(id, status)]).is_empty());
         assert_eq!(digest_items(&state, NODE), [item]);
         let held = HeldInstances::summed(&BTreeSet::from([item]), &[]);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_control::{ControlError, LeaderState, Seats};
+use prism_control::{ControlError, LeaderState, LeaderWatch};
 use prism_state::{Command, Role};
 use prism_store::{Store, StoreError};
 use prism_store_kit::FakeStore;
@@ -97,7 +97,7 @@ async fn what_the_store_refused_is_said_to_be_undone_and_why() {
 async fn who_waits_for_the_leader_hears_when_it_comes_and_goes() {
     let store = Arc::new(FakeStore::default());
     let (control, _leader) = prism_control::open(store).await.expect("it leads");
-    let (seat, mut seats) = Seats::new();
+    let (seat, mut seats) = LeaderWatch::new();
     assert!(seats.here().is_none());
     let waits = tokio::spawn({
         let mut seats = seats.clone();

@@ -6,7 +6,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_backup::{Head, Reader, Writer};
+use prism_backup::{BackupHeader, Reader, Writer};
 use prism_control::{Control, RestoreOutcome};
 use prism_spec::{ImageRef, IsolationSpec, JobSpec, Work};
 use prism_state::{Command, Role, State, Submission};
@@ -232,7 +232,7 @@ async fn what_is_restored_answers_and_goes_on() {
 }
 
 fn made(items: &[(&str, &[u8])]) -> Vec<u8> {
-    let head = Head {
+    let head = BackupHeader {
         cluster: "x".into(),
         revision: 1,
         made_ms: 1,

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-use prism_cluster::{ClusterListener, Links};
-use prism_control::Seats;
-use prism_gateway::{Authority, Face};
-use prism_pki::{NotTrusted, Pin, Trust, accept_api_files, certificates_in, pins_in};
+use prism_cluster::{ClusterListener, ListenerDeps};
+use prism_control::LeaderWatch;
+use prism_gateway::{Authority, TlsProvider};
+use prism_pki::{NotTrusted, Pin, TrustStore, accept_api_files, certificates_in, pins_in};
 use prism_store::BoxFuture;
 use prism_types::{Reason, Rejection, TokenId};
 use rustls::ServerConfig;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::NodeConfig;
 use crate::error::NodeError;
-use crate::members::Opening;
+use crate::members::StartingServer;
 use crate::store_backend::StoreBackend;
 
 /// How often files are looked at.
@@ -43,12 +43,12 @@ pub struct TlsFiles {
 
 /// The gateway's way to the authority. It is given out before there is one: what needs it is made first.
 #[derive(Debug)]
-pub(crate) struct Desk {
+pub(crate) struct AuthorityHandle {
     listener: OnceLock<Arc<ClusterListener>>,
     data: PathBuf,
 }
 
-impl Desk {
+impl AuthorityHandle {
     pub(crate) fn new(data: &Path) -> Arc<Self> {
         Arc::new(Self {
             listener: OnceLock::new(),
@@ -77,7 +77,7 @@ impl Desk {
     }
 }
 
-impl Authority for Desk {
+impl Authority for AuthorityHandle {
     fn roots(&self) -> Vec<Vec<u8>> {
         self.listener().map_or_else(|_| Vec::new(), |h| h.roots())
     }
@@ -128,8 +128,8 @@ impl Authority for Desk {
 }
 
 /// How the API is served.
-pub(crate) struct Served {
-    pub(crate) face: Option<Face>,
+pub(crate) struct ServedTls {
+    pub(crate) face: Option<TlsProvider>,
     /// What those who use it from here pin.
     pub(crate) pin: Option<crate::credentials::PinSource>,
 }
@@ -188,15 +188,19 @@ fn names(config: &NodeConfig, api: SocketAddr, advertised: Option<&str>) -> Vec<
 /// Makes ready what the API shows, as far as it is to be served with TLS. `listener`: of a server to which members come.
 pub(crate) async fn serve(
     config: &NodeConfig,
-    (api, seats, store): (SocketAddr, &Seats, &StoreBackend),
-    (opening, listener, desk): (&mut Opening, Option<Arc<ClusterListener>>, &Desk),
+    (api, seats, store): (SocketAddr, &LeaderWatch, &StoreBackend),
+    (opening, listener, desk): (
+        &mut StartingServer,
+        Option<Arc<ClusterListener>>,
+        &AuthorityHandle,
+    ),
     (tasks, stop): (&mut Vec<JoinHandle<()>>, &CancellationToken),
-) -> Result<Served, NodeError> {
+) -> Result<ServedTls, NodeError> {
     let listener = match (listener, opening.me.take()) {
         (Some(listener), _) => Some(listener),
         // Nobody comes to it, but it signs for itself and for those who use it.
         (None, Some(me)) if config.api_tls => {
-            let links = Links {
+            let links = ListenerDeps {
                 seats: seats.clone(),
                 store: store.store(),
                 address: String::new(),
@@ -218,20 +222,20 @@ pub(crate) async fn serve(
         desk.open(listener.clone());
     }
     if !config.api_tls {
-        return Ok(Served {
+        return Ok(ServedTls {
             face: None,
             pin: None,
         });
     }
     if let Some(files) = &config.tls {
         let trust = listener.as_ref().map(|listener| listener.client_trust());
-        let shown = Shown::open(files.clone(), trust).map_err(NodeError::TlsFiles)?;
+        let shown = CertReloader::open(files.clone(), trust).map_err(NodeError::TlsFiles)?;
         tasks.push(tokio::spawn(shown.clone().tend(stop.clone())));
         let files = shown.clone();
         let pin =
             Box::new(move || Some(files.now.read().unwrap_or_else(PoisonError::into_inner).2));
-        let face: Face = Arc::new(move || shown.now());
-        return Ok(Served {
+        let face: TlsProvider = Arc::new(move || shown.now());
+        return Ok(ServedTls {
             face: Some(face),
             pin: Some(pin),
         });
@@ -249,24 +253,24 @@ pub(crate) async fn serve(
         let why = "the API has no certificate";
         NodeError::Refused(Rejection::new(Reason::Internal, why))
     })?;
-    let face: Face = Arc::new(move || listener.api_face().unwrap_or_else(|| first.clone()));
-    Ok(Served {
+    let face: TlsProvider = Arc::new(move || listener.api_face().unwrap_or_else(|| first.clone()));
+    Ok(ServedTls {
         face: Some(face),
         pin: Some(pin),
     })
 }
 
 /// Files that are shown, as they were when they were last good.
-struct Shown {
+struct CertReloader {
     files: TlsFiles,
-    trust: Option<Arc<Trust>>,
-    now: RwLock<(Arc<ServerConfig>, Vec<Stamp>, Pin)>,
+    trust: Option<Arc<TrustStore>>,
+    now: RwLock<(Arc<ServerConfig>, Vec<FileStamp>, Pin)>,
     /// The certificate that is shown, DER.
     leaf: RwLock<Vec<u8>>,
 }
 
 /// What tells a file from itself before it was changed.
-type Stamp = (Option<SystemTime>, u64);
+type FileStamp = (Option<SystemTime>, u64);
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
@@ -278,7 +282,7 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl TlsFiles {
-    fn stamps(&self) -> Vec<Stamp> {
+    fn stamps(&self) -> Vec<FileStamp> {
         let all = [
             Some(&self.certificate),
             Some(&self.key),
@@ -295,7 +299,7 @@ impl TlsFiles {
     /// What they make, and their certificate with its pin; in the place of `before`, if one is shown.
     fn load(
         &self,
-        trust: Option<Arc<Trust>>,
+        trust: Option<Arc<TrustStore>>,
         before: &[u8],
     ) -> io::Result<(Arc<ServerConfig>, Vec<u8>, Pin)> {
         let mut certificate = read(&self.certificate)?;
@@ -323,15 +327,15 @@ impl TlsFiles {
             )));
         }
         // Whoever listens counts them, and says in its log why.
-        let refused: prism_pki::Refused = Arc::new(|_: &NotTrusted| {});
+        let refused: prism_pki::RejectionHook = Arc::new(|_: &NotTrusted| {});
         let trust = trust.map(|trust| (trust, refused));
         let config = accept_api_files(trust, &certificate, &key).map_err(wrong)?;
         Ok((Arc::new(config), leaf, pin))
     }
 }
 
-impl Shown {
-    fn open(files: TlsFiles, trust: Option<Arc<Trust>>) -> io::Result<Arc<Self>> {
+impl CertReloader {
+    fn open(files: TlsFiles, trust: Option<Arc<TrustStore>>) -> io::Result<Arc<Self>> {
         let stamps = files.stamps();
         let (config, leaf, pin) = files.load(trust.clone(), &[])?;
         let now = RwLock::new((config, stamps, pin));

@@ -12,7 +12,7 @@ pub(crate) const THERE: Duration = Duration::from_secs(3);
 
 /// A server, as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ObservedServer {
     /// Which.
     pub(crate) id: NodeId,
     /// Whether it is the leader itself.
@@ -31,9 +31,9 @@ pub(crate) struct Seen {
 
 /// What the leader sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Sight {
+pub(crate) struct AutopilotView {
     /// Every server of the configuration.
-    pub(crate) servers: Vec<Seen>,
+    pub(crate) servers: Vec<ObservedServer>,
     /// For how long this server has led.
     pub(crate) leads: Duration,
     /// Whether the configuration is what the members say: nobody is coming, going or moving.
@@ -44,7 +44,7 @@ pub(crate) struct Sight {
 
 /// What follows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct AutopilotPlan {
     /// Whom to take out now.
     pub(crate) retire: Option<NodeId>,
     /// Why the others that are gone stay.
@@ -60,7 +60,7 @@ fn text(time: Duration) -> String {
 }
 
 /// Why a server that is gone stays; `None`: it goes.
-fn kept(sight: &Sight, one: &Seen) -> Option<String> {
+fn kept(sight: &AutopilotView, one: &ObservedServer) -> Option<String> {
     let Some(limit) = sight.limit else {
         return Some("automatic removal is disabled (--remove-gone-after=never)".to_owned());
     };
@@ -76,8 +76,8 @@ fn kept(sight: &Sight, one: &Seen) -> Option<String> {
     if !sight.settled {
         return Some("a server membership change is in progress".to_owned());
     }
-    let stay = |s: &&Seen| s.voter && s.id != one.id;
-    let there = |s: &&Seen| s.me || (s.alive && s.silent < THERE);
+    let stay = |s: &&ObservedServer| s.voter && s.id != one.id;
+    let there = |s: &&ObservedServer| s.me || (s.alive && s.silent < THERE);
     let voters = sight.servers.iter().filter(stay).count();
     let up = sight.servers.iter().filter(stay).filter(there).count();
     // One more than a majority: the next loss must not be the last.
@@ -108,9 +108,9 @@ fn kept(sight: &Sight, one: &Seen) -> Option<String> {
 }
 
 /// Whom to take out, and why not the others that are gone.
-pub(crate) fn judge(sight: &Sight) -> Verdict {
-    let mut verdict = Verdict::default();
-    let away = |s: &&Seen| !s.me && (s.gone.is_some() || s.silent >= THERE);
+pub(crate) fn judge(sight: &AutopilotView) -> AutopilotPlan {
+    let mut verdict = AutopilotPlan::default();
+    let away = |s: &&ObservedServer| !s.me && (s.gone.is_some() || s.silent >= THERE);
     for one in sight.servers.iter().filter(away) {
         match kept(sight, one) {
             None if verdict.retire.is_none() => verdict.retire = Some(one.id),
@@ -133,8 +133,8 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    fn here(n: u128) -> Seen {
-        Seen {
+    fn here(n: u128) -> ObservedServer {
+        ObservedServer {
             id: NodeId::new(1, n),
             me: n == 1,
             voter: true,
@@ -145,8 +145,8 @@ mod tests {
         }
     }
 
-    fn gone(n: u128) -> Seen {
-        Seen {
+    fn gone(n: u128) -> ObservedServer {
+        ObservedServer {
             silent: DAY * 2,
             gone: Some(DAY * 2),
             alive: false,
@@ -154,8 +154,8 @@ mod tests {
         }
     }
 
-    fn sight(servers: Vec<Seen>) -> Sight {
-        Sight {
+    fn sight(servers: Vec<ObservedServer>) -> AutopilotView {
+        AutopilotView {
             servers,
             leads: DAY * 3,
             settled: true,
@@ -163,7 +163,7 @@ mod tests {
         }
     }
 
-    fn goes(sight: &Sight) -> Option<NodeId> {
+    fn goes(sight: &AutopilotView) -> Option<NodeId> {
         judge(sight).retire
     }
 
@@ -181,14 +181,14 @@ mod tests {
 
     #[test]
     fn gossip_and_consensus_have_to_agree_for_the_whole_time_and_the_leader_has_to_have_seen_it() {
-        let four = |change: fn(&mut Sight)| {
+        let four = |change: fn(&mut AutopilotView)| {
             let mut sight = sight(vec![here(1), here(2), here(3), gone(4)]);
             change(&mut sight);
             judge(&sight)
         };
         for (change, word) in [
             (
-                (|s: &mut Sight| s.servers[3].gone = None) as fn(&mut Sight),
+                (|s: &mut AutopilotView| s.servers[3].gone = None) as fn(&mut AutopilotView),
                 "gossip",
             ),
             (|s| s.servers[3].gone = Some(DAY / 2), "12 h"),
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn two_that_are_gone_go_one_after_the_other() {
-        let mut seven: Vec<Seen> = (1..=5).map(here).collect();
+        let mut seven: Vec<ObservedServer> = (1..=5).map(here).collect();
         seven.extend([gone(6), gone(7)]);
         let verdict = judge(&sight(seven.clone()));
         assert_eq!(verdict.retire, Some(NodeId::new(1, 6)));
@@ -240,21 +240,21 @@ mod tests {
         ) {
             let secs = Duration::from_secs;
             let mut servers = vec![here(1)];
-            servers.extend((2_u128..).zip(others).map(|(n, (voter, silent, gone, alive))| Seen {
+            servers.extend((2_u128..).zip(others).map(|(n, (voter, silent, gone, alive))| ObservedServer {
                 voter,
                 silent: secs(silent),
                 gone: gone.map(secs),
                 alive,
                 ..here(n)
             }));
-            let sight = Sight { servers, leads: secs(leads), settled, limit: limit.map(secs) };
+            let sight = AutopilotView { servers, leads: secs(leads), settled, limit: limit.map(secs) };
             let verdict = judge(&sight);
             let Some(id) = verdict.retire else { return Ok(()) };
             let one = sight.servers.iter().find(|s| s.id == id).unwrap();
             prop_assert!(!one.me && settled);
             let limit = sight.limit.unwrap();
             prop_assert!(one.silent >= limit && one.gone.unwrap() >= limit && sight.leads >= limit);
-            let up = |s: &&Seen| s.voter && s.id != id && (s.me || (s.alive && s.silent < THERE));
+            let up = |s: &&ObservedServer| s.voter && s.id != id && (s.me || (s.alive && s.silent < THERE));
             let up = sight.servers.iter().filter(up).count();
             let before = sight.servers.iter().filter(|s| s.voter).count();
             let after = before - usize::from(one.voter);

@@ -6,9 +6,11 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use prism_cluster::bootstrap::{Belongs, Cohort, Kept, Step, Waits, decide};
+use prism_cluster::bootstrap::{
+    BootstrapServer, BootstrapState, BootstrapStep, JoinedServer, WaitingServer, decide,
+};
 use prism_cluster::{MemberError, Membership};
-use prism_control::Seats;
+use prism_control::LeaderWatch;
 use prism_pki::{CommonToken, Pin};
 use prism_runtime::sealed;
 use prism_state::{Command, JoinTokenRecord, MemberRole};
@@ -17,7 +19,7 @@ use tokio::net::TcpListener;
 
 use crate::error::NodeError;
 use crate::identity::Identity;
-use crate::joining::{Serves, enter, joining_key};
+use crate::joining::{JoiningServer, enter, joining_key};
 use crate::{JoinConfig, NodeConfig};
 
 /// What is kept until this server is a member, or has founded.
@@ -43,7 +45,7 @@ pub struct ExpectConfig {
 }
 
 /// What came of it.
-pub(crate) enum Outcome {
+pub(crate) enum BootstrapOutcome {
     /// This server founds.
     Founds,
     /// It has joined.
@@ -55,7 +57,7 @@ fn broken(data: &Path, e: io::Error) -> NodeError {
 }
 
 /// What a directory says of an attempt to found a cluster.
-fn load(data: &Path) -> Result<Option<Kept>, NodeError> {
+fn load(data: &Path) -> Result<Option<BootstrapState>, NodeError> {
     let path = data.join(FILE);
     let read = || match fs::read(&path) {
         Ok(bytes) => {
@@ -75,7 +77,7 @@ pub(crate) fn founds(data: &Path) -> Result<bool, NodeError> {
 }
 
 /// Keeps it: on disk before anybody is told.
-fn save(data: &Path, kept: &Kept) -> Result<(), NodeError> {
+fn save(data: &Path, kept: &BootstrapState) -> Result<(), NodeError> {
     let write = || {
         let bytes = sealed::seal(serde_json::to_vec_pretty(kept)?);
         prism_cluster::replace_private(&data.join(FILE), &bytes)
@@ -96,20 +98,20 @@ pub(crate) async fn gather(
     expect: ExpectConfig,
     listener: &TcpListener,
     (own, address): (&Identity, &str),
-) -> Result<Outcome, NodeError> {
+) -> Result<BootstrapOutcome, NodeError> {
     let data = &config.data_dir;
     let kept = load(data)?.unwrap_or_default();
     if kept.founds {
-        return Ok(Outcome::Founds);
+        return Ok(BootstrapOutcome::Founds);
     }
     let token = expect.token.ok_or(NodeError::NoToken)?;
-    let mut me = Waits::new(own.id, own.name.clone(), address.to_owned());
+    let mut me = WaitingServer::new(own.id, own.name.clone(), address.to_owned());
     me.expect = expect.servers;
     me.told = config
         .join
         .as_ref()
         .map_or_else(Vec::new, |j| j.servers.clone());
-    let cohort = Cohort::new(&token, me).map_err(NodeError::Member)?;
+    let cohort = BootstrapServer::new(&token, me).map_err(NodeError::Member)?;
     cohort.tell(&kept);
     tracing::info!(
         servers = expect.servers,
@@ -125,10 +127,10 @@ pub(crate) async fn gather(
 async fn drive(
     config: &NodeConfig,
     token: &CommonToken,
-    mut kept: Kept,
-    cohort: &Cohort,
+    mut kept: BootstrapState,
+    cohort: &BootstrapServer,
     own: &Identity,
-) -> Result<Outcome, NodeError> {
+) -> Result<BootstrapOutcome, NodeError> {
     let data = &config.data_dir;
     let (mut since, mut said) = (Instant::now(), (String::new(), Instant::now()));
     let mut say = |why: String| {
@@ -150,28 +152,30 @@ async fn drive(
             since = Instant::now();
         }
         stops = match step {
-            Step::Stop(_) => stops + 1,
+            BootstrapStep::Stop(_) => stops + 1,
             _ => 0,
         };
         match step {
-            Step::Found => return Ok(Outcome::Founds),
-            Step::Wait(why) => say(why.to_string()),
-            Step::Stop(why) if stops < SURE => say(why.to_string()),
-            Step::Stop(why) => {
+            BootstrapStep::Found => return Ok(BootstrapOutcome::Founds),
+            BootstrapStep::Wait(why) => say(why.to_string()),
+            BootstrapStep::Stop(why) if stops < SURE => say(why.to_string()),
+            BootstrapStep::Stop(why) => {
                 return Err(NodeError::Foreign(why.to_string()));
             }
-            Step::Join(belongs) => match joined(config, token, &belongs, own, &me.address).await {
-                Ok(me) => return Ok(Outcome::Joined(Box::new(me))),
-                Err(NodeError::Member(MemberError::Refused(why))) if !why.retryable => {
-                    return Err(NodeError::Member(MemberError::Refused(why)));
+            BootstrapStep::Join(belongs) => {
+                match joined(config, token, &belongs, own, &me.address).await {
+                    Ok(me) => return Ok(BootstrapOutcome::Joined(Box::new(me))),
+                    Err(NodeError::Member(MemberError::Refused(why))) if !why.retryable => {
+                        return Err(NodeError::Member(MemberError::Refused(why)));
+                    }
+                    Err(why @ NodeError::Directory(..)) => return Err(why),
+                    Err(why) => say(format!(
+                        "cluster {} exists, but this server cannot join it: {why}",
+                        belongs.cluster
+                    )),
                 }
-                Err(why @ NodeError::Directory(..)) => return Err(why),
-                Err(why) => say(format!(
-                    "cluster {} exists, but this server cannot join it: {why}",
-                    belongs.cluster
-                )),
-            },
-            Step::Promise(_) | Step::Release => continue,
+            }
+            BootstrapStep::Promise(_) | BootstrapStep::Release => continue,
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -181,7 +185,7 @@ async fn drive(
 async fn joined(
     config: &NodeConfig,
     token: &CommonToken,
-    belongs: &Belongs,
+    belongs: &JoinedServer,
     own: &Identity,
     address: &str,
 ) -> Result<Membership, NodeError> {
@@ -191,7 +195,7 @@ async fn joined(
         token: Some(token.join(Pin(belongs.pin))),
     };
     let key = joining_key(data)?;
-    let serves = Serves {
+    let serves = JoiningServer {
         address: address.to_owned(),
         on_etcd: false,
         by_vault: config.vault.is_some(),
@@ -206,7 +210,7 @@ async fn joined(
 pub(crate) async fn admit(
     data: &Path,
     expect: Option<ExpectConfig>,
-    seats: &Seats,
+    seats: &LeaderWatch,
 ) -> Result<(), NodeError> {
     if !founds(data)? {
         return Ok(());
@@ -254,7 +258,7 @@ mod tests {
         let data = dir.path();
         assert_eq!(load(data).unwrap(), None);
         let set = [NodeId::new(1, 1), NodeId::new(1, 2)].into();
-        let mut kept = Kept {
+        let mut kept = BootstrapState {
             epoch: 3,
             promise: Some(Promise { set, epoch: 2 }),
             peers: vec!["h:1".to_owned()],

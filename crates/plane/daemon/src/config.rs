@@ -55,7 +55,7 @@ pub struct NodeConfig {
     /// Pages of these origins may ask the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// Volumes, devices, registries and bucket.
-    pub offers: prism_worker::Offers,
+    pub offers: prism_worker::OfferConfig,
     /// Drivers for custom kinds, in addition to the built-in drivers.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
@@ -104,7 +104,7 @@ impl NodeConfig {
             sandboxes_in_memory: false,
             allow_plain: false,
             cors_origins: Vec::new(),
-            offers: prism_worker::Offers::default(),
+            offers: prism_worker::OfferConfig::default(),
             extra_drivers: Vec::new(),
             cache_dir: None,
             plain_instead: false,

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use prism_control::Seats;
+use prism_control::LeaderWatch;
 use prism_gateway::{DiskGauge, DiskRoom};
 use prism_state::quorum;
 use prism_types::Bytes;
@@ -62,7 +62,7 @@ fn room(data: &Path, store: &StoreBackend, node: &str) -> DiskRoom {
 pub(crate) async fn hand_over_when_full(
     data: PathBuf,
     store_backend: StoreBackend,
-    (seats, peer_dialer): (Seats, PeerDialer),
+    (seats, peer_dialer): (LeaderWatch, PeerDialer),
     stop: CancellationToken,
 ) {
     let (StoreBackend::Raft(store), Some(listener)) = (&store_backend, peer_dialer.listener())

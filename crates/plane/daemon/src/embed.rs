@@ -22,12 +22,12 @@ pub struct EmbedConfig {
     /// What it shares with the nodes of other runs.
     pub cache_dir: PathBuf,
     /// Its registries.
-    pub offers: prism_worker::Offers,
+    pub offers: prism_worker::OfferConfig,
 }
 
 /// An embedded node that runs.
 #[derive(Debug)]
-pub struct Embedded {
+pub struct EmbeddedNode {
     /// Where its API is, such as `http://127.0.0.1:40123`.
     pub api_url: String,
     /// A token for it.
@@ -42,7 +42,7 @@ pub struct Embedded {
 ///
 /// # Errors
 /// As [`start`].
-pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeError>> {
+pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, NodeError>> {
     Box::pin(async move {
         let mut settings = NodeConfig::new(config.data_dir.clone());
         settings.token_name = Some("embedded");
@@ -64,7 +64,7 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeErr
         }
         let asked = tokio::task::spawn_blocking(move || (node.lacking(), node));
         let (plain, node) = asked.await.expect("asking the runtime does not panic");
-        Ok(Embedded {
+        Ok(EmbeddedNode {
             api_url: format!("http://{}", node.api),
             token: node.token(),
             plain,
@@ -74,7 +74,7 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<Embedded, NodeErr
     })
 }
 
-impl Embedded {
+impl EmbeddedNode {
     /// Gives it more of the machine, within a heartbeat.
     pub fn grant(&self, capacity: Resources) {
         self.granted.send_replace(Some(capacity));

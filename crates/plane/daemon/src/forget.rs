@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_control::Seats;
+use prism_control::LeaderWatch;
 use prism_state::Command;
 use prism_types::Millis;
 use tokio_util::sync::CancellationToken;
@@ -10,7 +10,11 @@ use tokio_util::sync::CancellationToken;
 const LOOK: Duration = Duration::from_secs(5);
 
 /// Until it is told to stop.
-pub(crate) async fn long_gone(seats: Seats, after: Option<Duration>, stop: CancellationToken) {
+pub(crate) async fn long_gone(
+    seats: LeaderWatch,
+    after: Option<Duration>,
+    stop: CancellationToken,
+) {
     let after = after.map(|time| Millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
     let look = async || {
         tokio::time::sleep(LOOK).await;

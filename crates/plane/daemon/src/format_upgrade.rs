@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_control::Seats;
+use prism_control::LeaderWatch;
 use prism_state::{Command, DataFormat, State, decode_meta, meta_key};
 use prism_store::Store;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +14,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Delays the start of a server that leads a legacy store until its first round has had the chance
 /// to upgrade it. A new cluster need not wait here: its API opens after its first token is committed.
-pub(crate) async fn await_first_round(seats: &Seats) {
+pub(crate) async fn await_first_round(seats: &LeaderWatch) {
     let is_legacy = |s: &State| s.cluster().is_some() && s.data_format() == DataFormat::Legacy;
     if let Some(control) = seats.here()
         && control.read(is_legacy).await

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use prism_control::{Control, LeaderState, Seats};
-use prism_gateway::{Hint, HintState, KeyChange, KeyName, Traffic};
+use prism_control::{Control, LeaderState, LeaderWatch};
+use prism_gateway::{GossipHint, GossipStats, HintState, KeyChange, KeyName};
 use prism_gossip::{
-    Config, Gossip, GossipKey, KeyId, KeyRing, Member, MemberState, Outcome, Refusal, Tags, Who,
-    open_ring, seal_ring,
+    Config, DropReason, Gossip, GossipKey, KeyId, KeyRing, Member, MemberIdentity, MemberState,
+    QueryOutcome, Tags, open_ring, seal_ring,
 };
 use prism_raft::RaftStore;
 use prism_state::{Command, GossipRecord, ServerRecord, State};
@@ -19,7 +19,7 @@ use prism_types::{Id, Labels, Name, NodeId, Reason, Rejection};
 use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
-use crate::autopilot::{self, Seen, Sight};
+use crate::autopilot::{self, AutopilotView, ObservedServer};
 use crate::joining::resolve;
 use crate::server_events::ServerEvents;
 
@@ -33,7 +33,7 @@ const GOODBYE: Duration = Duration::from_millis(500);
 const REPORT: Duration = Duration::from_secs(2);
 
 /// What gossip is started with.
-pub(crate) struct Setting {
+pub(crate) struct GossipSetup {
     pub(crate) cluster: Id,
     /// What the keys are sealed with in the state, asked each time, for the root may be changed: the first now, and what others may still
     /// seal with.
@@ -52,7 +52,7 @@ pub(crate) struct Setting {
 
 /// This server's gossip, from before it runs until it has ended.
 pub(crate) struct GossipService {
-    setting: Setting,
+    setting: GossipSetup,
     running: tokio::sync::RwLock<Option<Gossip>>,
     /// Why those that are gone are not taken out, as the leader judged last.
     stays: Mutex<BTreeMap<NodeId, String>>,
@@ -93,7 +93,7 @@ fn tags(labels: &Labels) -> Tags {
 }
 
 impl GossipService {
-    pub(crate) fn new(setting: Setting) -> Arc<Self> {
+    pub(crate) fn new(setting: GossipSetup) -> Arc<Self> {
         Arc::new(Self {
             setting,
             running: tokio::sync::RwLock::default(),
@@ -145,7 +145,7 @@ impl GossipService {
         let own = &self.setting;
         let advertise = resolve(&own.address).await.map_err(|why| why.to_string())?;
         let fits = |a: &&SocketAddr| own.listens.is_ipv6() || a.is_ipv4();
-        let who = Who {
+        let who = MemberIdentity {
             id: own.id,
             name: own.name.clone(),
             addresses: Vec::new(),
@@ -207,11 +207,11 @@ fn key_name(id: KeyId) -> KeyName {
 }
 
 impl prism_gateway::Gossip for GossipService {
-    fn hints(&self) -> BoxFuture<'_, Vec<Hint>> {
+    fn hints(&self) -> BoxFuture<'_, Vec<GossipHint>> {
         Box::pin(async {
             let members = self.members().await;
             let stays = self.stays();
-            let hint = |m: Member| Hint {
+            let hint = |m: Member| GossipHint {
                 id: m.id,
                 state: match m.state {
                     MemberState::Alive => HintState::Alive,
@@ -226,13 +226,13 @@ impl prism_gateway::Gossip for GossipService {
         })
     }
 
-    fn traffic(&self) -> BoxFuture<'_, Option<Traffic>> {
+    fn traffic(&self) -> BoxFuture<'_, Option<GossipStats>> {
         Box::pin(async {
             let running = self.running.read().await;
             let gossip = running.as_ref()?;
             let (counts, ring) = (gossip.counts(), gossip.keyring().ring());
-            let refused = Refusal::NAMES.into_iter().zip(counts.refused);
-            Some(Traffic {
+            let refused = DropReason::NAMES.into_iter().zip(counts.refused);
+            Some(GossipStats {
                 keys: ring.ids().into_iter().map(key_name).collect(),
                 sent: (counts.sent, counts.sent_bytes),
                 received: (counts.received, counts.received_bytes),
@@ -252,7 +252,7 @@ impl prism_gateway::Gossip for GossipService {
             };
             let answers = keyring.report(REPORT).await.unwrap_or_default();
             let keys = answers.into_iter().filter_map(|a| match a.outcome {
-                Outcome::Keys(keys) => Some((a.id, keys.into_iter().map(key_name).collect())),
+                QueryOutcome::Keys(keys) => Some((a.id, keys.into_iter().map(key_name).collect())),
                 _ => None,
             });
             keys.collect()
@@ -296,7 +296,7 @@ fn known(state: &State) -> (Option<GossipRecord>, Vec<ServerRecord>) {
 
 /// What the leader remembers from one look to the next.
 #[derive(Default)]
-struct Lead {
+struct LeaderMemory {
     since: Option<Instant>,
     events: ServerEvents,
 }
@@ -308,7 +308,7 @@ fn sight(
     (members, with_files): (&[Member], &[NodeId]),
     leads: Duration,
     limit: Option<Duration>,
-) -> Sight {
+) -> AutopilotView {
     let standing = store.standing().borrow().clone();
     let progress = store.progress();
     let unix = SystemTime::now()
@@ -326,7 +326,7 @@ fn sight(
         let heard = progress.iter().find(|p| p.number == server.number);
         let me = server.number == store.number();
         let away = |m: &&Member| matches!(m.state, MemberState::Down | MemberState::Left);
-        Some(Seen {
+        Some(ObservedServer {
             id: record.id,
             me,
             voter: server.voter,
@@ -340,7 +340,7 @@ fn sight(
             has_files: with_files.contains(&record.id),
         })
     });
-    Sight {
+    AutopilotView {
         servers: seen.collect(),
         leads,
         settled,
@@ -352,10 +352,10 @@ fn sight(
 pub(crate) async fn keep(
     gossip_service: Arc<GossipService>,
     store: Arc<RaftStore>,
-    mut seats: Seats,
+    mut seats: LeaderWatch,
     stop: CancellationToken,
 ) {
-    let (mut lead, mut told) = (Lead::default(), BTreeSet::new());
+    let (mut lead, mut told) = (LeaderMemory::default(), BTreeSet::new());
     let mut quiet = false;
     loop {
         let here = match seats.look() {
@@ -397,7 +397,7 @@ async fn look(
     gossip_service: &GossipService,
     store: &Arc<RaftStore>,
     here: Option<&Control>,
-    lead: &mut Lead,
+    lead: &mut LeaderMemory,
     told: &mut BTreeSet<String>,
 ) -> Result<(), String> {
     let (record, servers) = match here {
@@ -439,7 +439,7 @@ async fn look(
     }
     gossip_service.seek(&servers, told).await;
     let Some(control) = here else {
-        *lead = Lead::default();
+        *lead = LeaderMemory::default();
         gossip_service.stays().clear();
         return Ok(());
     };

@@ -7,8 +7,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use prism_image::ImageStore;
-use prism_runtime::{Entry, HostFiles, ImageInfo, Opened, PULLED, Runtime, RuntimeError, Saved};
-use prism_sandbox::{Done, FileOp, Helpers, image_error};
+use prism_runtime::{
+    Entry, HostFiles, ImageInfo, OpenedChannel, PULLED, Runtime, RuntimeError, SnapshotSize,
+};
+use prism_sandbox::{FileOp, FileOutcome, Helpers, image_error};
 use prism_types::{Endpoint, RunId};
 
 /// So long a count of a sandbox's files is gone by, as the supervisor does: many small uploads do not each walk them all.
@@ -65,19 +67,24 @@ impl EngineFiles {
         self.runtime()?.root(id)
     }
 
-    fn run(&self, op: &FileOp<'_>) -> Result<Done, RuntimeError> {
+    fn run(&self, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
         self.helpers.run(self.runtime()?.users().as_deref(), op)
     }
 }
 
 /// What only a helper of another version could answer.
-fn unexpected<T>(done: &Done) -> Result<T, RuntimeError> {
+fn unexpected<T>(done: &FileOutcome) -> Result<T, RuntimeError> {
     let why = format!("unexpected response to a file operation: {done:?}");
     Err(RuntimeError::Unavailable(why))
 }
 
 impl HostFiles for EngineFiles {
-    fn open(&self, id: &RunId, to: Endpoint, disk: (PathBuf, u64)) -> Result<Opened, RuntimeError> {
+    fn open(
+        &self,
+        id: &RunId,
+        to: Endpoint,
+        disk: (PathBuf, u64),
+    ) -> Result<OpenedChannel, RuntimeError> {
         prism_sandbox::open_channel(&self.root(id)?, to, disk)
     }
 
@@ -90,7 +97,7 @@ impl HostFiles for EngineFiles {
     fn recycle(&self, scratch: &Path, to: &Path) -> bool {
         let (scratch, to) = (scratch.to_owned(), to.to_owned());
         match self.run(&FileOp::Recycle { scratch, to }) {
-            Ok(done) => matches!(done, Done::Recycled(true)),
+            Ok(done) => matches!(done, FileOutcome::Recycled(true)),
             Err(e) => {
                 tracing::debug!(error = %e, "cannot reuse a scratch directory");
                 false
@@ -116,7 +123,7 @@ impl HostFiles for EngineFiles {
             offset,
             max,
         })? {
-            Done::Data(data, end) => Ok((data, end)),
+            FileOutcome::Data(data, end) => Ok((data, end)),
             other => unexpected(&other),
         }
     }
@@ -132,7 +139,7 @@ impl HostFiles for EngineFiles {
             }
         }
         let room = match self.run(&FileOp::Room(scratch.clone(), limit))? {
-            Done::Room(room) => room,
+            FileOutcome::Room(room) => room,
             other => return unexpected(&other),
         };
         let left = room.checked_sub(bytes).ok_or_else(|| {
@@ -156,14 +163,14 @@ impl HostFiles for EngineFiles {
 
     fn list(&self, id: &RunId, path: &str) -> Result<Vec<Entry>, RuntimeError> {
         match self.run(&FileOp::List(self.root(id)?, path.to_owned()))? {
-            Done::Entries(entries) => Ok(entries),
+            FileOutcome::Entries(entries) => Ok(entries),
             other => unexpected(&other),
         }
     }
 
     fn stat(&self, id: &RunId, path: &str) -> Result<Entry, RuntimeError> {
         match self.run(&FileOp::Stat(self.root(id)?, path.to_owned()))? {
-            Done::Entries(mut entries) if entries.len() == 1 => Ok(entries.remove(0)),
+            FileOutcome::Entries(mut entries) if entries.len() == 1 => Ok(entries.remove(0)),
             other => unexpected(&other),
         }
     }
@@ -178,10 +185,10 @@ impl HostFiles for EngineFiles {
         self.run(&op).map(drop)
     }
 
-    fn snapshot(&self, scratch: &Path, archive: &Path) -> Result<Saved, RuntimeError> {
+    fn snapshot(&self, scratch: &Path, archive: &Path) -> Result<SnapshotSize, RuntimeError> {
         let (scratch, archive) = (scratch.to_owned(), archive.to_owned());
         match self.run(&FileOp::Snapshot { scratch, archive })? {
-            Done::Saved(saved) => Ok(saved),
+            FileOutcome::Saved(saved) => Ok(saved),
             other => unexpected(&other),
         }
     }
@@ -198,7 +205,7 @@ impl HostFiles for EngineFiles {
             name: name.map(str::to_owned),
         };
         match self.run(&op)? {
-            Done::Name(name) => Ok(name),
+            FileOutcome::Name(name) => Ok(name),
             other => unexpected(&other),
         }
     }
@@ -215,7 +222,7 @@ impl HostFiles for EngineFiles {
     fn taken(&self, dir: &Path) -> Result<u64, RuntimeError> {
         const ANY: u64 = 1 << 60;
         match self.run(&FileOp::Room(dir.to_owned(), ANY))? {
-            Done::Room(room) => Ok(ANY - room),
+            FileOutcome::Room(room) => Ok(ANY - room),
             other => unexpected(&other),
         }
     }

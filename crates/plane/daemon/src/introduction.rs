@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_cluster::{ClusterListener, Leads, ServerToken};
-use prism_control::{LeaderState, Seats};
+use prism_cluster::{ClusterListener, LeaderHint, ServerToken};
+use prism_control::{LeaderState, LeaderWatch};
 use prism_types::Reason;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -20,8 +20,8 @@ const SETTLE: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Who tells, and whom.
-pub(crate) struct Introduction {
-    pub(crate) seats: Seats,
+pub(crate) struct ServerAnnouncer {
+    pub(crate) seats: LeaderWatch,
     pub(crate) store: StoreBackend,
     pub(crate) listener: Option<Arc<ClusterListener>>,
     /// Servers that it was told of.
@@ -34,7 +34,7 @@ pub(crate) struct Introduction {
     pub(crate) credentials: watch::Sender<Credentials>,
 }
 
-impl Introduction {
+impl ServerAnnouncer {
     /// Goes on with the token of the start before, or makes one: one that was revoked stays so. When nobody leads for a while the token is
     /// given out, and the task that is answered settles it with whoever leads later.
     pub(crate) async fn make(
@@ -127,6 +127,6 @@ impl Introduction {
             }
         }
         let said = listener.introduce(&leader, new.clone()).await;
-        Ok(said.is_ok_and(|said| said.leads == Leads::Me))
+        Ok(said.is_ok_and(|said| said.leads == LeaderHint::Me))
     }
 }

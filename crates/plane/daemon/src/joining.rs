@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use prism_cluster::{Joining, MemberError, Membership, join, replace_private, unix_now};
+use prism_cluster::{JoiningNode, MemberError, Membership, join, replace_private, unix_now};
 use prism_pki::{JoinToken, Key};
 use prism_types::NodeId;
 
@@ -73,7 +73,7 @@ pub(crate) fn joining_key(data: &Path) -> Result<Key, NodeError> {
 }
 
 /// What a server says of itself when it joins.
-pub(crate) struct Serves {
+pub(crate) struct JoiningServer {
     /// Where the others reach it, `HOST:PORT`.
     pub(crate) address: String,
     /// Whether an etcd keeps its state.
@@ -88,10 +88,10 @@ pub(crate) async fn enter(
     joining: &JoinConfig,
     own: &Identity,
     key: &Key,
-    server: Option<Serves>,
+    server: Option<JoiningServer>,
 ) -> Result<Membership, NodeError> {
     let token = joining.token.ok_or(NodeError::NoToken)?;
-    let who = Joining {
+    let who = JoiningNode {
         node: own.id,
         name: own.name.clone(),
         on_etcd: server.as_ref().is_some_and(|s| s.on_etcd),

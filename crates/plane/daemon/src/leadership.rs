@@ -5,7 +5,7 @@ use prism_store::StoreError;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::store_backend::{StoreBackend, Turn, Turns};
+use crate::store_backend::{ElectionState, ElectionWatch, StoreBackend};
 
 /// Whether another server leads now, or what keeps the state is away or full, so that it is no failure to lead no more.
 pub(crate) fn lost(error: &StoreError) -> bool {
@@ -68,14 +68,14 @@ pub(crate) async fn lead(
 /// Waits for this server's turn, and tells meanwhile who leads; `None` when it is told to stop.
 async fn turn(
     store_backend: &StoreBackend,
-    turns: &mut Turns,
+    turns: &mut ElectionWatch,
     seat: &watch::Sender<LeaderState>,
     stop: &CancellationToken,
 ) -> Result<Option<(Control, Leader)>, ControlError> {
     let mut last_refusal = String::new();
     loop {
         let told = match turns.look() {
-            Turn::Mine => {
+            ElectionState::Mine => {
                 // Whoever led before does not any more.
                 seat.send_if_modified(|was| {
                     let other = matches!(was, LeaderState::There(_));
@@ -113,8 +113,8 @@ async fn turn(
                 }
                 continue;
             }
-            Turn::Other(address) => LeaderState::There(address),
-            Turn::Nobody => LeaderState::Nowhere,
+            ElectionState::Other(address) => LeaderState::There(address),
+            ElectionState::Nobody => LeaderState::Nowhere,
         };
         seat.send_if_modified(|was| {
             let same = match (&*was, &told) {

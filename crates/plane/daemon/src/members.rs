@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_cluster::{ClusterListener, Links, MemberError, Membership, unix_now};
-use prism_control::{Control, Seats};
-use prism_gateway::{Gateway, Joining};
+use prism_cluster::{ClusterListener, ListenerDeps, MemberError, Membership, unix_now};
+use prism_control::{Control, LeaderWatch};
+use prism_gateway::{Gateway, JoinEndpoint};
 use prism_gossip::mdns::Announcement;
 use prism_pki::{ClusterId, Role};
 use prism_state::{Command, MemberRecord, MemberRole};
@@ -19,12 +19,12 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::bootstrap::{self, Outcome};
+use crate::bootstrap::{self, BootstrapOutcome};
 use crate::error::NodeError;
-use crate::gossip::{GossipService, Setting};
+use crate::gossip::{GossipService, GossipSetup};
 use crate::identity::{self, Identity};
-use crate::joining::{Serves, enter, fresh_id, joining_key, lock, resolve};
-use crate::saved_addresses::{self, Remembered};
+use crate::joining::{JoiningServer, enter, fresh_id, joining_key, lock, resolve};
+use crate::saved_addresses::{self, SavedAddresses};
 use crate::store_backend::StoreBackend;
 use crate::{JoinConfig, NodeConfig, advertise, join_check, lan};
 
@@ -38,7 +38,7 @@ const PROBE_WAIT: Duration = Duration::from_secs(1);
 const STORED: &str = "stored";
 
 /// A server before its store is open.
-pub(crate) struct Opening {
+pub(crate) struct StartingServer {
     /// Who it is, if it is a member yet.
     pub(crate) me: Option<Membership>,
     /// Whether an empty store begins a cluster.
@@ -56,7 +56,7 @@ pub(crate) struct Opening {
     /// Where it listens.
     listens: Option<SocketAddr>,
     /// For the next start, once this one has the directory.
-    pub(crate) remembered: Remembered,
+    pub(crate) remembered: SavedAddresses,
     /// What signs for members, if that is not the cluster's own authority.
     pub(crate) vault: Option<Arc<Vault>>,
 }
@@ -95,7 +95,7 @@ pub(crate) fn kept(data: &Path) -> Result<Option<Membership>, NodeError> {
 pub(crate) async fn prepare(
     config: &NodeConfig,
     kept: Option<Membership>,
-) -> Result<Opening, NodeError> {
+) -> Result<StartingServer, NodeError> {
     let data = &config.data_dir;
     let joins = config.join.as_ref().filter(|_| kept.is_none());
     // One that has decided to found goes on with that.
@@ -105,7 +105,7 @@ pub(crate) async fn prepare(
     }
     let vault = config.vault.clone().map(Vault::new).transpose();
     let vault = vault.map_err(NodeError::Vault)?.map(Arc::new);
-    let mut opening = Opening {
+    let mut opening = StartingServer {
         founds: kept.is_none() && (config.join.is_none() || founding),
         me: kept,
         advertised: None,
@@ -118,7 +118,7 @@ pub(crate) async fn prepare(
         listener: None,
         own: None,
         listens: None,
-        remembered: Remembered::default(),
+        remembered: SavedAddresses::default(),
         vault,
     };
 
@@ -168,25 +168,25 @@ async fn begun(control: &Control) -> Result<ClusterId, NodeError> {
 }
 
 /// Where a server listens for members.
-struct Place {
+struct ListenAddresses {
     serf: SocketAddr,
     /// That of the start before.
     port: Option<u16>,
     advertise: Option<String>,
 }
 
-impl Opening {
+impl StartingServer {
     /// Where it is told; a member that is not told listens where it did.
-    fn place(&self, config: &NodeConfig) -> Option<Place> {
+    fn place(&self, config: &NodeConfig) -> Option<ListenAddresses> {
         let before = self
             .me
             .as_ref()
-            .map(|_| Remembered::load(&config.data_dir))
+            .map(|_| SavedAddresses::load(&config.data_dir))
             .unwrap_or_default();
         let store_knows = self.me.is_some() && config.etcd.is_none();
         let usual =
             (!store_knows && (config.join.is_some() || self.number() > 1)).then(|| SERF.into());
-        Some(Place {
+        Some(ListenAddresses {
             serf: config.serf.or(before.serf).or(usual)?,
             port: before.serf.map(|at| at.port()),
             advertise: config
@@ -197,8 +197,12 @@ impl Opening {
     }
 
     /// Listens for members, and joins if it is none yet.
-    async fn listen(&mut self, config: &NodeConfig, place: Place) -> Result<(), NodeError> {
-        let Place {
+    async fn listen(
+        &mut self,
+        config: &NodeConfig,
+        place: ListenAddresses,
+    ) -> Result<(), NodeError> {
+        let ListenAddresses {
             serf,
             port,
             advertise,
@@ -209,7 +213,7 @@ impl Opening {
         for server in &self.peers {
             found.extend(resolve(server).await.unwrap_or_default());
         }
-        let before = Remembered::load(&config.data_dir);
+        let before = SavedAddresses::load(&config.data_dir);
         if self.peers.is_empty() && self.me.is_some() {
             // Only to be asked who leads: they may be gone, and say nothing of where this one is.
             self.peers = before.told;
@@ -227,12 +231,12 @@ impl Opening {
         self.advertised = Some(address);
         self.listener = Some(listener);
         self.listens = Some(listens);
-        self.remembered = Remembered {
+        self.remembered = SavedAddresses {
             serf: Some(listens),
             advertise,
             chosen,
             told: self.peers.clone(),
-            ..Remembered::default()
+            ..SavedAddresses::default()
         };
         Ok(())
     }
@@ -260,7 +264,7 @@ impl Opening {
         };
         self.listen(
             config,
-            Place {
+            ListenAddresses {
                 serf,
                 port: None,
                 advertise: config.advertise.clone(),
@@ -316,13 +320,13 @@ impl Opening {
         match config.expect {
             Some(expect) => {
                 match bootstrap::gather(config, expect, listener, (&own, address)).await? {
-                    Outcome::Founds => self.founds = true,
-                    Outcome::Joined(me) => self.me = Some(*me),
+                    BootstrapOutcome::Founds => self.founds = true,
+                    BootstrapOutcome::Joined(me) => self.me = Some(*me),
                 }
             }
             None => {
                 let key = joining_key(data)?;
-                let serves = Serves {
+                let serves = JoiningServer {
                     address: address.to_owned(),
                     on_etcd: config.etcd.is_some(),
                     by_vault: config.vault.is_some(),
@@ -378,7 +382,7 @@ impl Opening {
     pub(crate) async fn found(
         &mut self,
         data: &Path,
-        seats: &Seats,
+        seats: &LeaderWatch,
         own: &Identity,
     ) -> Result<(), NodeError> {
         if let Some(me) = &mut self.me {
@@ -443,7 +447,7 @@ impl Opening {
     }
 
     /// How others join by this server, if they can.
-    pub(crate) fn joining(&self) -> Result<Option<Joining>, NodeError> {
+    pub(crate) fn joining(&self) -> Result<Option<JoinEndpoint>, NodeError> {
         let (Some(me), Some(address)) = (&self.me, &self.advertised) else {
             return Ok(None);
         };
@@ -452,7 +456,7 @@ impl Opening {
                 "this server does not have its cluster's root certificate; restore its identity.json";
             NodeError::Refused(Rejection::new(Reason::Lost, why))
         })?;
-        Ok(Some(Joining {
+        Ok(Some(JoinEndpoint {
             pin,
             address: address.clone(),
         }))
@@ -463,7 +467,7 @@ impl Opening {
         &self,
         config: &NodeConfig,
         own: &Identity,
-        desk: &Arc<crate::api::Desk>,
+        desk: &Arc<crate::api::AuthorityHandle>,
     ) -> Option<Arc<GossipService>> {
         let me = self.me.as_ref()?;
         let first = me.sealing_secrets();
@@ -471,7 +475,7 @@ impl Opening {
             return None;
         }
         let desk = desk.clone();
-        Some(GossipService::new(Setting {
+        Some(GossipService::new(GossipSetup {
             cluster: me.cluster.0,
             secrets: Box::new(move || desk.sealing_secrets().unwrap_or_else(|| first.clone())),
             id: me.node,
@@ -496,7 +500,7 @@ impl Opening {
     pub(crate) async fn open(
         &mut self,
         tasks: &mut Vec<JoinHandle<()>>,
-        seats: &Seats,
+        seats: &LeaderWatch,
         store: &StoreBackend,
         gateway: &Gateway,
         data: &Path,
@@ -514,7 +518,7 @@ impl Opening {
             fs::write(data.join(STORED), "").map_err(directory)?;
         }
         let api = gateway.clone();
-        let links = Links {
+        let links = ListenerDeps {
             seats: seats.clone(),
             store: store.store(),
             address,

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_control::{ControlError, LeaderState, Seats};
+use prism_control::{ControlError, LeaderState, LeaderWatch};
 use prism_driver::Driver;
 use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_faults::point;
@@ -28,8 +28,8 @@ use crate::NodeConfig;
 use crate::credentials::{self, Credentials};
 use crate::error::NodeError;
 use crate::host_files::EngineFiles;
-use crate::introduction::Introduction;
-use crate::members::{self, Opening};
+use crate::introduction::ServerAnnouncer;
+use crate::members::{self, StartingServer};
 use crate::peer_dialer::PeerDialer;
 use crate::store_backend::{self, StoreBackend};
 use crate::{
@@ -50,9 +50,9 @@ const LOGS_TOTAL: Bytes = Bytes(4 << 30);
 
 /// Held by a part without which the node only seems to live. When that part panics, the process ends as it does when the disk
 /// fails: the next start reads back what is true.
-pub(crate) struct Vital(pub(crate) &'static str);
+pub(crate) struct PanicGuard(pub(crate) &'static str);
 
-impl Drop for Vital {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // A closed stderr must not keep the process alive.
@@ -84,7 +84,7 @@ pub struct Node {
     pub name: prism_types::Name,
     /// Its id.
     pub id: NodeId,
-    seats: Seats,
+    seats: LeaderWatch,
     store: StoreBackend,
     runtime: Arc<ProcessRuntime>,
     runs_end: bool,
@@ -130,8 +130,8 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
 }
 
 /// What a node consists of while it is put together.
-struct Parts {
-    seats: Seats,
+struct NodeParts {
+    seats: LeaderWatch,
     stop_serving: CancellationToken,
     stop_leading: CancellationToken,
     leading: JoinHandle<Result<(), ControlError>>,
@@ -142,7 +142,7 @@ async fn start_on(
     config: &NodeConfig,
     store: StoreBackend,
     dialer: PeerDialer,
-    mut opening: Opening,
+    mut opening: StartingServer,
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
     let (listener, api) = listen(config.api, data).await?;
@@ -154,7 +154,7 @@ async fn start_on(
     let (worker, runtime) = open_apart(config, &identity).await?;
     opening.found(data, &parts.seats, &identity).await?;
     bootstrap::admit(data, config.expect, &parts.seats).await?;
-    let desk = crate::api::Desk::new(data);
+    let desk = crate::api::AuthorityHandle::new(data);
     let gateway = gateway_config(config, &store, &identity, &mut parts, (&opening, &desk))?;
     let deps = dialer.deps(&parts.seats, &store);
     let gateway = Gateway::new(api, deps, gateway, parts.stop_serving.clone());
@@ -168,7 +168,7 @@ async fn start_on(
         look_after_members(config, listener, (&store, &dialer), &mut parts)?;
     }
     let (told, credentials) = watch::channel(Credentials::default());
-    let introduction = Introduction {
+    let introduction = ServerAnnouncer {
         seats: parts.seats.clone(),
         store: store.clone(),
         listener: known.clone(),
@@ -220,7 +220,7 @@ fn look_after_members(
     config: &NodeConfig,
     listener: &prism_cluster::ClusterListener,
     (store, peer_dialer): (&StoreBackend, &PeerDialer),
-    parts: &mut Parts,
+    parts: &mut NodeParts,
 ) -> Result<(), NodeError> {
     if let Some(token) = config.expect.and_then(|e| e.token) {
         listener.answer_cohort(&token).map_err(NodeError::Member)?;
@@ -259,8 +259,8 @@ fn gateway_config(
     config: &NodeConfig,
     store: &StoreBackend,
     identity: &identity::Identity,
-    parts: &mut Parts,
-    (opening, desk): (&Opening, &Arc<crate::api::Desk>),
+    parts: &mut NodeParts,
+    (opening, desk): (&StartingServer, &Arc<crate::api::AuthorityHandle>),
 ) -> Result<GatewayConfig, NodeError> {
     let name = identity.name.to_string();
     let mut gateway = GatewayConfig::new(name.clone(), env!("CARGO_PKG_VERSION"));
@@ -289,8 +289,12 @@ fn gateway_config(
 }
 
 /// Serves the API until its end.
-async fn serve_api(listener: TcpListener, gateway: Gateway, face: Option<prism_gateway::Face>) {
-    let _vital = Vital("the API");
+async fn serve_api(
+    listener: TcpListener,
+    gateway: Gateway,
+    face: Option<prism_gateway::TlsProvider>,
+) {
+    let _vital = PanicGuard("the API");
     match face {
         Some(face) => prism_gateway::serve_tls(listener, gateway, face).await,
         None => {
@@ -307,9 +311,9 @@ async fn lead(
     store: &StoreBackend,
     peer_dialer: PeerDialer,
     own: NodeId,
-) -> Result<Parts, NodeError> {
+) -> Result<NodeParts, NodeError> {
     let first = store.first().await?;
-    let (seat, seats) = Seats::new();
+    let (seat, seats) = LeaderWatch::new();
     if let Some((control, _)) = &first {
         seat.send_replace(LeaderState::Here(control.clone()));
     }
@@ -320,7 +324,7 @@ async fn lead(
     let outcast = store.wait_until_removed(seats.clone(), peer_dialer, stop.clone());
     let node_lease = config.timeouts.node_lease;
     let leading = tokio::spawn(async move {
-        let _vital = Vital("the leader");
+        let _vital = PanicGuard("the leader");
         tokio::select! {
             ended = leadership::lead(store, first, seat, own, node_lease, stop) => ended,
             taken_out = outcast => Err(taken_out),
@@ -334,7 +338,7 @@ async fn lead(
         let janitor = retention::keep_to(config.retention, seats.clone(), stop_serving.clone());
         serving.push(tokio::spawn(janitor));
     }
-    Ok(Parts {
+    Ok(NodeParts {
         seats,
         stop_serving,
         stop_leading,
@@ -385,7 +389,7 @@ pub(crate) fn open_worker(
         let (router, sink) = EventRouter::new(sink);
         let mut settings = prism_sandbox::Config::new(data.join("supervisor"), sink);
         if !config.runs_end_with_node {
-            settings.stay = prism_sandbox::Stay::Longer;
+            settings.stay = prism_sandbox::RunLifetime::Longer;
         }
         ProcessRuntime::retire_idle(&data.join("supervisor"));
         let runtime = ProcessRuntime::open(settings)?;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, ControlError, Leader, LeaderState, Seats};
-use prism_etcd::{Config, EtcdStore, Seat};
+use prism_control::{Control, ControlError, Leader, LeaderState, LeaderWatch};
+use prism_etcd::{Config, EtcdStore, LeaderRecord};
 use prism_gateway::{Peer, Peers, StoreGauge, StoreHealth, StoreTrouble};
 use prism_pki::ClusterId;
 use prism_runtime::sealed;
@@ -24,10 +24,10 @@ use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::joining::fresh_id;
 use crate::leadership::lost;
-use crate::members::Opening;
+use crate::members::StartingServer;
 use crate::node::STOP_WAIT;
 use crate::peer_dialer::PeerDialer;
-use crate::store_backend::Turn;
+use crate::store_backend::ElectionState;
 
 /// How long a start waits for a leadership without which it cannot go on: longer than that of an earlier process of this server lasts.
 const FIRST: Duration = Duration::from_secs(15);
@@ -41,9 +41,9 @@ pub(crate) const RECORD: &str = "store.json";
 /// Which state is a directory's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Kept {
+pub(crate) struct BackendMarker {
     /// What keeps it.
-    store: Kind,
+    store: BackendKind,
     /// Beneath what it lies there.
     pub(crate) prefix: String,
     /// The cluster.
@@ -54,12 +54,12 @@ pub(crate) struct Kept {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Kind {
+enum BackendKind {
     Etcd,
 }
 
 /// What a directory says of it, if it is of a server whose state an etcd keeps.
-pub(crate) fn kept(data: &Path) -> Result<Option<Kept>, NodeError> {
+pub(crate) fn kept(data: &Path) -> Result<Option<BackendMarker>, NodeError> {
     let path = data.join(RECORD);
     let failed = |e| NodeError::Directory(path.display().to_string(), e);
     let bytes = match fs::read(&path) {
@@ -73,7 +73,7 @@ pub(crate) fn kept(data: &Path) -> Result<Option<Kept>, NodeError> {
         .map_err(|e| failed(sealed::damaged(&path, e.column(), &e.to_string())))
 }
 
-fn keep(data: &Path, kept: &Kept) -> Result<(), NodeError> {
+fn keep(data: &Path, kept: &BackendMarker) -> Result<(), NodeError> {
     let path = data.join(RECORD);
     let written = serde_json::to_vec_pretty(kept)
         .map_err(io::Error::other)
@@ -93,15 +93,15 @@ fn replace(data: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Which state is this server's, when this one lies beneath the prefix.
 fn own_state(
     data: &Path,
-    kept: Option<Kept>,
+    kept: Option<BackendMarker>,
     prefix: &str,
     joined: Option<ClusterId>,
     found: Option<ClusterId>,
-) -> Result<Kept, NodeError> {
+) -> Result<BackendMarker, NodeError> {
     let data = data.display();
     let foreign = |what: String| Err(NodeError::ForeignState(what));
     if let Some(kept) = kept.as_ref().filter(|kept| kept.prefix != prefix) {
-        let Kept {
+        let BackendMarker {
             cluster,
             prefix: other,
             ..
@@ -134,8 +134,8 @@ fn own_state(
             ClusterId(id)
         }
     };
-    Ok(Kept {
-        store: Kind::Etcd,
+    Ok(BackendMarker {
+        store: BackendKind::Etcd,
         prefix: prefix.to_owned(),
         cluster,
         begun: begun || found.is_some(),
@@ -147,7 +147,7 @@ fn own_state(
 pub(crate) struct OnEtcd {
     store: Arc<EtcdStore>,
     me: Identity,
-    own: Kept,
+    own: BackendMarker,
     /// Whether it cannot start without leading.
     founds: bool,
     /// It is not to lead any more.
@@ -160,7 +160,7 @@ impl OnEtcd {
     pub(crate) async fn open(
         config: &NodeConfig,
         etcd: &Config,
-        opening: &mut Opening,
+        opening: &mut StartingServer,
     ) -> Result<Arc<Self>, NodeError> {
         let data = &config.data_dir;
         let before = kept(data)?;
@@ -180,8 +180,8 @@ impl OnEtcd {
     async fn begin(
         config: &NodeConfig,
         etcd: &Config,
-        opening: &Opening,
-        before: Option<Kept>,
+        opening: &StartingServer,
+        before: Option<BackendMarker>,
         me: Identity,
         store: Arc<EtcdStore>,
     ) -> Result<Self, NodeError> {
@@ -226,23 +226,25 @@ impl OnEtcd {
         }
     }
 
-    fn turn(&self, seat: Option<&Seat>) -> Turn {
+    fn turn(&self, seat: Option<&LeaderRecord>) -> ElectionState {
         if self.store.running().is_err() {
             // The attempt to lead tells why, and ends this server.
-            return Turn::Mine;
+            return ElectionState::Mine;
         }
         match seat {
             // An earlier process of this server; its lease ends.
             Some(seat) if !self.store.is_mine(seat) && seat.name == self.me.name.as_str() => {
-                Turn::Nobody
+                ElectionState::Nobody
             }
-            Some(seat) if !self.store.is_mine(seat) && seat.address.is_empty() => Turn::Nobody,
+            Some(seat) if !self.store.is_mine(seat) && seat.address.is_empty() => {
+                ElectionState::Nobody
+            }
             Some(seat) if !self.store.is_mine(seat) => {
                 self.note(None);
-                Turn::Other(seat.address.clone())
+                ElectionState::Other(seat.address.clone())
             }
-            _ if *self.retired.borrow() => Turn::Nobody,
-            _ => Turn::Mine,
+            _ if *self.retired.borrow() => ElectionState::Nobody,
+            _ => ElectionState::Mine,
         }
     }
 
@@ -279,7 +281,7 @@ impl OnEtcd {
         let end = Instant::now() + FIRST;
         loop {
             let why = match turns.look() {
-                Turn::Mine => match self.take().await {
+                ElectionState::Mine => match self.take().await {
                     Ok(taken) => return Ok(Some(taken)),
                     Err(ControlError::Store(why)) if lost(&why) => why.to_string(),
                     Err(ControlError::Store(StoreError::Stopped(why))) => {
@@ -287,10 +289,12 @@ impl OnEtcd {
                     }
                     Err(why) => return Err(NodeError::Control(why)),
                 },
-                Turn::Other(_) | Turn::Nobody => match &*self.store.seat().borrow() {
-                    Some(seat) => format!("server {} is the leader", seat.name),
-                    None => "there is no leader".to_owned(),
-                },
+                ElectionState::Other(_) | ElectionState::Nobody => {
+                    match &*self.store.seat().borrow() {
+                        Some(seat) => format!("server {} is the leader", seat.name),
+                        None => "there is no leader".to_owned(),
+                    }
+                }
             };
             if Instant::now() > end {
                 return Err(NodeError::NoLead {
@@ -338,7 +342,7 @@ impl OnEtcd {
     /// Follows who the servers are, and tells where this one is while it leads.
     pub(crate) async fn tend(
         self: Arc<Self>,
-        mut seats: Seats,
+        mut seats: LeaderWatch,
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) {
@@ -413,7 +417,7 @@ impl OnEtcd {
     }
 
     /// None of them votes. When one was heard of is known by the session of what runs work there.
-    pub(crate) fn peers(self: &Arc<Self>, seats: &Seats) -> Peers {
+    pub(crate) fn peers(self: &Arc<Self>, seats: &LeaderWatch) -> Peers {
         let (on, seats) = (self.clone(), seats.clone());
         Peers::new(move || {
             let control = seats.here();
@@ -474,14 +478,14 @@ impl OnEtcd {
     }
 
     /// Notes that the cluster has its id in etcd: from then on an empty prefix is not taken for it.
-    pub(crate) async fn began(&self, data: &Path, seats: &Seats) -> Result<(), NodeError> {
+    pub(crate) async fn began(&self, data: &Path, seats: &LeaderWatch) -> Result<(), NodeError> {
         let Some(control) = seats.here().filter(|_| !self.own.begun) else {
             return Ok(());
         };
         if control.read(|s| s.cluster()).await != Some(self.own.cluster.0) {
             return Ok(());
         }
-        let begun = Kept {
+        let begun = BackendMarker {
             begun: true,
             ..self.own.clone()
         };
@@ -507,12 +511,12 @@ impl OnEtcd {
 #[derive(Debug)]
 pub(crate) struct EtcdTurns {
     on: Arc<OnEtcd>,
-    seat: watch::Receiver<Option<Seat>>,
+    seat: watch::Receiver<Option<LeaderRecord>>,
     retired: watch::Receiver<bool>,
 }
 
 impl EtcdTurns {
-    pub(crate) fn look(&mut self) -> Turn {
+    pub(crate) fn look(&mut self) -> ElectionState {
         self.retired.borrow_and_update();
         let seat = self.seat.borrow_and_update().clone();
         self.on.turn(seat.as_ref())
@@ -537,9 +541,9 @@ mod tests {
         ClusterId(prism_types::Id::new(1, n))
     }
 
-    fn before(n: u128, begun: bool) -> Option<Kept> {
-        Some(Kept {
-            store: Kind::Etcd,
+    fn before(n: u128, begun: bool) -> Option<BackendMarker> {
+        Some(BackendMarker {
+            store: BackendKind::Etcd,
             prefix: "/p/".to_owned(),
             cluster: cluster(n),
             begun,

@@ -5,9 +5,9 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use prism_cluster::{ClusterListener, Directions, Leads, MemberError};
-use prism_gateway::{GatewayDeps, Reach};
-use prism_raft::{Dial, Pipe, Standing};
+use prism_cluster::{ClusterListener, LeaderHint, MemberError, ServerDirectory};
+use prism_gateway::{GatewayDeps, ServerDialer};
+use prism_raft::{Dial, PeerStream, RaftStatus};
 use prism_store::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,7 +23,7 @@ const STRAGGLERS: Duration = Duration::from_secs(2);
 pub(crate) struct PeerDialer(
     Arc<OnceLock<Arc<ClusterListener>>>,
     /// Where the servers are now.
-    Arc<OnceLock<watch::Receiver<Standing>>>,
+    Arc<OnceLock<watch::Receiver<RaftStatus>>>,
     /// Servers that it was told of last.
     Arc<[String]>,
 );
@@ -38,7 +38,11 @@ impl PeerDialer {
     }
 
     /// What the gateway stands on.
-    pub(crate) fn deps(&self, seats: &prism_control::Seats, store: &StoreBackend) -> GatewayDeps {
+    pub(crate) fn deps(
+        &self,
+        seats: &prism_control::LeaderWatch,
+        store: &StoreBackend,
+    ) -> GatewayDeps {
         GatewayDeps {
             seats: seats.clone(),
             store: store.store(),
@@ -65,7 +69,7 @@ impl PeerDialer {
 
     /// From now on servers are dialled where the configuration has them: whoever replicates to one that has moved still has the address
     /// that it had at first.
-    pub(crate) fn follow(&self, standing: watch::Receiver<Standing>) {
+    pub(crate) fn follow(&self, standing: watch::Receiver<RaftStatus>) {
         // Once, at the start.
         let _twice = self.1.set(standing);
     }
@@ -87,14 +91,14 @@ impl PeerDialer {
     }
 
     /// For requests to the API.
-    fn reach(&self) -> Reach {
+    fn reach(&self) -> ServerDialer {
         let peer_dialer = self.clone();
         Arc::new(move |address| {
             let peer_dialer = peer_dialer.clone();
             Box::pin(async move {
                 let dialled = peer_dialer.there()?.dial_api(&address).await;
                 let stream = dialled.map_err(io::Error::other)?.stream;
-                Ok(Box::new(stream) as Box<dyn prism_gateway::Pipe>)
+                Ok(Box::new(stream) as Box<dyn prism_gateway::ServerStream>)
             })
         })
     }
@@ -111,7 +115,7 @@ pub(crate) fn runs_at(address: &str) -> NodeError {
 fn ask_all(
     listener: &Arc<ClusterListener>,
     servers: Vec<String>,
-) -> JoinSet<(String, Result<Directions, MemberError>)> {
+) -> JoinSet<(String, Result<ServerDirectory, MemberError>)> {
     let ask = |server: String| {
         let listener = listener.clone();
         async move {
@@ -136,17 +140,17 @@ pub(crate) async fn introduce(
         tokio::time::timeout(patience.unwrap_or(Duration::MAX), asked.join_next()).await
     {
         match said.map(|said| said.leads) {
-            Ok(Leads::Me) => return Ok(Some(server)),
-            Ok(Leads::Other(leader)) => {
+            Ok(LeaderHint::Me) => return Ok(Some(server)),
+            Ok(LeaderHint::Other(leader)) => {
                 if listener
                     .introduce(&leader, None)
                     .await
-                    .is_ok_and(|said| said.leads == Leads::Me)
+                    .is_ok_and(|said| said.leads == LeaderHint::Me)
                 {
                     return Ok(Some(leader));
                 }
             }
-            Ok(Leads::Nobody) => patience = Some(STRAGGLERS),
+            Ok(LeaderHint::Nobody) => patience = Some(STRAGGLERS),
             Err(MemberError::KeptOut { address }) => {
                 return Err(crate::removed_server::told(listener, &address.to_string()));
             }
@@ -162,7 +166,11 @@ pub(crate) async fn introduce(
 }
 
 impl Dial for PeerDialer {
-    fn dial(&self, server: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Pipe>>> {
+    fn dial(
+        &self,
+        server: u64,
+        address: &str,
+    ) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
         let address = self.now(server).unwrap_or_else(|| address.to_owned());
         let peer_dialer = self.clone();
         Box::pin(async move {
@@ -170,7 +178,7 @@ impl Dial for PeerDialer {
             // A server that has moved may be the one without whose vote no configuration says so.
             let moved = listener.moved(server).filter(|said| *said != address);
             let mut dialled = listener.dial_raft(moved.as_ref().unwrap_or(&address)).await;
-            let is_other = |found: &prism_cluster::Dialled| {
+            let is_other = |found: &prism_cluster::DialedSession| {
                 listener
                     .server(server)
                     .is_some_and(|id| id != found.peer.holder.id)
@@ -179,7 +187,7 @@ impl Dial for PeerDialer {
                 dialled = listener.dial_raft(&address).await;
             }
             let stream = listener.judged(dialled.map_err(io::Error::other)?);
-            Ok(Box::new(stream) as Box<dyn Pipe>)
+            Ok(Box::new(stream) as Box<dyn PeerStream>)
         })
     }
 }

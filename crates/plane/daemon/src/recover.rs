@@ -30,7 +30,7 @@ pub struct LeftBehind {
 
 /// What is left of a cluster on one of its servers.
 #[derive(Clone, Debug)]
-pub struct Survey {
+pub struct RecoverySurvey {
     /// The data directory.
     pub data_dir: PathBuf,
     /// The cluster.
@@ -61,9 +61,9 @@ pub struct Survey {
 
 /// A stopped server that is to be the only one. Its directory is kept from others until this is gone.
 #[derive(Debug)]
-pub struct Survivor {
+pub struct SurvivingServer {
     /// What it has.
-    pub survey: Survey,
+    pub survey: RecoverySurvey,
     node: NodeId,
     state: State,
     offline_store: OfflineStore,
@@ -87,7 +87,7 @@ pub(crate) fn store_failed(dir: &Path) -> impl Fn(StoreError) -> NodeError {
 ///
 /// # Errors
 /// When it is no server's directory, the server runs, it has no others to leave behind, or what it holds is damaged or newer.
-pub fn survey(data: &Path) -> BoxFuture<'_, Result<Survivor, NodeError>> {
+pub fn survey(data: &Path) -> BoxFuture<'_, Result<SurvivingServer, NodeError>> {
     Box::pin(async move {
         let shown = data.display();
         if data.is_dir() {
@@ -111,7 +111,7 @@ pub fn survey(data: &Path) -> BoxFuture<'_, Result<Survivor, NodeError>> {
         let offline_store = prism_raft::open_offline(&store, number).await;
         let offline_store = offline_store.map_err(NodeError::Store)?;
         match look(data, &me, own.name, &offline_store) {
-            Ok((survey, state)) => Ok(Survivor {
+            Ok((survey, state)) => Ok(SurvivingServer {
                 survey,
                 node: me.node,
                 state,
@@ -130,7 +130,7 @@ fn look(
     me: &Membership,
     name: Name,
     offline_store: &OfflineStore,
-) -> Result<(Survey, State), NodeError> {
+) -> Result<(RecoverySurvey, State), NodeError> {
     let store = data.join("store");
     let mut entries = Vec::new();
     for prefix in State::LOAD_PREFIXES {
@@ -168,7 +168,7 @@ fn look(
         address: server.address.clone(),
         voter: server.voter,
     });
-    let survey = Survey {
+    let survey = RecoverySurvey {
         data_dir: data.to_owned(),
         cluster,
         name,
@@ -189,7 +189,7 @@ fn look(
     Ok((survey, state))
 }
 
-impl Survivor {
+impl SurvivingServer {
     /// Leaves it as it is, and gives the directory back.
     pub fn leave(self) -> BoxFuture<'static, ()> {
         self.offline_store.close()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::ClusterListener;
-use prism_control::{ControlError, LeaderState, Seats};
+use prism_control::{ControlError, LeaderState, LeaderWatch};
 use prism_raft::RaftStore;
 use tokio_util::sync::CancellationToken;
 
@@ -50,7 +50,7 @@ fn silent(store: &RaftStore, seat: &LeaderState, peer_dialer: &PeerDialer) -> Ve
 /// Until this server is told that the cluster goes on without it.
 pub(crate) async fn watch(
     store: Arc<RaftStore>,
-    seats: Seats,
+    seats: LeaderWatch,
     peer_dialer: PeerDialer,
     stop: CancellationToken,
 ) -> ControlError {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use prism_control::{Janitor, Seats};
+use prism_control::{LeaderWatch, RetentionSweeper};
 use prism_state::Retention;
 use prism_types::Bytes;
 use tokio_util::sync::CancellationToken;
@@ -17,8 +17,8 @@ pub(crate) fn memory() -> Bytes {
 }
 
 /// Until it is told to stop.
-pub(crate) async fn keep_to(rule: Retention, seats: Seats, stop: CancellationToken) {
-    let mut janitor = Janitor::new(rule, memory());
+pub(crate) async fn keep_to(rule: Retention, seats: LeaderWatch, stop: CancellationToken) {
+    let mut janitor = RetentionSweeper::new(rule, memory());
     let (mut is_freed, mut given_back) = (false, Instant::now());
     let look_on = async {
         loop {

@@ -12,7 +12,7 @@ const FILE: &str = "network.json";
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Remembered {
+pub(crate) struct SavedAddresses {
     /// Where a server listened for members.
     pub(crate) serf: Option<SocketAddr>,
     /// What it was told to advertise.
@@ -25,7 +25,7 @@ pub(crate) struct Remembered {
     pub(crate) servers: Vec<String>,
 }
 
-impl Remembered {
+impl SavedAddresses {
     pub(crate) fn load(data: &Path) -> Self {
         let bytes = std::fs::read(data.join(FILE)).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
@@ -75,5 +75,5 @@ pub fn started_as(data: &Path) -> Option<StartedAs> {
     if data.join("store").exists() || data.join(crate::on_etcd::RECORD).exists() {
         return Some(StartedAs::Server);
     }
-    (!Remembered::load(data).servers.is_empty()).then_some(StartedAs::Worker)
+    (!SavedAddresses::load(data).servers.is_empty()).then_some(StartedAs::Worker)
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_control::{Control, LeaderState, Seats};
+use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_raft::{RaftStore, Server};
 use prism_state::ServerRecord;
-use prism_state::quorum::{Replica, Step, next_step};
+use prism_state::quorum::{QuorumChange, Replica, next_step};
 use tokio_util::sync::CancellationToken;
 
 use crate::lan;
@@ -65,16 +65,16 @@ async fn take(store: &RaftStore, control: &Control, me: u64) {
     let Some(step) = next_step(&wanted, &replicas(store), me) else {
         return;
     };
-    if let Step::Promote(number) = step
+    if let QuorumChange::Promote(number) = step
         && !keeps_up(store, number).await
     {
         return;
     }
     let done = match &step {
-        Step::Readdress(number, address) => store.readdress(*number, address).await,
-        Step::Add(number, address) => store.add(*number, address).await,
-        Step::Promote(number) => store.promote(*number).await,
-        Step::Remove(number) => store.remove(*number).await,
+        QuorumChange::Readdress(number, address) => store.readdress(*number, address).await,
+        QuorumChange::Add(number, address) => store.add(*number, address).await,
+        QuorumChange::Promote(number) => store.promote(*number).await,
+        QuorumChange::Remove(number) => store.remove(*number).await,
     };
     match done {
         Ok(()) => tracing::info!(?step, "server membership changed"),
@@ -110,7 +110,7 @@ pub(crate) fn others<'a>(store: &RaftStore, told: impl Iterator<Item = &'a Strin
 /// Until it is told to stop.
 pub(crate) async fn tend(
     store: Arc<RaftStore>,
-    (mut seats, peer_dialer): (Seats, PeerDialer),
+    (mut seats, peer_dialer): (LeaderWatch, PeerDialer),
     me: u64,
     stop: CancellationToken,
 ) {

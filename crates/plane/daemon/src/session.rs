@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::ClusterListener;
-use prism_control::{Control, LeaderState, Seats};
+use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_protocol::NodeRpc;
 use prism_transport::{carry_greeted, greet_control};
 use prism_types::NodeId;
 use prism_worker::Worker;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::Vital;
+use crate::node::PanicGuard;
 use crate::peer_dialer::PeerDialer;
 
 /// Between two sessions: a refused greeting must not spin.
@@ -22,12 +22,12 @@ const BEAT: Duration = Duration::from_secs(1);
 /// Joins worker and leader, again and again until the node stops: a session may end because one end did not keep up, or because
 /// another server leads.
 pub(crate) async fn keep(
-    mut seats: Seats,
+    mut seats: LeaderWatch,
     peer_dialer: PeerDialer,
     mut worker: Worker,
     stop: CancellationToken,
 ) {
-    let _vital = Vital("the worker's session");
+    let _vital = PanicGuard("the worker's session");
     let service = worker.service();
     while !stop.is_cancelled() {
         let pause = match (seats.look(), peer_dialer.listener()) {
@@ -59,7 +59,7 @@ pub(crate) async fn keep(
 
 /// Tells the leader in this process that the worker in it is there, until that has its session. On a slow machine a worker takes longer
 /// to open than its lease lasts, and what it runs would be given up and run again.
-pub(crate) async fn hold_lease_until_session(seats: Seats, node: NodeId) {
+pub(crate) async fn hold_lease_until_session(seats: LeaderWatch, node: NodeId) {
     while let Some(control) = seats.here() {
         if control.readings(node).is_some() {
             return;
@@ -71,7 +71,7 @@ pub(crate) async fn hold_lease_until_session(seats: Seats, node: NodeId) {
 
 /// With the leader in this process.
 async fn here(
-    seats: &Seats,
+    seats: &LeaderWatch,
     control: Control,
     worker: &mut Worker,
     service: Arc<dyn NodeRpc>,
@@ -96,7 +96,7 @@ async fn here(
 
 /// With the leader on another server.
 async fn there(
-    seats: &Seats,
+    seats: &LeaderWatch,
     listener: &ClusterListener,
     leader: &str,
     worker: &mut Worker,

@@ -4,17 +4,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_cluster::Hook;
-use prism_control::{Control, ControlError, Leader, Seats};
+use prism_cluster::StreamHandler;
+use prism_control::{Control, ControlError, Leader, LeaderWatch};
 use prism_gateway::{Peer, Peers, StoreGauge};
-use prism_raft::{RaftStore, Standing};
+use prism_raft::{RaftStatus, RaftStore};
 use prism_store::{BoxFuture, Store};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::NodeError;
-use crate::members::Opening;
+use crate::members::StartingServer;
 use crate::on_etcd::{EtcdTurns, OnEtcd, kept};
 use crate::peer_dialer::PeerDialer;
 use crate::{NodeConfig, removed_server, servers};
@@ -26,7 +26,7 @@ const LATER: Duration = Duration::from_millis(250);
 
 /// Whose turn it is to lead, as far as this server knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum ElectionState {
     /// This server's, or it leads already.
     Mine,
     /// The server's at this address.
@@ -37,21 +37,23 @@ pub(crate) enum Turn {
 
 /// Follows whose turn it is.
 #[derive(Debug)]
-pub(crate) enum Turns {
-    Raft(watch::Receiver<Standing>),
+pub(crate) enum ElectionWatch {
+    Raft(watch::Receiver<RaftStatus>),
     Etcd(EtcdTurns),
 }
 
-impl Turns {
-    /// Now; [`Turns::changed`] counts from here.
-    pub(crate) fn look(&mut self) -> Turn {
+impl ElectionWatch {
+    /// Now; [`ElectionWatch::changed`] counts from here.
+    pub(crate) fn look(&mut self) -> ElectionState {
         match self {
             Self::Raft(standing) => {
                 let now = standing.borrow_and_update();
                 match now.leader_address() {
-                    _ if now.leading => Turn::Mine,
-                    Some(address) if !address.is_empty() => Turn::Other(address.to_owned()),
-                    _ => Turn::Nobody,
+                    _ if now.leading => ElectionState::Mine,
+                    Some(address) if !address.is_empty() => {
+                        ElectionState::Other(address.to_owned())
+                    }
+                    _ => ElectionState::Nobody,
                 }
             }
             Self::Etcd(turns) => turns.look(),
@@ -98,7 +100,7 @@ impl StoreBackend {
     /// Opens what the configuration names.
     pub(crate) async fn open(
         config: &NodeConfig,
-        opening: &mut Opening,
+        opening: &mut StartingServer,
         peer_dialer: &PeerDialer,
     ) -> Result<Self, NodeError> {
         if let Some(etcd) = &config.etcd {
@@ -126,10 +128,10 @@ impl StoreBackend {
         }
     }
 
-    pub(crate) fn turns(&self) -> Turns {
+    pub(crate) fn turns(&self) -> ElectionWatch {
         match self {
-            Self::Raft(store) => Turns::Raft(store.standing()),
-            Self::Etcd(on) => Turns::Etcd(on.turns()),
+            Self::Raft(store) => ElectionWatch::Raft(store.standing()),
+            Self::Etcd(on) => ElectionWatch::Etcd(on.turns()),
         }
     }
 
@@ -198,7 +200,7 @@ impl StoreBackend {
     /// Follows who the servers are, until it is told to stop.
     pub(crate) fn tend(
         &self,
-        seats: Seats,
+        seats: LeaderWatch,
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) -> JoinHandle<()> {
@@ -214,7 +216,7 @@ impl StoreBackend {
     /// Until this server is told that the cluster goes on without it. Beneath an etcd it learns that from the state.
     pub(crate) fn wait_until_removed(
         &self,
-        seats: Seats,
+        seats: LeaderWatch,
         peer_dialer: PeerDialer,
         stop: CancellationToken,
     ) -> BoxFuture<'static, ControlError> {
@@ -230,7 +232,7 @@ impl StoreBackend {
     }
 
     /// Tells the gateway of the servers.
-    pub(crate) fn peers(&self, seats: &Seats) -> Peers {
+    pub(crate) fn peers(&self, seats: &LeaderWatch) -> Peers {
         match self {
             Self::Raft(store) => raft_peers(store),
             Self::Etcd(on) => on.peers(seats),
@@ -254,7 +256,7 @@ impl StoreBackend {
     }
 
     /// What answers other servers that replicate the store, if that is how it is kept.
-    pub(crate) fn replicates(&self) -> Option<Hook> {
+    pub(crate) fn replicates(&self) -> Option<StreamHandler> {
         let Self::Raft(store) = self else {
             return None;
         };
@@ -271,7 +273,7 @@ impl StoreBackend {
     }
 
     /// Notes in the directory that this server has begun to work.
-    pub(crate) async fn began(&self, data: &Path, seats: &Seats) -> Result<(), NodeError> {
+    pub(crate) async fn began(&self, data: &Path, seats: &LeaderWatch) -> Result<(), NodeError> {
         match self {
             Self::Raft(_) => Ok(()),
             Self::Etcd(on) => on.began(data, seats).await,

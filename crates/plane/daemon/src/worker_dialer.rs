@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use prism_cluster::{
-    Dialled, Directions, Leads, MemberError, Membership, dial_session, renew, unix_now, who_leads,
+    DialedSession, LeaderHint, MemberError, Membership, ServerDirectory, dial_session, renew,
+    unix_now, who_leads,
 };
-use prism_pki::{Lifetime, Trust};
+use prism_pki::{Lifetime, TrustStore};
 use prism_types::Reason;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -16,7 +17,7 @@ use tokio::task::JoinSet;
 use crate::error::NodeError;
 use crate::identity::Identity;
 use crate::joining::{JoinConfig, enter, resolve};
-use crate::saved_addresses::Remembered;
+use crate::saved_addresses::SavedAddresses;
 
 /// Of more servers than these some are long gone.
 const SERVERS_MAX: usize = 64;
@@ -28,7 +29,7 @@ pub(crate) struct Dialer {
     /// All servers that the cluster has, as it said last.
     known: std::sync::Mutex<Vec<String>>,
     me: Mutex<Membership>,
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     rejoins: AtomicUsize,
     is_unsaved: AtomicBool,
     pub(crate) data: PathBuf,
@@ -59,8 +60,8 @@ fn telling(one: NodeError, other: NodeError) -> NodeError {
 async fn ask(
     server: String,
     me: Arc<Membership>,
-    trust: Arc<Trust>,
-) -> Result<(SocketAddr, Directions), NodeError> {
+    trust: Arc<TrustStore>,
+) -> Result<(SocketAddr, ServerDirectory), NodeError> {
     let mut last = NodeError::NoServer;
     for address in resolve(&server).await? {
         match who_leads(address, &me, trust.clone()).await {
@@ -78,7 +79,7 @@ impl Dialer {
         own: Identity,
         me: Membership,
     ) -> Result<Self, NodeError> {
-        let before = Remembered::load(&data);
+        let before = SavedAddresses::load(&data);
         if joining.servers.is_empty() {
             joining.servers = before.told;
         }
@@ -110,7 +111,7 @@ impl Dialer {
     }
 
     /// A connection to the leader. All servers are asked at once where it is: an address that is gone takes seconds to say nothing.
-    pub(crate) async fn dial(&self) -> Result<Dialled, NodeError> {
+    pub(crate) async fn dial(&self) -> Result<DialedSession, NodeError> {
         let mut last = NodeError::NoServer;
         // If that fails, it may be this machine's clock that is wrong.
         if !self.life().await.covers(unix_now())
@@ -143,13 +144,13 @@ impl Dialer {
     async fn led(
         &self,
         address: SocketAddr,
-        said: Directions,
+        said: ServerDirectory,
         me: &mut Membership,
-    ) -> Result<Dialled, NodeError> {
+    ) -> Result<DialedSession, NodeError> {
         let leader = match &said.leads {
-            Leads::Me => vec![address],
-            Leads::Other(leader) => resolve(leader).await?,
-            Leads::Nobody => Vec::new(),
+            LeaderHint::Me => vec![address],
+            LeaderHint::Other(leader) => resolve(leader).await?,
+            LeaderHint::Nobody => Vec::new(),
         };
         self.learn(said);
         let mut last = NodeError::NoLeader;
@@ -169,14 +170,14 @@ impl Dialer {
         Err(last)
     }
 
-    fn learn(&self, said: Directions) {
+    fn learn(&self, said: ServerDirectory) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        take_over(&mut known, said.servers, said.leads == Leads::Me);
+        take_over(&mut known, said.servers, said.leads == LeaderHint::Me);
         drop(known);
-        Remembered {
+        SavedAddresses {
             told: self.joining.servers.clone(),
             servers: self.all(),
-            ..Remembered::default()
+            ..SavedAddresses::default()
         }
         .save(&self.data);
     }
@@ -187,8 +188,8 @@ impl Dialer {
         &self,
         leader: SocketAddr,
         me: &mut Membership,
-        dialled: Dialled,
-    ) -> Result<Dialled, NodeError> {
+        dialled: DialedSession,
+    ) -> Result<DialedSession, NodeError> {
         // With a certificate that it could not keep it would count as come along, and be locked out at its next start.
         let renewed = match me.save(&self.data) {
             Ok(()) => renew(leader, me, self.trust.clone()).await,

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use prism_cluster::{Dialled, Membership, probe, unix_now};
+use prism_cluster::{DialedSession, Membership, probe, unix_now};
 use prism_pki::{ClusterId, Pin, Role, again_in};
 use prism_protocol::NodeRpc;
 use prism_runtime::Runtime;
@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use crate::error::NodeError;
 use crate::identity::{self, Identity};
 use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock, resolve};
-use crate::node::{STOP_WAIT, Vital, open_worker};
-use crate::saved_addresses::Remembered;
+use crate::node::{PanicGuard, STOP_WAIT, open_worker};
+use crate::saved_addresses::SavedAddresses;
 use crate::worker_dialer::{Dialer, is_out};
 use crate::worker_status::note_session;
 use crate::{NodeConfig, StartedAs, format, join_check, started_as};
@@ -179,7 +179,7 @@ async fn known_root(
         return Ok(me);
     }
     let mut joining = joining.clone();
-    joining.servers.extend(Remembered::load(data).servers);
+    joining.servers.extend(SavedAddresses::load(data).servers);
     let has_files =
         |kind: &&str| fs::read_dir(data.join(kind)).is_ok_and(|mut all| all.next().is_some());
     if let Some(token) = other
@@ -254,7 +254,7 @@ fn spread(wait: Duration) -> Duration {
 
 /// Serves a session until it is over; answers why, if it was not ended here.
 async fn serve(
-    dialled: Dialled,
+    dialled: DialedSession,
     worker: &mut Worker,
     service: Arc<dyn NodeRpc>,
     stop: &CancellationToken,
@@ -283,7 +283,7 @@ async fn keep_session(
     runtime: Arc<ProcessRuntime>,
     stop: CancellationToken,
 ) {
-    let _vital = Vital("the worker's session");
+    let _vital = PanicGuard("the worker's session");
     let service = worker.service();
     let (mut wait, mut told, mut short) = (SOON, String::new(), 0_u32);
     let mut rejoins = 0;

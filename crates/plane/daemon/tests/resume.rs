@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use prism_control::Control;
 use prism_protocol::pair;
-use prism_runtime::{Observed, RunEvent};
+use prism_runtime::{RunEvent, RunObservation};
 use prism_runtime_kit::{NoFiles, Script};
 use prism_spec::WireKind;
 use prism_state::{Command, State, Submission, TaskResult};
@@ -232,14 +232,14 @@ impl Site {
         until("all are launched", async || launched() >= upto).await;
         assert_eq!(launched(), upto);
         let ids = self.script.launched.lock().unwrap()[from..].to_vec();
-        let observed = |id: &RunId| Observed {
+        let observed = |id: &RunId| RunObservation {
             id: id.clone(),
             started: TimeMs(5),
             pid: 1,
             logs: "/nowhere".into(),
             exited: None,
         };
-        let found: Vec<Observed> = ids.iter().map(observed).collect();
+        let found: Vec<RunObservation> = ids.iter().map(observed).collect();
         self.script.observed.lock().unwrap().extend(found);
         let started = |id| RunEvent::Started {
             id,

@@ -5,12 +5,12 @@ use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume
 use prism_state::{NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached};
 use prism_types::{FailureCause, Id, Name, NodeId, Rejection, Resources};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 use crate::{pulls, volumes};
 
 /// A job, sandbox or workload.
-pub(crate) struct Work<'a> {
+pub(crate) struct AdmissionRequest<'a> {
     /// `job`, `sandbox` or `workload`, for messages.
     pub noun: &'static str,
     pub id: Id,
@@ -48,9 +48,9 @@ pub(crate) async fn undo(app: &App, attached: &Attachments, refusal: &Rejection)
     }
 }
 
-impl Work<'_> {
+impl AdmissionRequest<'_> {
     /// `fit` is the parameter of that name.
-    pub(crate) async fn admit(mut self, app: &App, fit: Option<bool>) -> Answered<()> {
+    pub(crate) async fn admit(mut self, app: &App, fit: Option<bool>) -> ApiResult<()> {
         // The state refuses it, and nothing is to be made for it first.
         if !self.may_run_plain
             && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
@@ -105,7 +105,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    async fn find_volumes(&mut self, app: &App) -> Answered<()> {
+    async fn find_volumes(&mut self, app: &App) -> ApiResult<()> {
         let _turn = app.volumes.lock().await;
         let mut new = Vec::new();
         for volume in &mut self.attached.volumes {
@@ -164,7 +164,7 @@ impl Work<'_> {
     }
 
     /// So many of the nodes that could run it, whether or not they are there now.
-    fn nodes(&self, state: &State, most: usize) -> Answered<Vec<NodeId>> {
+    fn nodes(&self, state: &State, most: usize) -> ApiResult<Vec<NodeId>> {
         let mut attached = self.attached.clone();
         attached.paths.extend_from_slice(self.paths);
         attached

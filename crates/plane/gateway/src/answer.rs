@@ -6,7 +6,7 @@ use axum::http::{Response, StatusCode};
 use bytes::Bytes;
 use serde::Serialize;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 
 /// Offset of the first byte of an answer that is a piece of output.
 pub(crate) const X_OFFSET: HeaderName = HeaderName::from_static("x-offset");
@@ -16,7 +16,7 @@ pub(crate) const X_ATTEMPT: HeaderName = HeaderName::from_static("x-attempt");
 pub(crate) const X_INSTANCE: HeaderName = HeaderName::from_static("x-instance");
 
 /// JSON with the status that the table says for success (the pipeline sets it).
-pub(crate) fn json(value: &impl Serialize) -> Answered<Response<Body>> {
+pub(crate) fn json(value: &impl Serialize) -> ApiResult<Response<Body>> {
     let bytes = serde_json::to_vec(value).map_err(|e| {
         ApiError::new(
             prism_types::Reason::Internal,
@@ -61,7 +61,7 @@ pub(crate) fn one_line(mut json: String) -> String {
 pub(crate) fn page_of_texts(
     items: impl Iterator<Item = String>,
     next: Option<String>,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let items = items
         .map(serde_json::value::RawValue::from_string)
         .collect::<Result<Vec<_>, _>>();

@@ -1,7 +1,7 @@
 //! The API error type: a rejection, an HTTP status and machine-readable details.
 
 use prism_api::{ErrorBody, status_of};
-use prism_state::Corrupt;
+use prism_state::CorruptRecord;
 use prism_store::StoreError;
 use prism_types::{FailureCause, Millis, Outcome, Reason, Rejection};
 use serde_json::{Map, Value};
@@ -17,7 +17,7 @@ pub(crate) struct ApiError {
 }
 
 /// What a handler answers with.
-pub(crate) type Answered<T> = Result<T, ApiError>;
+pub(crate) type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
     pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
@@ -123,8 +123,8 @@ impl From<StoreError> for ApiError {
     }
 }
 
-impl From<Corrupt> for ApiError {
-    fn from(error: Corrupt) -> Self {
+impl From<CorruptRecord> for ApiError {
+    fn from(error: CorruptRecord) -> Self {
         Self::new(
             Reason::Internal,
             format!("a stored value cannot be read: {error}"),

@@ -8,10 +8,10 @@ use prism_types::{Name, Reason, nearest};
 use serde::de::DeserializeOwned;
 
 use crate::accept;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::auth::Caller;
-use crate::effect::Effect;
-use crate::memory_budget::Taken;
+use crate::effect::EffectTracker;
+use crate::memory_budget::MemoryPermit;
 use crate::query::Query;
 
 /// A checked request.
@@ -22,9 +22,9 @@ pub(crate) struct ApiRequest {
     pub(crate) query: Query,
     pub(crate) body: Bytes,
     /// The room that the body takes.
-    pub(crate) room: Taken,
+    pub(crate) room: MemoryPermit,
     pub(crate) key: Option<IdempotencyKey>,
-    pub(crate) effect: Effect,
+    pub(crate) effect: EffectTracker,
     /// Who asks; nobody in particular on an open route.
     pub(crate) caller: Option<Caller>,
     /// Where the connection comes from.
@@ -58,7 +58,7 @@ impl ApiRequest {
 
     /// Refuses to change or use by its name what is outside the namespace that is worked in: `default`, unless another is said or the token
     /// is not for that one. It may be another team's.
-    pub(crate) fn means(&self, id: &str, namespace: &str) -> Answered<()> {
+    pub(crate) fn means(&self, id: &str, namespace: &str) -> ApiResult<()> {
         let (text, default) = (self.param("id")?, "default".parse().expect("it is a name"));
         let is_said = text.eq_ignore_ascii_case(id) || self.query.text("namespace").is_some();
         if is_said || !self.route.changes() || namespace == "default" || !self.sees(&default) {
@@ -94,7 +94,7 @@ impl ApiRequest {
     }
 
     /// A name in the path, such as `id`.
-    pub(crate) fn param(&self, name: &str) -> Answered<&str> {
+    pub(crate) fn param(&self, name: &str) -> ApiResult<&str> {
         let found = self.params.iter().find(|(n, _)| n == name);
         let text = found.map(|(_, v)| v.as_str()).unwrap_or_default();
         if text.is_empty() || text.len() > 200 || text.chars().any(char::is_control) {
@@ -107,18 +107,18 @@ impl ApiRequest {
     }
 
     /// The body as JSON of a type.
-    pub(crate) fn json<T: DeserializeOwned>(&self) -> Answered<T> {
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> ApiResult<T> {
         self.json_of(&self.body)
     }
 
     /// The same without fields that only answers have, so that an answer can be sent back.
-    pub(crate) fn json_without<T: DeserializeOwned>(&self, ignored: &[&str]) -> Answered<T> {
+    pub(crate) fn json_without<T: DeserializeOwned>(&self, ignored: &[&str]) -> ApiResult<T> {
         let mut fields: serde_json::Map<String, serde_json::Value> = self.json()?;
         fields.retain(|name, _| !ignored.contains(&name.as_str()));
         self.json_of(&crate::answer::line(&fields))
     }
 
-    fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> Answered<T> {
+    fn json_of<T: DeserializeOwned>(&self, body: &[u8]) -> ApiResult<T> {
         if body.is_empty() {
             return Err(ApiError::invalid(format!(
                 "{} {} needs a JSON body",
@@ -146,7 +146,7 @@ impl ApiRequest {
     }
 
     /// Refuses a body where there is to be none.
-    pub(crate) fn no_body(&self) -> Answered<()> {
+    pub(crate) fn no_body(&self) -> ApiResult<()> {
         let blank = self.body.iter().all(u8::is_ascii_whitespace);
         if blank || matches!(self.body.trim_ascii(), b"{}" | b"null") {
             Ok(())

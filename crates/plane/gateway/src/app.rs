@@ -14,13 +14,13 @@ use prism_state::{Command, Reply, Subject};
 use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
 
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
-use crate::idempotency::Replays;
+use crate::idempotency::ReplayCache;
 use crate::leader_router::{self, LeaderRouter};
 use crate::memory_budget::MemoryBudget;
 use crate::metrics::Metrics;
-use crate::stream::Streams;
+use crate::stream::StreamCounter;
 use crate::{
     GatewayConfig, answer, backups, ca, cluster, events, execs, explain, files, gossip_keys,
     health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results, sandboxes,
@@ -29,10 +29,10 @@ use crate::{
 
 /// Shared by every request, whoever leads.
 #[derive(Debug)]
-pub(crate) struct Common {
+pub(crate) struct GatewayShared {
     pub(crate) config: GatewayConfig,
     pub(crate) metrics: Metrics,
-    pub(crate) replays: Replays,
+    pub(crate) replays: ReplayCache,
     pub(crate) removed_jobs: crate::webhooks::RemovedViews<prism_api::JobView>,
     pub(crate) removed_workloads: crate::webhooks::RemovedViews<prism_api::WorkloadView>,
     /// The OpenAPI document, rendered on first use.
@@ -47,7 +47,7 @@ pub(crate) struct Common {
     /// Room for whole answers that are being sent.
     pub(crate) answers: MemoryBudget,
     /// Answers that are written while they are sent.
-    pub(crate) streams: Streams,
+    pub(crate) streams: StreamCounter,
     /// Places for those who follow: fewer than connections, so that others are still answered.
     pub(crate) followers: Arc<tokio::sync::Semaphore>,
     /// Held while one thing is looked at and then changed.
@@ -55,7 +55,7 @@ pub(crate) struct Common {
     /// Room on disk for bodies that come in.
     pub(crate) spooled: MemoryBudget,
     /// The backup that comes in.
-    pub(crate) incoming: backups::Incoming,
+    pub(crate) incoming: backups::IncomingBackup,
     pub(crate) address: String,
     pub(crate) started: TimeMs,
 }
@@ -64,22 +64,26 @@ pub(crate) struct Common {
 #[derive(Debug)]
 pub(crate) struct App {
     pub(crate) control: Control,
-    common: Arc<Common>,
+    common: Arc<GatewayShared>,
     /// Ends open streams when the server stops, or leads no more.
     pub(crate) stop: CancellationToken,
     since: std::time::Instant,
 }
 
 impl std::ops::Deref for App {
-    type Target = Common;
+    type Target = GatewayShared;
 
-    fn deref(&self) -> &Common {
+    fn deref(&self) -> &GatewayShared {
         &self.common
     }
 }
 
 impl App {
-    pub(crate) fn new(control: Control, common: Arc<Common>, stop: CancellationToken) -> Self {
+    pub(crate) fn new(
+        control: Control,
+        common: Arc<GatewayShared>,
+        stop: CancellationToken,
+    ) -> Self {
         Self {
             control,
             common,
@@ -96,7 +100,7 @@ impl App {
     }
 }
 
-impl Common {
+impl GatewayShared {
     pub(crate) fn new(config: GatewayConfig, address: String) -> Self {
         Self {
             started: leader_router::now(),
@@ -110,15 +114,15 @@ impl Common {
             volumes: tokio::sync::Mutex::default(),
             reader: tokio::sync::Mutex::default(),
             answers: MemoryBudget::new("answers", config.answers_max, config.room_wait),
-            streams: Streams::default(),
+            streams: StreamCounter::default(),
             locks: crate::locks::Locks::default(),
             spooled: MemoryBudget::new("uploads", config.spool_max, config.room_wait),
             followers: Arc::new(tokio::sync::Semaphore::new(
                 config.connections_max - config.connections_max / 8,
             )),
-            incoming: backups::Incoming::default(),
+            incoming: backups::IncomingBackup::default(),
             metrics: Metrics::default(),
-            replays: Replays::default(),
+            replays: ReplayCache::default(),
             removed_jobs: Default::default(),
             removed_workloads: Default::default(),
             config,
@@ -129,7 +133,7 @@ impl Common {
 
 /// Where requests come in: from people and programs, or from another server that hands them on.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct EntryPoint {
     pub(crate) router: Arc<LeaderRouter>,
     pub(crate) handed_on: bool,
 }
@@ -148,7 +152,7 @@ impl App {
     }
 
     /// The namespace that a request works in.
-    pub(crate) async fn namespace(&self, request: &ApiRequest) -> Answered<prism_types::Name> {
+    pub(crate) async fn namespace(&self, request: &ApiRequest) -> ApiResult<prism_types::Name> {
         let own = request
             .caller
             .as_ref()
@@ -175,7 +179,7 @@ impl App {
         request: &ApiRequest,
         subject: Subject,
         work: impl Future<Output = Result<T, Rejection>>,
-    ) -> Answered<T> {
+    ) -> ApiResult<T> {
         let done = request.effect.record(work.await);
         let outcome = match &done {
             Ok(_) => Outcome::Applied,
@@ -194,8 +198,8 @@ impl App {
 
 /// Goes on when the client hangs up: a node finishes what it was asked, and the audit and the quota must hear of it.
 pub(crate) async fn to_the_end(
-    work: impl Future<Output = Answered<Response<Body>>> + Send + 'static,
-) -> Answered<Response<Body>> {
+    work: impl Future<Output = ApiResult<Response<Body>>> + Send + 'static,
+) -> ApiResult<Response<Body>> {
     tokio::spawn(work).await.unwrap_or_else(|_| {
         let why = "the server aborted the request; it is not known whether it was applied";
         Err(Rejection {
@@ -207,7 +211,7 @@ pub(crate) async fn to_the_end(
 }
 
 /// A router with exactly the rows of the table.
-pub(crate) fn http_router(entry: Entry) -> Router {
+pub(crate) fn http_router(entry: EntryPoint) -> Router {
     let mut http_router = Router::new();
     for route in ROUTES {
         let filter = match route.method {
@@ -216,16 +220,17 @@ pub(crate) fn http_router(entry: Entry) -> Router {
             Method::Put => MethodFilter::PUT,
             Method::Delete => MethodFilter::DELETE,
         };
-        let handler = move |State(entry): State<Entry>, params: Params, request: Request<Body>| {
-            pipeline::run(entry, Some(route), params.0, request)
-        };
+        let handler =
+            move |State(entry): State<EntryPoint>, params: Params, request: Request<Body>| {
+                pipeline::run(entry, Some(route), params.0, request)
+            };
         // The name of an image has slashes, which a proxy may have unescaped.
         http_router = http_router.route(
             &route.path.replace("images/{", "images/{*"),
             on(filter, handler),
         );
     }
-    let unknown = move |State(entry): State<Entry>, request: Request<Body>| {
+    let unknown = move |State(entry): State<EntryPoint>, request: Request<Body>| {
         pipeline::run(entry, None, Ok(Vec::new()), request)
     };
     http_router
@@ -274,7 +279,7 @@ pub(crate) async fn dispatch(
     app: &Arc<App>,
     route: &Route,
     request: ApiRequest,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     match route.op {
         Op::Health => health::get(app, &request).await,
         Op::Metrics => health::metrics(app).await,

@@ -10,7 +10,7 @@ use prism_state::TokenRecord;
 use prism_types::{Reason, Scope, TimeMs, TokenId};
 use sha2::{Digest, Sha256};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::client::Client;
 
 /// Hexadecimal digits of a secret: 256 bits.
@@ -80,7 +80,7 @@ pub(crate) async fn check(
     (headers, client): (&[&[u8]], Option<&Client>),
     route: &Route,
     hint: &str,
-) -> Answered<Caller> {
+) -> ApiResult<Caller> {
     let now = control.now();
     if let (Some(client), []) = (client, headers) {
         let record = control.read(|state| client.record(state)).await;
@@ -136,7 +136,7 @@ pub(crate) async fn check(
     }
 }
 
-fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> Answered<Caller> {
+fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller> {
     if record.expires.is_some_and(|at| at <= now) {
         return Err(unauthenticated(
             "the token has expired; get a new one with `prismctl token create`",

@@ -13,7 +13,7 @@ use prism_state::{Command, Subject};
 use prism_types::{Outcome, Reason, TokenId};
 use tokio::sync::Mutex;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::config::DiskRoom;
@@ -22,7 +22,7 @@ use crate::{answer, stream};
 
 /// The backup that comes in, piece by piece; one at a time.
 #[derive(Debug, Default)]
-pub(crate) struct Incoming(Mutex<Option<Upload>>);
+pub(crate) struct IncomingBackup(Mutex<Option<Upload>>);
 
 #[derive(Debug)]
 struct Upload {
@@ -43,21 +43,21 @@ fn no_room(why: &io::Error) -> ApiError {
 /// On a thread that may block.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Answered<T> {
+) -> ApiResult<T> {
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|e| Err(io::Error::other(e)));
     done.map_err(|why| no_room(&why))
 }
 
 /// Takes one, or restores one.
-pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
         Op::ClusterRestore => restore(app, request).await,
         _ => backup(app, request).await,
     }
 }
 
-async fn backup(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     // What is left of a disk that is low is for work that was accepted; the state fits in memory once already.
     let room = app.config.disk.as_ref().map(|gauge| gauge.read());
     let dir = match room {
@@ -111,7 +111,7 @@ async fn send(file: File, sink: Sink) {
     }
 }
 
-async fn restore(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+async fn restore(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     app.control.read(prism_state::is_restorable).await?;
     let offset = request.query.number("offset").unwrap_or(0);
     let token = request.caller.as_ref().map(|caller| caller.token);

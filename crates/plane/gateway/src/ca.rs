@@ -8,7 +8,7 @@ use prism_api::{CaAllow, CaDeny, CaView, DeniedView, JoinedView, Op};
 use prism_state::{Command, DenyTarget};
 use prism_types::NodeId;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, certificates, join_tokens};
@@ -21,7 +21,7 @@ pub(crate) fn hex(bytes: &[u8; 32]) -> String {
 }
 
 /// Whom a request means: a node by its name or id, or a certificate by its fingerprint.
-async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> Answered<DenyTarget> {
+async fn whom(app: &App, node: Option<&str>, certificate: Option<&str>) -> ApiResult<DenyTarget> {
     match (node, certificate) {
         (Some(text), None) => {
             let find = |s: &prism_state::State| -> Option<NodeId> {
@@ -61,7 +61,7 @@ fn fingerprint(digits: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-pub(crate) async fn get(app: &Arc<App>) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>) -> ApiResult<Response<Body>> {
     let authority = app.config.authority.as_ref();
     let issuer = authority.and_then(|a| a.issuer());
     let api = authority.and_then(|a| a.api_pin());
@@ -109,7 +109,7 @@ pub(crate) async fn get(app: &Arc<App>) -> Answered<Response<Body>> {
 }
 
 /// Changes something of it.
-pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
         Op::CaDeny => deny(app, request).await,
         Op::CaAllow => allow(app, request).await,
@@ -118,7 +118,7 @@ pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Respons
     }
 }
 
-async fn deny(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+async fn deny(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: CaDeny = request.json()?;
     let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
     if let DenyTarget::Node(id) = whom {
@@ -130,7 +130,7 @@ async fn deny(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
     get(app).await
 }
 
-async fn allow(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+async fn allow(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: CaAllow = request.json()?;
     let whom = whom(app, body.node.as_deref(), body.certificate.as_deref()).await?;
     app.propose(&request, Command::Allow { whom }).await?;

@@ -12,7 +12,7 @@ use prism_state::{Command, Reply, RootRecord, RotationRecord, State};
 use prism_store::BoxFuture;
 use prism_types::{Millis, Reason, Rejection, Scope, TokenId, parse_duration};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::ca::hex;
@@ -68,7 +68,7 @@ pub trait Authority: Debug + Send + Sync {
     fn refused(&self) -> BTreeMap<&'static str, u64>;
 }
 
-fn authority(app: &App) -> Answered<Arc<dyn Authority>> {
+fn authority(app: &App) -> ApiResult<Arc<dyn Authority>> {
     app.config.authority.clone().ok_or_else(|| {
         ApiError::new(
             Reason::Unsupported,
@@ -77,7 +77,7 @@ fn authority(app: &App) -> Answered<Arc<dyn Authority>> {
     })
 }
 
-pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn issue(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: CaIssue = api_request.json()?;
     check_name(&body.name)?;
     let authority = authority(app)?;
@@ -151,7 +151,7 @@ pub(crate) fn rotation(state: &State, rotation: &RotationRecord) -> RotationView
     }
 }
 
-fn record(certificate: Vec<u8>) -> Answered<Box<RootRecord>> {
+fn record(certificate: Vec<u8>) -> ApiResult<Box<RootRecord>> {
     let pins = pins_in(std::slice::from_ref(&certificate));
     let pin = pins.ok().and_then(|pins| pins.into_iter().next());
     let pin =
@@ -162,7 +162,7 @@ fn record(certificate: Vec<u8>) -> Answered<Box<RootRecord>> {
     }))
 }
 
-pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn rotate(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let body = match api_request.body.is_empty() {
         true => CaRotate {
             finish: None,

@@ -12,11 +12,11 @@ use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason, Rejection};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::files::absolute;
-use crate::sandboxes::{Place, place};
+use crate::sandboxes::{LocatedSandbox, place};
 use crate::stream::{self, Sink};
 use crate::{answer, pipeline};
 
@@ -25,7 +25,7 @@ const REMIND: Duration = Duration::from_secs(10);
 
 /// A channel on its node.
 pub(crate) struct Channel {
-    place: Place,
+    place: LocatedSandbox,
     number: u64,
 }
 
@@ -34,7 +34,7 @@ fn unexpected() -> NodeError {
 }
 
 impl Channel {
-    pub(crate) async fn open(place: &Place, to: Endpoint) -> Result<Self, NodeError> {
+    pub(crate) async fn open(place: &LocatedSandbox, to: Endpoint) -> Result<Self, NodeError> {
         match place.node.channel(place.id, ChannelCall::Open(to)).await? {
             ChannelAnswer::Opened(number) => Ok(Self {
                 place: place.clone(),
@@ -44,7 +44,7 @@ impl Channel {
         }
     }
 
-    async fn named(app: &App, request: &ApiRequest, id: &str) -> Answered<Self> {
+    async fn named(app: &App, request: &ApiRequest, id: &str) -> ApiResult<Self> {
         let place = place(app, request, true).await?;
         let number = u64::from_str_radix(id, 16)
             .map_err(|_| ApiError::not_found("there is no such channel"))?;
@@ -109,13 +109,13 @@ impl Channel {
     }
 }
 
-fn view(number: Option<u64>) -> Answered<Response<Body>> {
+fn view(number: Option<u64>) -> ApiResult<Response<Body>> {
     answer::json(&ChannelView {
         id: number.map(|n| format!("{n:016x}")),
     })
 }
 
-pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let ChannelOpen {
         connect,
         listen,
@@ -159,7 +159,7 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     view(Some(channel.number))
 }
 
-pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::named(app, request, request.param("channel")?).await?;
     channel.call(ChannelCall::Read(channel.number, 0)).await?;
     let mut answer = channel.answer(app, false);
@@ -170,7 +170,7 @@ pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     Ok(answer)
 }
 
-pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::named(app, request, request.param("channel")?).await?;
     let bytes = channel
         .write(request.body.clone(), request.query.flag("eof"))
@@ -178,7 +178,7 @@ pub(crate) async fn write(app: &Arc<App>, request: &ApiRequest) -> Answered<Resp
     answer::json(&ChannelTaken { bytes })
 }
 
-pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn close(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     Channel::named(app, request, request.param("channel")?)
         .await?
         .close()

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use prism_control::Control;
-use prism_pki::Shown;
+use prism_pki::VerifiedClient;
 use prism_state::{DenyTarget, State, TokenRecord};
 use prism_types::{NodeId, TokenId};
 
@@ -22,8 +22,8 @@ pub(crate) struct Client {
     nodes: Vec<NodeId>,
 }
 
-impl From<&Shown> for Client {
-    fn from(shown: &Shown) -> Self {
+impl From<&VerifiedClient> for Client {
+    fn from(shown: &VerifiedClient) -> Self {
         Self {
             id: TokenId(shown.holder.id.0),
             key: shown.key.0,
@@ -39,7 +39,7 @@ impl Client {
         if let Some(told) = request.extensions().get::<Arc<Self>>() {
             return Some((**told).clone());
         }
-        let shown = request.extensions().get::<Arc<Shown>>()?;
+        let shown = request.extensions().get::<Arc<VerifiedClient>>()?;
         Some(Self::from(&**shown))
     }
 

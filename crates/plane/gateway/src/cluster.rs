@@ -9,7 +9,7 @@ use prism_control::Control;
 use prism_state::{Counts, State};
 use prism_types::{NodeState, Resources};
 
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, jobs, list, nodes};
@@ -65,7 +65,7 @@ fn missing(control: &Control, state: &State) -> Vec<MissingNode> {
 }
 
 /// Work is counted as far as it is there for whoever asks.
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let store = app.control.store().status();
     let now = app.control.now();
     // Who sees one namespace wants to know what holds there.
@@ -117,7 +117,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     answer::json(&info)
 }
 
-pub(crate) async fn members(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn members(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let member = MemberView {
         name: app.config.server.clone(),
         address: app.address.clone(),
@@ -130,7 +130,7 @@ pub(crate) async fn members(app: &Arc<App>, request: &ApiRequest) -> Answered<Re
     })?)
 }
 
-pub(crate) async fn resources(app: &Arc<App>) -> Answered<Response<Body>> {
+pub(crate) async fn resources(app: &Arc<App>) -> ApiResult<Response<Body>> {
     let resources = app
         .control
         .read(|s| {

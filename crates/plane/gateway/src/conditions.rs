@@ -12,10 +12,10 @@ use prism_types::{Name, Noun, Reason};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, dispatch, to_the_end};
-use crate::sandboxes::{self, Place};
+use crate::sandboxes::{self, LocatedSandbox};
 use crate::{answer, files};
 
 /// So much of a file goes into its tag: two writes may have the same time and size.
@@ -25,12 +25,12 @@ const LINKS_MAX: usize = 40;
 
 /// What has a tag.
 enum Resource {
-    File(Place, String),
+    File(LocatedSandbox, String),
     Record(Noun, Option<Name>, String),
 }
 
 impl Resource {
-    async fn of(app: &App, request: &ApiRequest) -> Answered<Self> {
+    async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
         let noun = request.route.noun;
         Ok(match noun {
             Noun::Sandboxes => {
@@ -69,7 +69,7 @@ impl Resource {
     }
 
     /// `None` if it is not there.
-    async fn tag(&self, app: &App) -> Answered<Option<String>> {
+    async fn tag(&self, app: &App) -> ApiResult<Option<String>> {
         let digest = match self {
             Self::Record(noun, namespace, name) => {
                 let found = app
@@ -144,7 +144,7 @@ fn failed(why: &str) -> ApiError {
 }
 
 /// Holds the conditions of a request against a tag; `Some` is a 304.
-pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> Answered<Option<Response<Body>>> {
+pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> ApiResult<Option<Response<Body>>> {
     // A proxy that compresses makes a tag weak, or adds to it.
     let holds = |header| {
         request
@@ -181,7 +181,7 @@ fn tagged(mut answer: Response<Body>, tag: Option<&str>) -> Response<Body> {
 }
 
 /// Runs the handler of a request if its conditions hold.
-pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let (route, has) = (request.route, |name: &str| {
         request.headers.contains_key(name)
     });

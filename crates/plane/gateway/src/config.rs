@@ -8,7 +8,7 @@ use prism_pki::{Pin, pins_in};
 
 use crate::certificates::Authority;
 use crate::gossip_keys::Gossip;
-use crate::join_tokens::Joining;
+use crate::join_tokens::JoinEndpoint;
 
 /// How much room the server's disk has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,7 +162,7 @@ pub struct GatewayConfig {
     /// How often a stream looks whether its token is still good.
     pub token_check: Duration,
     /// How machines join by this server, if they can.
-    pub joining: Option<Joining>,
+    pub joining: Option<JoinEndpoint>,
     /// This server's part of the cluster's authority, if it has one.
     pub authority: Option<Arc<dyn Authority>>,
     /// Whether it is served with TLS.

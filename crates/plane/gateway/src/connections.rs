@@ -17,13 +17,13 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug)]
 pub(crate) struct Connections {
     most: usize,
-    open: Mutex<Open>,
+    open: Mutex<OpenConnections>,
     /// Told when one ends or has nothing more to do.
     room: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct OpenConnections {
     next: u64,
     all: BTreeMap<u64, Entry>,
 }
@@ -38,7 +38,7 @@ struct Entry {
 
 /// One connection's place; given back when dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionSlot {
     connections: Arc<Connections>,
     number: u64,
     stop: CancellationToken,
@@ -46,7 +46,7 @@ pub(crate) struct Place {
 
 /// A request of a connection that is being answered, to the last byte.
 #[derive(Debug)]
-pub(crate) struct Busy(Arc<Place>);
+pub(crate) struct BusyGuard(Arc<ConnectionSlot>);
 
 impl Connections {
     pub(crate) fn new(most: usize) -> Arc<Self> {
@@ -57,12 +57,12 @@ impl Connections {
         })
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn open(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A place for a connection that was accepted; waits only while every other one is being answered.
-    pub(crate) async fn enter(self: &Arc<Self>) -> Arc<Place> {
+    pub(crate) async fn enter(self: &Arc<Self>) -> Arc<ConnectionSlot> {
         loop {
             let room = self.room.notified();
             if let Some(place) = self.try_enter() {
@@ -72,7 +72,7 @@ impl Connections {
         }
     }
 
-    fn try_enter(self: &Arc<Self>) -> Option<Place> {
+    fn try_enter(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut open = self.open();
         if open.all.len() >= self.most {
             let idle = open.all.iter().filter(|(_, e)| e.busy == 0);
@@ -90,7 +90,7 @@ impl Connections {
             stop: stop.clone(),
         };
         open.all.insert(number, entry);
-        Some(Place {
+        Some(ConnectionSlot {
             connections: self.clone(),
             number,
             stop,
@@ -98,29 +98,29 @@ impl Connections {
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Waits until the connection is to give way to another.
     pub(crate) async fn given_away(&self) {
         self.stop.cancelled().await;
     }
 
     /// Notes that a request is being answered, until what this gives is dropped.
-    pub(crate) fn busy(self: &Arc<Self>) -> Busy {
+    pub(crate) fn busy(self: &Arc<Self>) -> BusyGuard {
         if let Some(entry) = self.connections.open().all.get_mut(&self.number) {
             entry.busy += 1;
         }
-        Busy(self.clone())
+        BusyGuard(self.clone())
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.connections.open().all.remove(&self.number);
         self.connections.room.notify_one();
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         if let Some(entry) = self.0.connections.open().all.get_mut(&self.0.number) {
             entry.busy = entry.busy.saturating_sub(1);
@@ -132,17 +132,17 @@ impl Drop for Busy {
 
 /// A body that keeps something until its last byte is handed over.
 #[derive(Debug)]
-struct Held<T> {
+struct GuardedBody<T> {
     body: Body,
     _kept: T,
 }
 
 /// The same body, with `kept` kept as long as it.
 pub(crate) fn holding<T: Send + Unpin + 'static>(body: Body, kept: T) -> Body {
-    Body::new(Held { body, _kept: kept })
+    Body::new(GuardedBody { body, _kept: kept })
 }
 
-impl<T: Unpin> HttpBody for Held<T> {
+impl<T: Unpin> HttpBody for GuardedBody<T> {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -4,12 +4,12 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ContentsOffer, MissingContent, Page};
-use prism_protocol::{DataAnswer, DataCall, NodeError, Opaque};
+use prism_protocol::{DataAnswer, DataCall, NodeError, RedactedBytes};
 use prism_spec::JobSpec;
 use prism_types::{JobId, Reason, Rejection};
 
 use crate::answer;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
@@ -32,7 +32,7 @@ async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
     }
 }
 
-pub(crate) async fn missing(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn missing(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, offer) = (
         app.namespace(request).await?,
         request.json::<ContentsOffer>()?,
@@ -54,7 +54,7 @@ pub(crate) async fn missing(app: &App, request: &ApiRequest) -> Answered<Respons
     })
 }
 
-pub(crate) async fn write(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn write(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let namespace = app.namespace(request).await?;
     let line = request
         .body
@@ -69,14 +69,18 @@ pub(crate) async fn write(app: &App, request: &ApiRequest) -> Answered<Response<
     })?;
     call(
         app,
-        DataCall::Write(namespace, batch, Opaque(request.body.slice(line.len()..))),
+        DataCall::Write(
+            namespace,
+            batch,
+            RedactedBytes(request.body.slice(line.len()..)),
+        ),
     )
     .await?;
     Ok(answer::nothing())
 }
 
 /// Refuses a job whose trees are not whole.
-pub(crate) async fn check(app: &App, spec: &JobSpec) -> Answered<()> {
+pub(crate) async fn check(app: &App, spec: &JobSpec) -> ApiResult<()> {
     if !spec.project.trees.is_empty() {
         call(app, DataCall::hold(spec, None))
             .await

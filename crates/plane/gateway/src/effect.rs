@@ -10,22 +10,22 @@ use axum::http::{Request, Response};
 use prism_api::ErrorBody;
 use prism_types::{Outcome, Reason, Rejection};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 
 /// Largest refusal of a leader that is read, bytes.
 const REFUSAL_MAX: usize = 1 << 20;
 
 /// Shared by all steps of one request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Effect(Arc<Progress>);
+pub(crate) struct EffectTracker(Arc<EffectFlags>);
 
 #[derive(Debug, Default)]
-struct Progress {
+struct EffectFlags {
     has_begun: AtomicBool,
     is_possible: AtomicBool,
 }
 
-impl Effect {
+impl EffectTracker {
     pub(crate) fn of(request: &mut Request<Body>) -> Self {
         request
             .extensions_mut()
@@ -74,7 +74,7 @@ impl Effect {
     }
 
     /// The same for the answer of a leader, which does not know that another had the request before it.
-    pub(crate) async fn amend_answer(&self, answer: Response<Body>) -> Answered<Response<Body>> {
+    pub(crate) async fn amend_answer(&self, answer: Response<Body>) -> ApiResult<Response<Body>> {
         if !self.is_possible() || answer.status().is_success() {
             return Ok(answer);
         }

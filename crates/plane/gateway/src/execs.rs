@@ -16,12 +16,12 @@ use prism_types::{
 };
 
 use crate::accept::{JSON, LINES};
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::log_source::LogSource;
-use crate::sandboxes::{Place, place};
-use crate::stream::{self, Gone, Sink};
+use crate::sandboxes::{LocatedSandbox, place};
+use crate::stream::{self, ReaderGone, Sink};
 use crate::{answer, list, output};
 
 mod legacy;
@@ -37,7 +37,7 @@ const REST: Duration = Duration::from_millis(50);
 /// Most arguments.
 const ARGS_MAX: usize = 65_536;
 
-fn request(api_request: &ApiRequest, body: ExecBody) -> Answered<ExecRequest> {
+fn request(api_request: &ApiRequest, body: ExecBody) -> ApiResult<ExecRequest> {
     let field = |name: &str, why: String| ApiError::invalid(why).detail("field", name.to_owned());
     if body.argv.first().is_none_or(String::is_empty) || body.argv.len() > ARGS_MAX {
         let why = format!("argv must contain a program and at most {ARGS_MAX} arguments");
@@ -108,7 +108,7 @@ fn id_of_key(key: &str, request: [u8; 32]) -> String {
 }
 
 /// An id for an exec that came without: the same for the same idempotency key, so that a repeat finds the first.
-fn fresh_id(api_request: &ApiRequest) -> Answered<String> {
+fn fresh_id(api_request: &ApiRequest) -> ApiResult<String> {
     let mut bytes = [0u8; 13];
     match &api_request.key {
         Some(key) => return Ok(id_of_key(&key.key, key.request_digest)),
@@ -123,7 +123,11 @@ fn fresh_id(api_request: &ApiRequest) -> Answered<String> {
 }
 
 /// The sandbox that has ended since it ran this very command.
-async fn where_it_ran(app: &App, api_request: &ApiRequest, request: &ExecRequest) -> Option<Place> {
+async fn where_it_ran(
+    app: &App,
+    api_request: &ApiRequest,
+    request: &ExecRequest,
+) -> Option<LocatedSandbox> {
     let place = place(app, api_request, true).await.ok()?;
     place
         .node
@@ -141,7 +145,7 @@ async fn begin(
     api_request: &ApiRequest,
     key: Option<&prism_state::IdempotencyKey>,
     request: ExecRequest,
-) -> Answered<(Place, prism_protocol::ExecInfo)> {
+) -> ApiResult<(LocatedSandbox, prism_protocol::ExecInfo)> {
     let is_repeat = crate::idempotency::is_repeat(app, api_request).await?;
     let (place, is_repeat) = match place(app, api_request, is_repeat).await {
         Err(why) if !why.rejection.retryable => (
@@ -189,7 +193,10 @@ async fn begin(
 }
 
 /// The exec that is remembered under a key, whichever sandbox has the name now.
-async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_protocol::ExecInfo)> {
+async fn begun_before(
+    app: &App,
+    remembered: &[u8],
+) -> ApiResult<(LocatedSandbox, prism_protocol::ExecInfo)> {
     let (sandbox, exec) = serde_json::from_slice(remembered)
         .map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
     let place = crate::sandboxes::place_of(app, sandbox, true).await?;
@@ -198,7 +205,7 @@ async fn begun_before(app: &App, remembered: &[u8]) -> Answered<(Place, prism_pr
 }
 
 /// `POST /sandboxes/{id}/exec`
-pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: ExecBody = api_request.json()?;
     // An id of the client's has it run once by itself, and without a commit.
     let key = api_request.key.as_ref().filter(|_| body.id.is_none());
@@ -234,7 +241,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> Answered<R
 }
 
 /// `GET /sandboxes/{id}/execs/{exec}/events`
-pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = place(app, &api_request, true).await?;
     let info = place
         .node
@@ -243,7 +250,12 @@ pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> Answered<
     Ok(streamed(app, place, info.id, api_request))
 }
 
-fn streamed(app: &Arc<App>, place: Place, exec: String, api_request: ApiRequest) -> Response<Body> {
+fn streamed(
+    app: &Arc<App>,
+    place: LocatedSandbox,
+    exec: String,
+    api_request: ApiRequest,
+) -> Response<Body> {
     let streamer = Streamer {
         app: app.clone(),
         node: place.node,
@@ -275,18 +287,18 @@ struct Streamer {
 }
 
 /// Why a stream ended early.
-enum Cut {
+enum ExecStreamEnd {
     Gone,
     Node(NodeError),
 }
 
-impl From<Gone> for Cut {
-    fn from(_: Gone) -> Self {
+impl From<ReaderGone> for ExecStreamEnd {
+    fn from(_: ReaderGone) -> Self {
         Self::Gone
     }
 }
 
-impl From<NodeError> for Cut {
+impl From<NodeError> for ExecStreamEnd {
     fn from(error: NodeError) -> Self {
         Self::Node(error)
     }
@@ -295,8 +307,8 @@ impl From<NodeError> for Cut {
 impl Streamer {
     async fn run(&self, sink: &Sink) {
         match self.all(sink).await {
-            Ok(()) | Err(Cut::Gone) => {}
-            Err(Cut::Node(error)) => {
+            Ok(()) | Err(ExecStreamEnd::Gone) => {}
+            Err(ExecStreamEnd::Node(error)) => {
                 let body = ErrorBody::new(&error, &self.request_id);
                 let event = ExecEvent {
                     error: Some(body),
@@ -308,7 +320,7 @@ impl Streamer {
         }
     }
 
-    async fn all(&self, sink: &Sink) -> Result<(), Cut> {
+    async fn all(&self, sink: &Sink) -> Result<(), ExecStreamEnd> {
         let first = ExecEvent {
             exec: Some(self.exec.clone()),
             ..ExecEvent::empty()
@@ -337,7 +349,7 @@ impl Streamer {
     }
 
     /// One stream to its end, or to the end of the exec.
-    async fn copy(&self, stream: Stream, sink: &Sink) -> Result<(), Cut> {
+    async fn copy(&self, stream: Stream, sink: &Sink) -> Result<(), ExecStreamEnd> {
         let log_source = LogSource {
             node: self.node.clone(),
             of: LogOf::Exec(self.sandbox, self.exec.clone()),
@@ -438,7 +450,7 @@ pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> 
         .into()
 }
 
-pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
     let limit = list::limit(api_request)?;
     let after: Option<String> = list::cursor(api_request, "e")?;
     let place = place(app, api_request, true).await?;
@@ -470,7 +482,7 @@ pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> Answered<R
     answer::json(&prism_api::Page { items, next })
 }
 
-pub(crate) async fn get(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
     answer::json(&look(app, api_request, api_request.query.duration("wait")).await?)
 }
 
@@ -479,7 +491,7 @@ pub(crate) async fn look(
     app: &App,
     api_request: &ApiRequest,
     wait: Option<Duration>,
-) -> Answered<ExecView> {
+) -> ApiResult<ExecView> {
     let place = place(app, api_request, true).await?;
     let exec = api_request.param("exec")?.to_owned();
     let mut info = place.node.exec_info(place.id, exec.clone(), None).await?;
@@ -502,7 +514,7 @@ pub(crate) async fn look(
     Ok(output::exec(info))
 }
 
-pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let place = place(app, &api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
     let eof = api_request.query.flag("eof");
@@ -514,7 +526,7 @@ pub(crate) async fn input(app: &Arc<App>, api_request: ApiRequest) -> Answered<R
     Ok(answer::nothing())
 }
 
-fn signal_number(api_request: &ApiRequest) -> Answered<i32> {
+fn signal_number(api_request: &ApiRequest) -> ApiResult<i32> {
     let body: SignalBody = api_request.json()?;
     const NAMES: &[(&str, i32)] = &[
         ("HUP", 1),
@@ -548,7 +560,7 @@ fn signal_number(api_request: &ApiRequest) -> Answered<i32> {
     })
 }
 
-pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
     let number = signal_number(api_request)?;
     let place = place(app, api_request, false).await?;
     let exec = api_request.param("exec")?.to_owned();
@@ -567,7 +579,7 @@ pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> Answered
 pub(crate) async fn signal_all(
     app: &Arc<App>,
     api_request: &ApiRequest,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let number = signal_number(api_request)?;
     let place = place(app, api_request, false).await?;
     let running = place.node.execs(place.id).await?;
@@ -586,7 +598,7 @@ pub(crate) async fn signal_all(
     Ok(answer::nothing())
 }
 
-pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn resize(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<Response<Body>> {
     let size: TtySize = api_request.json()?;
     if size.rows == 0 || size.columns == 0 {
         return Err(ApiError::invalid(

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{CandidateView, ExplainView, RECENT_TROUBLE};
 use prism_diagnostics::error_summary::summarize_failure;
-use prism_scheduler::{Explanation, Verdict};
+use prism_scheduler::{Explanation, NodeFit};
 use prism_state::{Job, RemovedRecord, State, Visibility};
 use prism_types::{
     ExitStatus, JobId, JobState, MessageMarker, Millis, NodeId, NodeState, Reason, Rejection,
@@ -15,7 +15,7 @@ use prism_types::{
 };
 use serde_json::{Value, json};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::leader_router::now;
@@ -34,9 +34,9 @@ enum Subject {
     Node,
 }
 
-type Named = (Subject, String, Option<Reason>);
+type NamedSubject = (Subject, String, Option<Reason>);
 
-fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<Named, Rejection> {
+fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSubject, Rejection> {
     let task = text.rsplit_once('.').and_then(|(job, task)| {
         let job = state.job_called(job, visibility).ok()??;
         Some((job, jobs::task_of(job.spec(), task)?))
@@ -83,7 +83,7 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<Named, 
     }
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let visibility = request.visibility();
     let (subject, status, reason) = app.control.read(|s| resolve(s, text, &visibility)).await?;
@@ -123,14 +123,14 @@ fn filled(mut view: ExplainView, found: Explanation) -> ExplainView {
 /// The scheduler's verdict on each node.
 pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
     let candidates = found.nodes.into_iter().map(|n| match n.verdict {
-        Verdict::Fits(score) => CandidateView {
+        NodeFit::Fits(score) => CandidateView {
             node: n.name,
             fits: true,
             score: Some(score.total()),
             reason: None,
             cause: None,
         },
-        Verdict::Dropped(why) => CandidateView {
+        NodeFit::Dropped(why) => CandidateView {
             node: n.name,
             fits: false,
             score: None,
@@ -142,7 +142,7 @@ pub(crate) fn candidates(found: Explanation) -> Vec<CandidateView> {
 }
 
 /// Adds why its tasks fail, and where, and a note on one of the first that completed.
-async fn job(app: &App, id: JobId, mut view: ExplainView) -> Answered<ExplainView> {
+async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainView> {
     let (completed, bad, details, cause) = app
         .control
         .read(|s| {
@@ -175,7 +175,7 @@ async fn job(app: &App, id: JobId, mut view: ExplainView) -> Answered<ExplainVie
 }
 
 /// What became of a task before, as far as it is known.
-async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered<String> {
+async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> ApiResult<String> {
     let mut parts = Vec::new();
     if task.losses > 0 {
         let times = match task.losses {
@@ -196,7 +196,7 @@ async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> Answered
     Ok(parts.collect())
 }
 
-async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> Answered<ExplainView> {
+async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiResult<ExplainView> {
     let gone = || ApiError::not_found(format!("task {index} of job {job} no longer exists"));
     let row = tasks::rows(app, job, index, 1)
         .await
@@ -315,7 +315,7 @@ fn last_lines(text: &str) -> Vec<&str> {
 }
 
 /// Describes a node's outages and task failures in the last hour.
-async fn recent_trouble(app: &App, id: NodeId) -> Answered<Vec<String>> {
+async fn recent_trouble(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
     let since = now().0.saturating_sub(HOUR.0);
     let gone = |event: &prism_state::EventRecord| {
         let is_gone = &*event.kind == "node.offline" && event.at.0 >= since;
@@ -354,7 +354,7 @@ async fn recent_trouble(app: &App, id: NodeId) -> Answered<Vec<String>> {
     Ok(trouble)
 }
 
-async fn node(app: &App, text: &str, mut view: ExplainView) -> Answered<ExplainView> {
+async fn node(app: &App, text: &str, mut view: ExplainView) -> ApiResult<ExplainView> {
     let health = app
         .control
         .read(|s| {

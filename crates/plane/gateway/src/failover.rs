@@ -8,12 +8,12 @@ use axum::http::{HeaderValue, Request, Response};
 use prism_api::Route;
 use prism_types::Id;
 
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::app::App;
 use crate::client::Client;
-use crate::effect::Effect;
-use crate::forward::{self, Again, Lost};
-use crate::leader_router::{LeaderRouter, Place};
+use crate::effect::EffectTracker;
+use crate::forward::{self, ForwardError, ReplayableRequest};
+use crate::leader_router::{LeaderRouter, RouteTarget};
 use crate::pipeline::{X_CLIENT, X_FROM, X_REQUEST_ID};
 
 /// How long it is tried to hand a request on, and the pause between two attempts.
@@ -23,10 +23,10 @@ const HAND_ON_PAUSE: Duration = Duration::from_millis(50);
 const WAITED: Duration = Duration::from_secs(1);
 
 /// What came of handing a request on.
-pub(crate) enum Handed {
+pub(crate) enum ForwardOutcome {
     Answered(Response<Body>),
     /// This server leads by now.
-    Back(Arc<App>, Box<Again>),
+    Back(Arc<App>, Box<ReplayableRequest>),
 }
 
 /// Hands a request on to the leader; if it was not sent, and can be sent again, to whoever leads next.
@@ -36,8 +36,8 @@ pub(crate) async fn hand_on(
     leader: String,
     mut request: Request<Body>,
     whence: (&str, &str),
-) -> Answered<Handed> {
-    let effect = Effect::of(&mut request);
+) -> ApiResult<ForwardOutcome> {
+    let effect = EffectTracker::of(&mut request);
     for (name, text) in [(X_REQUEST_ID, whence.0), (X_FROM, whence.1)] {
         if let Ok(value) = HeaderValue::from_str(text) {
             request.headers_mut().insert(name, value);
@@ -50,7 +50,7 @@ pub(crate) async fn hand_on(
     {
         request.headers_mut().insert(X_CLIENT, value);
     }
-    let (mut request, mut again) = Again::hold(route, request).await?;
+    let (mut request, mut again) = ReplayableRequest::hold(route, request).await?;
     if route.changes() {
         effect.begin();
     }
@@ -59,24 +59,29 @@ pub(crate) async fn hand_on(
     let (mut sent, mut end) = (began, began + HAND_ON);
     loop {
         let lost = match send(router, &leader, request, again).await {
-            Ok(answer) => return effect.amend_answer(answer).await.map(Handed::Answered),
+            Ok(answer) => {
+                return effect
+                    .amend_answer(answer)
+                    .await
+                    .map(ForwardOutcome::Answered);
+            }
             Err(lost) => lost,
         };
-        if route.changes() && matches!(lost, Lost::Unknown(..)) {
+        if route.changes() && matches!(lost, ForwardError::Unknown(..)) {
             effect.mark();
         }
         // A wait may be older than that when its leader is lost.
         if !route.changes()
-            && matches!(lost, Lost::Unknown(..))
+            && matches!(lost, ForwardError::Unknown(..))
             && (end == began + HAND_ON || sent.elapsed() >= WAITED)
         {
             end = Instant::now() + HAND_ON;
         }
         let mut held = match lost {
-            Lost::Unsent(_, Some(held)) => held,
-            Lost::Unknown(_, Some(held)) if Instant::now() < end => held,
-            Lost::Unknown(why, _) if !route.changes() => {
-                return Err(forward::refusal(Lost::Unsent(why, None)));
+            ForwardError::Unsent(_, Some(held)) => held,
+            ForwardError::Unknown(_, Some(held)) if Instant::now() < end => held,
+            ForwardError::Unknown(why, _) if !route.changes() => {
+                return Err(forward::refusal(ForwardError::Unsent(why, None)));
             }
             lost => return Err(forward::refusal(lost)),
         };
@@ -86,8 +91,8 @@ pub(crate) async fn hand_on(
         held.shorten_wait(std::mem::replace(&mut sent, Instant::now()).elapsed());
         tokio::time::sleep(HAND_ON_PAUSE).await;
         match router.place().await? {
-            Place::There(next) => leader = next,
-            Place::Here(app) => return Ok(Handed::Back(app, held)),
+            RouteTarget::There(next) => leader = next,
+            RouteTarget::Here(app) => return Ok(ForwardOutcome::Back(app, held)),
         }
         request = held.request();
         again = Some(held);
@@ -99,8 +104,8 @@ async fn send(
     router: &LeaderRouter,
     leader: &str,
     request: Request<Body>,
-    again: Option<Box<Again>>,
-) -> Result<Response<Body>, Lost> {
+    again: Option<Box<ReplayableRequest>>,
+) -> Result<Response<Body>, ForwardError> {
     let to = (leader, &router.deps.seats);
     let mut waiting = match again {
         Some(again) if again.waits() => again,
@@ -115,11 +120,11 @@ async fn send(
         match axum::body::to_bytes(found.into_body(), usize::MAX).await {
             // A refusal has no id, and is given to the wait itself too.
             Ok(body) => {
-                if let Ok(Identified { id }) = serde_json::from_slice(&body) {
+                if let Ok(IdBody { id }) = serde_json::from_slice(&body) {
                     waiting.pin(id);
                 }
             }
-            Err(why) => return Err(Lost::Unsent(why.to_string(), Some(waiting))),
+            Err(why) => return Err(ForwardError::Unsent(why.to_string(), Some(waiting))),
         }
     }
     let sent = router
@@ -133,6 +138,6 @@ async fn send(
 }
 
 #[derive(serde::Deserialize)]
-struct Identified {
+struct IdBody {
     id: Id,
 }

@@ -10,7 +10,7 @@ use prism_spec::TASK_DIR;
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::channels::Channel;
@@ -21,7 +21,7 @@ use crate::{answer, output, stream};
 const PATH_MAX: usize = 4096;
 
 /// The `path` of the request, beneath the working directory if it is relative. The node opens it beneath the sandbox's root in any case; `..` is refused early and clearly.
-pub(crate) fn path_of(request: &ApiRequest) -> Answered<String> {
+pub(crate) fn path_of(request: &ApiRequest) -> ApiResult<String> {
     let bad = |why: &str| {
         ApiError::invalid(format!("query parameter path {why}")).detail("field", "path")
     };
@@ -50,14 +50,14 @@ pub(crate) fn absolute(path: &str) -> String {
     }
 }
 
-pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn pack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let to = Endpoint::Pack(vec![path_of(request)?]);
     Ok(Channel::open(&place(app, request, false).await?, to)
         .await?
         .answer(app, true))
 }
 
-pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
     let place = place(app, request, false).await?;
     let is_empty = request
@@ -89,7 +89,7 @@ pub(crate) async fn unpack(app: &Arc<App>, request: &ApiRequest) -> Answered<Res
     })
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
     let place = place(app, request, false).await?;
     let listed = if request.query.flag("stat") {
@@ -133,7 +133,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     answer::json(&FileList { path, entries })
 }
 
-pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(&request)?;
     let mode = mode_of(&request)?;
     let place = place(app, &request, false).await?;
@@ -157,7 +157,7 @@ pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> Answered<Respons
     answer::json(&Written { path, bytes })
 }
 
-pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let path = path_of(request)?;
     let place = place(app, request, false).await?;
     let work = place.node.file_remove(place.id, path);
@@ -166,7 +166,7 @@ pub(crate) async fn delete(app: &Arc<App>, request: &ApiRequest) -> Answered<Res
     Ok(answer::nothing())
 }
 
-pub(crate) fn mode_of(request: &ApiRequest) -> Answered<u32> {
+pub(crate) fn mode_of(request: &ApiRequest) -> ApiResult<u32> {
     let mode = match request.query.text("mode") {
         None => 0o644,
         Some(text) => u32::from_str_radix(text, 8)

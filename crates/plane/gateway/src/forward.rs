@@ -13,12 +13,12 @@ use http_body_util::BodyExt;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use prism_api::{Op, Route};
-use prism_control::Seats;
+use prism_control::LeaderWatch;
 use prism_types::{Id, Reason, Rejection};
 use silence::{REPLACED, given_up, watched};
 
-use crate::api_error::{Answered, ApiError};
-use crate::leader_router::Reach;
+use crate::api_error::{ApiError, ApiResult};
+use crate::leader_router::ServerDialer;
 
 /// How long making a connection to the leader may take.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -36,16 +36,16 @@ const KEYS_OF_ONE_LEADER: [Op; 5] = [
 ];
 
 /// Why there is no answer.
-pub(crate) enum Lost {
+pub(crate) enum ForwardError {
     /// The leader has not got it; here it is again, if it can be sent again.
-    Unsent(String, Option<Box<Again>>),
+    Unsent(String, Option<Box<ReplayableRequest>>),
     /// Nobody knows what became of it; here it is again, if sending it again changes nothing more.
-    Unknown(String, Option<Box<Again>>),
+    Unknown(String, Option<Box<ReplayableRequest>>),
 }
 
 /// A request that can be sent again.
 #[derive(Clone)]
-pub(crate) struct Again {
+pub(crate) struct ReplayableRequest {
     head: axum::http::request::Parts,
     body: Bytes,
     /// Whether the next leader may get it too: it only reads, or has a key under which it counts once.
@@ -54,12 +54,12 @@ pub(crate) struct Again {
     pub(crate) pinned: Option<Id>,
 }
 
-impl Again {
+impl ReplayableRequest {
     /// Reads a small body, so that the request can be sent again.
     pub(crate) async fn hold(
         route: &Route,
         request: Request<Body>,
-    ) -> Answered<(Request<Body>, Option<Box<Self>>)> {
+    ) -> ApiResult<(Request<Body>, Option<Box<Self>>)> {
         let length = request.headers().get(CONTENT_LENGTH);
         let length = length.and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
         let none = !request.headers().contains_key(TRANSFER_ENCODING) && length.is_none();
@@ -162,12 +162,12 @@ impl Again {
 
 /// The way to the leader.
 pub(crate) struct Forwarder {
-    reach: Option<Reach>,
+    reach: Option<ServerDialer>,
     kept: Mutex<Vec<(String, SendRequest<Body>)>>,
 }
 
 impl Forwarder {
-    pub(crate) fn new(reach: Option<Reach>) -> Self {
+    pub(crate) fn new(reach: Option<ServerDialer>) -> Self {
         Self {
             reach,
             kept: Mutex::default(),
@@ -177,23 +177,23 @@ impl Forwarder {
     /// Sends a request to the leader at an address.
     pub(crate) async fn send(
         &self,
-        (leader, seats): (&str, &Seats),
+        (leader, seats): (&str, &LeaderWatch),
         request: Request<Body>,
-        again: Option<Box<Again>>,
-    ) -> Result<Response<Body>, Lost> {
+        again: Option<Box<ReplayableRequest>>,
+    ) -> Result<Response<Body>, ForwardError> {
         let connection = tokio::select! {
             connection = self.connection(leader) => connection,
             () = seats.moved_from(leader) => Err(REPLACED.to_owned()),
         };
         let mut connection = match connection {
             Ok(connection) => connection,
-            Err(why) => return Err(Lost::Unsent(why, again)),
+            Err(why) => return Err(ForwardError::Unsent(why, again)),
         };
         let is_head = request.method() == axum::http::Method::HEAD;
         let sent = tokio::select! {
             sent = connection.try_send_request(readied(request, leader)) => sent,
             () = given_up(seats, leader) => {
-                return Err(Lost::Unknown(REPLACED.to_owned(), again.filter(|a| a.is_harmless)));
+                return Err(ForwardError::Unknown(REPLACED.to_owned(), again.filter(|a| a.is_harmless)));
             }
         };
         let answer = match sent {
@@ -202,8 +202,8 @@ impl Forwarder {
                 let unsent = failed.take_message().is_some();
                 let why = failed.into_error().to_string();
                 return Err(match unsent {
-                    true => Lost::Unsent(why, again),
-                    false => Lost::Unknown(why, again.filter(|a| a.is_harmless)),
+                    true => ForwardError::Unsent(why, again),
+                    false => ForwardError::Unknown(why, again.filter(|a| a.is_harmless)),
                 });
             }
         };
@@ -277,14 +277,14 @@ fn readied(mut request: Request<Body>, leader: &str) -> Request<Body> {
 }
 
 /// The answer when the leader was lost.
-pub(crate) fn refusal(lost: Lost) -> ApiError {
+pub(crate) fn refusal(lost: ForwardError) -> ApiError {
     match lost {
-        Lost::Unsent(why, _) => ApiError::new(
+        ForwardError::Unsent(why, _) => ApiError::new(
             Reason::NotLeader,
             format!("the leader cannot be reached from this server ({why}); nothing was changed: retry the request"),
         )
         .retryable(),
-        Lost::Unknown(why, _) => Rejection::unknown(
+        ForwardError::Unknown(why, _) => Rejection::unknown(
             Reason::NotLeader,
             format!(
                 "the leader was lost before it responded ({why}); the request may or may not have been applied: retry it with the same idempotency key, unless it sends input, sends a signal or takes a snapshot"

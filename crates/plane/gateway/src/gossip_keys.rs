@@ -13,7 +13,7 @@ use prism_store::BoxFuture;
 use prism_types::{Name, NodeId, Reason, Rejection};
 
 use crate::answer;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
@@ -40,7 +40,7 @@ pub enum HintState {
 
 /// A server as gossip has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hint {
+pub struct GossipHint {
     /// The node.
     pub id: NodeId,
     /// What is said of it.
@@ -53,7 +53,7 @@ pub struct Hint {
 
 /// What has gone through gossip since this server started, and what it is sealed with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct GossipStats {
     /// Its keys; the first seals.
     pub keys: Vec<KeyName>,
     /// Datagrams that the network took, and their bytes.
@@ -84,10 +84,10 @@ pub enum KeyChange {
 /// Gossip, as far as the API has to do with it.
 pub trait Gossip: Send + Sync + fmt::Debug {
     /// What is said of the servers now, the own one included.
-    fn hints(&self) -> BoxFuture<'_, Vec<Hint>>;
+    fn hints(&self) -> BoxFuture<'_, Vec<GossipHint>>;
 
     /// What has gone through it; `None` while it does not run.
-    fn traffic(&self) -> BoxFuture<'_, Option<Traffic>>;
+    fn traffic(&self) -> BoxFuture<'_, Option<GossipStats>>;
 
     /// Which keys each server has, by its own word now; those that do not answer are left out.
     fn report(&self) -> BoxFuture<'_, Vec<(NodeId, Vec<KeyName>)>>;
@@ -111,7 +111,7 @@ fn parse(given: &str) -> Option<KeyName> {
 }
 
 /// Gossip and its record, where there are any.
-async fn there(app: &App) -> Answered<(Arc<dyn Gossip>, GossipRecord)> {
+async fn there(app: &App) -> ApiResult<(Arc<dyn Gossip>, GossipRecord)> {
     let gossip = app.config.gossip.clone();
     let record = app.control.read(|s| s.gossip().cloned()).await;
     match (gossip, record) {
@@ -124,11 +124,11 @@ async fn there(app: &App) -> Answered<(Arc<dyn Gossip>, GossipRecord)> {
 }
 
 /// Every server with the keys that it says it has.
-type Holders = Vec<(NodeId, Option<Name>, Option<Vec<KeyName>>)>;
+type KeyHolders = Vec<(NodeId, Option<Name>, Option<Vec<KeyName>>)>;
 
-async fn holders(app: &App, gossip: &dyn Gossip) -> Holders {
+async fn holders(app: &App, gossip: &dyn Gossip) -> KeyHolders {
     let report = gossip.report().await;
-    let with = |s: &State| -> Holders {
+    let with = |s: &State| -> KeyHolders {
         let named = s.servers().map(|r| {
             let keys = report.iter().find(|(id, _)| *id == r.id);
             let name = s.member(r.id).map(|m| m.name.clone());
@@ -139,7 +139,7 @@ async fn holders(app: &App, gossip: &dyn Gossip) -> Holders {
     app.control.read(with).await
 }
 
-fn view(record: &GossipRecord, holders: Holders) -> GossipKeysView {
+fn view(record: &GossipRecord, holders: KeyHolders) -> GossipKeysView {
     let key = |(at, id): (usize, &KeyName)| {
         let has = |keys: &Option<Vec<KeyName>>| keys.as_ref().is_some_and(|k| k.contains(id));
         let have = holders.iter().filter(|(_, _, keys)| has(keys)).count();
@@ -164,7 +164,7 @@ fn view(record: &GossipRecord, holders: Holders) -> GossipKeysView {
 }
 
 /// The servers of which something is not so, by their names.
-fn lacking(holders: &Holders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<String> {
+fn lacking(holders: &KeyHolders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<String> {
     let bad = holders
         .iter()
         .filter(|(_, _, keys)| !keys.as_ref().is_some_and(|keys| fine(keys)));
@@ -181,7 +181,7 @@ fn lacking(holders: &Holders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<String> 
 }
 
 /// Refuses a step while a server has not followed the one before.
-fn ready(holders: &Holders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> Answered<()> {
+fn ready(holders: &KeyHolders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> ApiResult<()> {
     let bad = lacking(holders, fine);
     if bad.is_empty() {
         return Ok(());
@@ -196,7 +196,7 @@ fn ready(holders: &Holders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> An
 }
 
 /// Waits until all servers say that they have followed, for a moment at most: who is away follows when it comes back.
-async fn followed(app: &App, gossip: &dyn Gossip) -> Answered<GossipKeysView> {
+async fn followed(app: &App, gossip: &dyn Gossip) -> ApiResult<GossipKeysView> {
     let end = Instant::now() + FOLLOW;
     loop {
         let (_, record) = there(app).await?;
@@ -214,7 +214,7 @@ async fn followed(app: &App, gossip: &dyn Gossip) -> Answered<GossipKeysView> {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>) -> ApiResult<Response<Body>> {
     match there(app).await {
         Ok((gossip, record)) => {
             let holders = holders(app, &*gossip).await;
@@ -229,7 +229,7 @@ pub(crate) async fn list(app: &Arc<App>) -> Answered<Response<Body>> {
     }
 }
 
-async fn change(app: &App, request: &ApiRequest, change: KeyChange) -> Answered<Arc<dyn Gossip>> {
+async fn change(app: &App, request: &ApiRequest, change: KeyChange) -> ApiResult<Arc<dyn Gossip>> {
     let (gossip, record) = there(app).await?;
     let next = gossip.changed(&record, change)?;
     app.propose(request, Command::SetGossipKeys(next)).await?;
@@ -237,7 +237,7 @@ async fn change(app: &App, request: &ApiRequest, change: KeyChange) -> Answered<
 }
 
 /// Changes the keys.
-pub(crate) async fn act(app: &Arc<App>, op: Op, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn act(app: &Arc<App>, op: Op, request: ApiRequest) -> ApiResult<Response<Body>> {
     match op {
         Op::KeyUse => make_primary(app, request).await,
         Op::KeyRemove => remove(app, request).await,
@@ -245,13 +245,13 @@ pub(crate) async fn act(app: &Arc<App>, op: Op, request: ApiRequest) -> Answered
     }
 }
 
-async fn install(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+async fn install(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: GossipKeyInstall = request.json()?;
     let gossip = change(app, &request, KeyChange::Install(body.key)).await?;
     answer::json(&followed(app, &*gossip).await?)
 }
 
-fn named(request: &ApiRequest, record: &GossipRecord) -> Answered<KeyName> {
+fn named(request: &ApiRequest, record: &GossipRecord) -> ApiResult<KeyName> {
     let given = request.param("id")?;
     let known = parse(given).filter(|id| record.keys.contains(id));
     known.ok_or_else(|| {
@@ -263,7 +263,7 @@ fn named(request: &ApiRequest, record: &GossipRecord) -> Answered<KeyName> {
     })
 }
 
-async fn make_primary(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+async fn make_primary(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let (gossip, record) = there(app).await?;
     let id = named(&request, &record)?;
     if record.keys.first() != Some(&id) {
@@ -275,7 +275,7 @@ async fn make_primary(app: &Arc<App>, request: ApiRequest) -> Answered<Response<
     answer::json(&followed(app, &*gossip).await?)
 }
 
-async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let (gossip, record) = there(app).await?;
     let id = named(&request, &record)?;
     let Some(primary) = record

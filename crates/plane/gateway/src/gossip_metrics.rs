@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::app::App;
-use crate::gossip_keys::{Gossip, HintState, KeyName, Traffic, key_text};
-use crate::metrics::Text;
+use crate::gossip_keys::{Gossip, GossipStats, HintState, KeyName, key_text};
+use crate::metrics::MetricsText;
 
 /// All states, with their names.
 const STATES: [(HintState, &str); 4] = [
@@ -15,7 +15,7 @@ const STATES: [(HintState, &str); 4] = [
 ];
 
 /// Nothing, on a server that has no gossip.
-pub(crate) async fn write(app: &Arc<App>, text: &mut Text) {
+pub(crate) async fn write(app: &Arc<App>, text: &mut MetricsText) {
     let Some(gossip) = app.config.gossip.clone() else {
         return;
     };
@@ -27,7 +27,7 @@ pub(crate) async fn write(app: &Arc<App>, text: &mut Text) {
     datagrams(&traffic, text);
 }
 
-async fn members(gossip: &dyn Gossip, text: &mut Text) {
+async fn members(gossip: &dyn Gossip, text: &mut MetricsText) {
     let hints = gossip.hints().await;
     let name = "prism_gossip_members";
     text.head(
@@ -41,7 +41,7 @@ async fn members(gossip: &dyn Gossip, text: &mut Text) {
     }
 }
 
-fn keys(keys: &[KeyName], text: &mut Text) {
+fn keys(keys: &[KeyName], text: &mut MetricsText) {
     let name = "prism_gossip_key";
     text.head(
         name,
@@ -54,7 +54,7 @@ fn keys(keys: &[KeyName], text: &mut Text) {
     }
 }
 
-fn datagrams(traffic: &Traffic, text: &mut Text) {
+fn datagrams(traffic: &GossipStats, text: &mut MetricsText) {
     let (sent, received) = (traffic.sent, traffic.received);
     for (name, help, out, into) in [
         (

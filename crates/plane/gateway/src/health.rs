@@ -9,15 +9,15 @@ use prism_control::LeaderState;
 use prism_types::{InstanceState, NodeState, TaskState};
 
 use crate::answer;
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::config::{DiskGauge, DiskRoom};
 use crate::gossip_metrics;
 use crate::leader_router::LeaderRouter;
-use crate::metrics::{Text, label};
+use crate::metrics::{MetricsText, label};
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     if let Some(DiskRoom::Full(why)) = app.config.disk.as_ref().map(DiskGauge::read) {
         return full(app, request, why);
     }
@@ -59,7 +59,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
 pub(crate) fn following(
     router: &LeaderRouter,
     request: &Request<Body>,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let ready = matches!(router.deps.seats.now(), LeaderState::There(_));
     let reason = if ready {
         "another server is the leader; requests are forwarded to it".to_owned()
@@ -84,7 +84,7 @@ pub(crate) fn following(
 }
 
 /// The state is locked until there is room, so nothing of it is asked.
-fn full(app: &App, request: &ApiRequest, why: String) -> Answered<Response<Body>> {
+fn full(app: &App, request: &ApiRequest, why: String) -> ApiResult<Response<Body>> {
     let mut response = answer::json(&HealthView {
         live: true,
         ready: false,
@@ -97,8 +97,8 @@ fn full(app: &App, request: &ApiRequest, why: String) -> Answered<Response<Body>
     Ok(response)
 }
 
-pub(crate) async fn metrics(app: &Arc<App>) -> Answered<Response<Body>> {
-    let mut text = Text::default();
+pub(crate) async fn metrics(app: &Arc<App>) -> ApiResult<Response<Body>> {
+    let mut text = MetricsText::default();
     let version = label(&app.config.version);
     text.head("prism_build_info", "gauge", "Version of this server.");
     text.sample("prism_build_info", &format!("version=\"{version}\""), 1);
@@ -118,7 +118,7 @@ pub(crate) async fn metrics(app: &Arc<App>) -> Answered<Response<Body>> {
     ))
 }
 
-async fn work(app: &Arc<App>, text: &mut Text) {
+async fn work(app: &Arc<App>, text: &mut MetricsText) {
     let (tasks, jobs, sandboxes) = app
         .control
         .read(|s| {
@@ -153,7 +153,7 @@ async fn work(app: &Arc<App>, text: &mut Text) {
     }
 }
 
-async fn nodes(app: &Arc<App>, text: &mut Text) {
+async fn nodes(app: &Arc<App>, text: &mut MetricsText) {
     let known: Vec<_> = app
         .control
         .read(|s| {
@@ -219,7 +219,7 @@ fn lossy(n: u64) -> f64 {
     n as f64
 }
 
-fn store(app: &Arc<App>, text: &mut Text) {
+fn store(app: &Arc<App>, text: &mut MetricsText) {
     let status = app.control.store().status();
     text.single(
         "prism_store_revision",
@@ -247,7 +247,7 @@ fn store(app: &Arc<App>, text: &mut Text) {
     );
 }
 
-fn control(app: &App, text: &mut Text) {
+fn control(app: &App, text: &mut MetricsText) {
     let n = app.control.numbers();
     for (name, help, value) in [
         (
@@ -280,7 +280,7 @@ fn control(app: &App, text: &mut Text) {
     }
 }
 
-async fn process(text: &mut Text) {
+async fn process(text: &mut MetricsText) {
     if let Ok(status) = tokio::fs::read_to_string("/proc/self/status").await {
         let field = |name: &str| {
             let line = status.lines().find_map(|l| l.strip_prefix(name))?;

@@ -127,14 +127,17 @@ impl Heartbeat {
                 .insert("x-accel-buffering", HeaderValue::from_static("no"));
         }
         answer.map(|body| {
-            let beating = Beating {
+            let beating = HeartbeatBody {
                 pieces: body.into_data_stream(),
                 every: self.every,
                 sign,
                 gzip,
                 is_between: true,
             };
-            Body::from_stream(futures::stream::try_unfold(Some(beating), Beating::next))
+            Body::from_stream(futures::stream::try_unfold(
+                Some(beating),
+                HeartbeatBody::next,
+            ))
         })
     }
 }
@@ -153,7 +156,7 @@ fn ahead(answer: BoxFuture<'static, Response<Body>>) -> Response<Body> {
     )
 }
 
-struct Beating {
+struct HeartbeatBody {
     pieces: BodyDataStream,
     every: Duration,
     sign: &'static [u8],
@@ -162,7 +165,7 @@ struct Beating {
     is_between: bool,
 }
 
-impl Beating {
+impl HeartbeatBody {
     async fn next(this: Option<Self>) -> Result<Option<(Bytes, Option<Self>)>, axum::BoxError> {
         let Some(mut this) = this else {
             return Ok(None);

@@ -7,7 +7,7 @@ use prism_state::{EventRecord, State, Subject, TaskView, decode_event, event_key
 use prism_store::{Key, KeyRange};
 use prism_types::{JobId, JobState, NodeId, Reason, TaskRef, TaskState};
 
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::app::App;
 use crate::{logs, tasks};
 
@@ -21,7 +21,7 @@ pub(crate) async fn newest(
     app: &App,
     most: usize,
     wanted: impl Fn(&EventRecord) -> bool,
-) -> Answered<Vec<EventRecord>> {
+) -> ApiResult<Vec<EventRecord>> {
     let (first, next) = app
         .control
         .read(|s| (s.meta().events_first, s.meta().events_next))
@@ -48,7 +48,7 @@ pub(crate) async fn newest(
 
 /// How a task of a job fails that is not well now, if there is one: `task 3, attempt 2: exit code 1: no such file`. One that is over
 /// comes first, then one that is tried again.
-pub(crate) async fn failure(app: &App, job: JobId) -> Answered<Option<String>> {
+pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> {
     let not_well = |state: &State| {
         let known = state.job(job)?;
         let counts = known.counts();
@@ -100,7 +100,7 @@ pub(crate) async fn last_failure(
     app: &App,
     job: JobId,
     task: &TaskView,
-) -> Answered<Option<String>> {
+) -> ApiResult<Option<String>> {
     let went_on = matches!(
         task.state,
         TaskState::Assigned | TaskState::Running | TaskState::Completed
@@ -154,7 +154,7 @@ fn with_due_time(event: &EventRecord, task: &TaskView) -> String {
 
 /// Tasks that are over, by where they ended.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Ended {
+pub(crate) struct FinishedTasks {
     pub(crate) completed: u32,
     pub(crate) failed: u32,
 }
@@ -163,8 +163,11 @@ pub(crate) struct Ended {
 const COUNTED: usize = 200_000;
 
 /// How the tasks of these jobs ended on each node; of very many only the first are counted.
-pub(crate) fn ended(state: &State, jobs: impl Iterator<Item = JobId>) -> BTreeMap<NodeId, Ended> {
-    let mut found: BTreeMap<NodeId, Ended> = BTreeMap::new();
+pub(crate) fn ended(
+    state: &State,
+    jobs: impl Iterator<Item = JobId>,
+) -> BTreeMap<NodeId, FinishedTasks> {
+    let mut found: BTreeMap<NodeId, FinishedTasks> = BTreeMap::new();
     for task in jobs.flat_map(|job| state.tasks(job, 0)).take(COUNTED) {
         let Some(node) = task.node else { continue };
         let on = found.entry(node).or_default();

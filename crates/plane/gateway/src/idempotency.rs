@@ -15,7 +15,7 @@ use prism_types::{Name, Noun, Outcome, Reason, TokenId};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, to_the_end};
 use crate::query::Query;
@@ -32,7 +32,7 @@ pub(crate) async fn key_of(
     (route, parts, query): (&Route, &Parts, &Query),
     caller: TokenId,
     body: &Bytes,
-) -> Answered<Option<(IdempotencyKey, [u8; 32])>> {
+) -> ApiResult<Option<(IdempotencyKey, [u8; 32])>> {
     let mut given = parts.headers.get_all("idempotency-key").iter();
     let Some(header) = given.next() else {
         return Ok(None);
@@ -98,7 +98,7 @@ pub(crate) async fn as_stored(
 }
 
 /// Runs the handler of a request, unless that was done under its key.
-pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     use Op::*;
     let Some(key) = request.key.clone() else {
         return conditions::serve(app, request).await;
@@ -143,7 +143,7 @@ async fn remembered(
     app: Arc<App>,
     key: IdempotencyKey,
     request: ApiRequest,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let first = async {
         let effect = request.effect.clone();
         let (head, body) = match conditions::serve(&app, request)
@@ -196,7 +196,7 @@ async fn keep_subject(app: &App, request: &mut ApiRequest) {
 }
 
 /// Whether it was carried out under its key already; refuses another request under that.
-pub(crate) async fn is_repeat(app: &App, request: &ApiRequest) -> Answered<bool> {
+pub(crate) async fn is_repeat(app: &App, request: &ApiRequest) -> ApiResult<bool> {
     let Some(key) = &request.key else {
         return Ok(false);
     };
@@ -252,25 +252,25 @@ fn without_times(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// A body and its `ETag`, or a failure after something was changed.
-type Remembered = Arc<OnceCell<Answered<(Bytes, Option<HeaderValue>)>>>;
+type CachedResponse = Arc<OnceCell<ApiResult<(Bytes, Option<HeaderValue>)>>>;
 
 /// Answers by key.
 #[derive(Debug, Default)]
-pub(crate) struct Replays(Mutex<Kept>);
+pub(crate) struct ReplayCache(Mutex<ReplayEntries>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct ReplayEntries {
     order: VecDeque<Arc<str>>,
-    by_key: HashMap<Arc<str>, ([u8; 32], Remembered)>,
+    by_key: HashMap<Arc<str>, ([u8; 32], CachedResponse)>,
 }
 
-impl Replays {
+impl ReplayCache {
     /// Does a thing once for a key; a repeat gets the first answer. Without a key it is simply done.
     pub(crate) async fn once(
         &self,
         key: Option<&IdempotencyKey>,
-        work: impl Future<Output = Answered<Bytes>>,
-    ) -> Answered<Bytes> {
+        work: impl Future<Output = ApiResult<Bytes>>,
+    ) -> ApiResult<Bytes> {
         let Some(key) = key else {
             return work.await;
         };
@@ -281,14 +281,14 @@ impl Replays {
                 answer.len() <= ANSWER_MAX,
                 "only small answers are remembered"
             );
-            Answered::Ok(Ok((answer, None)))
+            ApiResult::Ok(Ok((answer, None)))
         })
         .await?
         .clone()
         .map(|(body, _)| body)
     }
 
-    fn cell(&self, key: &IdempotencyKey) -> Answered<Remembered> {
+    fn cell(&self, key: &IdempotencyKey) -> ApiResult<CachedResponse> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((digest, cell)) = kept.by_key.get_mut(&key.key) {
             // A refusal does not use a key up.
@@ -308,7 +308,7 @@ impl Replays {
         {
             kept.by_key.remove(&oldest);
         }
-        let cell = Remembered::default();
+        let cell = CachedResponse::default();
         kept.order.push_back(key.key.clone());
         kept.by_key
             .insert(key.key.clone(), (key.request_digest, cell.clone()));

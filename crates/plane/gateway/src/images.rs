@@ -12,7 +12,7 @@ use prism_protocol::NodeRpc;
 use prism_state::{NodeRecord, Subject};
 use prism_types::{FailureCause, Outcome, Reason};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, list};
@@ -21,7 +21,7 @@ use crate::{answer, list};
 pub(crate) const NODE_WAIT: Duration = Duration::from_millis(500);
 
 /// A node that is connected.
-pub(crate) struct Live {
+pub(crate) struct ConnectedNode {
     pub(crate) name: String,
     pub(crate) service: Arc<dyn NodeRpc>,
     /// The images that it said to have when it greeted last.
@@ -29,7 +29,7 @@ pub(crate) struct Live {
 }
 
 /// Nodes that are connected; or the one that is asked for.
-pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>> {
+pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> ApiResult<Vec<ConnectedNode>> {
     let known: Vec<NodeRecord> = app
         .control
         .read(|s| match wanted {
@@ -43,10 +43,10 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>
     {
         app.await_node(node.id).await;
     }
-    let live: Vec<Live> = known
+    let live: Vec<ConnectedNode> = known
         .into_iter()
         .filter_map(|n| {
-            Some(Live {
+            Some(ConnectedNode {
                 service: app.control.node(n.id)?,
                 name: n.name.to_string(),
                 said: n.facts.images.into_iter().collect(),
@@ -63,7 +63,7 @@ pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> Answered<Vec<Live>
     Ok(live)
 }
 
-pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let body: ImageLoad = request.json()?;
     let absolute = body.path.starts_with('/') && body.path.len() <= 4096;
     if !absolute || body.path.contains('\0') || body.path.split('/').any(|p| p == "..") {
@@ -131,7 +131,7 @@ fn not_everywhere(done: &[String], failed: Vec<(String, ApiError)>) -> Option<Ap
     Some(refusal.detail("nodes", done.to_vec()))
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let mut images: BTreeMap<String, Vec<String>> = BTreeMap::new();
     // Without any node there is simply no image.
     let asked = nodes(app, None).await.unwrap_or_default();

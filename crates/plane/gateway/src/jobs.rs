@@ -10,7 +10,7 @@ use prism_spec::{JobSpec, TaskSpec, Work};
 use prism_state::{Command, Counts, Job, State, Visibility};
 use prism_types::{JobId, JobState, TaskState};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{Filter, Period, cursor, limit, page, tag};
@@ -104,7 +104,7 @@ pub(crate) async fn select<T: Send>(
     request: &ApiRequest,
     wanted: impl Fn(&Job) -> bool,
     read: impl Fn(&State, &Job) -> T,
-) -> Answered<Vec<T>> {
+) -> ApiResult<Vec<T>> {
     let filter = Filter::of(request)?;
     let after: Option<JobId> = cursor(request, &tag(request, "j", "asc"))?;
     let take = limit(request)? + 1;
@@ -149,7 +149,7 @@ pub(crate) async fn select<T: Send>(
     Ok(found)
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let items = select(app, request, |_| true, |s, job| view(s, job, false)).await?;
     answer::json(&page(
         items,
@@ -159,7 +159,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     ))
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let visibility = request.visibility();
     let mut found = app
@@ -184,7 +184,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
 }
 
 /// With what has failed in it.
-pub(crate) async fn with_cause(app: &App, mut found: JobView) -> Answered<JobView> {
+pub(crate) async fn with_cause(app: &App, mut found: JobView) -> ApiResult<JobView> {
     if found.status != JobState::Completed
         && let Some(why) = history::failure(app, found.id).await?
     {
@@ -201,7 +201,7 @@ pub(crate) async fn followed(
     app: &App,
     request: &ApiRequest,
     before: Option<JobId>,
-) -> Answered<JobId> {
+) -> ApiResult<JobId> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let find = |s: &State| {
         let Some(id) = before else {
@@ -223,7 +223,7 @@ pub(crate) fn find<'a>(
     text: &str,
     visibility: &Visibility,
     sweep: bool,
-) -> Answered<&'a Job> {
+) -> ApiResult<&'a Job> {
     let job = state.find_job(text, visibility)?;
     if sweep && job.spec().sweep().is_none() {
         return Err(ApiError::not_found(format!(
@@ -234,7 +234,7 @@ pub(crate) fn find<'a>(
 }
 
 /// Proposes the verb of the route; answers with the job's id.
-pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) -> Answered<JobId> {
+pub(crate) async fn change(app: &Arc<App>, request: &ApiRequest, sweep: bool) -> ApiResult<JobId> {
     let text = request.param("id")?;
     let visibility = request.visibility();
     let found =
@@ -284,7 +284,7 @@ pub(crate) fn task_of(spec: &JobSpec, text: &str) -> Option<u32> {
 }
 
 /// Tasks as they are listed: `2,5,7-9`, or by their names.
-fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
+fn numbers(text: &str, spec: Option<&JobSpec>) -> ApiResult<Vec<u32>> {
     let (field, names) = if spec.is_some() {
         ("tasks", "names, ")
     } else {
@@ -328,19 +328,19 @@ fn numbers(text: &str, spec: Option<&JobSpec>) -> Answered<Vec<u32>> {
     Ok(all)
 }
 
-pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = change(app, &request, false).await?;
     by_id(app, id).await
 }
 
 /// The answer about a job that was just changed.
-pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>> {
+pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>> {
     let found = |s: &State| by_id_in(s, id).map(|job| view(s, job, false));
     answer::json(&app.control.read(found).await?)
 }
 
 /// A job that was there for whoever asks, or what has become of it.
-pub(crate) fn by_id_in(state: &State, id: JobId) -> Answered<&Job> {
+pub(crate) fn by_id_in(state: &State, id: JobId) -> ApiResult<&Job> {
     match state.job(id) {
         Some(job) => Ok(job),
         None => Ok(state.find_job(&id.to_string(), &Visibility::everything())?),
@@ -348,7 +348,7 @@ pub(crate) fn by_id_in(state: &State, id: JobId) -> Answered<&Job> {
 }
 
 /// `DELETE /jobs/{id}` and `DELETE /sweeps/{id}`: answers with the job as it was, without its texts, which may be too long to remember.
-pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let is_sweep = request.route.op == Op::SweepRemove;
     // Under its key a repetition must not take the next job of the name.

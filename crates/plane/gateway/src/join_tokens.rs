@@ -10,7 +10,7 @@ use prism_state::{Command, JoinTokenRecord, Reply};
 use prism_types::{IpRange, Reason, TimeMs, TokenId, parse_duration};
 
 use crate::answer;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
@@ -21,7 +21,7 @@ const HOUR: &str = "1h";
 
 /// How machines join by this server.
 #[derive(Clone, Debug)]
-pub struct Joining {
+pub struct JoinEndpoint {
     /// The root of the cluster.
     pub pin: Pin,
     /// Where members come to.
@@ -48,7 +48,7 @@ fn view(record: &JoinTokenRecord) -> JoinTokenView {
     }
 }
 
-pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: JoinTokenCreate = request.json()?;
     let Some(joining) = &app.config.joining else {
         return Err(ApiError::new(
@@ -117,7 +117,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Resp
     })
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let limit = limit(request)?;
     let after: Option<TokenId> = cursor(request, "k")?;
     let items = app
@@ -134,7 +134,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     answer::json(&page(items, limit, "k", key))
 }
 
-pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let id: TokenId = text
         .parse()

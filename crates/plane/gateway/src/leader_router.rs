@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Request, Response};
-use prism_control::{Control, LeaderState, Seats};
+use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_store::{BoxFuture, Store};
 use prism_types::{Reason, TimeMs};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
-use crate::api_error::{Answered, ApiError};
-use crate::app::{App, Common};
+use crate::api_error::{ApiError, ApiResult};
+use crate::app::{App, GatewayShared};
 use crate::config::StoreTrouble;
 use crate::forward::Forwarder;
 
@@ -23,23 +23,23 @@ const ELECTION: Duration = Duration::from_secs(5);
 const STALE: Duration = Duration::from_secs(1);
 
 /// A stream to another server.
-pub trait Pipe: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait ServerStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Pipe for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ServerStream for T {}
 
 /// Makes a stream for requests to the server at an address.
-pub type Reach =
-    Arc<dyn Fn(String) -> BoxFuture<'static, std::io::Result<Box<dyn Pipe>>> + Send + Sync>;
+pub type ServerDialer =
+    Arc<dyn Fn(String) -> BoxFuture<'static, std::io::Result<Box<dyn ServerStream>>> + Send + Sync>;
 
 /// What the gateway stands on.
 #[derive(Clone)]
 pub struct GatewayDeps {
     /// Who leads.
-    pub seats: Seats,
+    pub seats: LeaderWatch,
     /// What this server knows.
     pub store: Arc<dyn Store>,
     /// The way to the leader, if there may be another.
-    pub reach: Option<Reach>,
+    pub reach: Option<ServerDialer>,
 }
 
 impl std::fmt::Debug for GatewayDeps {
@@ -55,21 +55,21 @@ impl GatewayDeps {
     pub fn alone(control: Control) -> Self {
         Self {
             store: control.store().clone(),
-            seats: Seats::fixed(control),
+            seats: LeaderWatch::fixed(control),
             reach: None,
         }
     }
 }
 
 /// Who answers a request.
-pub(crate) enum Place {
+pub(crate) enum RouteTarget {
     Here(Arc<App>),
     There(String),
 }
 
 /// See the module.
 pub(crate) struct LeaderRouter {
-    pub(crate) common: Arc<Common>,
+    pub(crate) common: Arc<GatewayShared>,
     pub(crate) deps: GatewayDeps,
     pub(crate) forwarder: Forwarder,
     pub(crate) stop: CancellationToken,
@@ -79,12 +79,12 @@ pub(crate) struct LeaderRouter {
 
 impl std::fmt::Debug for LeaderRouter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Desk").finish_non_exhaustive()
+        f.debug_struct("LeaderRouter").finish_non_exhaustive()
     }
 }
 
 impl LeaderRouter {
-    pub(crate) fn new(common: Common, deps: GatewayDeps, stop: CancellationToken) -> Self {
+    pub(crate) fn new(common: GatewayShared, deps: GatewayDeps, stop: CancellationToken) -> Self {
         Self {
             common: Arc::new(common),
             forwarder: Forwarder::new(deps.reach.clone()),
@@ -117,13 +117,13 @@ impl LeaderRouter {
     }
 
     /// Who answers; waits for an election that is held now.
-    pub(crate) async fn place(&self) -> Answered<Place> {
+    pub(crate) async fn place(&self) -> ApiResult<RouteTarget> {
         let mut seats = self.deps.seats.clone();
         let settled = async {
             loop {
                 match seats.look() {
-                    LeaderState::Here(control) => return Place::Here(self.app(control)),
-                    LeaderState::There(address) => return Place::There(address),
+                    LeaderState::Here(control) => return RouteTarget::Here(self.app(control)),
+                    LeaderState::There(address) => return RouteTarget::There(address),
                     LeaderState::Nowhere => seats.changed().await,
                 }
             }
@@ -178,7 +178,7 @@ impl LeaderRouter {
     }
 
     /// What this server knows without leading.
-    pub(crate) async fn known(&self) -> Answered<Arc<App>> {
+    pub(crate) async fn known(&self) -> ApiResult<Arc<App>> {
         let mut stale = self.stale.lock().await;
         if let Some((read, app)) = &*stale
             && read.elapsed() < STALE

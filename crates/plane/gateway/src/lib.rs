@@ -83,9 +83,9 @@ pub use config::{
     DiskGauge, DiskRoom, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
 };
 pub use cors::CorsOrigin;
-pub use gossip_keys::{Gossip, Hint, HintState, KeyChange, KeyName, Traffic};
-pub use join_tokens::Joining;
-pub use leader_router::{GatewayDeps, Pipe, Reach};
+pub use gossip_keys::{Gossip, GossipHint, GossipStats, HintState, KeyChange, KeyName};
+pub use join_tokens::JoinEndpoint;
+pub use leader_router::{GatewayDeps, ServerDialer, ServerStream};
 pub use query::check_query;
 pub use server::{Gateway, serve, serve_tls};
-pub use tls::Face;
+pub use tls::TlsProvider;

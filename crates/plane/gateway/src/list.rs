@@ -8,7 +8,7 @@ use prism_api::{LIMIT_DEFAULT, LIMIT_MAX, Op, Page, Reach};
 use prism_state::{State, Visibility};
 use prism_types::{Id, Labels, Name, TimeMs, nearest};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
@@ -16,7 +16,7 @@ use crate::app::App;
 const CURSOR_MAX: usize = 1024;
 
 /// Items wanted in one answer.
-pub(crate) fn limit(request: &ApiRequest) -> Answered<usize> {
+pub(crate) fn limit(request: &ApiRequest) -> ApiResult<usize> {
     match request.query.number("limit") {
         None => Ok(LIMIT_DEFAULT as usize),
         Some(0) => Err(ApiError::invalid(format!(
@@ -36,7 +36,7 @@ pub(crate) fn tag(request: &ApiRequest, usual: &str, other_order: &str) -> Strin
 }
 
 /// Where the page before ended. `tag` keeps the cursor of one list from being used on another.
-pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> Answered<Option<T>> {
+pub(crate) fn cursor<T: FromStr>(request: &ApiRequest, tag: &str) -> ApiResult<Option<T>> {
     let Some(text) = request.query.text("cursor") else {
         return Ok(None);
     };
@@ -74,7 +74,7 @@ pub(crate) fn slice<T>(
     items: Vec<T>,
     tag: &str,
     at: impl Fn(&T) -> String,
-) -> Answered<Page<T>> {
+) -> ApiResult<Page<T>> {
     let limit = limit(request)?;
     let after: Option<String> = cursor(request, tag)?;
     let rest = items
@@ -84,7 +84,7 @@ pub(crate) fn slice<T>(
 }
 
 /// Refuses a list of a namespace that is not there, or of an owner of nothing whose name is close to another's.
-pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> Answered<()> {
+pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> ApiResult<()> {
     let route = request.route;
     if route.changes() || route.reach != Reach::Namespaced || route.path_params().next().is_some() {
         return Ok(());
@@ -125,7 +125,7 @@ pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> Answe
 }
 
 /// `app=web,canary` may be one value. It is taken for a selector if nothing has that, and something has `app=web`.
-fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> Answered<()> {
+fn refuse_selector(state: &State, visibility: &Visibility, text: &str) -> ApiResult<()> {
     let Some((key, value)) = text
         .split_once('=')
         .filter(|_| !text.split(',').all(|term| term.contains('=')))
@@ -176,7 +176,7 @@ fn is_label(key: &str, value: &str) -> bool {
 pub(crate) struct Period(Option<Range<u64>>);
 
 impl Period {
-    pub(crate) fn of(request: &ApiRequest, name: &str) -> Answered<Self> {
+    pub(crate) fn of(request: &ApiRequest, name: &str) -> ApiResult<Self> {
         match ["after", "before"].map(|end| request.query.number(&format!("{name}_{end}"))) {
             [None, None] => Ok(Self(None)),
             [Some(from), Some(to)] if from > to => Err(ApiError::invalid(format!(
@@ -209,7 +209,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    pub(crate) fn of(request: &ApiRequest) -> Answered<Self> {
+    pub(crate) fn of(request: &ApiRequest) -> ApiResult<Self> {
         let labels: Vec<(String, String)> = request
             .query
             .every("label")
@@ -223,7 +223,7 @@ impl Filter {
                 ))
                 .detail("field", "label")),
             })
-            .collect::<Answered<_>>()?;
+            .collect::<ApiResult<_>>()?;
         if labels
             .iter()
             .any(|(key, value)| labels.iter().any(|(k, v)| k == key && v != value))

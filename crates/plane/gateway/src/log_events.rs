@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::accept::{BYTES, EVENTS};
 use crate::answer::{self, X_ATTEMPT, X_OFFSET};
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::stream::{self, Sink};
@@ -24,7 +24,7 @@ const HEAD: Duration = Duration::from_secs(1);
 /// Ends the id of the last event of what is over.
 const END: &str = ".end";
 
-async fn raw(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {
         Op::JobLogs => logs::job(app, request).await,
         Op::WorkloadLogs => workloads::logs::raw(app, request).await,
@@ -32,7 +32,7 @@ async fn raw(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
     }
 }
 
-pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     if request.query.number("attempt") == Some(0) {
         return Err(ApiError::invalid(
             "query parameter attempt is 0; attempts are numbered from 1",
@@ -59,7 +59,7 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> Answered<R
     }
     let (whose, job) = pin(app, &mut request, before).await?;
     let whose = format!("{whose}.{}", which_output(&request));
-    let mut follower = Follower {
+    let mut follower = LogFollower {
         app: app.clone(),
         request,
         whose,
@@ -120,7 +120,7 @@ async fn pin(
     app: &Arc<App>,
     request: &mut ApiRequest,
     before: Option<&str>,
-) -> Answered<(String, Option<JobId>)> {
+) -> ApiResult<(String, Option<JobId>)> {
     if request.route.op == Op::JobLogs {
         let before = before
             .map(str::parse)
@@ -167,7 +167,7 @@ async fn pin(
 }
 
 /// Raw output whose head does not wait for its task, so that signs of life can follow it.
-async fn head_first(app: Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+async fn head_first(app: Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     pin(&app, &mut request, None).await?;
     if let Ok(output) = tokio::time::timeout(app.config.keep_alive, raw(&app, &request)).await {
         return output;
@@ -194,7 +194,7 @@ async fn head_first(app: Arc<App>, mut request: ApiRequest) -> Answered<Response
     Ok(answer)
 }
 
-struct Follower {
+struct LogFollower {
     app: Arc<App>,
     /// Its `attempt` and `offset` say where to go on.
     request: ApiRequest,
@@ -208,7 +208,7 @@ async fn send(sink: &Sink, event: bytes::Bytes) {
     let _or_gone = sink.send(event).await;
 }
 
-impl Follower {
+impl LogFollower {
     fn number(&self, name: &str) -> u64 {
         self.request.query.number(name).unwrap_or(0)
     }
@@ -230,7 +230,7 @@ impl Follower {
     }
 
     /// Whether it is over, and how it stands.
-    async fn end(&self) -> Answered<(bool, serde_json::Value)> {
+    async fn end(&self) -> ApiResult<(bool, serde_json::Value)> {
         if self.job.is_some() {
             let task = self.task().await;
             return Ok((
@@ -247,7 +247,7 @@ impl Follower {
         self.exec(None).await
     }
 
-    async fn exec(&self, wait: Option<Duration>) -> Answered<(bool, serde_json::Value)> {
+    async fn exec(&self, wait: Option<Duration>) -> ApiResult<(bool, serde_json::Value)> {
         let exec = execs::look(&self.app, &self.request, wait).await?;
         Ok((exec.exit.is_some(), json!(exec)))
     }
@@ -273,7 +273,7 @@ impl Follower {
         mut first: Option<Response<Body>>,
         (was_over, before): (bool, serde_json::Value),
         sink: &Sink,
-    ) -> Answered<()> {
+    ) -> ApiResult<()> {
         let mut id = self.id();
         send(sink, sse::position(&id)).await;
         let mut is_retry = false;
@@ -329,7 +329,7 @@ impl Follower {
         Ok(())
     }
 
-    async fn copy(&mut self, output: Response<Body>, is_retry: bool, sink: &Sink) -> Answered<()> {
+    async fn copy(&mut self, output: Response<Body>, is_retry: bool, sink: &Sink) -> ApiResult<()> {
         let (head, body) = output.into_parts();
         let header = |name| head.headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
         let [attempt, mut offset] = [X_ATTEMPT, X_OFFSET].map(|name| header(name).unwrap_or(0));
@@ -384,7 +384,7 @@ fn first_event(bytes: &[u8], are_last: bool) -> usize {
 }
 
 /// Has a request go on after an event; answers whose output that was.
-fn resume<'a>(request: &mut ApiRequest, last: &'a str) -> Answered<&'a str> {
+fn resume<'a>(request: &mut ApiRequest, last: &'a str) -> ApiResult<&'a str> {
     let [whose, output, attempt, offset] = Vec::from_iter(last.trim_end_matches(END).split('.'))
         .try_into()
         .map_err(|_| sse::foreign_id())?;

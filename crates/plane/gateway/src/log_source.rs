@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prism_protocol::{Chunk, LogOf, NodeError, NodeRpc, Stream};
 
-use crate::stream::{Gone, Sink};
+use crate::stream::{ReaderGone, Sink};
 
 /// How often the node is told that a reader is still there.
 const REMIND: Duration = Duration::from_secs(5);
@@ -42,7 +42,12 @@ impl LogSource {
     }
 
     /// Sends a piece to a reader that then wants what comes from `next` on.
-    pub(crate) async fn send(&self, sink: &Sink, piece: Bytes, next: u64) -> Result<(), Gone> {
+    pub(crate) async fn send(
+        &self,
+        sink: &Sink,
+        piece: Bytes,
+        next: u64,
+    ) -> Result<(), ReaderGone> {
         let sent = sink.send(piece);
         tokio::pin!(sent);
         let mut reminders = 0;

@@ -9,18 +9,18 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
 pub(crate) use locate::error_of;
-use locate::{Holder, ran};
+use locate::{LogHolder, ran};
 use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
 use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};
 
 use crate::accept::{BYTES, EVENTS};
 use crate::answer::{X_ATTEMPT, X_OFFSET};
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::log_source::LogSource;
-use crate::sandboxes::{self, Place};
+use crate::sandboxes::{self, LocatedSandbox};
 use crate::stream::{self, Sink};
 use crate::tasks;
 
@@ -45,7 +45,7 @@ struct Source {
 
 impl Source {
     /// Answers with the output; the first piece is read before the head goes out, so that errors have their status.
-    async fn answer(mut self, app: &Arc<App>, offset: u64) -> Answered<Response<Body>> {
+    async fn answer(mut self, app: &Arc<App>, offset: u64) -> ApiResult<Response<Body>> {
         let first = self
             .log_source
             .read(offset, app.streams.piece(), None)
@@ -184,14 +184,14 @@ impl Source {
 }
 
 /// `GET /sandboxes/{id}/logs` and `GET …/execs/{exec}/output`
-pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let place = sandboxes::place(app, request, true).await?;
     let exec = which_exec(request, &place).await?;
     from_node(app, request, place.node, LogOf::Exec(place.id, exec)).await
 }
 
 /// The one that is named, or else the last.
-pub(crate) async fn which_exec(request: &ApiRequest, place: &Place) -> Answered<String> {
+pub(crate) async fn which_exec(request: &ApiRequest, place: &LocatedSandbox) -> ApiResult<String> {
     Ok(
         match request.param("exec").ok().or(request.query.text("exec")) {
             Some(exec) => exec.to_owned(),
@@ -213,7 +213,7 @@ pub(crate) async fn from_node(
     request: &ApiRequest,
     node: Arc<dyn NodeRpc>,
     of: LogOf,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let source = Source {
         log_source: LogSource {
             node,
@@ -228,7 +228,7 @@ pub(crate) async fn from_node(
 }
 
 /// `GET /jobs/{id}/logs`
-pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let follow = request.query.flag("follow");
     let (task, nodes) = attempt(app, request, follow).await?;
     let offset = request.query.number("offset").unwrap_or(0);
@@ -292,7 +292,7 @@ async fn nodes_to_ask(
     nodes: Vec<NodeId>,
     task: TaskRef,
     is_last: bool,
-) -> Answered<Vec<NodeId>> {
+) -> ApiResult<Vec<NodeId>> {
     let (nodes, holder) = locate::earlier(app, nodes, task).await?;
     let missing = |which| {
         ApiError::not_found(format!(
@@ -305,8 +305,8 @@ async fn nodes_to_ask(
         _ if request.query.flag("follow") && request.prefers(&[BYTES, EVENTS]) == BYTES => {
             Ok(nodes)
         }
-        Holder::MaybeOffline => Err(missing("is offline").retryable()),
-        Holder::NoMember if !is_last && locate::was_node_removed(app, task).await? => {
+        LogHolder::MaybeOffline => Err(missing("is offline").retryable()),
+        LogHolder::NoMember if !is_last && locate::was_node_removed(app, task).await? => {
             Err(missing("was removed"))
         }
         _ => Ok(nodes),
@@ -327,7 +327,7 @@ async fn attempt(
     app: &App,
     request: &ApiRequest,
     follow: bool,
-) -> Answered<(TaskRef, Vec<NodeId>)> {
+) -> ApiResult<(TaskRef, Vec<NodeId>)> {
     let text = request.param("id")?;
     // Another job may get the name while this one is waited for.
     let asked = app.control.read(|s| {

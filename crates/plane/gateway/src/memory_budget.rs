@@ -7,7 +7,7 @@ use std::time::Duration;
 use prism_types::{Millis, Reason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 
 /// Bytes of one permit.
 const UNIT: usize = 1 << 10;
@@ -25,9 +25,9 @@ pub(crate) struct MemoryBudget {
 
 /// Room that was taken; given back when dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Taken(Option<OwnedSemaphorePermit>);
+pub(crate) struct MemoryPermit(Option<OwnedSemaphorePermit>);
 
-impl Taken {
+impl MemoryPermit {
     /// Adds more of the same room.
     pub(crate) fn add(&mut self, more: Self) {
         match (&mut self.0, more.0) {
@@ -59,22 +59,22 @@ impl MemoryBudget {
     }
 
     /// Takes room for so many bytes, or all there is if that is less. First come, first served.
-    pub(crate) async fn take(&self, bytes: usize) -> Answered<Taken> {
+    pub(crate) async fn take(&self, bytes: usize) -> ApiResult<MemoryPermit> {
         let wanted = units(bytes).min(self.most);
         let taken = self.units.clone().acquire_many_owned(wanted);
         match tokio::time::timeout(self.wait, taken).await {
-            Ok(Ok(permit)) => Ok(Taken(Some(permit))),
+            Ok(Ok(permit)) => Ok(MemoryPermit(Some(permit))),
             Ok(Err(_)) | Err(_) => Err(self.full()),
         }
     }
 
     /// The same without waiting.
-    pub(crate) fn try_take(&self, bytes: usize) -> Option<Taken> {
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<MemoryPermit> {
         let taken = self
             .units
             .clone()
             .try_acquire_many_owned(units(bytes).min(self.most));
-        taken.ok().map(|permit| Taken(Some(permit)))
+        taken.ok().map(|permit| MemoryPermit(Some(permit)))
     }
 
     fn full(&self) -> ApiError {

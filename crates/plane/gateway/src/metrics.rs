@@ -17,12 +17,12 @@ const BUCKETS: &[f64] = &[
 #[derive(Debug, Default)]
 pub(crate) struct Metrics(
     Mutex<BTreeMap<(&'static str, u16), Series>>,
-    Mutex<Denied>,
+    Mutex<DenialCounts>,
     Mutex<BTreeMap<&'static str, u64>>,
 );
 
 /// Requests that were denied, by route and reason.
-type Denied = BTreeMap<(&'static str, &'static str), u64>;
+type DenialCounts = BTreeMap<(&'static str, &'static str), u64>;
 
 #[derive(Debug, Default, Clone)]
 struct Series {
@@ -85,7 +85,11 @@ impl Metrics {
     }
 
     /// Connections that were refused: to the API, and to the listener for members as that has counted them.
-    pub(crate) fn write_refused(&self, members: &BTreeMap<&'static str, u64>, text: &mut Text) {
+    pub(crate) fn write_refused(
+        &self,
+        members: &BTreeMap<&'static str, u64>,
+        text: &mut MetricsText,
+    ) {
         let api = self
             .2
             .lock()
@@ -105,7 +109,7 @@ impl Metrics {
         }
     }
 
-    fn write_denied(&self, text: &mut Text) {
+    fn write_denied(&self, text: &mut MetricsText) {
         let all = self
             .1
             .lock()
@@ -126,7 +130,7 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn write(&self, text: &mut Text) {
+    pub(crate) fn write(&self, text: &mut MetricsText) {
         self.write_denied(text);
         let all = self
             .0
@@ -171,9 +175,9 @@ impl Metrics {
 
 /// Prometheus text being written.
 #[derive(Debug, Default)]
-pub(crate) struct Text(String);
+pub(crate) struct MetricsText(String);
 
-impl Text {
+impl MetricsText {
     pub(crate) fn head(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a String cannot fail.
         let _written = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{NamespaceView, QuotaView, RetentionChange, RetentionView, UsageView};
-use prism_control::{Located, room_for_jobs, snapshot_namespace};
+use prism_control::{LocatedSnapshot, room_for_jobs, snapshot_namespace};
 use prism_protocol::SnapshotCall;
 use prism_state::{Command, Limits, NamespaceRecord, Quota, Retention, State, Visibility};
 use prism_types::{Bytes, Millis, Name, Outcome, Reason, Rejection};
 
 use crate::answer;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list;
@@ -57,7 +57,7 @@ fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let views: Vec<NamespaceView> = app
         .control
         .read(|s| {
@@ -69,7 +69,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     answer::json(&list::slice(request, views, "n", at)?)
 }
 
-async fn by_name(app: &App, text: &str, visibility: &Visibility) -> Answered<Response<Body>> {
+async fn by_name(app: &App, text: &str, visibility: &Visibility) -> ApiResult<Response<Body>> {
     let found = app.control.read(|s| {
         let record = s.find_namespace(text, visibility)?;
         Ok::<_, ApiError>(view(app, s, record))
@@ -77,7 +77,7 @@ async fn by_name(app: &App, text: &str, visibility: &Visibility) -> Answered<Res
     answer::json(&found.await?)
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     by_name(app, request.param("name")?, &request.visibility()).await
 }
 
@@ -127,7 +127,7 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
 }
 
 /// A namespace may be sent back as it was read. Only its quota is set here, so its rule for keeping has to be as it is.
-async fn take_quota(app: &App, request: &mut ApiRequest) -> Answered<()> {
+async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<()> {
     let sent: serde_json::Value = request.json().unwrap_or_default();
     if !sent["quota"].is_object() {
         return Ok(());
@@ -159,7 +159,7 @@ async fn take_quota(app: &App, request: &mut ApiRequest) -> Answered<()> {
     Ok(())
 }
 
-pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
     take_quota(app, &mut request).await?;
     let text = request.param("name")?;
     let name: Name = text.parse().map_err(|why: prism_types::NameError| {
@@ -222,7 +222,7 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> Answered<Res
     }
 }
 
-pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let app = &app;
     // Whether it is there is decided with the removal itself: a repetition under the same key is to get the same answer, and not that
     // there is none any more.
@@ -243,7 +243,7 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> Answered<Respo
             .record(app.control.propose_for(empty, None, request.origin()).await)?;
     }
     // Those on a node that is away are nobody's from now on, and go by their age.
-    for Located { snapshot, node, .. } in app.control.snapshots(None).await.0 {
+    for LocatedSnapshot { snapshot, node, .. } in app.control.snapshots(None).await.0 {
         let was_its = snapshot
             .origin
             .as_ref()
@@ -262,13 +262,13 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> Answered<Respo
 }
 
 /// `POST /namespaces/{name}/retention`
-pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn retention(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     fn part<T>(
         field: &str,
         said: Option<&str>,
         old: Option<T>,
         parse: impl Fn(&str) -> Result<T, String>,
-    ) -> Answered<Option<T>> {
+    ) -> ApiResult<Option<T>> {
         let wrong = |why| ApiError::invalid(format!("{field}: {why}")).detail("field", field);
         match said {
             None => Ok(old),

@@ -10,10 +10,10 @@ use prism_api::{
 };
 use prism_control::Control;
 use prism_protocol::{NodeFacts, Readings};
-use prism_state::{Command, IdempotencyKey, Node, Phase, State, answered};
+use prism_state::{Command, DrainStage, IdempotencyKey, Node, State, answered};
 use prism_types::{Millis, NodeState, Reason, parse_duration};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, list};
@@ -53,9 +53,9 @@ fn readings(r: &Readings) -> NodeReadings {
 fn drain_view(state: &State, node: &Node) -> Option<DrainView> {
     let drain = node.record().drain?;
     let phase = match drain.phase {
-        Phase::Waiting => "waiting",
-        Phase::Stopping => "stopping",
-        Phase::Done => "done",
+        DrainStage::Waiting => "waiting",
+        DrainStage::Stopping => "stopping",
+        DrainStage::Done => "done",
     };
     let sandboxes = state.sandbox_count_on(node);
     let instances = node.instances().len() - sandboxes;
@@ -107,7 +107,7 @@ pub(crate) fn resources_view(control: &Control, node: &Node) -> NodeResources {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let filter = list::Filter::of(request)?;
     let limit = list::limit(request)?;
     let after: Option<String> = list::cursor(request, "n")?;
@@ -134,7 +134,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     answer::json(&list::page(found, limit, "n", |n| n.name.clone()))
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = request.param("id")?;
     let found = app
         .control
@@ -143,7 +143,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     answer::json(&found)
 }
 
-pub(crate) async fn resources(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn resources(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = request.param("id")?;
     let found = app
         .control
@@ -152,7 +152,7 @@ pub(crate) async fn resources(app: &Arc<App>, request: &ApiRequest) -> Answered<
     answer::json(&found)
 }
 
-pub(crate) async fn health(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn health(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = request.param("id")?;
     let found = app
         .control
@@ -207,7 +207,7 @@ pub(crate) async fn cordon(
     app: &Arc<App>,
     op: Op,
     request: ApiRequest,
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let on = op == Op::NodeCordon;
     let text = request.param("id")?;
     let id = app
@@ -219,7 +219,7 @@ pub(crate) async fn cordon(
     get(app, &request).await
 }
 
-pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: LabelsBody = request.json()?;
     let text = request.param("id")?;
     let id = app
@@ -238,7 +238,7 @@ pub(crate) async fn label(app: &Arc<App>, request: ApiRequest) -> Answered<Respo
 /// How long what runs on a node that is emptied may go on, unless it is said: as long as with Nomad.
 const DRAIN_LIMIT: Millis = Millis(3_600_000);
 
-pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: DrainBody = request.json()?;
     let limit = match body.deadline.as_deref() {
         None => Some(DRAIN_LIMIT),
@@ -263,7 +263,7 @@ pub(crate) async fn drain(app: &Arc<App>, request: ApiRequest) -> Answered<Respo
 }
 
 /// Forgets a node that has no work; one that has joined is no member any more, and is kept out.
-pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let found = |s: &State| {
         let node = s.find_node(text).map(|n| n.record().id);
@@ -321,7 +321,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Resp
 }
 
 /// Whether a request with this key was carried out before.
-pub(crate) async fn was_done(app: &App, key: Option<&IdempotencyKey>) -> Answered<bool> {
+pub(crate) async fn was_done(app: &App, key: Option<&IdempotencyKey>) -> ApiResult<bool> {
     let Some(key) = key else { return Ok(false) };
     let now = app.control.now();
     let reply = app.control.read(|s| answered(s, key, now)).await?;

@@ -7,10 +7,10 @@ use axum::http::{HeaderValue, StatusCode, header};
 use prism_api::{OutputFile, Page, TaskFiles};
 use prism_control::DataNode;
 use prism_protocol::DataCall;
-use prism_spec::{Manifest, Piece};
+use prism_spec::{ContentRange, Manifest};
 use prism_types::{JobId, Reason, TaskRef, TaskState};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::tasks::{self, TaskRow};
@@ -22,7 +22,7 @@ const ASKED_MAX: usize = 4;
 const FILES_MAX: usize = 5_000;
 
 /// The job, and its number of tasks.
-async fn job(app: &App, request: &ApiRequest) -> Answered<(JobId, u32)> {
+async fn job(app: &App, request: &ApiRequest) -> ApiResult<(JobId, u32)> {
     let text = request.param("id")?;
     let (id, spec) = app
         .control
@@ -45,7 +45,7 @@ async fn job(app: &App, request: &ApiRequest) -> Answered<(JobId, u32)> {
 }
 
 /// A task's files and who has them; `None` if none were to be kept.
-async fn find(app: &App, job: JobId, row: &TaskRow) -> Answered<Option<(Manifest, DataNode)>> {
+async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifest, DataNode)>> {
     let own = row.task.node;
     if !row.task.state.is_final() || row.task.attempt == 0 {
         return Ok(None);
@@ -103,7 +103,7 @@ async fn find_file(
     app: &App,
     request: &ApiRequest,
     job: JobId,
-) -> Answered<(String, u64, DataNode)> {
+) -> ApiResult<(String, u64, DataNode)> {
     let (task, said) = (
         request.query.number("task").unwrap_or(0) as u32,
         request.query.text("path").unwrap_or_default(),
@@ -148,7 +148,7 @@ async fn find_file(
     Ok((sha256.to_owned(), file.size, node))
 }
 
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (id, count) = job(app, request).await?;
     let only = request.query.number("task").map(|task| task as u32);
     let mut next = only.or(list::cursor(request, "f")?).unwrap_or(0);
@@ -205,7 +205,7 @@ fn part(range: &str, size: u64) -> Option<std::ops::Range<u64>> {
     )
 }
 
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (id, _) = job(app, request).await?;
     let (sha256, size, node) = find_file(app, request, id).await?;
     let tag = format!("\"{sha256}\"");
@@ -221,7 +221,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Bo
         return Err(ApiError::invalid(why).with_status(416).detail("size", size));
     }
     let std::ops::Range { start, end } = asked.clone().unwrap_or(0..size);
-    let mut piece = Piece::rest(&sha256, size, start);
+    let mut piece = ContentRange::rest(&sha256, size, start);
     let mut response = stream::answer(app, "application/octet-stream", |sink| async move {
         while piece.offset < end {
             piece.length = (end - piece.offset).min(4 * sink.piece() as u64);

@@ -10,10 +10,10 @@ use prism_state::quorum::{Replica, lacks_majority};
 use prism_state::{Command, State};
 use prism_types::{Reason, Rejection};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::gossip_keys::{Hint, HintState};
+use crate::gossip_keys::{GossipHint, HintState};
 use crate::{answer, list};
 
 /// A server that answers within this time counts as there.
@@ -27,7 +27,7 @@ fn ms(time: Duration) -> u64 {
 }
 
 /// What gossip says of a server.
-fn hint(hint: &Hint) -> GossipState {
+fn hint(hint: &GossipHint) -> GossipState {
     match hint.state {
         HintState::Alive => GossipState::Alive,
         HintState::Suspect => GossipState::Suspect,
@@ -67,19 +67,23 @@ async fn all(app: &App) -> Vec<PeerView> {
 }
 
 /// Lists them, or takes one out.
-pub(crate) async fn serve(app: &Arc<App>, op: Op, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn serve(
+    app: &Arc<App>,
+    op: Op,
+    request: ApiRequest,
+) -> ApiResult<Response<Body>> {
     match op {
         Op::PeerRemove => remove(app, request).await,
         _ => list(app, &request).await,
     }
 }
 
-async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let key = |p: &PeerView| format!("{:020}", p.number);
     answer::json(&list::slice(request, all(app).await, "p", key)?)
 }
 
-async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let peers = all(app).await;
     let named = |p: &&PeerView| {
@@ -126,7 +130,7 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>>
 }
 
 /// Refuses to keep out a server without whose vote, which goes on counting, nobody would lead.
-pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> Answered<()> {
+pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> ApiResult<()> {
     let asked = Instant::now();
     loop {
         let (within, peers) = (asked.elapsed(), all(app).await);
@@ -150,7 +154,7 @@ pub(crate) async fn can_do_without(app: &Arc<App>, id: prism_types::NodeId) -> A
 }
 
 /// Waits until nobody needs the server's vote: whoever is answered may switch it off.
-async fn until_out(app: &App, number: u64) -> Answered<()> {
+async fn until_out(app: &App, number: u64) -> ApiResult<()> {
     let is_in = || {
         app.config
             .peers
@@ -169,7 +173,7 @@ Rejection::unknown(Reason::NotLeader, why).into()
 }
 
 /// Whether those that stay are enough to go on.
-fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> Answered<()> {
+fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> ApiResult<()> {
     // Those without an id are on their way out.
     let replicas = peers.iter().filter(|p| p.id.is_some()).map(|p| Replica {
         number: p.number,

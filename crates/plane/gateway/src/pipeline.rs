@@ -16,15 +16,15 @@ use futures::future::BoxFuture;
 use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
-use crate::app::{App, Entry};
+use crate::app::{App, EntryPoint};
 use crate::client::Client;
 use crate::config::DiskRoom;
-use crate::effect::Effect;
-use crate::failover::{Handed, hand_on};
+use crate::effect::EffectTracker;
+use crate::failover::{ForwardOutcome, hand_on};
 use crate::heartbeat::Heartbeat;
-use crate::leader_router::Place;
+use crate::leader_router::RouteTarget;
 use crate::query::Query;
 use crate::server::Peer;
 use crate::{answer, auth, body, connections, health, idempotency, leader_router, list, watch};
@@ -46,7 +46,7 @@ type Params = Result<Vec<(String, String)>, String>;
 
 /// Serves a request; `route` is `None` when no row of the table matches.
 pub(crate) async fn run(
-    entry: Entry,
+    entry: EntryPoint,
     route: Option<&'static Route>,
     params: Params,
     mut request: Request<Body>,
@@ -89,7 +89,7 @@ pub(crate) async fn run(
 }
 
 async fn respond(
-    entry: Entry,
+    entry: EntryPoint,
     route: Option<&'static Route>,
     params: Params,
     mut request: Request<Body>,
@@ -106,7 +106,7 @@ async fn respond(
     if let Some(client) = shown {
         request.extensions_mut().insert(Arc::new(client));
     }
-    let effect = Effect::of(&mut request);
+    let effect = EffectTracker::of(&mut request);
     let served = placed(&entry, route, params, request, (&request_id, &from));
     let served = AssertUnwindSafe(before_the_end(&entry, &effect, served.boxed())).catch_unwind();
     let served = served.await.unwrap_or_else(|_| {
@@ -158,10 +158,10 @@ async fn respond(
 /// A server that stops refuses what is still open just before it cuts connections. A balancer would repeat a request that got no answer,
 /// and its client would learn the outcome of the repeat alone.
 async fn before_the_end(
-    entry: &Entry,
-    effect: &Effect,
-    served: BoxFuture<'_, Answered<Response<Body>>>,
-) -> Answered<Response<Body>> {
+    entry: &EntryPoint,
+    effect: &EffectTracker,
+    served: BoxFuture<'_, ApiResult<Response<Body>>>,
+) -> ApiResult<Response<Body>> {
     let last_moment = async {
         entry.router.stop.cancelled().await;
         tokio::time::sleep(entry.router.common.config.drain * 5 / 6).await;
@@ -178,12 +178,12 @@ async fn before_the_end(
 
 /// Answers it here, or hands it on to the server that leads.
 async fn placed(
-    entry: &Entry,
+    entry: &EntryPoint,
     route: Option<&'static Route>,
     mut params: Params,
     request: Request<Body>,
     whence: (&str, &str),
-) -> Answered<Response<Body>> {
+) -> ApiResult<Response<Body>> {
     let router = &entry.router;
     let own = matches!(
         route.map(|r| r.op),
@@ -207,11 +207,11 @@ async fn placed(
         return Err(unknown(&parts));
     };
     let (app, request) = match router.place().await? {
-        Place::Here(app) => (app, request),
-        Place::There(_) if entry.handed_on => return Err(router.nobody()),
-        Place::There(leader) => match hand_on(router, row, leader, request, whence).await? {
-            Handed::Answered(answer) => return Ok(answer),
-            Handed::Back(app, held) => {
+        RouteTarget::Here(app) => (app, request),
+        RouteTarget::There(_) if entry.handed_on => return Err(router.nobody()),
+        RouteTarget::There(leader) => match hand_on(router, row, leader, request, whence).await? {
+            ForwardOutcome::Answered(answer) => return Ok(answer),
+            ForwardOutcome::Back(app, held) => {
                 if let (Ok(params), Some(id)) = (&mut params, held.pinned) {
                     params.insert(0, ("id".to_owned(), id.to_string()));
                 }
@@ -220,7 +220,7 @@ async fn placed(
         },
     };
     let mut request = leader_router::without_stale(request);
-    let effect = Effect::of(&mut request);
+    let effect = EffectTracker::of(&mut request);
     let kept_elsewhere = router.common.config.store.is_some();
     let answer = tokio::select! {
         biased;
@@ -265,8 +265,8 @@ async fn serve(
     params: Params,
     mut request: Request<Body>,
     (request_id, from): (&str, &str),
-) -> Answered<Response<Body>> {
-    let effect = Effect::of(&mut request);
+) -> ApiResult<Response<Body>> {
+    let effect = EffectTracker::of(&mut request);
     let client = Client::of(&request);
     let (parts, body) = request.into_parts();
     let Some(route) = route else {
@@ -328,7 +328,7 @@ async fn serve(
     whole(app, answer).await
 }
 
-fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> Answered<()> {
+fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> ApiResult<()> {
     if !route.has_events()
         && !parts.headers.contains_key(AUTHORIZATION)
         && parts
@@ -350,7 +350,7 @@ async fn caller(
     route: &Route,
     (headers, in_url): (&HeaderMap, Option<String>),
     client: Option<&Client>,
-) -> Answered<Option<auth::Caller>> {
+) -> ApiResult<Option<auth::Caller>> {
     if matches!(route.access, Access::Open) {
         return Ok(None);
     }
@@ -370,7 +370,7 @@ async fn caller(
 }
 
 /// Takes room for an answer that is large and already whole, until it is sent.
-async fn whole(app: &App, response: Response<Body>) -> Answered<Response<Body>> {
+async fn whole(app: &App, response: Response<Body>) -> ApiResult<Response<Body>> {
     let bytes = response.body().size_hint().exact().unwrap_or_default();
     if bytes <= ANSWER_SMALL {
         return Ok(response);
@@ -383,7 +383,7 @@ async fn whole(app: &App, response: Response<Body>) -> Answered<Response<Body>> 
 }
 
 /// Refuses what needs room that the disk does not have. What runs, what ends and what is asked goes on.
-pub(crate) fn refuse_when_full(app: &App, route: &Route) -> Answered<()> {
+pub(crate) fn refuse_when_full(app: &App, route: &Route) -> ApiResult<()> {
     let Some(gauge) = &app.config.disk else {
         return Ok(());
     };

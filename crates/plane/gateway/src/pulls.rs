@@ -9,7 +9,7 @@ use prism_protocol::{DataAnswer, DataCall, NodeError};
 use prism_state::Subject;
 use prism_types::{Reason, Rejection};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::images::{NODE_WAIT, nodes};
@@ -43,7 +43,7 @@ pub(crate) async fn resolve(app: &App, name: &str, anew: bool) -> Result<String,
 }
 
 /// What work that is submitted now would run on.
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let asked = request.param("name")?;
     let having = |s: &prism_state::State| {
         let all = s
@@ -73,7 +73,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Bo
     answer::json(&ImageView { name, nodes })
 }
 
-pub(crate) async fn pull(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn pull(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let body: ImagePull = request.json()?;
     let nodes = nodes(app, body.node.as_deref()).await?;
     let name = resolve(app, &body.name, true).await?;
@@ -141,7 +141,7 @@ pub(crate) async fn usage(app: &App, call: DataCall) -> Vec<PullView> {
     all
 }
 
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (mut all, key) = (usage(app, DataCall::Pulls).await, |pull: &PullView| {
         format!("{}.{}", pull.node, pull.name)
     });
@@ -149,7 +149,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<B
     answer::json(&list::slice(request, all, "u", key)?)
 }
 
-pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let name = request.param("name")?;
     let short = |name: &str| {
         name.trim_start_matches("docker.io/")

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_api::{Op, Param, ParamKind, Route};
 use prism_types::{FailureCause, nearest, parse_duration};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 
 /// Longest query that is read, bytes.
 const QUERY_MAX: usize = 16 << 10;
@@ -18,7 +18,7 @@ const PARAMS_MAX: usize = 64;
 pub(crate) struct Query(Vec<(&'static str, String)>);
 
 impl Query {
-    pub(crate) fn parse(route: &Route, text: Option<&str>) -> Answered<Self> {
+    pub(crate) fn parse(route: &Route, text: Option<&str>) -> ApiResult<Self> {
         let text = text.unwrap_or_default();
         if text.len() > QUERY_MAX {
             return Err(ApiError::invalid(format!(
@@ -146,7 +146,7 @@ pub fn check_query(route: &Route, text: &str) -> Result<(), String> {
     read.map(drop).map_err(|refusal| refusal.rejection.message)
 }
 
-fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
+fn known<'a>(route: &'a Route, name: &str) -> ApiResult<&'a Param> {
     if let Some(param) = route.query.iter().find(|p| p.name == name) {
         return Ok(param);
     }
@@ -174,7 +174,7 @@ fn known<'a>(route: &'a Route, name: &str) -> Answered<&'a Param> {
     .detail("field", name))
 }
 
-fn checked(param: &Param, has_value: bool, value: String) -> Answered<String> {
+fn checked(param: &Param, has_value: bool, value: String) -> ApiResult<String> {
     let shown: String = value.chars().take(40).collect();
     match param.kind {
 ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.name, "has a NUL character")),
@@ -217,13 +217,13 @@ ParamKind::Text | ParamKind::Texts if value.contains('\0') => Err(wrong(param.na
             let all = value
                 .split(',')
                 .map(|word| chosen(param, words, word.trim()));
-            Ok(all.collect::<Answered<Vec<_>>>()?.join(","))
+            Ok(all.collect::<ApiResult<Vec<_>>>()?.join(","))
         }
         ParamKind::Text | ParamKind::Texts => Ok(value),
     }
 }
 
-fn chosen(param: &Param, words: &[&'static str], said: &str) -> Answered<&'static str> {
+fn chosen(param: &Param, words: &[&'static str], said: &str) -> ApiResult<&'static str> {
     let found = words
         .iter()
         .copied()
@@ -264,7 +264,7 @@ fn wrong(name: &str, what: &str) -> ApiError {
 }
 
 /// Undoes percent-encoding and `+`.
-fn decode(text: &str) -> Answered<String> {
+fn decode(text: &str) -> ApiResult<String> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
     let mut i = 0;

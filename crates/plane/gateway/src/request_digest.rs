@@ -7,13 +7,13 @@ use sha2::{Digest, Sha256};
 /// `None` if it is no JSON.
 pub(crate) fn of_json(text: &[u8]) -> Option<[u8; 32]> {
     let (mut digest, mut json) = (Sha256::new(), serde_json::Deserializer::from_slice(text));
-    Hashing(&mut digest).deserialize(&mut json).ok()?;
+    RequestHasher(&mut digest).deserialize(&mut json).ok()?;
     json.end().ok().map(|()| digest.finalize().into())
 }
 
-struct Hashing<'a>(&'a mut Sha256);
+struct RequestHasher<'a>(&'a mut Sha256);
 
-impl Hashing<'_> {
+impl RequestHasher<'_> {
     fn put<E>(self, kind: u8, bytes: impl AsRef<[u8]>) -> Result<(), E> {
         self.0.update([kind]);
         self.0.update((bytes.as_ref().len() as u64).to_be_bytes());
@@ -22,7 +22,7 @@ impl Hashing<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Hashing<'_> {
+impl<'de> DeserializeSeed<'de> for RequestHasher<'_> {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
@@ -30,7 +30,7 @@ impl<'de> DeserializeSeed<'de> for Hashing<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Hashing<'_> {
+impl<'de> Visitor<'de> for RequestHasher<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -63,14 +63,14 @@ impl<'de> Visitor<'de> for Hashing<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         self.0.update("[");
-        while items.next_element_seed(Hashing(self.0))?.is_some() {}
+        while items.next_element_seed(RequestHasher(self.0))?.is_some() {}
         self.put(b']', "")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
         let (mut sum, mut field) = (0_u128, Sha256::new());
-        while fields.next_key_seed(Hashing(&mut field))?.is_some() {
-            fields.next_value_seed(Hashing(&mut field))?;
+        while fields.next_key_seed(RequestHasher(&mut field))?.is_some() {
+            fields.next_value_seed(RequestHasher(&mut field))?;
             sum = sum.wrapping_add(
                 field
                     .finalize_reset()

@@ -9,7 +9,7 @@ use prism_state::{State, Visibility, blob_key, decode_blob};
 use prism_types::{Millis, Reason, nearest};
 use serde_json::Value;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, submit};
@@ -20,7 +20,7 @@ const WHOLE: &str =
     "GET /api/v1/jobs/ID/submission returns the complete job in a form that can be submitted";
 
 /// `GET /jobs/{id}/submission`, and that of a sweep.
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (text, of_sweep) = (
         request.param("id")?,
         request.route.op == prism_api::Op::SweepSubmissionGet,
@@ -90,7 +90,7 @@ fn keep_spelling(value: &mut Value) {
     }
 }
 
-async fn with_files(app: &App, spec: JobSpec) -> Answered<Submission> {
+async fn with_files(app: &App, spec: JobSpec) -> ApiResult<Submission> {
     if spec
         .sweep()
         .and_then(|sweep| sweep.plan())
@@ -149,7 +149,7 @@ pub(crate) async fn read(
     visibility: &Visibility,
     kind: WireKind,
     body: Bytes,
-) -> Answered<Submission> {
+) -> ApiResult<Submission> {
     let kept = if body.len() <= SPEC_MAX {
         body.clone()
     } else {
@@ -221,7 +221,7 @@ async fn refuse_milliseconds(
     visibility: &Visibility,
     spec: &JobSpec,
     sent: impl Fn() -> Value,
-) -> Answered<()> {
+) -> ApiResult<()> {
     /// No shorter time is doubted.
     const LONG: Millis = Millis(10_000_000);
     if spec.timeout < Some(LONG) && spec.backoff.max < LONG {

@@ -7,7 +7,7 @@ use prism_spec::NewLimits;
 use prism_state::Command;
 use prism_types::{JobId, parse_duration};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
@@ -16,7 +16,7 @@ pub(crate) async fn command(
     request: &ApiRequest,
     id: JobId,
     tasks: Option<Vec<u32>>,
-) -> Answered<Command> {
+) -> ApiResult<Command> {
     let label = |text: &str| {
         text.split_once('=')
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -62,7 +62,7 @@ fn parameter<T, E: Display>(
     request: &ApiRequest,
     name: &str,
     read: impl Fn(&str) -> Result<T, E>,
-) -> Answered<Option<T>> {
+) -> ApiResult<Option<T>> {
     request
         .query
         .text(name)

@@ -11,7 +11,7 @@ use prism_spec::{ImageRef, KindSpec};
 use prism_state::{Command, InstanceRecord, State};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::idempotency::is_repeat;
@@ -55,7 +55,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
     }
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let filter = Filter::of(request)?;
     let limit = limit(request)?;
     let tag = crate::list::tag(request, "s", "asc");
@@ -93,7 +93,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     }))
 }
 
-async fn id_of(app: &App, request: &ApiRequest) -> Answered<InstanceId> {
+async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<InstanceId> {
     let text = request.param("id")?;
     let visibility = request.visibility();
     let found = |s: &State| {
@@ -106,7 +106,7 @@ async fn id_of(app: &App, request: &ApiRequest) -> Answered<InstanceId> {
 }
 
 /// The sandbox of the request; a name that no living one has means the last one whose files are kept.
-pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> Answered<InstanceRecord> {
+pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> ApiResult<InstanceRecord> {
     let (text, visibility) = (request.param("id")?, request.visibility());
     let sandbox = app
         .control
@@ -116,7 +116,7 @@ pub(crate) async fn with_files(app: &App, request: &ApiRequest) -> Answered<Inst
     Ok(sandbox)
 }
 
-pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = with_files(app, request).await?.id;
     if !is_repeat(app, request).await? {
         // A node that would not keep the files refuses this.
@@ -127,7 +127,7 @@ pub(crate) async fn stop(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     by_id(app, id).await
 }
 
-pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let InstanceRecord { id, node, .. } = with_files(app, request).await?;
     if !is_repeat(app, request).await? {
         await_stopped(app, id, node).await?;
@@ -142,7 +142,7 @@ async fn await_stopped(
     app: &Arc<App>,
     id: InstanceId,
     node: Option<prism_types::NodeId>,
-) -> Answered<()> {
+) -> ApiResult<()> {
     let is_away = |s: &State| {
         node.is_some_and(|id| {
             s.node(id)
@@ -182,7 +182,7 @@ async fn await_stopped(
     Ok(())
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
     if let Some(limit) = request.query.duration("wait") {
         let is_settled = |s: &State| {
@@ -194,7 +194,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     by_id(app, id).await
 }
 
-pub(crate) async fn by_id(app: &Arc<App>, id: InstanceId) -> Answered<Response<Body>> {
+pub(crate) async fn by_id(app: &Arc<App>, id: InstanceId) -> ApiResult<Response<Body>> {
     match app
         .control
         .read(|s| s.sandbox(id).map(|b| view(s, b)))
@@ -214,14 +214,14 @@ pub(crate) async fn by_id(app: &Arc<App>, id: InstanceId) -> Answered<Response<B
     }
 }
 
-pub(crate) async fn delete(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn delete(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = with_files(app, &request).await?.id;
     let command = Command::DeleteSandbox { id };
     app.propose(&request, command).await?;
     by_id(app, id).await
 }
 
-pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: TimeoutBody = request.json()?;
     let length = body.timeout.as_deref().map(parse_duration).transpose();
     let length = length.map_err(|why| ApiError::invalid(why).detail("field", "timeout"))?;
@@ -236,7 +236,7 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> Answered<Res
 
 /// A sandbox and the node that has it.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct LocatedSandbox {
     pub(crate) id: InstanceId,
     pub(crate) on: prism_types::NodeId,
     pub(crate) node: Arc<dyn NodeRpc>,
@@ -244,7 +244,11 @@ pub(crate) struct Place {
 
 /// Finds the sandbox of the request and its node. One that is being started is waited for; with `over`, one that has ended
 /// (its output and snapshots may still be there) is found as well.
-pub(crate) async fn place(app: &App, request: &ApiRequest, over: bool) -> Answered<Place> {
+pub(crate) async fn place(
+    app: &App,
+    request: &ApiRequest,
+    over: bool,
+) -> ApiResult<LocatedSandbox> {
     let id = if over {
         with_files(app, request).await?.id
     } else {
@@ -254,7 +258,7 @@ pub(crate) async fn place(app: &App, request: &ApiRequest, over: bool) -> Answer
 }
 
 /// The same by its id.
-pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> Answered<Place> {
+pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult<LocatedSandbox> {
     let mut state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
     if matches!(
         state,
@@ -300,7 +304,7 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> Answered<
         app.await_node(on).await;
     }
     match record.node.and_then(|on| Some((on, app.control.node(on)?))) {
-        Some((on, node)) => Ok(Place { id, on, node }),
+        Some((on, node)) => Ok(LocatedSandbox { id, on, node }),
         None => Err(ApiError::new(
             Reason::Lost,
             format!("the node of sandbox {id} is not connected; try again when it reconnects"),

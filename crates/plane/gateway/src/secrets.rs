@@ -7,7 +7,7 @@ use prism_spec::{SecretUse, limits};
 use prism_state::{Command, SecretRecord};
 use prism_types::Name;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, list};
@@ -20,13 +20,13 @@ fn view(secret: &SecretRecord) -> SecretView {
     }
 }
 
-async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, String)> {
+async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
     let name = request.param("name")?;
     SecretUse::check_name(name).map_err(ApiError::invalid)?;
     Ok((app.namespace(request).await?, name.to_owned()))
 }
 
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let is_meant = |secret: &&SecretRecord| {
         request.sees(&secret.namespace)
             && request
@@ -43,7 +43,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<B
     answer::json(&list::slice(request, all, "x", key)?)
 }
 
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = named(app, request).await?;
     let found = app
         .control
@@ -56,7 +56,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Bo
     })?)
 }
 
-pub(crate) async fn set(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = named(app, request).await?;
     if !(1..=limits::SECRET_MAX).contains(&request.body.len()) {
         return Err(ApiError::invalid(format!(
@@ -80,7 +80,7 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> Answered<Response<Bo
     answer::json(&view)
 }
 
-pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = named(app, request).await?;
     app.propose(request, Command::RemoveSecret(namespace, name))
         .await?;

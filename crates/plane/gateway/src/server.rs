@@ -14,17 +14,17 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
-use prism_pki::Shown;
+use prism_pki::VerifiedClient;
 use prism_store::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::GatewayConfig;
-use crate::app::{Common, Entry, http_router};
-use crate::connections::{self, Connections, Place};
-use crate::leader_router::{GatewayDeps, LeaderRouter, Pipe};
-use crate::tls::{self, Face};
-use crate::write_timeout::{Patience, WriteTimeoutStream};
+use crate::app::{EntryPoint, GatewayShared, http_router};
+use crate::connections::{self, ConnectionSlot, Connections};
+use crate::leader_router::{GatewayDeps, LeaderRouter, ServerStream};
+use crate::tls::{self, TlsProvider};
+use crate::write_timeout::{WriteTimeout, WriteTimeoutStream};
 
 /// Largest head of a request, bytes.
 const HEAD_MAX: usize = 32 << 10;
@@ -51,14 +51,14 @@ impl Gateway {
         shutdown: CancellationToken,
     ) -> Self {
         let scheme = if config.tls { "https" } else { "http" };
-        let common = Common::new(config, format!("{scheme}://{address}"));
+        let common = GatewayShared::new(config, format!("{scheme}://{address}"));
         let router = Arc::new(LeaderRouter::new(common, deps, shutdown.clone()));
         Self { router, shutdown }
     }
 
     /// Answers requests that another server hands on, until the stream ends. Who asks is checked for each of them, as everywhere.
-    pub async fn answer(&self, stream: impl Pipe + 'static) {
-        let entry = Entry {
+    pub async fn answer(&self, stream: impl ServerStream + 'static) {
+        let entry = EntryPoint {
             router: self.router.clone(),
             handed_on: true,
         };
@@ -100,15 +100,19 @@ pub fn serve(listener: TcpListener, gateway: Gateway) -> BoxFuture<'static, io::
 }
 
 /// The same with TLS, on any address.
-pub fn serve_tls(listener: TcpListener, gateway: Gateway, face: Face) -> BoxFuture<'static, ()> {
+pub fn serve_tls(
+    listener: TcpListener,
+    gateway: Gateway,
+    face: TlsProvider,
+) -> BoxFuture<'static, ()> {
     Box::pin(run(listener, gateway, Some(face)))
 }
 
-async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
+async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>) {
     let (config, shutdown) = (&gateway.router.common.config, gateway.shutdown.clone());
     let drain = config.drain;
     let connections = Connections::new(config.connections_max);
-    let service = http_router(Entry {
+    let service = http_router(EntryPoint {
         router: gateway.router.clone(),
         handed_on: false,
     });
@@ -135,12 +139,12 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
             () = shutdown.cancelled() => break,
             place = connections.enter() => place,
         };
-        let guest = Guest {
+        let guest = AcceptedClient {
             gateway: gateway.clone(),
             service: service.clone(),
             peer,
             place,
-            patience: Patience::new(gateway.router.common.config.write_timeout),
+            patience: WriteTimeout::new(gateway.router.common.config.write_timeout),
         };
         tokio::spawn(guest.received(tuned(stream), face.clone(), graceful.watcher()));
     }
@@ -155,17 +159,17 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<Face>) {
 }
 
 /// A connection that was accepted.
-struct Guest {
+struct AcceptedClient {
     gateway: Gateway,
     service: Router,
     peer: SocketAddr,
-    place: Arc<Place>,
-    patience: Patience,
+    place: Arc<ConnectionSlot>,
+    patience: WriteTimeout,
 }
 
-impl Guest {
+impl AcceptedClient {
     /// Serves it until its end, after it has shaken hands if that is asked for.
-    async fn received(self, stream: TcpStream, face: Option<Face>, watcher: Watcher) {
+    async fn received(self, stream: TcpStream, face: Option<TlsProvider>, watcher: Watcher) {
         let common = &self.gateway.router.common;
         let patience = self.patience.clone();
         let Some(face) = face else {
@@ -184,7 +188,7 @@ impl Guest {
         }
     }
 
-    async fn served<S>(self, stream: S, client: Option<Arc<Shown>>, watcher: Watcher)
+    async fn served<S>(self, stream: S, client: Option<Arc<VerifiedClient>>, watcher: Watcher)
     where
         S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
@@ -230,8 +234,8 @@ impl Peer {
 /// Answers a request; its connection is busy until the last byte of the answer.
 async fn answered(
     http_router: Router,
-    place: Arc<Place>,
-    patience: Patience,
+    place: Arc<ConnectionSlot>,
+    patience: WriteTimeout,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, std::convert::Infallible> {
     let busy = place.busy();

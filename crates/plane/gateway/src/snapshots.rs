@@ -6,13 +6,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::SnapshotView;
-use prism_control::{Located, snapshot_namespace, snapshots_of};
+use prism_control::{LocatedSnapshot, snapshot_namespace, snapshots_of};
 use prism_protocol::{NodeRpc, Snapshot, SnapshotCall};
 use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{InstanceRecord, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::sandboxes::{self, place};
@@ -22,7 +22,7 @@ use crate::{answer, list};
 const ENTRY: u64 = 2048;
 
 /// A snapshot, and where it is.
-struct Found {
+struct FoundSnapshot {
     view: SnapshotView,
     image: Option<ImageRef>,
     node: (NodeId, Arc<dyn NodeRpc>),
@@ -46,14 +46,14 @@ fn view(state: &State, node: NodeId, snapshot: Snapshot) -> SnapshotView {
 }
 
 /// All that are there for whoever asks, oldest first, and how many nodes did not say.
-async fn seen(app: &App, request: &ApiRequest) -> (Vec<Found>, usize) {
+async fn seen(app: &App, request: &ApiRequest) -> (Vec<FoundSnapshot>, usize) {
     let ((all, silent), visibility) = (app.control.snapshots(None).await, request.visibility());
-    let seen = |state: &State| -> Vec<Found> {
-        let sees = |at: &Located| {
+    let seen = |state: &State| -> Vec<FoundSnapshot> {
+        let sees = |at: &LocatedSnapshot| {
             let namespace = snapshot_namespace(state, &at.snapshot);
             visibility.only.is_none() || namespace.is_some_and(|n| visibility.sees(&n.name))
         };
-        let found = |Located { snapshot, on, node }| Found {
+        let found = |LocatedSnapshot { snapshot, on, node }| FoundSnapshot {
             image: snapshot.origin.as_ref().map(|origin| origin.image.clone()),
             view: view(state, on, snapshot),
             node: (on, node),
@@ -83,7 +83,7 @@ async fn find(
     request: &ApiRequest,
     text: &str,
     within: Option<&str>,
-) -> Answered<Found> {
+) -> ApiResult<FoundSnapshot> {
     let (mut all, silent) = seen(app, request).await;
     let elsewhere = all.iter().rfind(|s| is_called(&s.view, text, None));
     let elsewhere = elsewhere.and_then(|s| Some((s.view.id.clone(), s.view.namespace.clone()?)));
@@ -126,7 +126,7 @@ pub(crate) async fn resolve(
     app: &App,
     request: &ApiRequest,
     spec: &mut SandboxSpec,
-) -> Answered<(Option<NodeId>, u64)> {
+) -> ApiResult<(Option<NodeId>, u64)> {
     let Some(text) = &spec.snapshot else {
         return Ok((None, 0));
     };
@@ -145,7 +145,7 @@ pub(crate) async fn resolve(
     Ok((several.then_some(found.node.0), size))
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let place = place(app, request, true).await?;
     let its = snapshots_of(&*place.node)
         .await?
@@ -159,7 +159,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     answer::json(&list::slice(request, views, "p", |s| s.id.clone())?)
 }
 
-pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let within = request.query.text("namespace");
     let (all, silent) = seen(app, request).await;
     if silent > offline(app).await {
@@ -185,7 +185,7 @@ fn waiting(state: &State) -> impl Iterator<Item = (&InstanceRecord, &str)> {
     coming.filter_map(|s| Some((s, s.spec.snapshot()?)))
 }
 
-fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> Answered<()> {
+fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> ApiResult<()> {
     let Some((twin, snapshot)) = waiting(state).find(|(_, id)| is_to_go(id)) else {
         return Ok(());
     };
@@ -197,7 +197,11 @@ fn none_waits(state: &State, is_to_go: impl Fn(&str) -> bool) -> Answered<()> {
 }
 
 /// Refuses the removal of a namespace from one of whose snapshots a sandbox of another is yet to start.
-pub(crate) async fn may_go_with(app: &App, request: &ApiRequest, namespace: &Name) -> Answered<()> {
+pub(crate) async fn may_go_with(
+    app: &App,
+    request: &ApiRequest,
+    namespace: &Name,
+) -> ApiResult<()> {
     let elsewhere = |s: &State| waiting(s).any(|(twin, _)| twin.spec.namespace != *namespace);
     if !app.control.read(elsewhere).await {
         return Ok(());
@@ -208,7 +212,7 @@ pub(crate) async fn may_go_with(app: &App, request: &ApiRequest, namespace: &Nam
     app.control.read(|state| none_waits(state, is_its)).await
 }
 
-pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let (app, request) = (&app, &request);
     let found = find(
         app,
@@ -252,7 +256,7 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> Answered<Respo
     answer::json(&found.view)
 }
 
-pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let app = &app;
     let name = request
         .query
@@ -323,7 +327,7 @@ async fn within_quota(
     name: &Name,
     node: &dyn NodeRpc,
     taken: &Snapshot,
-) -> Answered<()> {
+) -> ApiResult<()> {
     app.control.count_snapshots().await?;
     let beyond = |s: &State| {
         let used = s.usage(name).resources.disk;

@@ -22,9 +22,9 @@ const PIECE: (usize, usize) = (4 << 10, 256 << 10);
 /// How many answers are being written: the more there are, the smaller their pieces, so that readers that take nothing
 /// hold little.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Streams(Arc<()>);
+pub(crate) struct StreamCounter(Arc<()>);
 
-impl Streams {
+impl StreamCounter {
     /// Bytes that a writer is to put into one piece now.
     pub(crate) fn piece(&self) -> usize {
         (PIECES / Arc::strong_count(&self.0)).clamp(PIECE.0, PIECE.1)
@@ -35,35 +35,35 @@ impl Streams {
 #[derive(Clone, Debug)]
 pub(crate) struct Sink {
     pieces: mpsc::Sender<Result<Bytes, std::io::Error>>,
-    streams: Streams,
+    streams: StreamCounter,
 }
 
 /// The reader is gone.
 #[derive(Debug)]
-pub(crate) struct Gone;
+pub(crate) struct ReaderGone;
 
 /// Why an answer ends early.
-pub(crate) enum Cut {
+pub(crate) enum StreamAbort {
     Gone,
     Refused(ApiError),
 }
 
-impl From<ApiError> for Cut {
+impl From<ApiError> for StreamAbort {
     fn from(refusal: ApiError) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<Gone> for Cut {
-    fn from(_: Gone) -> Self {
+impl From<ReaderGone> for StreamAbort {
+    fn from(_: ReaderGone) -> Self {
         Self::Gone
     }
 }
 
 impl Sink {
     /// Sends a piece.
-    pub(crate) async fn send(&self, piece: Bytes) -> Result<(), Gone> {
-        self.pieces.send(Ok(piece)).await.map_err(|_| Gone)
+    pub(crate) async fn send(&self, piece: Bytes) -> Result<(), ReaderGone> {
+        self.pieces.send(Ok(piece)).await.map_err(|_| ReaderGone)
     }
 
     /// Breaks the answer off, so that the reader sees that it is not complete.

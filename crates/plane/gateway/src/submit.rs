@@ -10,8 +10,8 @@ use prism_spec::{SpecError, WireKind, parse_sandbox_wire, parse_wire};
 use prism_state::{Command, Reply, State, Submission};
 use prism_types::{InstanceId, InstanceState, JobId, Reason};
 
-use crate::admission::Work;
-use crate::api_error::{Answered, ApiError};
+use crate::admission::AdmissionRequest;
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{idempotency, jobs, sandboxes, sweeps};
@@ -44,7 +44,7 @@ pub(crate) fn unexpected(reply: &Reply) -> ApiError {
     )
 }
 
-async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> Answered<JobId> {
+async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResult<JobId> {
     let (key, origin, visibility) = (request.key.clone(), request.origin(), request.visibility());
     let fit = request.query.given("fit");
     let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
@@ -79,7 +79,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> Answered
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
     if is_new(app, key.as_ref()).await {
         crate::contents::check(app, spec).await?;
-        let work = Work {
+        let work = AdmissionRequest {
             noun: "job",
             id: id.0,
             namespace: &spec.namespace,
@@ -121,7 +121,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> Answered
 pub(crate) fn put_into(
     visibility: &prism_state::Visibility,
     namespace: &mut prism_types::Name,
-) -> Answered<()> {
+) -> ApiResult<()> {
     match &visibility.within {
         Some(said) if namespace.as_str() == "default" => namespace.clone_from(said),
         Some(said) if said != namespace => {
@@ -144,7 +144,7 @@ async fn is_new(app: &App, key: Option<&prism_state::IdempotencyKey>) -> bool {
 }
 
 /// All results are in the server's memory, and a server that is killed for it does not come up again.
-async fn refuse_without_memory(app: &App) -> Answered<()> {
+async fn refuse_without_memory(app: &App) -> ApiResult<()> {
     let taken = app.control.read(State::footprint).await;
     let Some(memory) = app.config.memory.filter(|memory| taken.0 > memory.0 / 2) else {
         return Ok(());
@@ -157,7 +157,7 @@ async fn refuse_without_memory(app: &App) -> Answered<()> {
 }
 
 /// Reads a body: a small one at once, a large one off the threads that serve everyone. The body itself is gone before its files are put in their places.
-pub(crate) async fn read(kind: WireKind, body: Bytes) -> Answered<prism_spec::Submission> {
+pub(crate) async fn read(kind: WireKind, body: Bytes) -> ApiResult<prism_spec::Submission> {
     if body.len() <= SMALL {
         return Ok(parse_wire(kind, body)?);
     }
@@ -177,17 +177,17 @@ fn seed(entropy: u128) -> u64 {
     low ^ high.rotate_left(32)
 }
 
-pub(crate) async fn job(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn job(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = submit(app, request, WireKind::Job).await?;
     jobs::by_id(app, id).await
 }
 
-pub(crate) async fn sweep(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn sweep(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = submit(app, request, WireKind::Sweep).await?;
     sweeps::by_id(app, id).await
 }
 
-pub(crate) async fn sandbox(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn sandbox(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let first =
         |s: &State| prism_state::answered(s, request.key.as_ref()?, app.control.now()).transpose();
     let reply = match app.control.read(first).await {
@@ -203,7 +203,7 @@ pub(crate) async fn sandbox(app: &Arc<App>, request: ApiRequest) -> Answered<Res
     sandboxes::by_id(app, id).await
 }
 
-async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply> {
+async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
     let body: &[u8] = if request.body.is_empty() {
         b"{}"
     } else {
@@ -224,7 +224,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> Answered<Reply>
     let (ms, entropy) = app.control.mint();
     let id = InstanceId::new(ms, entropy);
     if is_new(app, request.key.as_ref()).await {
-        let work = Work {
+        let work = AdmissionRequest {
             noun: "sandbox",
             id: id.0,
             namespace: &spec.namespace,

@@ -7,13 +7,13 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Page, TaskView};
 use prism_diagnostics::error_summary::summarize_failure;
-use prism_spec::{BeamRow, Chosen, JobSpec, Work};
+use prism_spec::{BeamRow, ChosenPoint, JobSpec, Work};
 use prism_state::{BLOCK, ResultRecord, decode_results_of, results_prefix};
 use prism_store::{Key, KeyRange};
 use prism_types::{ExitStatus, JobId, MessageMarker, RunNote, RunNotes, TaskState, signal_text};
 use serde_json::Value;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
@@ -50,7 +50,7 @@ pub(crate) struct TaskRow {
     pub(crate) task: prism_state::TaskView,
     pub(crate) node: Option<String>,
     /// Of a beam: what a search that learns has chosen for it.
-    pub(crate) chosen: Option<Chosen>,
+    pub(crate) chosen: Option<ChosenPoint>,
     /// Of a beam: the last line with its metric, unless it failed since.
     pub(crate) line: Option<Arc<str>>,
 }
@@ -292,7 +292,7 @@ pub(crate) fn size(record: &ResultRecord) -> usize {
 }
 
 /// The recorded results of the tasks of `from`'s block from it on, as many as fit into `most` bytes, but at least one.
-pub(crate) async fn records(app: &App, job: JobId, from: u32, most: usize) -> Answered<Records> {
+pub(crate) async fn records(app: &App, job: JobId, from: u32, most: usize) -> ApiResult<Records> {
     let block = from / BLOCK;
     let mut found = Records::none((block + 1) * BLOCK);
     let mut range = KeyRange::prefix(Key::from(results_prefix(job, block)));
@@ -339,7 +339,7 @@ pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRe
 }
 
 /// `GET /jobs/{id}/tasks`
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let (id, spec, total) = app
         .control

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_pki::{Shown, handshake_kind};
+use prism_pki::{VerifiedClient, handshake_kind};
 use rustls::ServerConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -14,10 +14,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::metrics::Metrics;
-use crate::write_timeout::{Patience, WriteTimeoutStream};
+use crate::write_timeout::{WriteTimeout, WriteTimeoutStream};
 
 /// How the API shows itself; asked for each connection, for certificates are renewed.
-pub type Face = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+pub type TlsProvider = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
 /// How long a handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -30,32 +30,32 @@ const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nx-
 pub(crate) struct TlsConnection {
     pub(crate) stream: TlsStream<WriteTimeoutStream>,
     /// The certificate of the client, if it has shown one.
-    pub(crate) client: Option<Arc<Shown>>,
+    pub(crate) client: Option<Arc<VerifiedClient>>,
 }
 
 /// Shakes hands. Whoever is refused is counted and told of in the log; nothing is left to do then.
 pub(crate) async fn shake(
     stream: TcpStream,
     from: SocketAddr,
-    face: &Face,
-    (metrics, patience): (&Metrics, Patience),
+    face: &TlsProvider,
+    (metrics, patience): (&Metrics, WriteTimeout),
 ) -> Option<TlsConnection> {
     let shaken = tokio::time::timeout(HANDSHAKE, shaken(stream, face, patience));
     let why = match shaken.await {
         Ok(Ok(shaken)) => return Some(shaken),
         Ok(Err(why)) => why,
-        Err(_) => Turned::Tls(io::Error::new(
+        Err(_) => TlsRejection::Tls(io::Error::new(
             io::ErrorKind::TimedOut,
             "the TLS handshake timed out",
         )),
     };
     let (kind, why) = match why {
-        Turned::Plain => (
+        TlsRejection::Plain => (
             "plaintext",
             "the client sent HTTP without TLS, which is allowed only on loopback".to_owned(),
         ),
-        Turned::Strange => ("malformed", "the client sent no TLS handshake".to_owned()),
-        Turned::Tls(why) => (handshake_kind(&why), why.to_string()),
+        TlsRejection::Strange => ("malformed", "the client sent no TLS handshake".to_owned()),
+        TlsRejection::Tls(why) => (handshake_kind(&why), why.to_string()),
     };
     metrics.refused(kind);
     tracing::info!(%from, reason = kind, %why, "refused a connection to the API");
@@ -63,7 +63,7 @@ pub(crate) async fn shake(
 }
 
 /// Why somebody is turned away.
-enum Turned {
+enum TlsRejection {
     /// It speaks HTTP as it is.
     Plain,
     /// It speaks something else.
@@ -72,7 +72,7 @@ enum Turned {
     Tls(io::Error),
 }
 
-impl From<io::Error> for Turned {
+impl From<io::Error> for TlsRejection {
     fn from(why: io::Error) -> Self {
         Self::Tls(why)
     }
@@ -80,23 +80,26 @@ impl From<io::Error> for Turned {
 
 async fn shaken(
     mut stream: TcpStream,
-    face: &Face,
-    patience: Patience,
-) -> Result<TlsConnection, Turned> {
+    face: &TlsProvider,
+    patience: WriteTimeout,
+) -> Result<TlsConnection, TlsRejection> {
     let mut first = [0];
     match stream.peek(&mut first).await? {
         0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
         _ if first[0] == RECORD => {}
         _ if first[0].is_ascii_uppercase() => {
             hint(&mut stream).await?;
-            return Err(Turned::Plain);
+            return Err(TlsRejection::Plain);
         }
-        _ => return Err(Turned::Strange),
+        _ => return Err(TlsRejection::Strange),
     }
     let stream = WriteTimeoutStream::new(stream, patience);
     let stream = TlsAcceptor::from(face()).accept(stream).await?;
     let shown = stream.get_ref().1.peer_certificates();
-    let client = shown.map(Shown::of).transpose().map_err(io::Error::other)?;
+    let client = shown
+        .map(VerifiedClient::of)
+        .transpose()
+        .map_err(io::Error::other)?;
     Ok(TlsConnection {
         stream,
         client: client.map(Arc::new),

@@ -9,7 +9,7 @@ use prism_api::{TokenCreate, TokenCreated, TokenView};
 use prism_state::{Command, DataFormat, Reply, State, TokenRecord};
 use prism_types::{Noun, Reason, Scope, TokenId, parse_duration};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
@@ -45,7 +45,7 @@ fn listed<T: Clone>(some: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
 pub(crate) fn limit_of<T: Ord + Clone>(
     field: &str,
     some: Option<&Vec<T>>,
-) -> Answered<Option<BTreeSet<T>>> {
+) -> ApiResult<Option<BTreeSet<T>>> {
     let some: Option<BTreeSet<T>> = some.map(|some| some.iter().cloned().collect());
     if some
         .as_ref()
@@ -59,7 +59,7 @@ pub(crate) fn limit_of<T: Ord + Clone>(
     Ok(some)
 }
 
-fn scope_of(body: &TokenCreate) -> Answered<Scope> {
+fn scope_of(body: &TokenCreate) -> ApiResult<Scope> {
     Ok(Scope {
         namespaces: limit_of("namespaces", body.namespaces.as_ref())?,
         nouns: limit_of("resources", body.resources.as_ref())?,
@@ -68,7 +68,7 @@ fn scope_of(body: &TokenCreate) -> Answered<Scope> {
 }
 
 /// Refuses a scope that would prevent a server of an earlier release from loading the state.
-pub(crate) fn check_storable(format: DataFormat, scope: &Scope) -> Answered<()> {
+pub(crate) fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()> {
     let names_workloads = scope
         .nouns
         .iter()
@@ -90,7 +90,7 @@ fn there(request: &ApiRequest, record: &TokenRecord) -> bool {
 }
 
 /// Refuses what is no name of a token.
-pub(crate) fn check_name(name: &str) -> Answered<()> {
+pub(crate) fn check_name(name: &str) -> ApiResult<()> {
     let fits = (1..=NAME_MAX).contains(&name.chars().count());
     if !fits || name.chars().any(char::is_control) {
         return Err(ApiError::invalid(format!(
@@ -101,7 +101,7 @@ pub(crate) fn check_name(name: &str) -> Answered<()> {
     Ok(())
 }
 
-pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: TokenCreate = request.json()?;
     check_name(&body.name)?;
     let scope = scope_of(&body)?;
@@ -154,7 +154,7 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> Answered<Resp
     })
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let limit = limit(request)?;
     let after: Option<TokenId> = cursor(request, "k")?;
     let items = app
@@ -170,7 +170,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     answer::json(&page(items, limit, "k", |t: &TokenView| t.id.to_string()))
 }
 
-pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = prism_api::without_secret(request.param("id")?);
     let id: TokenId = text
         .parse()

@@ -9,7 +9,7 @@ use prism_spec::{Attachments, NamedVolume};
 use prism_state::{State, Subject};
 use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, VolumeAccess};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, list};
@@ -47,7 +47,7 @@ pub(crate) async fn change(
     node: NodeId,
     key: &str,
     size: Option<Bytes>,
-) -> Answered<()> {
+) -> ApiResult<()> {
     app.await_node(node).await;
     let call = size.map_or(DataCall::RemoveVolume(key.to_owned()), |size| {
         DataCall::CreateVolume(key.to_owned(), size)
@@ -81,7 +81,7 @@ pub(crate) fn place(
     among: &[NodeId],
     namespace: &Name,
     more: u64,
-) -> Answered<NodeId> {
+) -> ApiResult<NodeId> {
     let own: Vec<u64> = managed(state)
         .filter(|(key, ..)| key.split('.').next() == Some(namespace.as_str()))
         .map(|(.., size)| size.0)
@@ -162,7 +162,7 @@ fn views(state: &State) -> Vec<(String, VolumeView)> {
     all
 }
 
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let is_meant = |name: &String| {
         name.parse().is_ok_and(|name| request.sees(&name))
             && request
@@ -199,7 +199,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<B
     answer::json(&list::slice(request, all, "v", key)?)
 }
 
-async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, String)> {
+async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
     let (namespace, name) = (
         app.namespace(request).await?,
         request
@@ -212,7 +212,7 @@ async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, String)> {
 }
 
 /// A new one that is kept would hide a folder that a node offers under its name.
-pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
+pub(crate) async fn refuse_offered(app: &App, key: &str) -> ApiResult<()> {
     let Some(Ok(name)) = key.split_once('.').map(|(_, name)| name.parse::<Name>()) else {
         return Ok(());
     };
@@ -230,7 +230,7 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> Answered<()> {
     }
 }
 
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, key) = named(app, request).await?;
     let found = app
         .control
@@ -253,7 +253,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Bo
     })
 }
 
-pub(crate) async fn put(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let ((namespace, key), body) = (
         named(app, request).await?,
         request.json_without::<VolumeCreate>(&[
@@ -320,7 +320,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> Answered<Response<Bo
     )
 }
 
-pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, key) = named(app, request).await?;
     let _turn = app.volumes.lock().await;
     let uses = |attached: &Attachments| {
@@ -363,7 +363,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response
 }
 
 /// Refuses what cannot be set as it was sent.
-fn check(request: &ApiRequest, namespace: &Name, body: &VolumeCreate) -> Answered<()> {
+fn check(request: &ApiRequest, namespace: &Name, body: &VolumeCreate) -> ApiResult<()> {
     let sent: serde_json::Value = request.json()?;
     if sent["read_only"] == true
         || sent["namespace"]

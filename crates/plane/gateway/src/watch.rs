@@ -13,13 +13,13 @@ use prism_api::Op;
 use prism_types::{JobId, Reason};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::auth::{self, Caller};
 
 /// A body that breaks off when something is over.
-struct Watched {
+struct CancellableBody {
     body: Body,
     over: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
@@ -34,11 +34,11 @@ pub(crate) fn while_good(
         return answer;
     }
     let over = Box::pin(over(app.clone(), caller.clone()));
-    answer.map(|body| Body::new(Watched { body, over }))
+    answer.map(|body| Body::new(CancellableBody { body, over }))
 }
 
 /// A place for a request that follows something, to be held as long as its answer.
-pub(crate) fn place(app: &App, request: &ApiRequest) -> Answered<Option<OwnedSemaphorePermit>> {
+pub(crate) fn place(app: &App, request: &ApiRequest) -> ApiResult<Option<OwnedSemaphorePermit>> {
     let waits = !request.route.changes() && request.query.text("wait").is_some()
         || request.route.op == Op::EventList && crate::events::follows(request);
     if !waits
@@ -65,7 +65,7 @@ pub(crate) async fn job_end(
     request: &ApiRequest,
     id: JobId,
     limit: Duration,
-) -> Answered<()> {
+) -> ApiResult<()> {
     until(app, request, (id.0, limit), |s| {
         s.job(id).is_none_or(|job| job.record().state.is_final())
     })
@@ -78,7 +78,7 @@ pub(crate) async fn until(
     request: &ApiRequest,
     (id, limit): (prism_types::Id, Duration),
     holds: impl Fn(&prism_state::State) -> bool,
-) -> Answered<()> {
+) -> ApiResult<()> {
     let wait = app.control.await_change(id);
     let ended = async {
         loop {
@@ -116,7 +116,7 @@ async fn over(app: Arc<App>, caller: Caller) {
     }
 }
 
-impl HttpBody for Watched {
+impl HttpBody for CancellableBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -17,13 +17,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long one connection's writes may make no progress.
 #[derive(Clone, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct WriteTimeout {
     usual: Duration,
     may_pause: Arc<AtomicBool>,
     ends_by_close: Arc<AtomicBool>,
 }
 
-impl Patience {
+impl WriteTimeout {
     pub(crate) fn new(usual: Duration) -> Self {
         Self {
             usual,
@@ -50,13 +50,13 @@ impl Patience {
 #[derive(Debug)]
 pub(crate) struct WriteTimeoutStream {
     stream: TcpStream,
-    patience: Patience,
+    patience: WriteTimeout,
     /// Runs while a write is stuck.
     stuck: Option<Pin<Box<Sleep>>>,
 }
 
 impl WriteTimeoutStream {
-    pub(crate) fn new(stream: TcpStream, patience: Patience) -> Self {
+    pub(crate) fn new(stream: TcpStream, patience: WriteTimeout) -> Self {
         Self {
             stream,
             patience,

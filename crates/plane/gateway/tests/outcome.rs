@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use harness::{Answer, Request, Server, bare, config, http};
 use prism_api::Role;
-use prism_control::{LeaderState, Seats};
-use prism_gateway::{Gateway, GatewayDeps, Pipe, Reach, serve};
+use prism_control::{LeaderState, LeaderWatch};
+use prism_gateway::{Gateway, GatewayDeps, ServerDialer, ServerStream, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-async fn follower(of: &Server, seats: Seats, reach: Option<Reach>) -> SocketAddr {
+async fn follower(of: &Server, seats: LeaderWatch, reach: Option<ServerDialer>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let store = of.control.store().clone();
@@ -26,18 +26,18 @@ async fn follower(of: &Server, seats: Seats, reach: Option<Reach>) -> SocketAddr
     address
 }
 
-fn by_tcp() -> Reach {
+fn by_tcp() -> ServerDialer {
     Arc::new(|address| {
         Box::pin(async move {
             let address: SocketAddr = address.parse().map_err(std::io::Error::other)?;
-            Ok(Box::new(TcpStream::connect(address).await?) as Box<dyn Pipe>)
+            Ok(Box::new(TcpStream::connect(address).await?) as Box<dyn ServerStream>)
         })
     })
 }
 
 /// Asks a follower. The leader's answer is lost, and `next` leads from then on.
 async fn lose_answer(leader: &Server, request: Request, next: LeaderState) -> Answer {
-    let (seat, seats) = Seats::new();
+    let (seat, seats) = LeaderWatch::new();
     let between = TcpListener::bind("127.0.0.1:0").await.unwrap();
     seat.send_replace(LeaderState::There(
         between.local_addr().unwrap().to_string(),
@@ -97,7 +97,7 @@ async fn a_follower_that_has_become_the_leader_gives_the_answer_that_was_lost() 
 async fn a_lost_answer_stays_unknown_when_no_leader_takes_the_request_again() {
     let after = async |next| is_in_doubt(&change_unanswered(&bare(config()).await, next).await);
     let other = bare(config()).await;
-    let refuses = follower(&other, Seats::new().1, None).await;
+    let refuses = follower(&other, LeaderWatch::new().1, None).await;
     tokio::join!(
         after(LeaderState::Nowhere),
         after(LeaderState::There("unreachable".to_owned())),
@@ -108,7 +108,7 @@ async fn a_lost_answer_stays_unknown_when_no_leader_takes_the_request_again() {
 #[tokio::test]
 async fn a_request_that_reached_no_leader_was_not_applied() {
     let server = bare(config()).await;
-    let (seat, seats) = Seats::new();
+    let (seat, seats) = LeaderWatch::new();
     seat.send_replace(LeaderState::There("unreachable".to_owned()));
     let address = follower(&server, seats, Some(by_tcp())).await;
     let put = Request::put("/api/v1/namespaces/lab", "{}").header("idempotency-key", "k");
@@ -121,7 +121,7 @@ async fn a_request_that_reached_no_leader_was_not_applied() {
 #[tokio::test]
 async fn a_body_that_breaks_off_is_not_handed_on() {
     let server = bare(config()).await;
-    let (seat, seats) = Seats::new();
+    let (seat, seats) = LeaderWatch::new();
     seat.send_replace(LeaderState::There("unreachable".to_owned()));
     let address = follower(&server, seats, Some(by_tcp())).await;
     let whole = Request::put("/api/v1/namespaces/lab", r#"{"instances": 3}"#).bytes();

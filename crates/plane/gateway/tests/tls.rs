@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use harness::{Answer, Request, config, http};
 use prism_control::{Control, open};
-use prism_gateway::{Face, Gateway, GatewayConfig, GatewayDeps, new_token, serve_tls};
+use prism_gateway::{Gateway, GatewayConfig, GatewayDeps, TlsProvider, new_token, serve_tls};
 use prism_pki::{
-    Anchor, ClusterId, Fingerprint, Issuer, Key, Lifetime, NotTrusted, Pin, Role, Root, Trust,
+    Anchor, ClusterId, Fingerprint, Issuer, Key, Lifetime, NotTrusted, Pin, Role, Root, TrustStore,
     accept_api, connect_api,
 };
 use prism_state::{Command, DenyTarget};
@@ -64,7 +64,7 @@ struct Site {
     address: SocketAddr,
     control: Control,
     authority: Authority,
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     stop: CancellationToken,
 }
 
@@ -81,7 +81,7 @@ async fn site(config: GatewayConfig) -> Site {
     let authority = Authority::new(9);
     let cluster = authority.root.cluster();
     let roots = [authority.root.certificate().to_vec()];
-    let trust = Arc::new(Trust::new(cluster, &roots).unwrap());
+    let trust = Arc::new(TrustStore::new(cluster, &roots).unwrap());
     let key = Key::generate().unwrap();
     let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let (request, life) = (key.request().unwrap(), Lifetime::day(now()));
@@ -101,7 +101,7 @@ async fn site(config: GatewayConfig) -> Site {
         ..config
     };
     let gateway = Gateway::new(address, deps, config, stop.clone());
-    let face: Face = Arc::new(move || face.clone());
+    let face: TlsProvider = Arc::new(move || face.clone());
     tokio::spawn(serve_tls(listener, gateway, face));
     Site {
         address,

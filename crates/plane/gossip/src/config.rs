@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use prism_types::Id;
 
-use crate::protocol::{KeyRing, Tags, Timing, Who};
+use crate::protocol::{KeyRing, MemberIdentity, Tags, Timing};
 
 /// What gossip is started with.
 #[derive(Clone, Debug)]
@@ -12,14 +12,14 @@ pub struct Config {
     /// The cluster: bound to every datagram.
     pub cluster: Id,
     /// Who this node is.
-    pub who: Who,
+    pub who: MemberIdentity,
     /// Its tags.
     pub tags: Tags,
     /// Its keys.
     pub ring: KeyRing,
     /// Where to listen. `0.0.0.0` and `::` are fine; `::` listens on IPv4 too. Port 0 takes any.
     pub bind: SocketAddr,
-    /// What others are told to send to; port 0 means the one that was bound. `None`: see [`Advertised`].
+    /// What others are told to send to; port 0 means the one that was bound. `None`: see [`AdvertisedAddress`].
     pub advertise: Option<SocketAddr>,
     /// Members to look for. They are looked for until they answer.
     pub join: Vec<SocketAddr>,
@@ -31,7 +31,7 @@ pub struct Config {
 
 impl Config {
     /// With defaults for what has any; listens on every address, on a free port.
-    pub fn new(cluster: Id, who: Who, ring: KeyRing) -> Self {
+    pub fn new(cluster: Id, who: MemberIdentity, ring: KeyRing) -> Self {
         Self {
             cluster,
             who,
@@ -48,14 +48,14 @@ impl Config {
 
 /// The address that others are told, and why this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advertised {
+pub struct AdvertisedAddress {
     /// The address.
     pub address: SocketAddr,
     /// Why, in words.
     pub why: String,
 }
 
-impl Advertised {
+impl AdvertisedAddress {
     /// Chooses. What is given is taken; else the address that is bound; else the one that the route towards the first peer begins with;
     /// else the one that the route to the rest of the world begins with; else loopback. Nothing is sent.
     pub(crate) fn choose(
@@ -136,25 +136,26 @@ mod tests {
     #[test]
     fn what_is_given_wins_and_a_port_of_0_means_the_bound_one() {
         let bound = "0.0.0.0:7000".parse().unwrap();
-        let given = Advertised::choose(Some("10.1.2.3:9".parse().unwrap()), bound, &[]);
+        let given = AdvertisedAddress::choose(Some("10.1.2.3:9".parse().unwrap()), bound, &[]);
         assert_eq!(given.address, "10.1.2.3:9".parse().unwrap());
-        let given = Advertised::choose(Some("10.1.2.3:0".parse().unwrap()), bound, &[]);
+        let given = AdvertisedAddress::choose(Some("10.1.2.3:0".parse().unwrap()), bound, &[]);
         assert_eq!(given.address, "10.1.2.3:7000".parse().unwrap());
     }
 
     #[test]
     fn a_bound_address_is_told_and_an_open_one_is_replaced_by_the_route_to_the_first_peer() {
-        let bound = Advertised::choose(None, "127.0.0.2:7000".parse().unwrap(), &[]);
+        let bound = AdvertisedAddress::choose(None, "127.0.0.2:7000".parse().unwrap(), &[]);
         assert_eq!(bound.address, "127.0.0.2:7000".parse().unwrap());
         let peer = "127.0.0.9:1".parse().unwrap();
         for open in ["0.0.0.0:7000", "[::]:7000"] {
-            let routed = Advertised::choose(None, open.parse().unwrap(), &[peer]);
+            let routed = AdvertisedAddress::choose(None, open.parse().unwrap(), &[peer]);
             assert_eq!(routed.address, "127.0.0.1:7000".parse().unwrap(), "{open}");
             assert!(routed.why.contains("127.0.0.9:1"), "{}", routed.why);
         }
         // An IPv4 socket cannot use a route of IPv6.
         let only6 = "[::1]:1".parse().unwrap();
-        let routed = Advertised::choose(None, "0.0.0.0:7000".parse().unwrap(), &[only6, peer]);
+        let routed =
+            AdvertisedAddress::choose(None, "0.0.0.0:7000".parse().unwrap(), &[only6, peer]);
         assert_eq!(routed.address, "127.0.0.1:7000".parse().unwrap());
     }
 }

@@ -52,7 +52,7 @@ pub enum GossipError {
 }
 
 fn not_ready(answers: &[NodeAnswer]) -> String {
-    use crate::protocol::Outcome;
+    use crate::protocol::QueryOutcome;
     let mut text = String::from("some live nodes are not ready:");
     for answer in answers {
         let who = match &answer.name {
@@ -60,9 +60,9 @@ fn not_ready(answers: &[NodeAnswer]) -> String {
             None => answer.id.to_string(),
         };
         match &answer.outcome {
-            Outcome::Refused(why) => text.push_str(&format!(" {who}: {why};")),
-            Outcome::NoAnswer => text.push_str(&format!(" {who}: no answer;")),
-            Outcome::Done | Outcome::Keys(_) | Outcome::Away => {}
+            QueryOutcome::Refused(why) => text.push_str(&format!(" {who}: {why};")),
+            QueryOutcome::NoAnswer => text.push_str(&format!(" {who}: no answer;")),
+            QueryOutcome::Done | QueryOutcome::Keys(_) | QueryOutcome::Away => {}
         }
     }
     text.push_str(" no keyring was changed; try again when they respond");

@@ -8,10 +8,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::config::{Advertised, Config};
+use crate::config::{AdvertisedAddress, Config};
 use crate::error::GossipError;
 use crate::keyring::Keyring;
-use crate::protocol::{Boot, Counts, Engine, KeyRing, Member, NodeAnswer, Outcome, Setup, Tags};
+use crate::protocol::{
+    BootNonce, Counts, Engine, KeyRing, Member, NodeAnswer, QueryOutcome, Setup, Tags,
+};
 use crate::socket::listen;
 use crate::task::{AskError, Command, Log, Task};
 
@@ -28,13 +30,13 @@ pub struct Gossip {
     ring: watch::Receiver<KeyRing>,
     counts: Arc<Mutex<Counts>>,
     bound: SocketAddr,
-    advertised: Advertised,
+    advertised: AdvertisedAddress,
     task: JoinHandle<()>,
 }
 
 /// Who heard that a node leaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Goodbye {
+pub struct LeaveReport {
     /// Members that said so.
     pub heard: usize,
     /// Members that did not within the deadline: they will find this node down, or hear from others that it left.
@@ -55,7 +57,7 @@ impl Gossip {
         let fail = |why| GossipError::Bind { address: bind, why };
         let socket = listen(bind).map_err(fail)?;
         let bound = socket.local_addr().map_err(fail)?;
-        let advertised = Advertised::choose(config.advertise, bound, &config.join);
+        let advertised = AdvertisedAddress::choose(config.advertise, bound, &config.join);
         let (mut boot, mut seed) = ([0; 16], [0; 8]);
         getrandom::fill(&mut boot).map_err(|_| GossipError::Random)?;
         getrandom::fill(&mut seed).map_err(|_| GossipError::Random)?;
@@ -68,7 +70,7 @@ impl Gossip {
             address: advertised.address,
             tags: config.tags,
             ring: config.ring.clone(),
-            boot: Boot(boot),
+            boot: BootNonce(boot),
             seed: u64::from_le_bytes(seed),
             max_members: config.max_members,
             timing: config.timing,
@@ -112,7 +114,7 @@ impl Gossip {
     }
 
     /// The address that others are told, and why this one.
-    pub fn advertised(&self) -> &Advertised {
+    pub fn advertised(&self) -> &AdvertisedAddress {
         &self.advertised
     }
 
@@ -179,17 +181,17 @@ impl Gossip {
     ///
     /// # Errors
     /// When gossip has stopped already.
-    pub async fn leave(self, within: Duration) -> Result<Goodbye, GossipError> {
+    pub async fn leave(self, within: Duration) -> Result<LeaveReport, GossipError> {
         let (answer, answered) = oneshot::channel();
         self.command(Command::Leave(within, answer)).await?;
         let answers = wait(answered, within).await?;
         self.stop().await;
-        let done = |a: &&NodeAnswer| a.outcome == Outcome::Done;
+        let done = |a: &&NodeAnswer| a.outcome == QueryOutcome::Done;
         // This node's own answer is the first.
         let heard = answers.iter().skip(1).filter(done).count();
         let silent = answers.into_iter().skip(1).filter(|a| !done(&a));
-        let silent = silent.filter(|a| a.outcome != Outcome::Away).collect();
-        Ok(Goodbye { heard, silent })
+        let silent = silent.filter(|a| a.outcome != QueryOutcome::Away).collect();
+        Ok(LeaveReport { heard, silent })
     }
 
     /// Stops at once, without a word: the others will find this node down.
@@ -221,7 +223,7 @@ pub(crate) async fn send(to: &mpsc::Sender<Command>, command: Command) -> Result
 
 /// Waits for the answers of all; the task ends the question itself.
 pub(crate) async fn wait(
-    answered: oneshot::Receiver<crate::task::Answered>,
+    answered: oneshot::Receiver<crate::task::QueryResult>,
     within: Duration,
 ) -> Result<Vec<NodeAnswer>, GossipError> {
     match timeout(within + GRACE, answered).await {

@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::GossipError;
 use crate::gossip::{send, wait};
-use crate::protocol::{GossipKey, KeyId, KeyRefusal, KeyRing, NodeAnswer, Op, Outcome};
+use crate::protocol::{GossipKey, KeyId, KeyRefusal, KeyRing, NodeAnswer, Op, QueryOutcome};
 use crate::task::Command;
 
 /// The rings of all members, through one of them. Each call returns what each node answered, this one's answer first. Nodes that are
@@ -97,13 +97,13 @@ impl Keyring {
     ) -> Result<(), GossipError> {
         let mut answers = self.report(within).await?;
         for answer in &mut answers {
-            if let Outcome::Keys(keys) = &answer.outcome
+            if let QueryOutcome::Keys(keys) = &answer.outcome
                 && let Some(why) = objection(keys)
             {
-                answer.outcome = Outcome::Refused(why);
+                answer.outcome = QueryOutcome::Refused(why);
             }
         }
-        let fine = |a: &NodeAnswer| matches!(a.outcome, Outcome::Keys(_) | Outcome::Away);
+        let fine = |a: &NodeAnswer| matches!(a.outcome, QueryOutcome::Keys(_) | QueryOutcome::Away);
         if answers.iter().all(fine) {
             Ok(())
         } else {

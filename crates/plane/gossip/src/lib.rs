@@ -14,12 +14,13 @@ mod sealed;
 mod socket;
 mod task;
 
-pub use config::{Advertised, Config};
+pub use config::{AdvertisedAddress, Config};
 pub use error::GossipError;
-pub use gossip::{Goodbye, Gossip};
+pub use gossip::{Gossip, LeaveReport};
 pub use keyring::Keyring;
 pub use protocol::{
-    Counts, GossipKey, KeyError, KeyId, KeyRefusal, KeyRing, MAX_KEYS, Member, MemberState,
-    NodeAnswer, Outcome, PeerError, ProfileError, Refusal, RingError, Tags, Timing, Who,
+    Counts, DropReason, GossipKey, KeyError, KeyId, KeyRefusal, KeyRing, MAX_KEYS, Member,
+    MemberIdentity, MemberState, NodeAnswer, PeerError, ProfileError, QueryOutcome, RingError,
+    Tags, Timing,
 };
 pub use sealed::{SealError, open_ring, seal_ring};

@@ -49,7 +49,7 @@ impl Drop for Announcement {
 
 /// A server that was found.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Found {
+pub struct DiscoveredServer {
     /// Its cluster.
     pub cluster: Id,
     /// Its name.
@@ -83,12 +83,12 @@ pub fn announce(cluster: Id, node: &Name, port: u16) -> Result<Announcement, Mdn
 ///
 /// # Errors
 /// When the machine has no sockets for it.
-pub fn find(within: Duration) -> Result<Vec<Found>, MdnsError> {
+pub fn find(within: Duration) -> Result<Vec<DiscoveredServer>, MdnsError> {
     let fail = |why: mdns_sd::Error| MdnsError(why.to_string());
     let deadline = Instant::now() + within;
     let daemon = ServiceDaemon::new().map_err(fail)?;
     let events = daemon.browse(SERVICE).map_err(fail)?;
-    let mut found: BTreeMap<String, Vec<Found>> = BTreeMap::new();
+    let mut found: BTreeMap<String, Vec<DiscoveredServer>> = BTreeMap::new();
     while let Ok(event) = events.recv_deadline(deadline) {
         match event {
             ServiceEvent::ServiceResolved(service)
@@ -103,14 +103,14 @@ pub fn find(within: Duration) -> Result<Vec<Found>, MdnsError> {
         }
     }
     let _ = daemon.shutdown();
-    let mut all: Vec<Found> = found.into_values().flatten().collect();
+    let mut all: Vec<DiscoveredServer> = found.into_values().flatten().collect();
     all.sort();
     all.dedup();
     Ok(all)
 }
 
 /// What one answer says, as far as it makes sense.
-fn servers(service: &mdns_sd::ResolvedService) -> Vec<Found> {
+fn servers(service: &mdns_sd::ResolvedService) -> Vec<DiscoveredServer> {
     let text = |key| service.txt_properties.get_property_val_str(key);
     let cluster = text("cluster").and_then(|t| t.parse().ok());
     let name = text("name").and_then(|t| t.parse::<Name>().ok());
@@ -123,7 +123,7 @@ fn servers(service: &mdns_sd::ResolvedService) -> Vec<Found> {
     addresses
         .filter(|a| fit(a).is_ok())
         .take(MOST_ADDRESSES)
-        .map(|address| Found {
+        .map(|address| DiscoveredServer {
             cluster,
             name: name.clone(),
             address,

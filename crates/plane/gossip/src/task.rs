@@ -10,7 +10,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use crate::protocol::{
-    Counts, Engine, Event, KeyRing, MAX_DATAGRAM, Member, NodeAnswer, Op, Refusal, RingError, Tags,
+    Counts, DropReason, Engine, Event, KeyRing, MAX_DATAGRAM, Member, NodeAnswer, Op, RingError,
+    Tags,
 };
 use crate::socket::{outward, plain};
 
@@ -20,7 +21,7 @@ const BURST: usize = 128;
 const QUIET: Duration = Duration::from_secs(10);
 
 /// What came of a question to all.
-pub(crate) type Answered = Result<Vec<NodeAnswer>, AskError>;
+pub(crate) type QueryResult = Result<Vec<NodeAnswer>, AskError>;
 
 /// Why nobody was asked.
 #[derive(Debug)]
@@ -36,8 +37,8 @@ pub(crate) enum Command {
     SetRing(KeyRing),
     /// The members as they are now, with their round-trip times.
     Look(oneshot::Sender<Vec<Member>>),
-    Ask(Op, Duration, oneshot::Sender<Answered>),
-    Leave(Duration, oneshot::Sender<Answered>),
+    Ask(Op, Duration, oneshot::Sender<QueryResult>),
+    Leave(Duration, oneshot::Sender<QueryResult>),
 }
 
 pub(crate) struct Task {
@@ -48,7 +49,7 @@ pub(crate) struct Task {
     pub(crate) ring: watch::Sender<KeyRing>,
     pub(crate) counts: Arc<Mutex<Counts>>,
     pub(crate) start: Instant,
-    pub(crate) waiting: BTreeMap<u64, oneshot::Sender<Answered>>,
+    pub(crate) waiting: BTreeMap<u64, oneshot::Sender<QueryResult>>,
     pub(crate) log: Log,
     pub(crate) v6: bool,
     /// Sent and unsent ones; the engine counts the rest.
@@ -189,11 +190,11 @@ impl Task {
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     /// For each reason: when it was written last, and how many were not since.
-    refused: [Option<(Duration, u64)>; Refusal::KINDS],
+    refused: [Option<(Duration, u64)>; DropReason::KINDS],
 }
 
 impl Log {
-    fn refused(&mut self, now: Duration, why: Refusal, from: SocketAddr) {
+    fn refused(&mut self, now: Duration, why: DropReason, from: SocketAddr) {
         let last = &mut self.refused[why.index()];
         let unsaid = match last {
             Some((at, more)) if now.saturating_sub(*at) < QUIET => {

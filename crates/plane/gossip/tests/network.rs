@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kit::{PERIOD, World, address, id, tags};
 use prism_gossip::protocol::{Event, Timing};
-use prism_gossip::{KeyRing, MemberState, Refusal};
+use prism_gossip::{DropReason, KeyRing, MemberState};
 
 /// The most periods that an observer of n nodes takes to see a death: each node is probed within two rounds, then suspected, then told of.
 fn bound(nodes: u32) -> u32 {
@@ -372,7 +372,7 @@ fn members_are_bounded_and_those_that_are_gone_make_room() {
     }
     world.run(PERIOD * 60);
     assert!(world.members(0).len() <= 7, "{}", world.picture());
-    assert!(world.engine(0).counts().refused_as(Refusal::Full) > 0);
+    assert!(world.engine(0).counts().refused_as(DropReason::Full) > 0);
     let kept = world.engine(0).kept();
     world.run(PERIOD * 200);
     assert!(world.engine(0).kept() < kept + 64);
@@ -444,7 +444,7 @@ fn no_name_tag_or_address_is_readable_on_the_wire() {
 
 #[test]
 fn a_key_is_replaced_while_one_node_is_away_and_comes_back() {
-    use prism_gossip::Outcome;
+    use prism_gossip::QueryOutcome;
     use prism_gossip::protocol::Op;
     for seed in 0..10 {
         let mut world = World::joined(4, seed);
@@ -470,40 +470,43 @@ fn a_key_is_replaced_while_one_node_is_away_and_comes_back() {
                 .outcome
                 .clone()
         };
-        assert_eq!(of(1, &answers), Outcome::Done);
-        assert_eq!(of(3, &answers), Outcome::NoAnswer);
+        assert_eq!(of(1, &answers), QueryOutcome::Done);
+        assert_eq!(of(3, &answers), QueryOutcome::NoAnswer);
         assert_eq!(answers[0].id, id(0), "this node's answer is first");
         world.cut.clear();
         world.until("all see all again", 40, World::whole);
         // It lacks the key, says so, and gets it.
         let answers = ask(&mut world, Op::Report);
-        assert_eq!(of(3, &answers), Outcome::Keys(vec![old.id()]));
-        assert_eq!(of(1, &answers), Outcome::Keys(vec![old.id(), new.id()]));
+        assert_eq!(of(3, &answers), QueryOutcome::Keys(vec![old.id()]));
+        assert_eq!(
+            of(1, &answers),
+            QueryOutcome::Keys(vec![old.id(), new.id()])
+        );
         let answers = ask(&mut world, Op::Install(new.clone()));
         assert!(
-            answers.iter().all(|a| a.outcome == Outcome::Done),
+            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
             "{answers:?}"
         );
         let answers = ask(&mut world, Op::Remove(new.id()));
         assert!(
-            answers.iter().all(|a| a.outcome == Outcome::Done),
+            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
             "{answers:?}"
         );
         let answers = ask(&mut world, Op::Install(new.clone()));
         assert!(
-            answers.iter().all(|a| a.outcome == Outcome::Done),
+            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
             "{answers:?}"
         );
         let answers = ask(&mut world, Op::Use(new.id()));
         assert!(
-            answers.iter().all(|a| a.outcome == Outcome::Done),
+            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
             "{answers:?}"
         );
         let refused = world.with(0, |e, now| e.ask(now, Op::Remove(new.id()), PERIOD));
         assert!(refused.is_err(), "the primary stays");
         let answers = ask(&mut world, Op::Remove(old.id()));
         assert!(
-            answers.iter().all(|a| a.outcome == Outcome::Done),
+            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
             "{answers:?}"
         );
         world.run(PERIOD * 20);
@@ -516,7 +519,7 @@ fn a_key_is_replaced_while_one_node_is_away_and_comes_back() {
 
 #[test]
 fn who_lacks_a_key_cannot_even_be_asked_with_it() {
-    use prism_gossip::Outcome;
+    use prism_gossip::QueryOutcome;
     use prism_gossip::protocol::Op;
     let mut world = World::joined(3, 1);
     world.until("all see all", 60, World::whole);
@@ -531,8 +534,8 @@ fn who_lacks_a_key_cannot_even_be_asked_with_it() {
         .unwrap()
         .unwrap();
     let answers = world.answers(0, request);
-    let outcomes: Vec<&Outcome> = answers.iter().skip(1).map(|a| &a.outcome).collect();
+    let outcomes: Vec<&QueryOutcome> = answers.iter().skip(1).map(|a| &a.outcome).collect();
     // They could not even open the question: it is sealed with that key.
-    assert_eq!(outcomes, [&Outcome::NoAnswer, &Outcome::NoAnswer]);
+    assert_eq!(outcomes, [&QueryOutcome::NoAnswer, &QueryOutcome::NoAnswer]);
     assert!(world.engine(1).counts().refused[4] > 0);
 }

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prism_gossip::{
-    Config, Gossip, GossipError, GossipKey, KeyRing, Member, MemberState, Outcome, Tags, Timing,
-    Who,
+    Config, Gossip, GossipError, GossipKey, KeyRing, Member, MemberIdentity, MemberState,
+    QueryOutcome, Tags, Timing,
 };
 use prism_types::{Id, NodeId};
 use tokio::net::UdpSocket;
@@ -24,7 +24,7 @@ fn id(n: u64) -> NodeId {
 }
 
 fn config(n: u64, bind: &str) -> Config {
-    let who = Who {
+    let who = MemberIdentity {
         id: id(n),
         name: format!("srv-{n}").parse().unwrap(),
         addresses: Vec::new(),
@@ -197,7 +197,7 @@ async fn a_key_is_replaced_under_traffic_and_not_while_one_is_away() {
         .install(new.clone(), Duration::from_millis(300))
         .await
         .unwrap();
-    assert_eq!(answers[0].outcome, Outcome::Done);
+    assert_eq!(answers[0].outcome, QueryOutcome::Done);
     let refused = keys.use_key(new.id(), Duration::from_millis(300)).await;
     let text = refused.unwrap_err().to_string();
     assert!(text.contains("srv-3: no answer"), "{text}");
@@ -215,7 +215,7 @@ async fn a_key_is_replaced_under_traffic_and_not_while_one_is_away() {
     let all_done = |answers: &[prism_gossip::NodeAnswer]| {
         assert_eq!(answers.len(), 3);
         assert!(
-            answers.iter().all(|a| a.outcome == Outcome::Done),
+            answers.iter().all(|a| a.outcome == QueryOutcome::Done),
             "{answers:?}"
         );
     };

@@ -18,13 +18,13 @@ use rustls::{CertificateError, ClientConfig, OtherError, RootCertStore, ServerCo
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::authority::{params, public_key, sign};
-use crate::holder::{ClusterId, Holder, Role};
-use crate::peers::{Gate, shown};
+use crate::holder::{CertSubject, ClusterId, Role};
+use crate::peers::{PeerVerifier, shown};
 use crate::signatures::signatures;
 use crate::trust::reason;
 use crate::{
-    Fingerprint, IdentityError, Issued, Issuer, Key, Lifetime, NotTrusted, Peer, Pin, Refused,
-    Trust,
+    Fingerprint, IdentityError, IssuedCert, Issuer, Key, Lifetime, NotTrusted, Peer, Pin,
+    RejectionHook, TrustStore,
 };
 
 /// What the subject of a cluster's root begins with; its id follows.
@@ -44,7 +44,7 @@ impl Issuer {
         server: NodeId,
         names: &[String],
         life: Lifetime,
-    ) -> Result<Issued, IdentityError> {
+    ) -> Result<IssuedCert, IdentityError> {
         let key = public_key(request)?;
         let until = life.until.min(self.life.until);
         if until <= life.from {
@@ -56,7 +56,7 @@ impl Issuer {
         let mut params = params(format!("prism api {server}"), life)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let own = Holder {
+        let own = CertSubject {
             cluster: self.cluster,
             role: Role::Server,
             id: server,
@@ -78,7 +78,7 @@ impl Issuer {
             params.subject_alt_names.push(name);
         }
         let leaf = sign(&params, &key, &self.certificate, &self.key)?;
-        Ok(Issued {
+        Ok(IssuedCert {
             chain: vec![leaf, self.certificate.clone()],
             life,
         })
@@ -87,9 +87,9 @@ impl Issuer {
 
 /// A client that has shown a certificate, which was judged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct VerifiedClient {
     /// Whom it names. Its id is that of the token that it stands for.
-    pub holder: Holder,
+    pub holder: CertSubject,
     /// Its key.
     pub key: Pin,
     /// It and those above it.
@@ -98,7 +98,7 @@ pub struct Shown {
     pub nodes: Vec<NodeId>,
 }
 
-impl Shown {
+impl VerifiedClient {
     /// Who shows this chain, which was judged before.
     ///
     /// # Errors
@@ -131,9 +131,9 @@ fn finished(mut config: ServerConfig) -> ServerConfig {
 /// # Errors
 /// When the chain is not of this key.
 pub fn accept_api(
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     (key, chain): (&Key, &[Vec<u8>]),
-    refused: Refused,
+    refused: RejectionHook,
 ) -> Result<ServerConfig, IdentityError> {
     accept_as(Some((trust, refused)), shown(chain), key.for_tls())
 }
@@ -143,7 +143,7 @@ pub fn accept_api(
 /// # Errors
 /// When they are damaged, or do not belong together.
 pub fn accept_api_files(
-    trust: Option<(Arc<Trust>, Refused)>,
+    trust: Option<(Arc<TrustStore>, RejectionHook)>,
     certificate: &[u8],
     key: &[u8],
 ) -> Result<ServerConfig, IdentityError> {
@@ -152,7 +152,7 @@ pub fn accept_api_files(
 }
 
 fn accept_as(
-    trust: Option<(Arc<Trust>, Refused)>,
+    trust: Option<(Arc<TrustStore>, RejectionHook)>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, IdentityError> {
@@ -162,7 +162,7 @@ fn accept_as(
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(wrong)?;
     let builder = match trust {
-        Some((trust, refused)) => builder.with_client_cert_verifier(Arc::new(Gate {
+        Some((trust, refused)) => builder.with_client_cert_verifier(Arc::new(PeerVerifier {
             trust,
             roles: &[Role::Client],
             refused,
@@ -269,7 +269,7 @@ pub struct WrongKey {
 pub type Client = (Vec<Vec<u8>>, PrivateKeyDer<'static>);
 
 #[derive(Debug)]
-struct Known {
+struct AnchorVerifier {
     anchor: Anchor,
     provider: Arc<CryptoProvider>,
 }
@@ -282,7 +282,7 @@ fn cluster_of(root: &[u8]) -> Option<ClusterId> {
 }
 
 /// The server that a certificate of the API names beside the addresses.
-fn server_of(leaf: &[u8]) -> Option<Holder> {
+fn server_of(leaf: &[u8]) -> Option<CertSubject> {
     let (_, parsed) = X509Certificate::from_der(leaf).ok()?;
     let names = parsed.subject_alternative_name().ok()??;
     let mut uris = names
@@ -299,7 +299,7 @@ fn server_of(leaf: &[u8]) -> Option<Holder> {
     }
 }
 
-impl Known {
+impl AnchorVerifier {
     /// Judges a chain by one authority above it. A cluster's root knows its servers by their ids, others by their addresses.
     fn beneath(
         &self,
@@ -386,7 +386,7 @@ fn other(why: impl std::error::Error + Send + Sync + 'static) -> rustls::Error {
     rustls::Error::InvalidCertificate(CertificateError::Other(why))
 }
 
-impl ServerCertVerifier for Known {
+impl ServerCertVerifier for AnchorVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -416,7 +416,7 @@ impl ServerCertVerifier for Known {
 /// When what is to be shown does not belong together.
 pub fn connect_api(anchor: Anchor, client: Option<Client>) -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let known = Arc::new(Known {
+    let known = Arc::new(AnchorVerifier {
         anchor,
         provider: provider.clone(),
     });

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::holder::{ClusterId, Holder, Role};
+use crate::holder::{CertSubject, ClusterId, Role};
 use crate::{IdentityError, Key, Lifetime, Pin};
 
 /// Most bytes of a request: ours have some 250.
@@ -36,7 +36,7 @@ pub struct Issuer {
 
 /// A certificate that was signed.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedCert {
     /// It and its issuer's, DER: what its holder shows.
     pub chain: Vec<Vec<u8>>,
     /// From when until when it is good.
@@ -65,7 +65,7 @@ pub(crate) fn params(name: String, life: Lifetime) -> Result<CertificateParams, 
     Ok(params)
 }
 
-fn named(params: &mut CertificateParams, holder: Holder) -> Result<(), IdentityError> {
+fn named(params: &mut CertificateParams, holder: CertSubject) -> Result<(), IdentityError> {
     let uri = holder.to_string().try_into();
     let uri = uri.map_err(IdentityError::make("a subject alternative name"))?;
     params.subject_alt_names = vec![SanType::URI(uri)];
@@ -179,7 +179,7 @@ impl Root {
         let key = public_key(request)?;
         let mut params = params(format!("prism issuer {server}"), life)?;
         signing(&mut params, 0);
-        let holder = Holder {
+        let holder = CertSubject {
             cluster: self.cluster,
             role: Role::Server,
             id: server,
@@ -257,7 +257,7 @@ impl Issuer {
         request: &[u8],
         (role, id): (Role, NodeId),
         life: Lifetime,
-    ) -> Result<Issued, IdentityError> {
+    ) -> Result<IssuedCert, IdentityError> {
         let key = public_key(request)?;
         let asked = life.until.saturating_sub(life.from);
         let until = life.until.min(self.life.until);
@@ -276,9 +276,9 @@ impl Issuer {
                 .push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let cluster = self.cluster;
-        named(&mut params, Holder { cluster, role, id })?;
+        named(&mut params, CertSubject { cluster, role, id })?;
         let leaf = sign(&params, &key, &self.certificate, &self.key)?;
-        Ok(Issued {
+        Ok(IssuedCert {
             chain: vec![leaf, self.certificate.clone()],
             life,
         })

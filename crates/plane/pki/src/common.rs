@@ -112,7 +112,7 @@ impl CommonToken {
         ))?;
         let chain = [made.der().to_vec()];
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let same = Arc::new(Same {
+        let same = Arc::new(SameKeyVerifier {
             pin: key.pin(),
             provider: provider.clone(),
         });
@@ -177,12 +177,12 @@ impl FromStr for CommonToken {
 
 /// Takes whoever has the same key.
 #[derive(Debug)]
-struct Same {
+struct SameKeyVerifier {
     pin: Pin,
     provider: Arc<CryptoProvider>,
 }
 
-impl Same {
+impl SameKeyVerifier {
     fn judge(&self, leaf: &CertificateDer<'_>) -> Result<(), rustls::Error> {
         let key = X509Certificate::from_der(leaf).map(|(_, c)| Pin::of(c.public_key().raw));
         if key.is_ok_and(|pin| pin == self.pin) {
@@ -195,7 +195,7 @@ impl Same {
     }
 }
 
-impl ClientCertVerifier for Same {
+impl ClientCertVerifier for SameKeyVerifier {
     fn root_hint_subjects(&self) -> &[Subject] {
         &[]
     }
@@ -213,7 +213,7 @@ impl ClientCertVerifier for Same {
     signatures!();
 }
 
-impl ServerCertVerifier for Same {
+impl ServerCertVerifier for SameKeyVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

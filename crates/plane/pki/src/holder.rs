@@ -56,7 +56,7 @@ impl fmt::Display for Role {
 
 /// The holder of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Holder {
+pub struct CertSubject {
     /// Whose member it is.
     pub cluster: ClusterId,
     /// As what.
@@ -65,13 +65,13 @@ pub struct Holder {
     pub id: NodeId,
 }
 
-impl fmt::Display for Holder {
+impl fmt::Display for CertSubject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "spiffe://{}/{}/{}", self.cluster, self.role, self.id)
     }
 }
 
-impl FromStr for Holder {
+impl FromStr for CertSubject {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -113,7 +113,7 @@ mod tests {
         let id = NodeId::new(7, u128::MAX);
         let cluster = ClusterId(Id::new(1, u128::MAX - 1));
         for (role, _) in Role::ALL {
-            let holder = Holder { cluster, role, id };
+            let holder = CertSubject { cluster, role, id };
             assert_eq!(holder.to_string().parse(), Ok(holder));
         }
         let (c, n) = (cluster.to_string(), id.to_string());
@@ -144,7 +144,7 @@ mod tests {
             format!("spiffe://{c}:443/server/{n}"),
             format!("spiffe://{c}/server/../{n}"),
         ] {
-            assert!(bad.parse::<Holder>().is_err(), "{bad:?}");
+            assert!(bad.parse::<CertSubject>().is_err(), "{bad:?}");
         }
     }
 }

@@ -4,17 +4,17 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::lifetime::SLACK;
-use crate::trust::{End, holder};
-use crate::{Holder, IdentityError, Issued, Lifetime, NotTrusted, Pin, Role, Trust};
+use crate::trust::{ConnectionSide, holder};
+use crate::{CertSubject, IdentityError, IssuedCert, Lifetime, NotTrusted, Pin, Role, TrustStore};
 
 /// Most bytes of a certificate.
 const MOST: usize = 16 << 10;
 
 /// What a certificate was asked for.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct ExpectedCert<'a> {
     /// Whose it is to be.
-    pub holder: Holder,
+    pub holder: CertSubject,
     /// The key of the request.
     pub key: Pin,
     /// The roots that are trusted (DER), of which one has to have signed it.
@@ -44,7 +44,7 @@ pub enum NotAsAsked {
     #[error("it must name only {wanted}: {found}")]
     OtherName {
         /// Who was asked for.
-        wanted: Holder,
+        wanted: CertSubject,
         /// What it says.
         found: String,
     },
@@ -104,12 +104,12 @@ pub fn check_authority(certificate: &[u8], now: i64) -> Result<(), NotAsAsked> {
     Ok(())
 }
 
-impl Wanted<'_> {
+impl ExpectedCert<'_> {
     /// Looks at a certificate (DER), as every member will who is shown it, and more closely. The chain is it and the root above it.
     ///
     /// # Errors
     /// Why it is not what was asked for.
-    pub fn check(&self, certificate: &[u8]) -> Result<Issued, NotAsAsked> {
+    pub fn check(&self, certificate: &[u8]) -> Result<IssuedCert, NotAsAsked> {
         let parsed = parsed(certificate)?;
         let damaged = |why: x509_parser::error::X509Error| NotAsAsked::Damaged(why.to_string());
         let constraints = parsed.basic_constraints().map_err(damaged)?;
@@ -142,7 +142,7 @@ impl Wanted<'_> {
             return Err(NotAsAsked::TooLong { seconds, wanted });
         }
         let root = self.above(certificate)?;
-        Ok(Issued {
+        Ok(IssuedCert {
             chain: vec![certificate.to_vec(), root],
             life,
         })
@@ -154,11 +154,11 @@ impl Wanted<'_> {
         let roles: &[Role] = &[self.holder.role];
         let mut last = NotTrusted::Stranger;
         for root in self.roots {
-            let only = Trust::new(self.holder.cluster, std::slice::from_ref(root));
+            let only = TrustStore::new(self.holder.cluster, std::slice::from_ref(root));
             let only = only.map_err(|why: IdentityError| NotAsAsked::Damaged(why.to_string()))?;
             let judge = |end| only.judge(end, (&leaf, &[]), roles, at(self.now)).map(drop);
-            let judged = judge(End::Dialling).and_then(|()| match self.holder.role {
-                Role::Server => judge(End::Dialled),
+            let judged = judge(ConnectionSide::Dialling).and_then(|()| match self.holder.role {
+                Role::Server => judge(ConnectionSide::Dialled),
                 Role::Worker | Role::Client => Ok(()),
             });
             match judged {

@@ -20,20 +20,20 @@ mod signatures;
 mod trust;
 
 pub use api::{
-    Anchor, Client, Shown, WrongKey, accept_api, accept_api_files, certificates_in, connect_api,
-    key_in, pem_of, pins_in, request_in,
+    Anchor, Client, VerifiedClient, WrongKey, accept_api, accept_api_files, certificates_in,
+    connect_api, key_in, pem_of, pins_in, request_in,
 };
-pub use authority::{Issued, Issuer, Root, life_of, requested};
+pub use authority::{IssuedCert, Issuer, Root, life_of, requested};
 pub use common::CommonToken;
 pub use error::IdentityError;
 pub use handshake::{handshake_kind, is_judged, verdict};
-pub use holder::{ClusterId, Holder, Role};
-pub use issued::{NotAsAsked, Wanted, check_authority};
+pub use holder::{CertSubject, ClusterId, Role};
+pub use issued::{ExpectedCert, NotAsAsked, check_authority};
 pub use join::{JoinSecret, JoinToken, Pin};
 pub use key::Key;
 pub use lifetime::{Lifetime, again_in, renew_at};
 pub use peek::connect_unjudged;
-pub use peers::{Peer, Refused, accept, accept_returning, connect};
+pub use peers::{Peer, RejectionHook, accept, accept_returning, connect};
 pub use pinned::{accept_strangers, connect_pinned};
 pub use renewal::no_renewal;
-pub use trust::{Denied, Fingerprint, NotTrusted, Trust};
+pub use trust::{DenyList, Fingerprint, NotTrusted, TrustStore};

@@ -14,9 +14,9 @@ use crate::peers::too_old;
 
 /// Takes any certificate of whoever has its key.
 #[derive(Debug)]
-struct Anyone(Arc<CryptoProvider>);
+struct AnyCertVerifier(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anyone {
+impl ServerCertVerifier for AnyCertVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -67,7 +67,7 @@ pub fn connect_unjudged() -> Result<ClientConfig, IdentityError> {
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|why| IdentityError::read("the TLS version", why))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anyone(provider)))
+        .with_custom_certificate_verifier(Arc::new(AnyCertVerifier(provider)))
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)

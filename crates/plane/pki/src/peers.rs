@@ -15,15 +15,15 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use crate::holder::{Holder, Role};
-use crate::trust::{End, holder};
-use crate::{Fingerprint, IdentityError, Key, NotTrusted, Trust};
+use crate::holder::{CertSubject, Role};
+use crate::trust::{ConnectionSide, holder};
+use crate::{Fingerprint, IdentityError, Key, NotTrusted, TrustStore};
 
 /// Who is at the other end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// What its certificate says.
-    pub holder: Holder,
+    pub holder: CertSubject,
     /// It and whose issuer signed for it.
     pub(crate) nodes: Vec<NodeId>,
     /// Its certificate and those above it.
@@ -50,30 +50,30 @@ impl Peer {
 }
 
 /// Is told of everybody who is not let in.
-pub type Refused = Arc<dyn Fn(&NotTrusted) + Send + Sync>;
+pub type RejectionHook = Arc<dyn Fn(&NotTrusted) + Send + Sync>;
 
-pub(crate) struct Gate {
-    pub(crate) trust: Arc<Trust>,
+pub(crate) struct PeerVerifier {
+    pub(crate) trust: Arc<TrustStore>,
     pub(crate) roles: &'static [Role],
-    pub(crate) refused: Refused,
+    pub(crate) refused: RejectionHook,
     /// Whether nobody without a certificate is let in.
     pub(crate) mandatory: bool,
     /// Whether a certificate counts that is good at any time, and not only now.
     pub(crate) at_any_time: bool,
 }
 
-impl fmt::Debug for Gate {
+impl fmt::Debug for PeerVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Gate")
+        f.debug_struct("PeerVerifier")
             .field("roles", &self.roles)
             .finish_non_exhaustive()
     }
 }
 
-impl Gate {
+impl PeerVerifier {
     fn judge(
         &self,
-        end: End,
+        end: ConnectionSide,
         chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
         at: UnixTime,
     ) -> Result<(), rustls::Error> {
@@ -87,7 +87,7 @@ impl Gate {
             (self.refused)(&why);
             let why = match (end, why) {
                 // So that it is told at the other end, in the alert that TLS has for it.
-                (End::Dialling, NotTrusted::Denied(_)) => CertificateError::Revoked,
+                (ConnectionSide::Dialling, NotTrusted::Denied(_)) => CertificateError::Revoked,
                 (_, why) => CertificateError::Other(OtherError(Arc::new(why))),
             };
             rustls::Error::InvalidCertificate(why)
@@ -152,7 +152,7 @@ macro_rules! signatures {
     };
 }
 
-impl ClientCertVerifier for Gate {
+impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         // Members know whom to show.
         &[]
@@ -168,14 +168,14 @@ impl ClientCertVerifier for Gate {
         rest: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.judge(End::Dialling, (leaf, rest), now)?;
+        self.judge(ConnectionSide::Dialling, (leaf, rest), now)?;
         Ok(ClientCertVerified::assertion())
     }
 
     signatures!();
 }
 
-impl ServerCertVerifier for Gate {
+impl ServerCertVerifier for PeerVerifier {
     /// Whom one dials is told by its certificate and not by the address, which may be any.
     fn verify_server_cert(
         &self,
@@ -185,7 +185,7 @@ impl ServerCertVerifier for Gate {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.judge(End::Dialled, (leaf, rest), now)?;
+        self.judge(ConnectionSide::Dialled, (leaf, rest), now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -201,13 +201,13 @@ pub(crate) fn shown(chain: &[Vec<u8>]) -> Vec<CertificateDer<'static>> {
 /// # Errors
 /// When the chain is not of this key.
 pub fn accept(
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     roles: &'static [Role],
     (key, chain): (&Key, &[Vec<u8>]),
-    refused: Refused,
+    refused: RejectionHook,
 ) -> Result<ServerConfig, IdentityError> {
     accept_by(
-        Gate {
+        PeerVerifier {
             trust,
             roles,
             refused,
@@ -223,12 +223,12 @@ pub fn accept(
 /// # Errors
 /// As of [`accept`].
 pub fn accept_returning(
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     shown: (&Key, &[Vec<u8>]),
-    refused: Refused,
+    refused: RejectionHook,
 ) -> Result<ServerConfig, IdentityError> {
     accept_by(
-        Gate {
+        PeerVerifier {
             trust,
             roles: &[Role::Worker],
             refused,
@@ -239,7 +239,10 @@ pub fn accept_returning(
     )
 }
 
-fn accept_by(gate: Gate, (key, chain): (&Key, &[Vec<u8>])) -> Result<ServerConfig, IdentityError> {
+fn accept_by(
+    gate: PeerVerifier,
+    (key, chain): (&Key, &[Vec<u8>]),
+) -> Result<ServerConfig, IdentityError> {
     let wrong = |why: rustls::Error| IdentityError::read("this node's certificate", why);
     let provider = gate.trust.provider().clone();
     let gate = Arc::new(gate);
@@ -259,14 +262,14 @@ fn accept_by(gate: Gate, (key, chain): (&Key, &[Vec<u8>])) -> Result<ServerConfi
 /// # Errors
 /// When the chain is not of this key.
 pub fn connect(
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
     roles: &'static [Role],
     (key, chain): (&Key, &[Vec<u8>]),
-    refused: Refused,
+    refused: RejectionHook,
 ) -> Result<ClientConfig, IdentityError> {
     let wrong = |why: rustls::Error| IdentityError::read("this node's certificate", why);
     let provider = trust.provider().clone();
-    let gate = Arc::new(Gate {
+    let gate = Arc::new(PeerVerifier {
         trust,
         roles,
         refused,

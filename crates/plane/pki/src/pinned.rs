@@ -12,7 +12,7 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::{CertificateError, ClientConfig, OtherError, RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::holder::{Holder, Role};
+use crate::holder::{CertSubject, Role};
 use crate::peers::shown;
 use crate::signatures::signatures;
 use crate::trust::{holder, reason};
@@ -35,7 +35,7 @@ fn judge(
     (leaf, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
     at: UnixTime,
     provider: &CryptoProvider,
-) -> Result<Holder, NotTrusted> {
+) -> Result<CertSubject, NotTrusted> {
     let root = root_of(pin, rest).ok_or(NotTrusted::Stranger)?;
     let mut roots = RootCertStore::empty();
     roots
@@ -57,12 +57,12 @@ fn judge(
 }
 
 #[derive(Debug)]
-struct Pinned {
+struct PinVerifier {
     pin: Pin,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -89,7 +89,7 @@ impl ServerCertVerifier for Pinned {
 /// When the library does not know TLS 1.3, which it does.
 pub fn connect_pinned(pin: Pin) -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let pinned = Arc::new(Pinned {
+    let pinned = Arc::new(PinVerifier {
         pin,
         provider: provider.clone(),
     });

@@ -15,7 +15,7 @@ use rustls::{CertificateError, RootCertStore};
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::holder::{ClusterId, Holder, Role};
+use crate::holder::{CertSubject, ClusterId, Role};
 use crate::{IdentityError, Peer};
 
 /// SHA-256 of a certificate.
@@ -43,7 +43,7 @@ impl fmt::Debug for Fingerprint {
 
 /// Who is not let in although their certificates are good.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Denied {
+pub struct DenyList {
     /// Nodes, with all that their issuers signed.
     pub nodes: BTreeSet<NodeId>,
     /// Nodes themselves, but not what their issuers signed: servers that have left in order.
@@ -106,30 +106,30 @@ impl NotTrusted {
 
 /// At which end of a connection the one who is judged is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum ConnectionSide {
     Dialled,
     Dialling,
 }
 
-struct Now {
+struct TrustState {
     /// As they were given.
     shown: Vec<Vec<u8>>,
     roots: Arc<RootCertStore>,
     clients: Arc<dyn ClientCertVerifier>,
-    denied: Denied,
+    denied: DenyList,
 }
 
 /// What is trusted; shared by all connections of a node.
-pub struct Trust {
+pub struct TrustStore {
     cluster: ClusterId,
     provider: Arc<CryptoProvider>,
-    now: RwLock<Arc<Now>>,
+    now: RwLock<Arc<TrustState>>,
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TrustStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let now = self.now();
-        f.debug_struct("Trust")
+        f.debug_struct("TrustStore")
             .field("cluster", &self.cluster)
             .field("roots", &now.roots.len())
             .field("denied", &now.denied)
@@ -140,8 +140,8 @@ impl fmt::Debug for Trust {
 fn made(
     shown: &[Vec<u8>],
     provider: &Arc<CryptoProvider>,
-    denied: Denied,
-) -> Result<Arc<Now>, IdentityError> {
+    denied: DenyList,
+) -> Result<Arc<TrustState>, IdentityError> {
     let mut store = RootCertStore::empty();
     for root in shown {
         let added = store.add(CertificateDer::from(root.clone()));
@@ -152,7 +152,7 @@ fn made(
     let clients = clients
         .build()
         .map_err(|why| IdentityError::read("the set of root certificates", why))?;
-    Ok(Arc::new(Now {
+    Ok(Arc::new(TrustState {
         shown: shown.to_vec(),
         roots,
         clients,
@@ -160,14 +160,14 @@ fn made(
     }))
 }
 
-impl Trust {
+impl TrustStore {
     /// Trusts these roots (DER), of which there is at least one.
     ///
     /// # Errors
     /// When one is no certificate, or there is none.
     pub fn new(cluster: ClusterId, roots: &[Vec<u8>]) -> Result<Self, IdentityError> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let now = RwLock::new(made(roots, &provider, Denied::default())?);
+        let now = RwLock::new(made(roots, &provider, DenyList::default())?);
         Ok(Self {
             cluster,
             provider,
@@ -175,7 +175,7 @@ impl Trust {
         })
     }
 
-    fn now(&self) -> Arc<Now> {
+    fn now(&self) -> Arc<TrustState> {
         self.now
             .read()
             .expect("no holder of this lock panics")
@@ -189,17 +189,17 @@ impl Trust {
     /// Trusts other roots from now on.
     ///
     /// # Errors
-    /// As of [`Trust::new`]; nothing changes then.
+    /// As of [`TrustStore::new`]; nothing changes then.
     pub fn set_roots(&self, roots: &[Vec<u8>]) -> Result<(), IdentityError> {
         let mut now = self.now.write().expect("no holder of this lock panics");
         *now = made(roots, &self.provider, now.denied.clone())?;
         Ok(())
     }
 
-    /// Denies these from now on. Those who are connected are to be judged again: [`Trust::still`].
-    pub fn set_denied(&self, denied: Denied) {
+    /// Denies these from now on. Those who are connected are to be judged again: [`TrustStore::still`].
+    pub fn set_denied(&self, denied: DenyList) {
         let mut now = self.now.write().expect("no holder of this lock panics");
-        *now = Arc::new(Now {
+        *now = Arc::new(TrustState {
             shown: now.shown.clone(),
             roots: now.roots.clone(),
             clients: now.clients.clone(),
@@ -210,15 +210,15 @@ impl Trust {
     /// Judges who shows this chain at one end of a connection where `roles` may be.
     pub(crate) fn judge(
         &self,
-        end: End,
+        end: ConnectionSide,
         (leaf, rest): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         roles: &[Role],
         at: UnixTime,
     ) -> Result<Peer, NotTrusted> {
         let now = self.now();
         match end {
-            End::Dialling => now.clients.verify_client_cert(leaf, rest, at).map(drop),
-            End::Dialled => ParsedCertificate::try_from(leaf).and_then(|leaf| {
+            ConnectionSide::Dialling => now.clients.verify_client_cert(leaf, rest, at).map(drop),
+            ConnectionSide::Dialled => ParsedCertificate::try_from(leaf).and_then(|leaf| {
                 let algorithms = self.provider.signature_verification_algorithms.all;
                 verify_server_cert_signed_by_trust_anchor(&leaf, &now.roots, rest, at, algorithms)
             }),
@@ -244,7 +244,7 @@ impl Trust {
         let Some((leaf, rest)) = chain.split_first() else {
             return false;
         };
-        let Ok(only) = made(&[root.to_vec()], &self.provider, Denied::default()) else {
+        let Ok(only) = made(&[root.to_vec()], &self.provider, DenyList::default()) else {
             return false;
         };
         let at = UnixTime::since_unix_epoch(std::time::Duration::from_secs(
@@ -282,7 +282,7 @@ impl Trust {
     }
 }
 
-impl Denied {
+impl DenyList {
     fn check(&self, peer: &Peer) -> Result<(), NotTrusted> {
         for id in &peer.nodes {
             if self.nodes.contains(id) {
@@ -331,7 +331,7 @@ pub(crate) fn reason(error: &rustls::Error) -> NotTrusted {
 }
 
 /// The one name in a certificate.
-pub(crate) fn holder(certificate: &[u8]) -> Result<Holder, NotTrusted> {
+pub(crate) fn holder(certificate: &[u8]) -> Result<CertSubject, NotTrusted> {
     let nameless = |why: &str| NotTrusted::Nameless(why.to_owned());
     let (_, parsed) =
         X509Certificate::from_der(certificate).map_err(|e| NotTrusted::Nameless(e.to_string()))?;

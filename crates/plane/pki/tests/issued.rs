@@ -1,7 +1,8 @@
 //! Tests that externally issued certificates are accepted only if they match the request.
 
 use prism_pki::{
-    ClusterId, Holder, Issuer, Key, Lifetime, NotAsAsked, Role, Root, Wanted, check_authority,
+    CertSubject, ClusterId, ExpectedCert, Issuer, Key, Lifetime, NotAsAsked, Role, Root,
+    check_authority,
 };
 use prism_types::{Id, NodeId};
 use proptest::prelude::*;
@@ -29,9 +30,9 @@ fn above() -> Above {
     Above { issuer, roots }
 }
 
-fn wanted<'a>(above: &'a Above, key: &Key, role: Role) -> Wanted<'a> {
-    Wanted {
-        holder: Holder {
+fn wanted<'a>(above: &'a Above, key: &Key, role: Role) -> ExpectedCert<'a> {
+    ExpectedCert {
+        holder: CertSubject {
             cluster: cluster(),
             role,
             id: NodeId::new(1, 7),
@@ -68,18 +69,18 @@ fn what_was_asked_for_is_taken_and_no_byte_of_it_may_be_another() {
         assert!(matches!(wanted.check(&more), Err(NotAsAsked::Damaged(_))));
         // The clock of what signs may be five minutes ahead, and no more.
         for (ahead, good) in [(300, true), (301, false)] {
-            let earlier = Wanted {
+            let earlier = ExpectedCert {
                 now: NOW - ahead,
                 ..wanted
             };
             assert_eq!(earlier.check(&leaf).is_ok(), good, "{ahead}");
         }
-        let late = Wanted {
+        let late = ExpectedCert {
             now: NOW + DAY + 1,
             ..wanted
         };
         assert!(matches!(late.check(&leaf), Err(NotAsAsked::NotTrusted(_))));
-        let nobody = Wanted {
+        let nobody = ExpectedCert {
             roots: &[],
             ..wanted
         };

@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 
 use prism_pki::{
-    ClusterId, Denied, Fingerprint, Holder, Issuer, Key, Lifetime, NotTrusted, Peer, Role, Root,
-    Trust, accept, connect,
+    CertSubject, ClusterId, DenyList, Fingerprint, Issuer, Key, Lifetime, NotTrusted, Peer, Role,
+    Root, TrustStore, accept, connect,
 };
 use prism_types::{Id, NodeId};
 use rcgen::{
@@ -70,8 +70,8 @@ impl Cluster {
         }
     }
 
-    fn trust(&self) -> Arc<Trust> {
-        Arc::new(Trust::new(self.id, &[self.root.certificate().to_vec()]).unwrap())
+    fn trust(&self) -> Arc<TrustStore> {
+        Arc::new(TrustStore::new(self.id, &[self.root.certificate().to_vec()]).unwrap())
     }
 }
 
@@ -85,8 +85,8 @@ fn noting(refusals: &Refusals) -> Arc<dyn Fn(&NotTrusted) + Send + Sync> {
 
 /// Shakes hands; answers who is at the dialling end, or why one of the two was not let in.
 fn shake(
-    (listener, its): (&Shown, &Arc<Trust>),
-    (dialler, theirs): (&Shown, &Arc<Trust>),
+    (listener, its): (&Shown, &Arc<TrustStore>),
+    (dialler, theirs): (&Shown, &Arc<TrustStore>),
     (may_come, may_answer): (&'static [Role], &'static [Role]),
 ) -> Result<Peer, NotTrusted> {
     let refusals = Refusals::default();
@@ -149,7 +149,7 @@ fn members_are_let_in_as_what_they_are() {
     let cluster = Cluster::new(1);
     for (n, role) in [(1, Role::Server), (2, Role::Worker), (3, Role::Client)] {
         let peer = come(&cluster, &cluster.member(role, n), ANY).unwrap();
-        let holder = Holder {
+        let holder = CertSubject {
             cluster: cluster.id,
             role,
             id: node(n),
@@ -328,7 +328,7 @@ fn what_no_issuer_of_ours_would_sign_is_refused_as_well() {
     let issuer =
         rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(certificate.clone()), &pair).unwrap();
     let uri = |text: &str| SanType::URI(text.to_owned().try_into().unwrap());
-    let good = Holder {
+    let good = CertSubject {
         cluster: cluster.id,
         role: Role::Worker,
         id: node(2),
@@ -410,7 +410,7 @@ fn by(upper: &Key, name: &str, params: &CertificateParams, key: &Key) -> Vec<u8>
 #[test]
 fn an_issuer_makes_no_issuers_and_a_member_signs_nothing() {
     let cluster = Cluster::new(1);
-    let holder = Holder {
+    let holder = CertSubject {
         cluster: cluster.id,
         role: Role::Worker,
         id: node(2),
@@ -539,10 +539,10 @@ fn the_denied_are_denied_at_once_with_all_beneath_them() {
     let (peer, other) = (come(&worker).unwrap(), come(&by_second).unwrap());
     assert!(trust.still(&peer).is_ok());
     let deny = |nodes: &[NodeId], certificates: &[&[u8]]| {
-        trust.set_denied(Denied {
+        trust.set_denied(DenyList {
             nodes: nodes.iter().copied().collect(),
             certificates: certificates.iter().map(|c| Fingerprint::of(c)).collect(),
-            ..Denied::default()
+            ..DenyList::default()
         });
     };
     deny(&[node(2)], &[]);
@@ -570,9 +570,9 @@ fn the_denied_are_denied_at_once_with_all_beneath_them() {
         come(&by_second).is_err(),
         "a server, with what its issuer signed"
     );
-    trust.set_denied(Denied {
+    trust.set_denied(DenyList {
         all_but: Some([node(2)].into()),
-        ..Denied::default()
+        ..DenyList::default()
     });
     assert!(come(&worker).is_ok() && trust.still(&peer).is_ok());
     assert!(come(&by_second).is_err());

@@ -8,9 +8,9 @@ use tokio::task::AbortHandle;
 
 use crate::WireError;
 use crate::call_codec::{decode, encode_answer as encode};
-use crate::frame::Kind;
+use crate::frame::FrameKind;
 use crate::request::Request;
-use crate::write::{Lanes, Outgoing};
+use crate::write::{OutgoingMessage, SendQueues};
 
 /// Calls that are carried out at once. The asking side keeps to less; one that was given up counts there no more when its cancel is
 /// still on its way.
@@ -20,24 +20,24 @@ const AT_ONCE: usize = 2 * crate::calls::AT_ONCE;
 const CHUNK_MAX: u64 = 4 << 20;
 
 /// What is being carried out.
-pub(crate) struct Answers {
+pub(crate) struct CallDispatcher {
     service: Arc<dyn NodeRpc>,
-    lanes: Lanes,
+    lanes: SendQueues,
     version: u16,
-    running: Arc<Running>,
+    running: Arc<RunningCalls>,
 }
 
 #[derive(Default)]
-struct Running(Mutex<HashMap<u64, AbortHandle>>);
+struct RunningCalls(Mutex<HashMap<u64, AbortHandle>>);
 
-impl Running {
+impl RunningCalls {
     fn all(&self) -> MutexGuard<'_, HashMap<u64, AbortHandle>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Answers {
-    pub(crate) fn new(service: Arc<dyn NodeRpc>, lanes: Lanes, version: u16) -> Self {
+impl CallDispatcher {
+    pub(crate) fn new(service: Arc<dyn NodeRpc>, lanes: SendQueues, version: u16) -> Self {
         Self {
             service,
             lanes,
@@ -81,7 +81,7 @@ impl Answers {
     }
 }
 
-impl Drop for Answers {
+impl Drop for CallDispatcher {
     fn drop(&mut self) {
         for (_, task) in self.running.all().drain() {
             task.abort();
@@ -89,9 +89,9 @@ impl Drop for Answers {
     }
 }
 
-async fn send(lanes: Lanes, number: u64, body: Vec<u8>) {
-    let answer = Outgoing {
-        kind: Kind::Answer,
+async fn send(lanes: SendQueues, number: u64, body: Vec<u8>) {
+    let answer = OutgoingMessage {
+        kind: FrameKind::Answer,
         number,
         body,
     };

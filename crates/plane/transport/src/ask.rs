@@ -12,12 +12,12 @@ use prism_types::{InstanceId, Reason, Rejection};
 use serde::de::DeserializeOwned;
 
 use crate::call_codec::{decode_answer, encode};
-use crate::calls::{Calls, gone};
-use crate::frame::Kind;
-use crate::read::{Heard, RoundTrip};
+use crate::calls::{PendingCalls, gone};
+use crate::frame::FrameKind;
+use crate::read::{LastReceived, RoundTrip};
 use crate::request::Request;
 use crate::versions::{NAMED, STAGING};
-use crate::write::{Lanes, Outgoing};
+use crate::write::{OutgoingMessage, SendQueues};
 
 /// A node that has said nothing for so long is not waited for. One that is there says something every 5 s at the least.
 const QUIET: Duration = Duration::from_secs(8);
@@ -27,11 +27,11 @@ const QUIET: Duration = Duration::from_secs(8);
 /// known what became of them.
 #[derive(Clone, Debug)]
 pub struct RemoteNode {
-    pub(crate) lanes: Lanes,
-    pub(crate) calls: Arc<Calls>,
+    pub(crate) lanes: SendQueues,
+    pub(crate) calls: Arc<PendingCalls>,
     pub(crate) round_trip: RoundTrip,
     pub(crate) version: u16,
-    pub(crate) heard: Heard,
+    pub(crate) heard: LastReceived,
     /// For messages.
     pub(crate) name: Option<Arc<str>>,
 }
@@ -79,8 +79,8 @@ impl RemoteNode {
             return Err(self.not_asked());
         }
         let asked = self.calls.begin()?;
-        let call = Outgoing {
-            kind: Kind::Call,
+        let call = OutgoingMessage {
+            kind: FrameKind::Call,
             number: asked.number,
             body,
         };

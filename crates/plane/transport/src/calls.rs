@@ -12,14 +12,14 @@ use tokio::sync::{Notify, oneshot};
 pub(crate) const AT_ONCE: usize = 1_024;
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingCall {
     to: oneshot::Sender<Vec<u8>>,
     on_the_wire: bool,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    waiting: HashMap<u64, Waiting>,
+    waiting: HashMap<u64, PendingCall>,
     /// On the wire, and not waited for any more. At most as many as calls that were under way.
     given_up: Vec<u64>,
     over: bool,
@@ -27,7 +27,7 @@ struct State {
 
 /// Calls that wait for their answers.
 #[derive(Debug, Default)]
-pub(crate) struct Calls {
+pub(crate) struct PendingCalls {
     state: Mutex<State>,
     next: AtomicU64,
     given_up: Notify,
@@ -35,13 +35,13 @@ pub(crate) struct Calls {
 
 /// A call that is waited for. Dropped before its answer has come, it is given up.
 #[derive(Debug)]
-pub(crate) struct Asked {
-    calls: Arc<Calls>,
+pub(crate) struct CallGuard {
+    calls: Arc<PendingCalls>,
     pub(crate) number: u64,
     answer: oneshot::Receiver<Vec<u8>>,
 }
 
-impl Calls {
+impl PendingCalls {
     pub(crate) fn new() -> Arc<Self> {
         Arc::default()
     }
@@ -54,7 +54,7 @@ impl Calls {
     ///
     /// # Errors
     /// When the connection is over, or too many are under way; nothing was sent then.
-    pub(crate) fn begin(self: &Arc<Self>) -> Result<Asked, Rejection> {
+    pub(crate) fn begin(self: &Arc<Self>) -> Result<CallGuard, Rejection> {
         let (to, answer) = oneshot::channel();
         let number = self.next.fetch_add(1, Ordering::Relaxed) + 1;
         let mut state = self.state();
@@ -66,12 +66,12 @@ impl Calls {
                 format!("{AT_ONCE} calls to the node are in progress; try again in a moment");
             return Err(Rejection::retryable(Reason::Overloaded, busy));
         }
-        let waiting = Waiting {
+        let waiting = PendingCall {
             to,
             on_the_wire: false,
         };
         state.waiting.insert(number, waiting);
-        Ok(Asked {
+        Ok(CallGuard {
             calls: Arc::clone(self),
             number,
             answer,
@@ -117,7 +117,7 @@ impl Calls {
     }
 }
 
-impl Asked {
+impl CallGuard {
     /// The answer.
     ///
     /// # Errors
@@ -127,7 +127,7 @@ impl Asked {
     }
 }
 
-impl Drop for Asked {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         let mut state = self.calls.state();
         let given_up = state.waiting.remove(&self.number);
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn only_what_is_on_the_wire_is_cancelled() {
-        let calls = Calls::new();
+        let calls = PendingCalls::new();
         let (waits, written, answered) = (
             calls.begin().unwrap(),
             calls.begin().unwrap(),
@@ -179,8 +179,8 @@ mod tests {
 
     #[test]
     fn there_are_only_so_many_and_one_that_is_over_makes_room() {
-        let calls = Calls::new();
-        let mut all: Vec<Asked> = (0..AT_ONCE).map(|_| calls.begin().unwrap()).collect();
+        let calls = PendingCalls::new();
+        let mut all: Vec<CallGuard> = (0..AT_ONCE).map(|_| calls.begin().unwrap()).collect();
         let refused = calls.begin().unwrap_err();
         assert_eq!(refused.reason, Reason::Overloaded);
         all.pop();

@@ -10,15 +10,15 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep_until};
 
 use crate::WireError;
-use crate::answer::Answers;
+use crate::answer::CallDispatcher;
 use crate::ask::RemoteNode;
-use crate::calls::Calls;
-use crate::frame::Kind;
+use crate::calls::PendingCalls;
+use crate::frame::FrameKind;
 use crate::greet::greet;
 use crate::limits;
 use crate::message::SessionMessage;
-use crate::read::{Heard, Readers, RoundTrip, read};
-use crate::write::{Lanes, Outgoing, lanes, write};
+use crate::read::{InboundRoutes, LastReceived, RoundTrip, read};
+use crate::write::{OutgoingMessage, SendQueues, lanes, write};
 
 /// Between two signs of life.
 const SIGN: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub struct Link {
 
 /// A stream whose ends have greeted each other.
 #[derive(Debug)]
-pub struct Greeted<S> {
+pub struct GreetedStream<S> {
     stream: S,
     version: u16,
 }
@@ -47,12 +47,12 @@ pub struct Greeted<S> {
 ///
 /// # Errors
 /// When it does not greet in time, speaks no version that this program speaks, or is something else.
-pub async fn greet_control<S>(mut stream: S) -> Result<Greeted<S>, WireError>
+pub async fn greet_control<S>(mut stream: S) -> Result<GreetedStream<S>, WireError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,
 {
     let version = greeted(&mut stream).await?;
-    Ok(Greeted { stream, version })
+    Ok(GreetedStream { stream, version })
 }
 
 /// The worker's side: greets, then carries as [`carry_greeted`] does.
@@ -69,27 +69,27 @@ where
 /// The worker's side: carries between the stream and the worker, which has the other end of the pair, until either is over; answers
 /// why.
 pub async fn carry_greeted<S>(
-    greeted: Greeted<S>,
+    greeted: GreetedStream<S>,
     end: ControlEnd,
     service: Arc<dyn NodeRpc>,
 ) -> WireError
 where
     S: AsyncRead + AsyncWrite + Send + Unpin,
 {
-    let Greeted { stream, version } = greeted;
+    let GreetedStream { stream, version } = greeted;
     let (lanes, waiting) = lanes();
     let (from, to) = tokio::io::split(stream);
     // It answers signs of life and sends none of its own: with one side's both hear of each other, and of thousands of workers each sign
     // costs the control plane something.
-    let readers = Readers {
+    let readers = InboundRoutes {
         session: end.to_worker,
         calls: None,
-        answers: Some(Answers::new(service, lanes.clone(), version)),
+        answers: Some(CallDispatcher::new(service, lanes.clone(), version)),
         lanes: lanes.clone(),
         round_trip: RoundTrip::default(),
         began: Instant::now(),
         version,
-        heard: Heard::first(),
+        heard: LastReceived::first(),
     };
     let finish = Notify::new();
     tokio::select! {
@@ -112,14 +112,14 @@ where
 {
     let version = greeted(&mut stream).await?;
     let (lanes, waiting) = lanes();
-    let calls = Calls::new();
+    let calls = PendingCalls::new();
     let link = Link {
         node: RemoteNode {
             lanes: lanes.clone(),
             calls: Arc::clone(&calls),
             round_trip: RoundTrip::default(),
             version,
-            heard: Heard::first(),
+            heard: LastReceived::first(),
             name: None,
         },
     };
@@ -127,7 +127,7 @@ where
     let carried = async move {
         let (from, to) = tokio::io::split(stream);
         let began = Instant::now();
-        let readers = Readers {
+        let readers = InboundRoutes {
             session: end.to_control,
             calls: Some(Arc::clone(&calls)),
             answers: None,
@@ -167,13 +167,13 @@ fn over(written: std::io::Result<()>) -> WireError {
 async fn feed<M: SessionMessage>(
     mut from: mpsc::Receiver<M>,
     version: u16,
-    lanes: Lanes,
+    lanes: SendQueues,
     finish: &Notify,
 ) -> WireError {
     while let Some(message) = from.recv().await {
         for body in message.encode_all(version) {
-            let message = Outgoing {
-                kind: Kind::Message,
+            let message = OutgoingMessage {
+                kind: FrameKind::Message,
                 number: 0,
                 body,
             };
@@ -187,10 +187,10 @@ async fn feed<M: SessionMessage>(
 }
 
 /// Sends a sign of life now and then, which the other end answers; that shows life in both directions, and how long the way is.
-async fn signs(lanes: Lanes, round_trip: RoundTrip, began: Instant) -> WireError {
+async fn signs(lanes: SendQueues, round_trip: RoundTrip, began: Instant) -> WireError {
     loop {
         let number = round_trip.sent(began.elapsed());
-        lanes.sign(Kind::Ping, number);
+        lanes.sign(FrameKind::Ping, number);
         sleep_until(together(Instant::now() + SIGN)).await;
     }
 }

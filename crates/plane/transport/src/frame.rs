@@ -13,7 +13,7 @@ pub(crate) const HEAD: usize = 16;
 
 /// What a frame is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Kind {
+pub(crate) enum FrameKind {
     /// A message of the session; their number is 0, and they keep their order.
     Message = 1,
     /// A call, by its number.
@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Pong = 6,
 }
 
-impl Kind {
+impl FrameKind {
     fn of(byte: u8) -> Option<Self> {
         [
             Self::Message,
@@ -50,14 +50,14 @@ impl Kind {
 
 /// The head of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
-    pub(crate) kind: Kind,
+pub(crate) struct FrameHeader {
+    pub(crate) kind: FrameKind,
     pub(crate) last: bool,
     pub(crate) number: u64,
     pub(crate) length: usize,
 }
 
-impl Head {
+impl FrameHeader {
     pub(crate) fn encode(self) -> [u8; HEAD] {
         let mut out = [0; HEAD];
         let length = u32::try_from(self.length).expect("a body fits");
@@ -75,7 +75,7 @@ impl Head {
             ));
         };
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        let kind = Kind::of(kind).ok_or(WireError::Protocol("a frame of an unknown kind"))?;
+        let kind = FrameKind::of(kind).ok_or(WireError::Protocol("a frame of an unknown kind"))?;
         if last > 1 {
             return Err(WireError::Protocol("invalid final-frame flag"));
         }
@@ -111,7 +111,7 @@ pub(crate) struct Limits {
 #[derive(Debug)]
 pub(crate) struct Assembler {
     limits: Limits,
-    parts: HashMap<(Kind, u64), Vec<u8>>,
+    parts: HashMap<(FrameKind, u64), Vec<u8>>,
     held: usize,
 }
 
@@ -125,14 +125,18 @@ impl Assembler {
     }
 
     /// Lets go of what there is of a message.
-    pub(crate) fn forget(&mut self, head: Head) {
+    pub(crate) fn forget(&mut self, head: FrameHeader) {
         if let Some(parts) = self.parts.remove(&(head.kind, head.number)) {
             self.held -= parts.len();
         }
     }
 
     /// Takes a frame; answers the message if it is whole now.
-    pub(crate) fn take(&mut self, head: Head, body: Vec<u8>) -> Result<Option<Vec<u8>>, WireError> {
+    pub(crate) fn take(
+        &mut self,
+        head: FrameHeader,
+        body: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, WireError> {
         let key = (head.kind, head.number);
         let before = self.parts.get(&key).map_or(0, Vec::len);
         if before + body.len() > self.limits.message {
@@ -176,9 +180,9 @@ mod tests {
         count: 3,
     };
 
-    fn head(number: u64, last: bool, length: usize) -> Head {
-        Head {
-            kind: Kind::Call,
+    fn head(number: u64, last: bool, length: usize) -> FrameHeader {
+        FrameHeader {
+            kind: FrameKind::Call,
             last,
             number,
             length,
@@ -189,12 +193,12 @@ mod tests {
         #[test]
         fn heads_come_back(number: u64, last: bool, length in 0..=BODY_MAX) {
             let head = head(number, last, length);
-            prop_assert_eq!(Head::decode(head.encode()).unwrap(), head);
+            prop_assert_eq!(FrameHeader::decode(head.encode()).unwrap(), head);
         }
 
         #[test]
         fn no_head_breaks_the_reader(bytes: [u8; HEAD]) {
-            if let Ok(head) = Head::decode(bytes) {
+            if let Ok(head) = FrameHeader::decode(bytes) {
                 prop_assert_eq!(head.encode(), bytes);
             }
         }
@@ -238,7 +242,7 @@ mod tests {
         let empty = vec![head(1, false, 0)];
         for frames in [overlong, together, many, empty] {
             let mut all = Assembler::new(SMALL);
-            let refused = |head: Head| all.take(head, vec![0; head.length]).is_err();
+            let refused = |head: FrameHeader| all.take(head, vec![0; head.length]).is_err();
             let verdicts: Vec<bool> = frames.into_iter().map(refused).collect();
             let (last, others) = verdicts.split_last().unwrap();
             assert!(last & others.iter().all(|refused| !refused), "{verdicts:?}");
@@ -261,17 +265,17 @@ mod tests {
         ] {
             let mut bad = good;
             bad[at] = byte;
-            assert!(Head::decode(bad).is_err(), "byte {at} is {byte}");
+            assert!(FrameHeader::decode(bad).is_err(), "byte {at} is {byte}");
         }
-        let sign = Head {
-            kind: Kind::Ping,
+        let sign = FrameHeader {
+            kind: FrameKind::Ping,
             ..head(7, true, 0)
         };
-        assert!(Head::decode(sign.encode()).is_ok());
-        let cut = Head {
+        assert!(FrameHeader::decode(sign.encode()).is_ok());
+        let cut = FrameHeader {
             last: false,
             ..sign
         };
-        assert!(Head::decode(cut.encode()).is_err());
+        assert!(FrameHeader::decode(cut.encode()).is_err());
     }
 }

@@ -21,7 +21,7 @@ mod versions;
 mod write;
 
 pub use ask::RemoteNode;
-pub use carry::{Greeted, Link, carry_control, carry_greeted, carry_worker, greet_control};
+pub use carry::{GreetedStream, Link, carry_control, carry_greeted, carry_worker, greet_control};
 pub use error::{WireError, versions};
 pub use message::SessionMessage;
 pub use versions::PROTOCOL_VERSIONS;

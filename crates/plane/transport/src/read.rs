@@ -9,11 +9,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::WireError;
-use crate::answer::Answers;
-use crate::calls::Calls;
-use crate::frame::{Assembler, HEAD, Head, Kind, Limits};
+use crate::answer::CallDispatcher;
+use crate::calls::PendingCalls;
+use crate::frame::{Assembler, FrameHeader, FrameKind, HEAD, Limits};
 use crate::message::SessionMessage;
-use crate::write::Lanes;
+use crate::write::SendQueues;
 
 /// How long nothing may come, signs of life included.
 pub(crate) const SILENCE: Duration = Duration::from_secs(15);
@@ -52,12 +52,12 @@ impl RoundTrip {
 
 /// When something came last from the other end.
 #[derive(Clone, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct LastReceived {
     began: Instant,
     micros: Arc<AtomicU64>,
 }
 
-impl Heard {
+impl LastReceived {
     /// Something came, for the first time: a greeting.
     pub(crate) fn first() -> Self {
         Self {
@@ -89,15 +89,15 @@ impl Heard {
 }
 
 /// Who gets what comes in.
-pub(crate) struct Readers<M> {
+pub(crate) struct InboundRoutes<M> {
     /// The session's messages.
     pub(crate) session: mpsc::Sender<M>,
     /// Answers to calls of this end, if it makes any.
-    pub(crate) calls: Option<Arc<Calls>>,
+    pub(crate) calls: Option<Arc<PendingCalls>>,
     /// Calls, if this end answers them.
-    pub(crate) answers: Option<Answers>,
+    pub(crate) answers: Option<CallDispatcher>,
     /// For signs in answer to signs.
-    pub(crate) lanes: Lanes,
+    pub(crate) lanes: SendQueues,
     /// Where the way is measured.
     pub(crate) round_trip: RoundTrip,
     /// When the connection began.
@@ -105,10 +105,10 @@ pub(crate) struct Readers<M> {
     /// What is spoken.
     pub(crate) version: u16,
     /// Noted at each frame.
-    pub(crate) heard: Heard,
+    pub(crate) heard: LastReceived,
 }
 
-impl<M> Readers<M> {
+impl<M> InboundRoutes<M> {
     /// Whether an answer of this number is waited for.
     fn expects(&self, number: u64) -> bool {
         // An end that asks nothing refuses the answer when it is whole.
@@ -119,7 +119,7 @@ impl<M> Readers<M> {
 }
 
 /// Reads until the connection is over; answers why.
-pub(crate) async fn read<R, M>(from: R, readers: Readers<M>, limits: Limits) -> WireError
+pub(crate) async fn read<R, M>(from: R, readers: InboundRoutes<M>, limits: Limits) -> WireError
 where
     R: AsyncRead + Unpin,
     M: SessionMessage,
@@ -138,7 +138,7 @@ where
 
 async fn read_all<R, M>(
     from: R,
-    readers: &Readers<M>,
+    readers: &InboundRoutes<M>,
     limits: Limits,
 ) -> Result<std::convert::Infallible, WireError>
 where
@@ -151,19 +151,19 @@ where
         let (head, body) = next(&mut from).await?;
         readers.heard.again();
         match head.kind {
-            Kind::Ping => readers.lanes.sign(Kind::Pong, head.number),
-            Kind::Pong => {
+            FrameKind::Ping => readers.lanes.sign(FrameKind::Pong, head.number),
+            FrameKind::Pong => {
                 let since = readers.began.elapsed();
                 readers.round_trip.answered(head.number, since);
             }
-            Kind::Cancel => {
+            FrameKind::Cancel => {
                 if let Some(answers) = &readers.answers {
                     answers.cancel(head.number);
                 }
             }
             // A call that was given up may be answered all the same.
-            Kind::Answer if !readers.expects(head.number) => parts.forget(head),
-            Kind::Message | Kind::Call | Kind::Answer => {
+            FrameKind::Answer if !readers.expects(head.number) => parts.forget(head),
+            FrameKind::Message | FrameKind::Call | FrameKind::Answer => {
                 if let Some(whole) = parts.take(head, body)? {
                     deliver(readers, head, whole).await?;
                 }
@@ -172,30 +172,30 @@ where
     }
 }
 
-async fn next<R: AsyncRead + Unpin>(from: &mut R) -> Result<(Head, Vec<u8>), WireError> {
+async fn next<R: AsyncRead + Unpin>(from: &mut R) -> Result<(FrameHeader, Vec<u8>), WireError> {
     let mut head = [0; HEAD];
     let first = from.read(&mut head).await?;
     if first == 0 {
         return Err(WireError::Closed);
     }
     from.read_exact(&mut head[first..]).await?;
-    let head = Head::decode(head)?;
+    let head = FrameHeader::decode(head)?;
     let mut body = vec![0; head.length];
     from.read_exact(&mut body).await?;
     Ok((head, body))
 }
 
 async fn deliver<M: SessionMessage>(
-    readers: &Readers<M>,
-    head: Head,
+    readers: &InboundRoutes<M>,
+    head: FrameHeader,
     whole: Vec<u8>,
 ) -> Result<(), WireError> {
     match head.kind {
-        Kind::Call => match &readers.answers {
+        FrameKind::Call => match &readers.answers {
             Some(answers) => answers.call(head.number, &whole),
             None => Err(WireError::Protocol("unexpected call")),
         },
-        Kind::Answer => match &readers.calls {
+        FrameKind::Answer => match &readers.calls {
             Some(calls) => {
                 calls.answered(head.number, whole);
                 Ok(())

@@ -6,8 +6,8 @@ use std::io;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, mpsc};
 
-use crate::calls::Calls;
-use crate::frame::{BODY_MAX, Head, Kind};
+use crate::calls::PendingCalls;
+use crate::frame::{BODY_MAX, FrameHeader, FrameKind};
 
 /// Messages that wait in a lane; a full lane makes the sender wait.
 const LANE: usize = 64;
@@ -20,27 +20,27 @@ const AT_ONCE: usize = 32;
 
 /// A message on its way out.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
-    pub(crate) kind: Kind,
+pub(crate) struct OutgoingMessage {
+    pub(crate) kind: FrameKind,
     pub(crate) number: u64,
     pub(crate) body: Vec<u8>,
 }
 
 /// Where messages are put.
 #[derive(Clone, Debug)]
-pub(crate) struct Lanes {
+pub(crate) struct SendQueues {
     /// Signs.
-    signs: mpsc::Sender<Outgoing>,
+    signs: mpsc::Sender<OutgoingMessage>,
     /// The session's messages, in order.
-    pub(crate) session: mpsc::Sender<Outgoing>,
+    pub(crate) session: mpsc::Sender<OutgoingMessage>,
     /// Calls and answers.
-    pub(crate) calls: mpsc::Sender<Outgoing>,
+    pub(crate) calls: mpsc::Sender<OutgoingMessage>,
 }
 
-impl Lanes {
+impl SendQueues {
     /// Puts a sign where signs wait, if there is room.
-    pub(crate) fn sign(&self, kind: Kind, number: u64) {
-        let sign = Outgoing {
+    pub(crate) fn sign(&self, kind: FrameKind, number: u64) {
+        let sign = OutgoingMessage {
             kind,
             number,
             body: Vec::new(),
@@ -51,24 +51,24 @@ impl Lanes {
 
 /// The other ends of the lanes.
 #[derive(Debug)]
-pub(crate) struct Waiting {
-    signs: mpsc::Receiver<Outgoing>,
-    session: mpsc::Receiver<Outgoing>,
-    calls: mpsc::Receiver<Outgoing>,
+pub(crate) struct QueueReceivers {
+    signs: mpsc::Receiver<OutgoingMessage>,
+    session: mpsc::Receiver<OutgoingMessage>,
+    calls: mpsc::Receiver<OutgoingMessage>,
 }
 
 /// New lanes.
-pub(crate) fn lanes() -> (Lanes, Waiting) {
+pub(crate) fn lanes() -> (SendQueues, QueueReceivers) {
     let (signs, signs_out) = mpsc::channel(SIGNS);
     let (session, session_out) = mpsc::channel(LANE);
     let (calls, calls_out) = mpsc::channel(LANE);
     (
-        Lanes {
+        SendQueues {
             signs,
             session,
             calls,
         },
-        Waiting {
+        QueueReceivers {
             signs: signs_out,
             session: session_out,
             calls: calls_out,
@@ -77,15 +77,15 @@ pub(crate) fn lanes() -> (Lanes, Waiting) {
 }
 
 /// A message of which a part is written.
-struct Rest {
-    message: Outgoing,
+struct PartialMessage {
+    message: OutgoingMessage,
     at: usize,
     /// Whether it is a call that nobody waits for any more.
     given_up: bool,
 }
 
-impl Rest {
-    fn new(message: Outgoing) -> Self {
+impl PartialMessage {
+    fn new(message: OutgoingMessage) -> Self {
         Self {
             message,
             at: 0,
@@ -94,8 +94,8 @@ impl Rest {
     }
 
     fn cancel(number: u64) -> Self {
-        Self::new(Outgoing {
-            kind: Kind::Cancel,
+        Self::new(OutgoingMessage {
+            kind: FrameKind::Cancel,
             number,
             body: Vec::new(),
         })
@@ -103,10 +103,10 @@ impl Rest {
 
     /// Writes its next frame; answers whether that was the last.
     async fn write<W: AsyncWrite + Unpin>(&mut self, to: &mut W) -> io::Result<bool> {
-        let Outgoing { kind, number, body } = &self.message;
+        let OutgoingMessage { kind, number, body } = &self.message;
         let end = body.len().min(self.at + BODY_MAX);
         let part = &body[self.at..end];
-        let head = Head {
+        let head = FrameHeader {
             kind: *kind,
             last: end == body.len(),
             number: *number,
@@ -121,32 +121,37 @@ impl Rest {
 
 /// Messages of which parts are written, by turns.
 #[derive(Default)]
-struct Turns {
-    session: Option<Rest>,
-    calls: VecDeque<Rest>,
+struct PartialWrites {
+    session: Option<PartialMessage>,
+    calls: VecDeque<PartialMessage>,
 }
 
-impl Turns {
+impl PartialWrites {
     fn is_empty(&self) -> bool {
         self.session.is_none() && self.calls.is_empty()
     }
 
     /// Takes a call or an answer, unless it is a call that was given up meanwhile.
-    fn take(&mut self, message: Outgoing, calls: Option<&Calls>) {
-        let wanted = message.kind != Kind::Call || calls.is_none_or(|c| c.write(message.number));
+    fn take(&mut self, message: OutgoingMessage, calls: Option<&PendingCalls>) {
+        let wanted =
+            message.kind != FrameKind::Call || calls.is_none_or(|c| c.write(message.number));
         if wanted {
-            self.calls.push_back(Rest::new(message));
+            self.calls.push_back(PartialMessage::new(message));
         }
     }
 
     /// Cancels what was given up: at once, or after its last frame.
-    async fn cancel<W: AsyncWrite + Unpin>(&mut self, calls: &Calls, to: &mut W) -> io::Result<()> {
+    async fn cancel<W: AsyncWrite + Unpin>(
+        &mut self,
+        calls: &PendingCalls,
+        to: &mut W,
+    ) -> io::Result<()> {
         for number in calls.take_given_up() {
             let part = self.calls.iter_mut().find(|c| c.message.number == number);
             match part {
                 Some(part) => part.given_up = true,
                 None => {
-                    Rest::cancel(number).write(to).await?;
+                    PartialMessage::cancel(number).write(to).await?;
                 }
             }
         }
@@ -164,7 +169,9 @@ impl Turns {
             if !call.write(to).await? {
                 self.calls.push_back(call);
             } else if call.given_up {
-                Rest::cancel(call.message.number).write(to).await?;
+                PartialMessage::cancel(call.message.number)
+                    .write(to)
+                    .await?;
             }
         }
         Ok(())
@@ -177,28 +184,28 @@ impl Turns {
 /// The stream's.
 pub(crate) async fn write<W>(
     to: W,
-    mut waiting: Waiting,
-    calls: Option<&Calls>,
+    mut waiting: QueueReceivers,
+    calls: Option<&PendingCalls>,
     finish: &Notify,
 ) -> io::Result<()>
 where
     W: AsyncWrite + Unpin,
 {
     let mut to = tokio::io::BufWriter::with_capacity(BODY_MAX, to);
-    let mut turns = Turns::default();
+    let mut turns = PartialWrites::default();
     let given_up = async || match calls {
         Some(calls) => calls.some_given_up().await,
         None => std::future::pending().await,
     };
     loop {
         while let Ok(sign) = waiting.signs.try_recv() {
-            Rest::new(sign).write(&mut to).await?;
+            PartialMessage::new(sign).write(&mut to).await?;
         }
         if let Some(calls) = calls {
             turns.cancel(calls, &mut to).await?;
         }
         if turns.session.is_none() {
-            turns.session = waiting.session.try_recv().ok().map(Rest::new);
+            turns.session = waiting.session.try_recv().ok().map(PartialMessage::new);
         }
         while turns.calls.len() < AT_ONCE
             && let Ok(call) = waiting.calls.try_recv()
@@ -210,10 +217,10 @@ where
             tokio::select! {
                 biased;
                 Some(sign) = waiting.signs.recv() => {
-                    Rest::new(sign).write(&mut to).await?;
+                    PartialMessage::new(sign).write(&mut to).await?;
                 }
                 () = given_up() => {}
-                Some(message) = waiting.session.recv() => turns.session = Some(Rest::new(message)),
+                Some(message) = waiting.session.recv() => turns.session = Some(PartialMessage::new(message)),
                 Some(call) = waiting.calls.recv() => turns.take(call, calls),
                 () = finish.notified() => return to.shutdown().await,
             }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes as Blob;
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, not_found};
-use prism_runtime::{Opened, RuntimeError};
+use prism_runtime::{OpenedChannel, RuntimeError};
 use prism_types::{Endpoint, InstanceId, Reason, Rejection};
 use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};
 use tokio::io::Interest;
@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::service::{rejection, running};
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 /// How long a call waits, and after how long without one a channel is closed.
 const WAIT: Duration = Duration::from_secs(5);
@@ -111,7 +111,7 @@ impl Channels {
     fn add(
         &self,
         sandbox: InstanceId,
-        Opened { socket, outcome }: Opened,
+        OpenedChannel { socket, outcome }: OpenedChannel,
         listens: Option<u16>,
     ) -> Result<ChannelAnswer, NodeError> {
         // Not counted up: after a restart an old number must not be another's channel.
@@ -172,7 +172,7 @@ fn broken(e: io::Error) -> NodeError {
 
 /// Carries a call out.
 pub(crate) async fn call(
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     sandbox: InstanceId,
     call: ChannelCall,
 ) -> Result<ChannelAnswer, NodeError> {
@@ -197,7 +197,7 @@ pub(crate) async fn call(
             match timeout(WAIT, next).await {
                 Ok(socket) if !all.is_full(sandbox) => all.add(
                     sandbox,
-                    Opened {
+                    OpenedChannel {
                         socket: socket.map_err(broken)?,
                         outcome: Box::new(|| Ok(())),
                     },
@@ -233,7 +233,11 @@ pub(crate) async fn call(
     }
 }
 
-fn open(shared: &Shared, sandbox: InstanceId, to: Endpoint) -> Result<ChannelAnswer, NodeError> {
+fn open(
+    shared: &WorkerShared,
+    sandbox: InstanceId,
+    to: Endpoint,
+) -> Result<ChannelAnswer, NodeError> {
     let spec = running(shared, sandbox)?.spec;
     if shared.channels.is_full(sandbox) {
         return Err(Rejection::retryable(

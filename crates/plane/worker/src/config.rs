@@ -32,7 +32,7 @@ pub struct Config {
     /// Whether runs of the worker with that directory may have outlived it.
     pub may_have_runs: fn(&std::path::Path) -> bool,
     /// Volumes, devices, registries and bucket.
-    pub offers: crate::Offers,
+    pub offers: crate::OfferConfig,
     /// What it offers; `None`: what the machine has.
     pub capacity: Option<Resources>,
     /// What it offers in place of that from when this is set; it only grows.
@@ -74,7 +74,7 @@ impl Config {
             labels: Labels::new(),
             may_have_runs: |_| false,
             cache_dir: data_dir.clone(),
-            offers: crate::Offers::default(),
+            offers: crate::OfferConfig::default(),
             data_dir,
             capacity: None,
             granted: tokio::sync::watch::Sender::default(),

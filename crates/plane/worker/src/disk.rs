@@ -8,7 +8,7 @@ use rustix::thread::{SecureComputingMode, secure_computing_mode};
 
 /// Of bytes, or of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct DiskCapacity {
     /// What there is in all; 0 where the file system does not tell.
     pub total: u64,
     /// What is left of it.
@@ -19,9 +19,9 @@ pub struct Room {
 #[derive(Clone, Copy, Debug)]
 pub struct Disk {
     /// Its bytes.
-    pub bytes: Room,
+    pub bytes: DiskCapacity,
     /// Its files (inodes).
-    pub files: Room,
+    pub files: DiskCapacity,
 }
 
 impl Disk {
@@ -29,11 +29,11 @@ impl Disk {
     pub fn of(path: &Path) -> Option<Self> {
         let stat = rustix::fs::statvfs(path).ok()?;
         let mut disk = Self {
-            bytes: Room {
+            bytes: DiskCapacity {
                 total: stat.f_blocks.saturating_mul(stat.f_frsize),
                 free: stat.f_bavail.saturating_mul(stat.f_frsize),
             },
-            files: Room {
+            files: DiskCapacity {
                 total: stat.f_files,
                 free: stat.f_favail,
             },
@@ -55,7 +55,7 @@ impl Disk {
     }
 }
 
-impl Room {
+impl DiskCapacity {
     fn narrow(&mut self, limit: Option<u64>, used: Option<u64>) {
         if let Some((total, used)) = limit.zip(used) {
             self.total = self.total.min(total);

@@ -16,12 +16,12 @@ use prism_runtime::InlineFile;
 use prism_spec::{FileSpec, JobSpec, Work};
 use prism_types::{JobId, TimeMs};
 
-use crate::metrics::Wanted;
+use crate::metrics::ExpectedMetrics;
 
 /// What every task gets.
 const COMMON: &str = "common";
 const PRIVATE: &str = "private";
-/// Of a sweep: its [`Wanted`], for beams that end before their job is known again.
+/// Of a sweep: its [`ExpectedMetrics`], for beams that end before their job is known again.
 const METRIC: &str = "metric";
 /// Most bytes that are written for each task.
 const PRIVATE_MAX: u64 = 256 << 10;
@@ -78,7 +78,7 @@ pub(crate) fn write(data_dir: &Path, bundle: &JobBundle) -> io::Result<()> {
         fs::create_dir_all(&temporary)?;
         fs::write(
             temporary.join(METRIC),
-            serde_json::to_vec(&Wanted::of(sweep))?,
+            serde_json::to_vec(&ExpectedMetrics::of(sweep))?,
         )?;
     }
     point!("worker.inputs.before_rename")?;
@@ -205,7 +205,7 @@ fn aggregate_part(spec: &JobSpec) -> String {
 }
 
 /// What the beams of a job are to print, if it is a sweep.
-pub(crate) fn wanted(data_dir: &Path, job: JobId) -> Option<Wanted> {
+pub(crate) fn wanted(data_dir: &Path, job: JobId) -> Option<ExpectedMetrics> {
     serde_json::from_slice(&fs::read(dir(data_dir, job).join(METRIC)).ok()?).ok()
 }
 

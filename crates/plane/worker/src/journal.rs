@@ -159,12 +159,12 @@ fn has_hole(bytes: &[u8]) -> bool {
 
 /// What is wrong, and where.
 #[derive(Debug)]
-struct Damage {
+struct JournalDamage {
     at: usize,
     what: String,
 }
 
-impl Damage {
+impl JournalDamage {
     fn told_of(self, path: &Path) -> io::Error {
         let Self { at, what } = self;
         let text = format!(
@@ -176,8 +176,8 @@ impl Damage {
 }
 
 /// The records, and how many bytes of the file are whole.
-fn replay<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<(Vec<T>, usize), Damage> {
-    let damage = |at, what: &str| Damage {
+fn replay<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<(Vec<T>, usize), JournalDamage> {
+    let damage = |at, what: &str| JournalDamage {
         at,
         what: what.to_owned(),
     };

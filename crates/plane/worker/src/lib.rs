@@ -35,5 +35,5 @@ mod version_files;
 pub use config::{Config, PlainInstead};
 pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};
-pub use offers::Offers;
+pub use offers::OfferConfig;
 pub use session::{Worker, WorkerError};

@@ -12,9 +12,9 @@ use prism_types::{Bytes, Id, Name, fair_limit};
 
 /// What each directory of a job or sandbox took when it was last changed, so that only those are walked which may have grown.
 #[derive(Debug, Default)]
-pub(crate) struct Sizes(BTreeMap<Id, (Option<SystemTime>, u64)>);
+pub(crate) struct LogSizes(BTreeMap<Id, (Option<SystemTime>, u64)>);
 
-impl Sizes {
+impl LogSizes {
     /// Counts anew what has changed under `dir`.
     pub(crate) fn measure(&mut self, dir: &Path, live: &BTreeSet<Id>) -> io::Result<()> {
         let mut found = BTreeMap::new();
@@ -143,7 +143,7 @@ mod tests {
                 fs::write(task.join("stdout.0"), "done\n").unwrap();
             }
         }
-        let (live, mut sizes) = (BTreeSet::from([ids[0]]), Sizes::default());
+        let (live, mut sizes) = (BTreeSet::from([ids[0]]), LogSizes::default());
         sizes.measure(dir.path(), &live).unwrap();
         let total = Bytes(budget * TASK + jobs.len() as u64 * LEAST);
         sizes.trim(dir.path(), total, &live, &owners).unwrap();

@@ -18,7 +18,7 @@ const SHOWN_EVERY: Duration = Duration::from_secs(1);
 
 /// What the beams of a sweep are to print.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct ExpectedMetrics {
     pub objective: Option<String>,
     /// The metric of its early stop, if that is another.
     pub rule: Option<String>,
@@ -28,7 +28,7 @@ pub(crate) struct Wanted {
     pub aggregate: Option<u32>,
 }
 
-impl Wanted {
+impl ExpectedMetrics {
     pub(crate) fn of(sweep: &SweepWork) -> Self {
         let objective = sweep.objective.as_ref().map(|o| o.metric.clone());
         let rule = sweep.watched().map(|(metric, _)| metric.to_owned());
@@ -41,7 +41,7 @@ impl Wanted {
     }
 }
 
-struct Watched {
+struct WatchedTask {
     /// When it is looked at next, unless a rule wants every line.
     due: Option<Instant>,
     dir: PathBuf,
@@ -51,7 +51,7 @@ struct Watched {
 
 /// The tasks that are watched.
 #[derive(Default)]
-pub(crate) struct Watcher(BTreeMap<TaskRef, Watched>);
+pub(crate) struct Watcher(BTreeMap<TaskRef, WatchedTask>);
 
 impl Watcher {
     /// Watches a task from its first byte.
@@ -61,7 +61,7 @@ impl Watcher {
         };
         self.0.insert(
             task,
-            Watched {
+            WatchedTask {
                 due: sweep
                     .early_stop
                     .is_none()

@@ -8,11 +8,11 @@ use std::sync::PoisonError;
 use prism_content::{Bucket, Registries};
 use prism_types::{BucketState, Bytes, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer};
 
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 /// All of that. By default it is nothing, and no registry is asked.
 #[derive(Clone, Debug)]
-pub struct Offers {
+pub struct OfferConfig {
     /// Folders, and whether they are read-only.
     pub volumes: BTreeMap<Name, (PathBuf, bool)>,
     /// Device files.
@@ -25,7 +25,7 @@ pub struct Offers {
     pub bucket: Option<Bucket>,
 }
 
-impl Default for Offers {
+impl Default for OfferConfig {
     fn default() -> Self {
         Self {
             volumes: BTreeMap::new(),
@@ -38,14 +38,14 @@ impl Default for Offers {
 }
 
 /// The configured labels, without those reserved for offers.
-pub(crate) fn labels(shared: &Shared) -> Labels {
+pub(crate) fn labels(shared: &WorkerShared) -> Labels {
     let mut labels = shared.config.labels.clone();
     labels.retain(|key, _| !key.starts_with(offer::legacy::PREFIX));
     labels
 }
 
 /// The offers to advertise: the result of the last [`look`], plus GPUs, managed volumes and kinds.
-pub(crate) fn current(shared: &Shared) -> NodeOffers {
+pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     let present = shared
         .present
         .lock()
@@ -61,7 +61,7 @@ pub(crate) fn current(shared: &Shared) -> NodeOffers {
 }
 
 /// Whether it has any that can change by themselves.
-pub(crate) fn may_change(shared: &Shared) -> bool {
+pub(crate) fn may_change(shared: &WorkerShared) -> bool {
     let offers = &shared.config.offers;
     !offers.volumes.is_empty()
         || !offers.devices.is_empty()
@@ -70,7 +70,7 @@ pub(crate) fn may_change(shared: &Shared) -> bool {
 }
 
 /// Looks which of them hold now, and has a change told. Blocking, for as long as a network file system may.
-pub(crate) fn look(shared: &Shared) {
+pub(crate) fn look(shared: &WorkerShared) {
     let offers = &shared.config.offers;
     let volumes = offers.volumes.iter().filter(|(_, (path, _))| path.exists());
     let volumes = volumes.map(|(name, (_, read_only))| match read_only {
@@ -105,6 +105,6 @@ pub(crate) fn look(shared: &Shared) {
 }
 
 /// [`NodeOffers::gpu_piece`], as of the last [`look`].
-pub(crate) fn gpu_piece(shared: &Shared) -> Option<MilliGpu> {
+pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
     shared.present.lock().ok()?.gpu_piece
 }

@@ -9,11 +9,11 @@ use std::sync::{Mutex, PoisonError};
 
 use prism_diagnostics::error_summary::{NO_MEMORY, error_in_output, find_error_line, split_tail};
 use prism_protocol::{Stream, TaskOutcome};
-use prism_spec::Last;
+use prism_spec::TrailingObject;
 use prism_types::{MessageMarker, RunNote, RunNotes, RunReport, StopCause, TaskRef};
 
 use crate::logs;
-use crate::metrics::Wanted;
+use crate::metrics::ExpectedMetrics;
 
 /// Longest result.
 const RESULT_MAX: usize = 64 << 10;
@@ -32,7 +32,7 @@ pub(crate) fn collect(
     task: TaskRef,
     mut report: RunReport,
     dir: &Path,
-    wanted: &Wanted,
+    wanted: &ExpectedMetrics,
 ) -> TaskOutcome {
     let unread = Cell::new(None);
     let read = |stream, max| {
@@ -56,7 +56,7 @@ pub(crate) fn collect(
         let note = format!("it {}: {why}", MessageMarker::NoEarlyStop);
         report.add_note(RunNote::NoEarlyStop, &note);
     }
-    if let (Last::Object(found), Some(metric)) = (&mut last, metric) {
+    if let (TrailingObject::Object(found), Some(metric)) = (&mut last, metric) {
         let output = |max| read(Stream::Stdout, max);
         beam::add_metric(&mut found.text, metric, report.stdout_bytes, output);
         let errors = match report.stderr_bytes {
@@ -124,14 +124,16 @@ pub(crate) fn name_refused_memory(outcome: &mut TaskOutcome) {
 }
 
 /// Says so where the end of an output looks like a result and is none.
-fn note_passed_over(report: &mut RunReport, last: &Last, beside_text: Option<String>) {
+fn note_passed_over(report: &mut RunReport, last: &TrailingObject, beside_text: Option<String>) {
     let (note, what, passed_over) = match last {
-        Last::Object(found) => (
+        TrailingObject::Object(found) => (
             RunNote::EarlierResult,
             MessageMarker::EarlierResult,
             found.passed_over.clone(),
         ),
-        Last::Broken(_) | Last::None => (RunNote::NoResult, MessageMarker::NoResult, None),
+        TrailingObject::Broken(_) | TrailingObject::None => {
+            (RunNote::NoResult, MessageMarker::NoResult, None)
+        }
     };
     let beside_text = beside_text.filter(|_| report.failure().is_none());
     let beside_text = beside_text
@@ -142,10 +144,10 @@ fn note_passed_over(report: &mut RunReport, last: &Last, beside_text: Option<Str
 }
 
 /// What is kept as the result; `report` gets why that is not all of it.
-fn result_of(last: Last, metric: Option<&str>, report: &mut RunReport) -> Option<String> {
+fn result_of(last: TrailingObject, metric: Option<&str>, report: &mut RunReport) -> Option<String> {
     match last {
-        Last::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
-        Last::Object(found) => {
+        TrailingObject::Object(found) if found.text.len() <= RESULT_MAX => Some(found.text),
+        TrailingObject::Object(found) => {
             let bytes = found.text.len();
             let why = format!(
                 "{its_result} is {bytes} bytes long, but at most {RESULT_MAX} {are_kept}",
@@ -156,7 +158,7 @@ fn result_of(last: Last, metric: Option<&str>, report: &mut RunReport) -> Option
             // A beam is ranked all the same.
             metric.and_then(|_| beam::small_fields(&found.text))
         }
-        Last::Broken(why) => {
+        TrailingObject::Broken(why) => {
             report.add_note(
                 RunNote::NoResult,
                 &format!(
@@ -166,7 +168,7 @@ fn result_of(last: Last, metric: Option<&str>, report: &mut RunReport) -> Option
             );
             None
         }
-        Last::None => None,
+        TrailingObject::None => None,
     }
 }
 
@@ -190,8 +192,8 @@ fn patiently<T>(mut step: impl FnMut() -> std::io::Result<T>) -> std::io::Result
 }
 
 /// The last object of an output of so many bytes. Of most the end does, and a long log may come after it.
-fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> Last {
-    let mut found = Last::None;
+fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> TrailingObject {
+    let mut found = TrailingObject::None;
     let mut before = 0;
     for max in LOOKS {
         if before as u64 >= bytes {
@@ -201,7 +203,8 @@ fn last(bytes: u64, metric: Option<&str>, read: impl Fn(usize) -> Vec<u8>) -> La
             (max > LOOKS[0]).then(|| MUCH.lock().unwrap_or_else(PoisonError::into_inner));
         let output = read(max);
         found = prism_spec::last_object_for(&output, metric);
-        let is_sure = matches!(&found, Last::Object(found) if found.is_json && found.is_whole);
+        let is_sure =
+            matches!(&found, TrailingObject::Object(found) if found.is_json && found.is_whole);
         if is_sure || output.len() < max {
             break;
         }
@@ -326,7 +329,7 @@ mod tests {
             task,
             report(ExitStatus::Code(0), 30, 9),
             dir.path(),
-            &Wanted::default(),
+            &ExpectedMetrics::default(),
         );
         assert_eq!(ok.result.as_deref(), Some("{\"a\":2}"));
         assert_eq!(ok.tail, "");
@@ -334,16 +337,16 @@ mod tests {
             task,
             report(ExitStatus::Code(1), 30, 9),
             dir.path(),
-            &Wanted::default(),
+            &ExpectedMetrics::default(),
         );
         assert_eq!(bad.tail, "it broke\n");
 
         let out = "{\"loss\": 0.5}\n{\"loss\": 0.25}\n{\"saved\": \"model.pt\"}\n";
         fs::write(dir.path().join(format!("stdout.{:020}", 0)), out).unwrap();
         let result = |metric: &str| {
-            let wanted = Wanted {
+            let wanted = ExpectedMetrics {
                 objective: Some(metric.to_owned()),
-                ..Wanted::default()
+                ..ExpectedMetrics::default()
             };
             let report = report(ExitStatus::Code(0), 60, 9);
             collect(task, report, dir.path(), &wanted).result.unwrap()

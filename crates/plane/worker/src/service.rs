@@ -18,7 +18,7 @@ use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, FailureCause, InstanceId, Millis, Reason, Rejection};
 
 use crate::instances::{ExecRecord, base_command};
-use crate::session::{Shared, now};
+use crate::session::{WorkerShared, now};
 
 mod changes;
 mod data;
@@ -37,13 +37,13 @@ const INPUT_LOOK: Duration = Duration::from_millis(20);
 
 /// Answers for one node.
 pub(crate) struct Service {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     /// Readers that look for output often.
-    readers: output::Readers,
+    readers: output::FastPollers,
     /// Wakes readers of commands.
-    changes: changes::Changes,
+    changes: changes::ChangeNotifier,
     /// Readers for whom output is kept.
-    followers: Arc<followers::Followers>,
+    followers: Arc<followers::LogFollowers>,
 }
 
 pub(crate) fn rejection(e: RuntimeError) -> NodeError {
@@ -85,19 +85,19 @@ fn entry(e: Entry) -> FileEntry {
 }
 
 impl Service {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<WorkerShared>) -> Self {
         Self {
             shared,
-            readers: output::Readers::default(),
+            readers: output::FastPollers::default(),
             followers: Arc::default(),
-            changes: changes::Changes::default(),
+            changes: changes::ChangeNotifier::default(),
         }
     }
 
     /// Runs blocking work on a thread that may wait.
     fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Shared) -> Result<T, NodeError> + Send + 'static,
+        work: impl FnOnce(&WorkerShared) -> Result<T, NodeError> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, NodeError>> {
         let shared = self.shared.clone();
         Box::pin(async move {
@@ -184,7 +184,10 @@ fn gone(sandbox: InstanceId) -> NodeError {
     )
 }
 
-pub(crate) fn running(shared: &Shared, sandbox: InstanceId) -> Result<SavedInstance, NodeError> {
+pub(crate) fn running(
+    shared: &WorkerShared,
+    sandbox: InstanceId,
+) -> Result<SavedInstance, NodeError> {
     match shared.table.get(sandbox) {
         Some(record) if record.is_running() => Ok(record),
         Some(record) if !record.is_active() => Err(gone(sandbox)),
@@ -248,7 +251,7 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
 }
 
 fn exec_command(
-    shared: &Shared,
+    shared: &WorkerShared,
     record: &SavedInstance,
     request: ExecRequest,
 ) -> Result<ExecCommand, RuntimeError> {
@@ -262,10 +265,10 @@ fn exec_command(
     })
 }
 
-type Answer<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
+type NodeFuture<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
 
 impl NodeRpc for Service {
-    fn exec(&self, sandbox: InstanceId, exec: ExecRequest) -> Answer<'_, ExecInfo> {
+    fn exec(&self, sandbox: InstanceId, exec: ExecRequest) -> NodeFuture<'_, ExecInfo> {
         Box::pin(self.start_exec(sandbox, exec))
     }
 
@@ -274,7 +277,7 @@ impl NodeRpc for Service {
         sandbox: InstanceId,
         exec: String,
         wait: Option<Duration>,
-    ) -> Answer<'_, ExecInfo> {
+    ) -> NodeFuture<'_, ExecInfo> {
         Box::pin(async move {
             let mut receiver = self
                 .shared
@@ -292,7 +295,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn execs(&self, sandbox: InstanceId) -> Answer<'_, Vec<ExecInfo>> {
+    fn execs(&self, sandbox: InstanceId) -> NodeFuture<'_, Vec<ExecInfo>> {
         let found = self.shared.table.execs(sandbox);
         let found =
             found.ok_or_else(|| not_found(format!("there is no sandbox {sandbox} on this node")));
@@ -305,7 +308,7 @@ impl NodeRpc for Service {
         exec: String,
         data: Blob,
         eof: bool,
-    ) -> Answer<'_, ()> {
+    ) -> NodeFuture<'_, ()> {
         Box::pin(async move {
             let until = Instant::now() + INPUT_WAIT;
             loop {
@@ -324,7 +327,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> Answer<'_, ()> {
+    fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> NodeFuture<'_, ()> {
         self.blocking(move |s| {
             exec_facet(s, sandbox, &exec)?
                 .signal(sandbox, &exec, signal)
@@ -338,7 +341,7 @@ impl NodeRpc for Service {
         exec: String,
         rows: u16,
         columns: u16,
-    ) -> Answer<'_, ()> {
+    ) -> NodeFuture<'_, ()> {
         self.blocking(move |s| {
             exec_facet(s, sandbox, &exec)?
                 .resize(sandbox, &exec, rows, columns)
@@ -353,7 +356,7 @@ impl NodeRpc for Service {
         offset: u64,
         max: usize,
         wait: Option<Duration>,
-    ) -> Answer<'_, Chunk> {
+    ) -> NodeFuture<'_, Chunk> {
         Box::pin(self.read_output(of, stream, offset, max, wait))
     }
 
@@ -363,7 +366,7 @@ impl NodeRpc for Service {
         path: String,
         offset: u64,
         max: usize,
-    ) -> Answer<'_, Chunk> {
+    ) -> NodeFuture<'_, Chunk> {
         self.inside(sandbox, move |files, _| {
             let (data, end) = files.read(sandbox, &path, offset, max)?;
             Ok(Chunk {
@@ -380,37 +383,37 @@ impl NodeRpc for Service {
         path: String,
         data: Blob,
         mode: u32,
-    ) -> Answer<'_, ()> {
+    ) -> NodeFuture<'_, ()> {
         self.inside(sandbox, move |files, spec| {
             files.write(sandbox, spec, &path, &data, mode)
         })
     }
 
-    fn file_list(&self, sandbox: InstanceId, path: String) -> Answer<'_, Vec<FileEntry>> {
+    fn file_list(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, Vec<FileEntry>> {
         self.inside(sandbox, move |files, _| {
             Ok(files.list(sandbox, &path)?.into_iter().map(entry).collect())
         })
     }
 
-    fn file_stat(&self, sandbox: InstanceId, path: String) -> Answer<'_, FileEntry> {
+    fn file_stat(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, FileEntry> {
         self.inside(sandbox, move |files, _| {
             files.stat(sandbox, &path).map(entry)
         })
     }
 
-    fn file_mkdir(&self, sandbox: InstanceId, path: String) -> Answer<'_, ()> {
+    fn file_mkdir(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, ()> {
         self.inside(sandbox, move |files, _| files.mkdir(sandbox, &path))
     }
 
-    fn file_remove(&self, sandbox: InstanceId, path: String) -> Answer<'_, ()> {
+    fn file_remove(&self, sandbox: InstanceId, path: String) -> NodeFuture<'_, ()> {
         self.inside(sandbox, move |files, _| files.remove(sandbox, &path))
     }
 
-    fn snapshot(&self, sandbox: InstanceId) -> Answer<'_, SnapshotInfo> {
+    fn snapshot(&self, sandbox: InstanceId) -> NodeFuture<'_, SnapshotInfo> {
         self.blocking(move |s| Ok(snapshots::take(s, sandbox, None)?.info))
     }
 
-    fn snapshots(&self, sandbox: Option<InstanceId>) -> Answer<'_, Vec<SnapshotInfo>> {
+    fn snapshots(&self, sandbox: Option<InstanceId>) -> NodeFuture<'_, Vec<SnapshotInfo>> {
         self.blocking(move |s| {
             let all = snapshots::list(s)?
                 .into_iter()
@@ -421,7 +424,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn snapshot_call(&self, call: SnapshotCall) -> Answer<'_, Vec<Snapshot>> {
+    fn snapshot_call(&self, call: SnapshotCall) -> NodeFuture<'_, Vec<Snapshot>> {
         self.blocking(move |s| match call {
             SnapshotCall::Take(sandbox, name) => Ok(vec![snapshots::take(s, sandbox, name)?]),
             SnapshotCall::Unused(age) => snapshots::unused(s, age),
@@ -430,11 +433,11 @@ impl NodeRpc for Service {
         })
     }
 
-    fn channel(&self, sandbox: InstanceId, call: ChannelCall) -> Answer<'_, ChannelAnswer> {
+    fn channel(&self, sandbox: InstanceId, call: ChannelCall) -> NodeFuture<'_, ChannelAnswer> {
         Box::pin(crate::channels::call(self.shared.clone(), sandbox, call))
     }
 
-    fn is_stopped(&self, sandbox: InstanceId) -> Answer<'_, bool> {
+    fn is_stopped(&self, sandbox: InstanceId) -> NodeFuture<'_, bool> {
         self.blocking(move |s| {
             let has_disk = |spec: &InstanceSpec| {
                 s.drivers
@@ -455,7 +458,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn image_load(&self, path: String, name: Option<String>) -> Answer<'_, String> {
+    fn image_load(&self, path: String, name: Option<String>) -> NodeFuture<'_, String> {
         self.blocking(move |s| {
             let loaded = s
                 .files
@@ -466,7 +469,7 @@ impl NodeRpc for Service {
         })
     }
 
-    fn images(&self) -> Answer<'_, Vec<String>> {
+    fn images(&self) -> NodeFuture<'_, Vec<String>> {
         self.blocking(move |s| {
             Ok(s.files
                 .images()
@@ -477,13 +480,13 @@ impl NodeRpc for Service {
         })
     }
 
-    fn data(&self, call: prism_protocol::DataCall) -> Answer<'_, prism_protocol::DataAnswer> {
+    fn data(&self, call: prism_protocol::DataCall) -> NodeFuture<'_, prism_protocol::DataAnswer> {
         self.blocking(move |s| data::answer(s, call))
     }
 }
 
 fn exec_facet<'a>(
-    shared: &'a Shared,
+    shared: &'a WorkerShared,
     sandbox: InstanceId,
     exec: &str,
 ) -> Result<&'a dyn ExecFacet, NodeError> {

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use prism_driver::Driver;
 use prism_faults::point;
-use prism_protocol::resume::Told;
+use prism_protocol::resume::ReportedInventory;
 use prism_protocol::{BoxFuture, NodeRpc, ToWorker, WorkerEnd};
 use prism_runtime::{
-    EventSink, HostFiles, Observed, RunEvent, Runtime, RuntimeError, each_apart, make_own,
+    EventSink, HostFiles, RunEvent, RunObservation, Runtime, RuntimeError, each_apart, make_own,
 };
 use prism_spec::JobSpec;
 use prism_types::{JobId, RunId, TaskRef, TimeMs};
@@ -81,7 +81,7 @@ impl std::error::Error for WorkerError {
 }
 
 /// What the loop and the node service share.
-pub(crate) struct Shared {
+pub(crate) struct WorkerShared {
     pub(crate) config: Config,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) files: Arc<dyn HostFiles>,
@@ -89,7 +89,7 @@ pub(crate) struct Shared {
     pub(crate) drivers: DriverSet,
     pub(crate) gpus: staging::gpus::Gpus,
     pub(crate) pulls: staging::images::Pulls,
-    pub(crate) wants: staging::wants::Wants,
+    pub(crate) wants: staging::wants::DataRequester,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     /// Told when its images or volumes have changed.
@@ -107,7 +107,7 @@ type NodeEngines = (Arc<dyn Runtime>, Vec<Arc<dyn Driver>>);
 
 /// A node's worker.
 pub struct Worker {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     events: mpsc::Receiver<Vec<RunEvent>>,
     queue: Queue,
     jobs: BTreeMap<JobId, Arc<JobSpec>>,
@@ -138,7 +138,7 @@ pub struct Worker {
     /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
     look_again: Option<Instant>,
     /// What was held as the session began, until the control plane has said what of it is not wanted.
-    told: Option<Told>,
+    told: Option<ReportedInventory>,
     /// Dropped after `staging`, which fails the requests that its starts are waiting for.
     instances: ExecutorHandle,
 }
@@ -239,7 +239,7 @@ impl Worker {
             config.pressure_disk,
         );
         let (staging, wants) = staged::Staging::new();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
             pulls: Default::default(),
             wants,
@@ -295,7 +295,7 @@ impl Worker {
     }
 
     /// Removes scratch directories and half-written inputs that belong to nothing that lives or is kept.
-    fn remove_leftovers(shared: &Shared, observed: &[Observed]) -> io::Result<()> {
+    fn remove_leftovers(shared: &WorkerShared, observed: &[RunObservation]) -> io::Result<()> {
         let live: BTreeSet<String> = observed
             .iter()
             .filter(|o| o.exited.is_none())

@@ -1,7 +1,7 @@
 //! Runs a subcommand on several names, continuing when one of them fails.
 
 use crate::exit::{Exit, Failure};
-use crate::output::Out;
+use crate::output::CliOutput;
 
 /// Does it to each, and ends as the first failure, if there is any, once all had their turn. `done` is the word for it, as in `cancelled`;
 /// `list` shows how they are.
@@ -11,7 +11,7 @@ use crate::output::Out;
 pub async fn each(
     names: &[String],
     words: (&str, &str),
-    out: &Out,
+    out: &CliOutput,
     one: impl AsyncFn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let all = in_turn(names, words, out, one);
@@ -24,7 +24,7 @@ pub async fn each(
 async fn in_turn(
     names: &[String],
     (done, list): (&str, &str),
-    out: &Out,
+    out: &CliOutput,
     one: impl AsyncFn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut failed = Vec::new();

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory, Parser, Subcommand};
 use prism_types::nearest;
 
-use crate::server::About;
+use crate::server::ErrorContext;
 use crate::settings::Globals;
 use crate::verb;
 
@@ -139,7 +139,7 @@ pub enum Command {
 
 impl Command {
     /// What it is about, for advice when it fails.
-    pub fn about(&self) -> About {
+    pub fn about(&self) -> ErrorContext {
         let (noun, listed, (subject, changes)) = match self {
             Self::Run(_) => ("job", true, (None, true)),
             Self::Job(c) => ("job", true, c.about()),
@@ -178,7 +178,7 @@ impl Command {
                 ("context", false, (None, false))
             }
         };
-        About {
+        ErrorContext {
             noun,
             listed,
             subject,

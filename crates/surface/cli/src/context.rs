@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use prism_client::Security;
+use prism_client::TlsOptions;
 use prism_types::Name;
 use serde::{Deserialize, Serialize};
 
@@ -44,8 +44,8 @@ pub struct Context {
 
 impl Context {
     /// What the client is told of it for `https`.
-    pub fn trusted(&self) -> Trusted {
-        Trusted {
+    pub fn trusted(&self) -> TlsSettings {
+        TlsSettings {
             pin: self.pin.clone(),
             ca: self.ca.clone(),
             cert: self.cert.clone(),
@@ -56,7 +56,7 @@ impl Context {
 
 /// How a server with `https` is known, and what is shown to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trusted {
+pub struct TlsSettings {
     /// As of [`Context::pin`].
     pub pin: Option<String>,
     /// As of [`Context::ca`].
@@ -67,12 +67,12 @@ pub struct Trusted {
     pub key: Option<PathBuf>,
 }
 
-impl Trusted {
+impl TlsSettings {
     /// With the contents of the files.
     ///
     /// # Errors
     /// When one cannot be read, or a certificate comes without its key.
-    pub fn read(&self) -> Result<Security, ContextError> {
+    pub fn read(&self) -> Result<TlsOptions, ContextError> {
         let read = |path: &PathBuf| {
             let bytes = std::fs::read(path);
             bytes.map_err(|e| ContextError(format!("cannot read {}: {e}", path.display())))
@@ -86,7 +86,7 @@ impl Trusted {
                 return Err(ContextError(why.to_owned()));
             }
         };
-        Ok(Security {
+        Ok(TlsOptions {
             pin: self.pin.clone(),
             authorities: self.ca.as_ref().map(read).transpose()?,
             certificate,

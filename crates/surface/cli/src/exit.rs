@@ -61,7 +61,7 @@ pub struct Failure {
 }
 
 /// What every verb answers.
-pub type Done = Result<Exit, Failure>;
+pub type CliResult = Result<Exit, Failure>;
 
 impl Failure {
     /// A failure with its exit code and what its page is called.

@@ -12,7 +12,7 @@ use prism_spec::{Submission, limits};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 pub use large::remove_spooled;
 
 /// How long a program that has begun this one is given to write into its pipe, or a shell to let go of it.
@@ -44,7 +44,7 @@ pub fn give(
     job: Submission,
     asked: bool,
     runs_here: &dyn Fn() -> bool,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<Submission, Failure> {
     let found = match asked {
         true => Input::Pipe,
@@ -56,7 +56,7 @@ pub fn give(
             out.note("standard input is not sent to the task because another process may be reading it: use --stdin to send it, or </dev/null for no input");
             return Ok(job);
         }
-        Input::Whole(file) => Box::new(From(file, 0)),
+        Input::Whole(file) => Box::new(OffsetReader(file, 0)),
         Input::Pipe => {
             if !is_ready(QUIET) {
                 out.note(
@@ -93,7 +93,7 @@ pub fn is_empty_file() -> bool {
 }
 
 /// Says so where input that would go to a command does not go to the tasks of a job file.
-pub fn note_unused(out: &Out) {
+pub fn note_unused(out: &CliOutput) {
     let is_meant = match look() {
         Input::Whole(_) => true,
         Input::Pipe => waiting() > 0,
@@ -133,10 +133,10 @@ fn look() -> Input {
             }
         }
         FileType::Fifo => match holder() {
-            Held::No => Input::Pipe,
-            Held::AsInput => doubtful(!is_at_end()),
-            Held::Outside if is_ready(QUIET) => Input::Pipe,
-            Held::Elsewhere | Held::Outside => Input::Doubtful,
+            PipeUse::No => Input::Pipe,
+            PipeUse::AsInput => doubtful(!is_at_end()),
+            PipeUse::Outside if is_ready(QUIET) => Input::Pipe,
+            PipeUse::Elsewhere | PipeUse::Outside => Input::Doubtful,
         },
         // Node gives its children such; who has written nothing yet may still do so.
         FileType::Socket => doubtful(!is_ready(GRACE) || waiting() > 0),
@@ -146,19 +146,19 @@ fn look() -> Input {
 
 /// Who else has the pipe that is standard input. In `data | prismctl` the shell has made it and keeps no end of it; a loop has it as its
 /// own standard input. A program that has begun this one keeps the end into which it writes, if it has anything to say.
-fn holder() -> Held {
+fn holder() -> PipeUse {
     let began = Instant::now();
     loop {
         match held_by_parent() {
-            Held::Elsewhere if is_ready(Duration::from_millis(10)) => return Held::No,
-            Held::Elsewhere if began.elapsed() < GRACE => {}
+            PipeUse::Elsewhere if is_ready(Duration::from_millis(10)) => return PipeUse::No,
+            PipeUse::Elsewhere if began.elapsed() < GRACE => {}
             held => return held,
         }
     }
 }
 
 /// How another process has the pipe that is standard input.
-enum Held {
+enum PipeUse {
     No,
     /// As its own standard input. Also where that cannot be known.
     AsInput,
@@ -200,10 +200,10 @@ fn parent() -> Option<u32> {
 }
 
 /// How the process that began this one has its standard input.
-fn held_by_parent() -> Held {
+fn held_by_parent() -> PipeUse {
     let parent = match parent() {
-        None => return Held::AsInput,
-        Some(0) => return Held::Outside,
+        None => return PipeUse::AsInput,
+        Some(0) => return PipeUse::Outside,
         Some(parent) => parent,
     };
     let folder = format!("/proc/{parent}/fd");
@@ -211,15 +211,15 @@ fn held_by_parent() -> Held {
         std::fs::read_link("/proc/self/fd/0"),
         std::fs::read_dir(folder),
     ) else {
-        return Held::AsInput;
+        return PipeUse::AsInput;
     };
-    let mut held = Held::No;
+    let mut held = PipeUse::No;
     for entry in entries.flatten() {
         if std::fs::read_link(entry.path()).is_ok_and(|link| link == ours) {
             if entry.file_name() == "0" {
-                return Held::AsInput;
+                return PipeUse::AsInput;
             }
-            held = Held::Elsewhere;
+            held = PipeUse::Elsewhere;
         }
     }
     held
@@ -244,9 +244,9 @@ fn waiting() -> u64 {
 }
 
 /// A file from a place on, read without moving the one that others read on from.
-struct From<'a>(&'a File, u64);
+struct OffsetReader<'a>(&'a File, u64);
 
-impl Read for From<'_> {
+impl Read for OffsetReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = self.0.read_at(into, self.1)?;
         self.1 += read as u64;

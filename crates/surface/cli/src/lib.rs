@@ -40,16 +40,16 @@ use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use cli::{Cli, Command};
-use exit::{Done, Exit, Failure};
+use exit::{CliResult, Exit, Failure};
 pub use manual::manual;
-use output::Out;
+use output::CliOutput;
 pub use prism_local::dirs;
 use prism_types::Reason;
 use server::Server;
 use settings::Globals;
 pub use settings::without_empty_variables;
 use verb::job::JobCommand;
-use verb::run::Visit;
+use verb::run::RunAccess;
 use verb::sweep::SweepCommand;
 
 /// Runs the command line of this process. Must be called before any thread or runtime exists.
@@ -58,7 +58,7 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(e) => return usage_error::line(&e),
     };
-    let mut out = Out::stdio(cli.globals.output, cli.globals.verbose);
+    let mut out = CliOutput::stdio(cli.globals.output, cli.globals.verbose);
     out.outlives_reader = broken_pipe::has_outcome(&cli.command);
     let exit = dispatch(cli, &out).unwrap_or_else(|failure| {
         tell(&failure);
@@ -110,7 +110,7 @@ pub fn wrong_line(e: &clap::Error) -> ExitCode {
 
 /// `prismctl server recover` on a directory. For `prismd`.
 pub fn recover(data: &std::path::Path, yes: bool) -> ExitCode {
-    let out = Out::stdio(output::Format::Table, false);
+    let out = CliOutput::stdio(output::Format::Table, false);
     let done = runtime().and_then(|r| finish(r, verb::recover::recover(data, yes, &out)));
     let exit = done.unwrap_or_else(|failure| {
         tell(&failure);
@@ -120,7 +120,7 @@ pub fn recover(data: &std::path::Path, yes: bool) -> ExitCode {
 }
 
 /// What needs no server is done first, without a runtime.
-fn dispatch(cli: Cli, out: &Out) -> Done {
+fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
     let globals = cli.globals;
     match cli.command {
         Command::Completion(args) => verb::completion::run(&args, out),
@@ -153,7 +153,7 @@ fn dispatch(cli: Cli, out: &Out) -> Done {
 }
 
 /// Whether `run` would do without a server, so that its own images, volumes and secrets are meant. Says so.
-fn is_for_runs_here(globals: &Globals, out: &Out) -> Result<bool, Failure> {
+fn is_for_runs_here(globals: &Globals, out: &CliOutput) -> Result<bool, Failure> {
     let is_so = server_startup::target(globals)?
         .as_ref()
         .is_none_or(verb::run::is_gone);
@@ -164,12 +164,12 @@ fn is_for_runs_here(globals: &Globals, out: &Out) -> Result<bool, Failure> {
 }
 
 /// What ran here without a server is looked at here too.
-fn without_server(command: Command, out: &Out) -> Done {
+fn without_server(command: Command, out: &CliOutput) -> CliResult {
     let visit = visit_of(&command);
     let job = job_of(&command);
     let unknown = job
         .clone()
-        .filter(|job| !verb::run::has_run(job, Visit::Look));
+        .filter(|job| !verb::run::has_run(job, RunAccess::Look));
     let retried_here = is_retry_of_run(&command);
     finish(runtime()?, async {
         if let Command::Job(command) = &command
@@ -209,21 +209,21 @@ const RUN_AGAIN: &str = "this was a local run: repeat the same `prismctl run` co
 
 fn is_retry_of_run(command: &Command) -> bool {
     matches!(command, Command::Job(JobCommand::Retry(_)))
-        && job_of(command).is_some_and(|job| verb::run::has_run(&job, Visit::Look))
+        && job_of(command).is_some_and(|job| verb::run::has_run(&job, RunAccess::Look))
 }
 
-fn visit_of(command: &Command) -> Visit {
+fn visit_of(command: &Command) -> RunAccess {
     match command {
         Command::Sweep(
             SweepCommand::Get { .. } | SweepCommand::Files(_) | SweepCommand::Report { .. },
-        ) => Visit::Peek,
-        Command::Sweep(SweepCommand::Extend { .. } | SweepCommand::Finish { .. }) => Visit::Run,
-        Command::Job(JobCommand::Cancel(_)) => Visit::End,
-        Command::Job(JobCommand::Rm(_)) | Command::Sweep(SweepCommand::Rm(_)) => Visit::Peek,
-        Command::Job(command) if command.needs_no_run() => Visit::Peek,
-        Command::Explain(_) => Visit::Peek,
-        _ if command.about().changes => Visit::Change,
-        _ => Visit::Look,
+        ) => RunAccess::Peek,
+        Command::Sweep(SweepCommand::Extend { .. } | SweepCommand::Finish { .. }) => RunAccess::Run,
+        Command::Job(JobCommand::Cancel(_)) => RunAccess::End,
+        Command::Job(JobCommand::Rm(_)) | Command::Sweep(SweepCommand::Rm(_)) => RunAccess::Peek,
+        Command::Job(command) if command.needs_no_run() => RunAccess::Peek,
+        Command::Explain(_) => RunAccess::Peek,
+        _ if command.about().changes => RunAccess::Change,
+        _ => RunAccess::Look,
     }
 }
 
@@ -241,7 +241,7 @@ fn is_meant_here(
     command: &Command,
     target: &settings::Target,
     globals: &Globals,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<bool, Failure> {
     let names = match command {
         Command::Job(JobCommand::Retry(_)) => Vec::new(),
@@ -262,7 +262,7 @@ fn is_meant_here(
         return Ok(are_all_here);
     }
     let is_gone = || target.may_be_gone() && !context::answers_here(&target.api);
-    if !matches!(visit, Visit::Change | Visit::End) || is_gone() {
+    if !matches!(visit, RunAccess::Change | RunAccess::End) || is_gone() {
         return Ok(false);
     }
     runtime()?.block_on(async {
@@ -273,7 +273,7 @@ fn is_meant_here(
 }
 
 /// Passes an explicit `--timeout` to the subcommands that wait.
-fn pass_timeout(command: &mut Command, globals: &Globals, out: &Out) {
+fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
     match (globals.typed_timeout(), command) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
@@ -282,7 +282,7 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &Out) {
     }
 }
 
-fn with_server(mut command: Command, globals: &Globals, out: &Out) -> Done {
+fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliResult {
     pass_timeout(&mut command, globals, out);
     if let Some(namespace) = &globals.namespace {
         verb::run::work_in(namespace);
@@ -360,7 +360,7 @@ fn read_command_line() -> Result<Cli, clap::Error> {
     Ok(cli)
 }
 
-async fn ask(command: Command, server: &Server, out: &Out) -> Done {
+async fn ask(command: Command, server: &Server, out: &CliOutput) -> CliResult {
     let follows = broken_pipe::follows(&command);
     if follows {
         server.client().wait_from_the_start();
@@ -372,7 +372,7 @@ async fn ask(command: Command, server: &Server, out: &Out) -> Done {
     }
 }
 
-async fn carry_out(command: Command, server: &Server, out: &Out) -> Done {
+async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         Command::Job(command) => verb::job::run(command, server, out).await,
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 use crate::exit::Failure;
-use crate::output::{Format, Out, Table, doc};
+use crate::output::{CliOutput, Format, Table, doc};
 use crate::server::Server;
-use prism_client::Ask;
+use prism_client::RawRequest;
 
 /// How often a watched list is asked for again.
 const EVERY: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ pub struct WatchArgs {
 
 impl ListArgs {
     /// Adds what is wanted to a question.
-    pub fn narrow(&self, mut ask: Ask) -> Ask {
+    pub fn narrow(&self, mut ask: RawRequest) -> RawRequest {
         for label in &self.labels {
             ask = ask.query("label", label);
         }
@@ -49,7 +49,7 @@ impl ListArgs {
 ///
 /// # Errors
 /// What the server says.
-pub async fn pages(server: &Server, ask: &Ask, limit: u32) -> Result<Value, Failure> {
+pub async fn pages(server: &Server, ask: &RawRequest, limit: u32) -> Result<Value, Failure> {
     let mut items = Vec::new();
     let next = each_page(server, ask, limit, |some| {
         items.extend(some);
@@ -62,7 +62,7 @@ pub async fn pages(server: &Server, ask: &Ask, limit: u32) -> Result<Value, Fail
 /// The same without keeping them; answers where the list goes on, if it does.
 async fn each_page(
     server: &Server,
-    ask: &Ask,
+    ask: &RawRequest,
     limit: u32,
     mut take: impl FnMut(Vec<Value>) -> Result<(), Failure>,
 ) -> Result<Option<String>, Failure> {
@@ -91,8 +91,8 @@ async fn each_page(
 /// What the server says, or when the output cannot be written.
 pub async fn show(
     server: &Server,
-    out: &Out,
-    ask: Ask,
+    out: &CliOutput,
+    ask: RawRequest,
     limit: u32,
     watch: WatchArgs,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
@@ -141,7 +141,7 @@ pub async fn show(
 /// # Errors
 /// What `table` says.
 pub fn rendered(
-    out: &Out,
+    out: &CliOutput,
     list: &Value,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
 ) -> Result<String, Failure> {
@@ -159,7 +159,7 @@ pub fn rendered(
 /// # Errors
 /// What `make` says the first time, or when the output cannot be written.
 pub async fn repeat(
-    out: &Out,
+    out: &CliOutput,
     watch: WatchArgs,
     make: impl AsyncFn() -> Result<String, Failure>,
 ) -> Result<(), Failure> {

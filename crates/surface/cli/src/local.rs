@@ -1,21 +1,21 @@
 //! Connects `prism-local` to the CLI: cache commands, secrets and messages.
 
 use prism_api::Op;
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_local::cache::cache_dir;
 use prism_local::secrets::Secrets;
 use prism_spec::JobSpec;
 
 use crate::dirs;
-use crate::exit::{Done, Failure};
-use crate::output::Out;
+use crate::exit::{CliResult, Failure};
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// Does something to the cache, through a node that is there for that.
 ///
 /// # Errors
 /// Those of the work, or when no node starts.
-pub async fn with_node(out: &Out, work: impl AsyncFnOnce(&Server) -> Done) -> Done {
+pub async fn with_node(out: &CliOutput, work: impl AsyncFnOnce(&Server) -> CliResult) -> CliResult {
     let cache = cache_dir().ok_or_else(|| crate::settings::no_server(None))?;
     let data = cache.join(format!("node-{}", std::process::id()));
     dirs::make_private(&data)
@@ -43,7 +43,7 @@ pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure
         })?;
         server
             .ask(
-                Ask::new(Op::SecretSet)
+                RawRequest::new(Op::SecretSet)
                     .at(name)
                     .query("namespace", &spec.namespace)
                     .bytes(value),
@@ -53,9 +53,9 @@ pub async fn send_secrets(server: &Server, spec: &JobSpec) -> Result<(), Failure
     Ok(())
 }
 
-impl prism_local::RunObserver for Out {
+impl prism_local::RunObserver for CliOutput {
     fn note(&self, message: &str) {
-        Out::note(self, message);
+        CliOutput::note(self, message);
     }
 
     fn sweep_not_reused(&self, submission: &prism_spec::Submission, project_changed: bool) {

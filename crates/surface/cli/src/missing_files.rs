@@ -128,7 +128,13 @@ impl Origin {
         spec.has_project() && !is_output && crate::project::scan::has(&self.folder, path)
     }
 
-    fn how_to_send(&self, spec: &JobSpec, beside: &str, name: &Wanted, path: String) -> String {
+    fn how_to_send(
+        &self,
+        spec: &JobSpec,
+        beside: &str,
+        name: &MissingName,
+        path: String,
+    ) -> String {
         // From the working directory of the task it would be found under another name only.
         let (go_to, path) = match beside.is_empty() || name.is_module {
             true => (self.folder.clone(), path),
@@ -174,7 +180,7 @@ impl Origin {
     }
 
     /// A folder that is here, in which a task found no file of a name; it may have been about to make it.
-    fn folder_of(&self, spec: &JobSpec, wanted: &[Wanted]) -> Option<String> {
+    fn folder_of(&self, spec: &JobSpec, wanted: &[MissingName]) -> Option<String> {
         let folders = wanted.iter().filter(|name| !name.is_module);
         let mut folders = folders.filter_map(|name| Path::new(&name.text).parent()?.to_str());
         let folder = folders.find(|folder| {
@@ -239,13 +245,13 @@ fn folders_of_scripts(spec: &JobSpec) -> Vec<String> {
 
 /// What a message may name.
 #[derive(Debug, PartialEq)]
-struct Wanted {
+struct MissingName {
     text: String,
     is_module: bool,
 }
 
 /// The names in a message that may be those of files, as paths beneath the working directory.
-fn names(message: &str) -> Vec<Wanted> {
+fn names(message: &str) -> Vec<MissingName> {
     let mut found = Vec::new();
     let mut dotted = String::new();
     if let Some(rest) = message.split("No module named ").nth(1) {
@@ -272,7 +278,7 @@ fn names(message: &str) -> Vec<Wanted> {
             .strip_prefix(TASK_DIR)
             .map_or(name, |rest| rest.trim_start_matches('/'));
         let text = beneath_here(Path::new(name)).filter(|_| !name.starts_with('/'))?;
-        Some(Wanted { text, is_module })
+        Some(MissingName { text, is_module })
     });
     inside.collect()
 }

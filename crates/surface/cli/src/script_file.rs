@@ -9,7 +9,7 @@ use prism_spec::{JobSpec, Submission, Work};
 use serde_json::{Map, Value, json};
 
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::output::text::quoted;
 use crate::{spec_file, volumes};
 
@@ -89,7 +89,7 @@ impl Script {
         &self,
         args: &[String],
         more: Map<String, Value>,
-        out: &Out,
+        out: &CliOutput,
     ) -> Result<Submission, Failure> {
         if let Some(directives) = self.directives {
             out.note(&format!(
@@ -153,7 +153,7 @@ pub fn beneath_here(path: &Path) -> Option<String> {
 }
 
 /// Says so where a command names files that are here and are not sent along. They may be on the node as well, so it is no mistake.
-pub fn note_unsent(spec: &JobSpec, out: &Out) {
+pub fn note_unsent(spec: &JobSpec, out: &CliOutput) {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return;
     };

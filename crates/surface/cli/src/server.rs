@@ -4,14 +4,14 @@ use std::io::Write;
 use std::time::Duration;
 
 use prism_api::{Op, Route};
-use prism_client::{Ask, Client, ClientError};
+use prism_client::{Client, ClientError, RawRequest};
 pub use prism_local::units::now;
 use prism_types::{FailureCause, Fault, Outcome, Reason};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::exit::{Exit, Failure};
-use crate::output::{Out, exact_numbers};
+use crate::output::{CliOutput, exact_numbers};
 use crate::settings::Target;
 
 /// A server to ask.
@@ -37,7 +37,7 @@ impl Server {
     /// What the server says.
     pub async fn explain(&self, subject: &str) -> Result<Value, Failure> {
         let mut answer = self
-            .ask(Ask::new(prism_api::Op::Explain).at(subject))
+            .ask(RawRequest::new(prism_api::Op::Explain).at(subject))
             .await?;
         let mut why = self
             .wait_file
@@ -64,7 +64,7 @@ impl Server {
     ///
     /// # Errors
     /// When the address is none.
-    pub fn new(target: &Target, patience: Duration, out: &Out) -> Result<Self, Failure> {
+    pub fn new(target: &Target, patience: Duration, out: &CliOutput) -> Result<Self, Failure> {
         let mut security = target.trusted.read().map_err(|e| {
             let named = std::env::var_os("PRISM_CA").map(std::path::PathBuf::from);
             let next = match named
@@ -161,7 +161,7 @@ impl Server {
     pub async fn missing_namespace(&self) -> Option<String> {
         let name = self.target.namespace.as_ref()?;
         let why = self
-            .ask(Ask::new(Op::NamespaceGet).at(name.as_str()))
+            .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
             .await
             .err()?;
         (why.reason() == Some(Reason::NotFound)).then(|| why.message().to_owned())
@@ -171,7 +171,7 @@ impl Server {
     ///
     /// # Errors
     /// What the server says, or that it cannot be reached.
-    pub async fn ask(&self, mut ask: Ask) -> Result<Value, Failure> {
+    pub async fn ask(&self, mut ask: RawRequest) -> Result<Value, Failure> {
         if ask.has_empty_name() {
             let why = "the name or ID is empty; check for an unset shell variable";
             return Err(Failure::failed(Fault::Usage, why));
@@ -211,12 +211,12 @@ impl Server {
 
     /// Whether it knows a job of this name or id; also when it does not say.
     pub async fn has_job(&self, job: &str) -> bool {
-        let answer = self.ask(Ask::new(Op::JobGet).at(job)).await;
+        let answer = self.ask(RawRequest::new(Op::JobGet).at(job)).await;
         !matches!(answer, Err(e) if e.reason() == Some(Reason::NotFound))
     }
 
     /// The same failure, with the state of the work and what to do next as far as they are not told yet.
-    pub fn hint(&self, failure: Failure, about: &About) -> Failure {
+    pub fn hint(&self, failure: Failure, about: &ErrorContext) -> Failure {
         if failure.exit() == Exit::Unreachable
             && failure.reason().is_none()
             && self.target.may_be_gone()
@@ -237,7 +237,7 @@ impl Server {
         failure.or_next(self.advice(reason, about))
     }
 
-    fn advice(&self, reason: Reason, about: &About) -> Option<String> {
+    fn advice(&self, reason: Reason, about: &ErrorContext) -> Option<String> {
         let noun = about.noun;
         let list = || format!("prismctl {noun} ls");
         Some(match reason {
@@ -277,7 +277,7 @@ impl Server {
 
 /// What a command is about, for advice when it fails.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct About {
+pub struct ErrorContext {
     /// The noun on the command line.
     pub noun: &'static str,
     /// Whether `NOUN ls` lists such things.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use clap::Args;
 use prism_types::{Fault, Millis, Name, nearest, parse_duration};
 
-use crate::context::{self, Contexts, Trusted};
+use crate::context::{self, Contexts, TlsSettings};
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
 use crate::server_hints::{how_to_share_machine, how_to_start, node_of_machine};
@@ -90,7 +90,7 @@ pub struct Target {
     /// Whether a flag or variable says that, and not the context.
     pub namespace_is_named: bool,
     /// How the server is known, if it speaks TLS.
-    pub trusted: Trusted,
+    pub trusted: TlsSettings,
     /// Whether the person named it for this command; otherwise it is the current context.
     pub named: bool,
 }

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use prism_spec::{Document, SpecError, Submission, Wanted, limits, parse_file};
+use prism_spec::{Document, RequiredFile, SpecError, Submission, limits, parse_file};
 use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
@@ -84,8 +84,8 @@ fn meant(path: &Path) -> String {
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
     let (document, directory) = document(path)?;
     resolve(document, (&directory, &directory), Some(path)).map_err(|e| match e {
-        Unresolved::Spec(e) => Failure::from(e),
-        Unresolved::File(why) => Failure::file(format!("{}: {why}", path.display())),
+        ResolveError::Spec(e) => Failure::from(e),
+        ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
     })
 }
 
@@ -97,8 +97,8 @@ pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, 
     let document = parse("command line", json.to_string().as_bytes())?;
     // Who types a folder means the one that is seen from here, wherever the script lies.
     resolve(document, (directory, Path::new(".")), None).map_err(|e| match e {
-        Unresolved::Spec(e) => Failure::from(e),
-        Unresolved::File(why) => Failure::invalid(why),
+        ResolveError::Spec(e) => Failure::from(e),
+        ResolveError::File(why) => Failure::invalid(why),
     })
 }
 
@@ -109,7 +109,7 @@ pub fn place(submission: &mut Submission, namespace: Option<&Name>) {
     }
 }
 
-enum Unresolved {
+enum ResolveError {
     Spec(SpecError),
     File(String),
 }
@@ -145,14 +145,14 @@ fn resolve(
     mut document: Document,
     (directory, volumes): (&Path, &Path),
     own_file: Option<&Path>,
-) -> Result<Submission, Unresolved> {
+) -> Result<Submission, ResolveError> {
     let follows = own_file.is_none();
     if let Document::Sandbox(_) = document {
         let text = "the file defines a sandbox; create it with `prismctl sandbox create FILE`";
-        return Err(Unresolved::File(text.to_owned()));
+        return Err(ResolveError::File(text.to_owned()));
     }
     let folders = open_folders(&mut document, directory)?;
-    let large = take_large(&mut document, directory, follows).map_err(Unresolved::File)?;
+    let large = take_large(&mut document, directory, follows).map_err(ResolveError::File)?;
     let (mut contents, mut times) = (BTreeMap::new(), BTreeMap::new());
     for wanted in document.wanted_files() {
         let size = directory
@@ -160,7 +160,7 @@ fn resolve(
             .metadata()
             .map_or(0, |meta| meta.len());
         if wanted.field == "map" && size > wanted.max_bytes {
-            return Err(Unresolved::File(format!(
+            return Err(ResolveError::File(format!(
                 "map: {} is {} MiB, and the limit per job is {} MiB: shorten the lines, split them across jobs, or use an `array` whose tasks look up their own line",
                 wanted.path,
                 size.div_ceil(1 << 20),
@@ -168,7 +168,7 @@ fn resolve(
             )));
         }
         let (read, changed) = wanted_file(directory, &wanted, follows).map_err(|e| {
-            Unresolved::File(format!(
+            ResolveError::File(format!(
                 "{}: cannot read {}: {e}",
                 wanted.field, wanted.path
             ))
@@ -176,9 +176,10 @@ fn resolve(
         times.insert(wanted.path.clone(), changed);
         contents.insert(wanted.path, read);
     }
-    let mut submission = document.resolve(contents).map_err(Unresolved::Spec)?;
-    volumes::locate(&mut submission, volumes).map_err(Unresolved::File)?;
-    crate::project::read(&mut submission, directory, &large, own_file).map_err(Unresolved::File)?;
+    let mut submission = document.resolve(contents).map_err(ResolveError::Spec)?;
+    volumes::locate(&mut submission, volumes).map_err(ResolveError::File)?;
+    crate::project::read(&mut submission, directory, &large, own_file)
+        .map_err(ResolveError::File)?;
     let are_compared = !folders.is_empty() || submission.spec.files.len() > 1;
     for folder in folders {
         folder.note_unsent(&submission.spec);
@@ -193,9 +194,12 @@ fn resolve(
 }
 
 /// Puts files in the place of patterns and folders.
-fn open_folders(document: &mut Document, directory: &Path) -> Result<Vec<SentFolder>, Unresolved> {
+fn open_folders(
+    document: &mut Document,
+    directory: &Path,
+) -> Result<Vec<SentFolder>, ResolveError> {
     let top = directory.canonicalize().unwrap_or_default();
-    for Wanted { path, field, .. } in document
+    for RequiredFile { path, field, .. } in document
         .wanted_files()
         .iter()
         .filter(|file| file.path.contains(['*', '?', '[']) && !top.join(&file.path).exists())
@@ -216,9 +220,11 @@ fn open_folders(document: &mut Document, directory: &Path) -> Result<Vec<SentFol
             .into_iter()
             .flatten()
             .collect::<Result<_, _>>()
-            .map_err(|e| Unresolved::File(format!("{field}: {e}")))?;
+            .map_err(|e| ResolveError::File(format!("{field}: {e}")))?;
         if found.is_empty() {
-            return Err(Unresolved::File(format!("{field}: no file matches {path}")));
+            return Err(ResolveError::File(format!(
+                "{field}: no file matches {path}"
+            )));
         }
         document.open_folder(
             path,
@@ -238,7 +244,7 @@ fn open_folders(document: &mut Document, directory: &Path) -> Result<Vec<SentFol
             continue;
         }
         let sent = SentFolder::read(directory, &folder.path, &named).map_err(|e| {
-            Unresolved::File(format!(
+            ResolveError::File(format!(
                 "{}: cannot read {}: {e}",
                 folder.field, folder.path
             ))
@@ -276,10 +282,14 @@ fn take_large(
     }
 }
 
-type Found = ((u32, Vec<u8>), TimeMs);
+type LoadedFile = ((u32, Vec<u8>), TimeMs);
 
 /// A file's permission bits and bytes, and when it was changed.
-fn wanted_file(directory: &Path, wanted: &Wanted, follows: bool) -> Result<Found, String> {
+fn wanted_file(
+    directory: &Path,
+    wanted: &RequiredFile,
+    follows: bool,
+) -> Result<LoadedFile, String> {
     let file = open_wanted(directory, wanted, follows)?;
     let meta = file.metadata().map_err(|e| e.to_string())?;
     let mode = meta.permissions().mode() & 0o777;
@@ -288,7 +298,7 @@ fn wanted_file(directory: &Path, wanted: &Wanted, follows: bool) -> Result<Found
     Ok(((mode, bytes), TimeMs(u64::try_from(ms).unwrap_or_default())))
 }
 
-fn open_wanted(directory: &Path, wanted: &Wanted, follows: bool) -> Result<File, String> {
+fn open_wanted(directory: &Path, wanted: &RequiredFile, follows: bool) -> Result<File, String> {
     let base = directory.canonicalize().map_err(|e| e.to_string())?;
     let path = base.join(&wanted.path);
     let real = path.canonicalize().map_err(|e| {

@@ -7,21 +7,21 @@ use rustix::event::{PollFd, PollFlags, poll};
 
 /// A stream that never says "try again".
 #[derive(Debug)]
-pub struct Blocking<T>(pub T);
+pub struct BlockingIo<T>(pub T);
 
-pub fn stdin() -> Blocking<StdinLock<'static>> {
-    Blocking(io::stdin().lock())
+pub fn stdin() -> BlockingIo<StdinLock<'static>> {
+    BlockingIo(io::stdin().lock())
 }
 
-pub fn stdout() -> Blocking<StdoutLock<'static>> {
-    Blocking(io::stdout().lock())
+pub fn stdout() -> BlockingIo<StdoutLock<'static>> {
+    BlockingIo(io::stdout().lock())
 }
 
-pub fn stderr() -> Blocking<StderrLock<'static>> {
-    Blocking(io::stderr().lock())
+pub fn stderr() -> BlockingIo<StderrLock<'static>> {
+    BlockingIo(io::stderr().lock())
 }
 
-impl<T: AsFd> Blocking<T> {
+impl<T: AsFd> BlockingIo<T> {
     fn when<R>(
         &mut self,
         ready: PollFlags,
@@ -38,13 +38,13 @@ impl<T: AsFd> Blocking<T> {
     }
 }
 
-impl<T: AsFd + Read> Read for Blocking<T> {
+impl<T: AsFd + Read> Read for BlockingIo<T> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.when(PollFlags::IN, |stream| stream.read(into))
     }
 }
 
-impl<T: AsFd + Write> Write for Blocking<T> {
+impl<T: AsFd + Write> Write for BlockingIo<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.when(PollFlags::OUT, |stream| stream.write(bytes))
     }

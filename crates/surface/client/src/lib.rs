@@ -31,11 +31,11 @@ pub use legacy::notes::{ViewNotes, message_beam};
 pub use legacy::with_candidate_causes;
 pub use list::ListQuery;
 pub use nodes::Nodes;
-pub use raw::Ask;
+pub use raw::RawRequest;
 pub use sandboxes::{Files, Sandboxes};
 pub use stream::{ByteStream, EventStream, Lines};
 pub use sweeps::Sweeps;
-pub use tls::{Security, pin};
+pub use tls::{TlsOptions, pin};
 pub use transport::Client;
 pub use workloads::Workloads;
 

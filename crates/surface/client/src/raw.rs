@@ -14,7 +14,7 @@ use crate::{Client, Result};
 
 /// A question: which operation, about what, with which body.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct RawRequest {
     op: Op,
     path: Vec<String>,
     query: Vec<(&'static str, String)>,
@@ -23,7 +23,7 @@ pub struct Ask {
     patience: Duration,
 }
 
-impl Ask {
+impl RawRequest {
     /// A question without anything.
     pub const fn new(op: Op) -> Self {
         Self {
@@ -143,7 +143,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::ask`].
-    pub async fn download(&self, ask: Ask, offset: u64) -> Result<crate::ByteStream> {
+    pub async fn download(&self, ask: RawRequest, offset: u64) -> Result<crate::ByteStream> {
         let mut call = ask.call();
         call.headers
             .extend((offset > 0).then(|| ("range", format!("bytes={offset}-"))));
@@ -154,7 +154,7 @@ impl Client {
     ///
     /// # Errors
     /// As the server says, or when it cannot be reached.
-    pub async fn ask(&self, ask: Ask) -> Result<Value> {
+    pub async fn ask(&self, ask: RawRequest) -> Result<Value> {
         self.ask_with(ask, |text| serde_json::from_str(text)).await
     }
 
@@ -164,7 +164,7 @@ impl Client {
     /// As [`Client::ask`].
     pub async fn ask_with<T>(
         &self,
-        ask: Ask,
+        ask: RawRequest,
         read: impl FnOnce(&str) -> serde_json::Result<T>,
     ) -> Result<T> {
         let bytes = self.bytes(ask.call()).await?;
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_question_becomes_the_route_of_the_table() {
-        let ask = Ask::new(Op::ExecOutput)
+        let ask = RawRequest::new(Op::ExecOutput)
             .at("../x")
             .at("e 1")
             .query("follow", true);
@@ -190,8 +190,14 @@ mod tests {
             ask.call().target.as_str(),
             "/api/v1/sandboxes/..%2Fx/execs/e%201/output?follow=true"
         );
-        assert!(Ask::new(Op::TokenRevoke).at("t").call().key.is_some());
-        let call = Ask::new(Op::JobSubmit).key("k").call();
+        assert!(
+            RawRequest::new(Op::TokenRevoke)
+                .at("t")
+                .call()
+                .key
+                .is_some()
+        );
+        let call = RawRequest::new(Op::JobSubmit).key("k").call();
         assert_eq!(call.key.as_deref(), Some("k"));
     }
 }

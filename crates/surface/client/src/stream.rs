@@ -77,14 +77,14 @@ impl ByteStream {
 
 /// Cuts bytes into lines.
 #[derive(Debug)]
-struct Cutter {
+struct LineSplitter {
     bytes: ByteStream,
     buffer: BytesMut,
     searched: usize,
     ended: bool,
 }
 
-impl Cutter {
+impl LineSplitter {
     fn new(bytes: ByteStream) -> Self {
         Self {
             bytes,
@@ -123,14 +123,14 @@ impl Cutter {
 /// JSON values, one per line.
 #[derive(Debug)]
 pub struct Lines<T> {
-    cutter: Cutter,
+    cutter: LineSplitter,
     item: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned> Lines<T> {
     pub(crate) fn new(bytes: ByteStream) -> Self {
         Self {
-            cutter: Cutter::new(bytes),
+            cutter: LineSplitter::new(bytes),
             item: PhantomData,
         }
     }
@@ -169,7 +169,7 @@ impl<T: DeserializeOwned> Lines<T> {
 /// Server-sent events.
 #[derive(Debug)]
 pub struct EventStream {
-    cutter: Cutter,
+    cutter: LineSplitter,
     /// From where to go on, as the server last said without an event.
     pub(crate) place: Option<u64>,
 }
@@ -177,7 +177,7 @@ pub struct EventStream {
 impl EventStream {
     pub(crate) fn new(bytes: ByteStream) -> Self {
         Self {
-            cutter: Cutter::new(bytes),
+            cutter: LineSplitter::new(bytes),
             place: None,
         }
     }

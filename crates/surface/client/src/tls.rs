@@ -24,7 +24,7 @@ use tower_service::Service;
 
 /// How a server that speaks TLS proves who it is, and what is shown to it.
 #[derive(Clone, Default)]
-pub struct Security {
+pub struct TlsOptions {
     /// SHA-256 of the key of the server or of an authority above it: 64 hexadecimal digits, or base64.
     pub pin: Option<String>,
     /// Authorities (PEM), one of which is to stand behind it.
@@ -37,9 +37,9 @@ pub struct Security {
     pub allows_clear_text: bool,
 }
 
-impl fmt::Debug for Security {
+impl fmt::Debug for TlsOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Security")
+        f.debug_struct("TlsOptions")
             .field("pin", &self.pin)
             .finish_non_exhaustive()
     }
@@ -73,7 +73,7 @@ pub fn pin(text: &str) -> Result<[u8; 32], String> {
     })
 }
 
-impl Security {
+impl TlsOptions {
     /// What rustls is told.
     pub(crate) fn config(&self) -> Result<ClientConfig, String> {
         let anchor = match (&self.pin, &self.authorities) {
@@ -103,7 +103,7 @@ impl Security {
 #[derive(Clone)]
 pub(crate) struct Connector {
     tcp: HttpConnector,
-    tls: Option<Arc<(ClientConfig, Security)>>,
+    tls: Option<Arc<(ClientConfig, TlsOptions)>>,
     /// Whether plain ones are to loopback only.
     stays_here: bool,
 }
@@ -117,7 +117,7 @@ impl fmt::Debug for Connector {
 impl Connector {
     pub(crate) fn new(
         mut tcp: HttpConnector,
-        tls: Option<Arc<(ClientConfig, Security)>>,
+        tls: Option<Arc<(ClientConfig, TlsOptions)>>,
         stays_here: bool,
     ) -> Self {
         tcp.enforce_http(false);
@@ -142,24 +142,24 @@ pub(crate) fn is_here(ip: IpAddr) -> bool {
     ip.is_loopback() || ip.is_unspecified()
 }
 
-trait Both: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Both for T {}
+trait AsyncStream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> AsyncStream for T {}
 
 /// A connection, encrypted or not.
-pub(crate) struct Wire(TokioIo<Box<dyn Both>>);
+pub(crate) struct MaybeTls(TokioIo<Box<dyn AsyncStream>>);
 
-type Made = Pin<Box<dyn Future<Output = io::Result<Wire>> + Send>>;
+type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<MaybeTls>> + Send>>;
 
 impl Service<Uri> for Connector {
-    type Response = Wire;
+    type Response = MaybeTls;
     type Error = io::Error;
-    type Future = Made;
+    type Future = ConnectFuture;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.tcp.poll_ready(context).map_err(io::Error::other)
     }
 
-    fn call(&mut self, uri: Uri) -> Made {
+    fn call(&mut self, uri: Uri) -> ConnectFuture {
         let Self {
             tcp,
             tls,
@@ -188,7 +188,7 @@ impl Service<Uri> for Connector {
                 if pin.is_none() || pin == security.pin {
                     return Err(error);
                 }
-                config = Security {
+                config = TlsOptions {
                     pin,
                     ..security.clone()
                 }
@@ -205,16 +205,16 @@ impl Service<Uri> for Connector {
 const TRIES: usize = 4;
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(400);
 
-async fn connect_plain(mut tcp: HttpConnector, uri: Uri, stays_here: bool) -> io::Result<Wire> {
+async fn connect_plain(mut tcp: HttpConnector, uri: Uri, stays_here: bool) -> io::Result<MaybeTls> {
     let stream = tcp.call(uri).await.map_err(io::Error::other)?.into_inner();
     // Only now is it known where a name leads.
     if stays_here && !is_here(stream.peer_addr()?.ip()) {
         return Err(io::Error::other(ClearText));
     }
-    Ok(Wire(TokioIo::new(Box::new(stream))))
+    Ok(MaybeTls(TokioIo::new(Box::new(stream))))
 }
 
-async fn connect(mut tcp: HttpConnector, uri: Uri, config: ClientConfig) -> io::Result<Wire> {
+async fn connect(mut tcp: HttpConnector, uri: Uri, config: ClientConfig) -> io::Result<MaybeTls> {
     let host = uri
         .host()
         .unwrap_or_default()
@@ -226,16 +226,16 @@ async fn connect(mut tcp: HttpConnector, uri: Uri, config: ClientConfig) -> io::
     let shaken = tokio::time::timeout(crate::transport::CONNECT_MAX, shaken);
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out");
     let stream = shaken.await.map_err(late)??;
-    Ok(Wire(TokioIo::new(Box::new(stream))))
+    Ok(MaybeTls(TokioIo::new(Box::new(stream))))
 }
 
-impl Connection for Wire {
+impl Connection for MaybeTls {
     fn connected(&self) -> Connected {
         Connected::new()
     }
 }
 
-impl Read for Wire {
+impl Read for MaybeTls {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -245,7 +245,7 @@ impl Read for Wire {
     }
 }
 
-impl Write for Wire {
+impl Write for MaybeTls {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -276,7 +276,7 @@ impl Write for Wire {
 }
 
 /// What an end of a TLS connection has said against the other.
-pub(crate) enum Verdict {
+pub(crate) enum TlsFailure {
     /// The server is not who is meant: what was found.
     NotTheServer(String),
     /// The server does not take what was shown to it.
@@ -286,20 +286,20 @@ pub(crate) enum Verdict {
 }
 
 /// The verdict among the causes of an error, if there is one.
-pub(crate) fn verdict(error: &(dyn std::error::Error + 'static)) -> Option<Verdict> {
+pub(crate) fn verdict(error: &(dyn std::error::Error + 'static)) -> Option<TlsFailure> {
     let mut cause = Some(error);
     while let Some(e) = cause {
         let inner = e.downcast_ref::<io::Error>().and_then(|e| e.get_ref());
         if inner.is_some_and(|e| e.is::<ClearText>()) {
-            return Some(Verdict::ClearText);
+            return Some(TlsFailure::ClearText);
         }
         let found = inner.and_then(|e| e.downcast_ref::<rustls::Error>());
         match found.or_else(|| e.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(why)) => {
-                return Some(Verdict::NotTheServer(certificate(why)));
+                return Some(TlsFailure::NotTheServer(certificate(why)));
             }
             Some(rustls::Error::AlertReceived(alert)) => {
-                return Some(Verdict::NotTheClient(format!("{alert:?}")));
+                return Some(TlsFailure::NotTheClient(format!("{alert:?}")));
             }
             _ => {}
         }
@@ -355,10 +355,15 @@ mod tests {
 
     #[test]
     fn without_a_pin_or_an_authority_no_server_is_believed() {
-        assert!(Security::default().config().unwrap_err().contains("--pin"));
-        let security = Security {
+        assert!(
+            TlsOptions::default()
+                .config()
+                .unwrap_err()
+                .contains("--pin")
+        );
+        let security = TlsOptions {
             authorities: Some(b"no certificate".to_vec()),
-            ..Security::default()
+            ..TlsOptions::default()
         };
         assert!(security.config().unwrap_err().contains("no certificate"));
     }

@@ -17,7 +17,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use serde::de::DeserializeOwned;
 
-use crate::tls::{Connector, Security};
+use crate::tls::{Connector, TlsOptions};
 use crate::{ClientError, Result};
 
 /// Largest answer that is read whole.
@@ -26,7 +26,7 @@ const ANSWER_MAX: usize = 256 << 20;
 pub(crate) const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// How much longer a read waits for a server that went away, and what says so.
-type Outage = (Duration, fn(&str, &ClientError));
+type OutagePolicy = (Duration, fn(&str, &ClientError));
 type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 
 /// A client of one server. Cheap to clone; clones share connections.
@@ -34,7 +34,7 @@ type Pool = hyper_util::client::legacy::Client<Connector, Full<Bytes>>;
 pub struct Client {
     inner: Arc<Inner>,
     namespace: Option<Arc<str>>,
-    outage: Option<Outage>,
+    outage: Option<OutagePolicy>,
 }
 
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Client {
     /// # Errors
     /// When the address or the token has a form that cannot be sent.
     pub fn new(base: &str, token: Option<&str>, timeout: Duration) -> Result<Self> {
-        Self::secured(base, token, timeout, &Security::default())
+        Self::secured(base, token, timeout, &TlsOptions::default())
     }
 
     /// The same for a `base` that may begin with `https://`.
@@ -69,7 +69,7 @@ impl Client {
         base: &str,
         token: Option<&str>,
         timeout: Duration,
-        security: &Security,
+        security: &TlsOptions,
     ) -> Result<Self> {
         let base = base.trim_end_matches('/').to_owned();
         let wrong = |why: &str| ClientError::Address {

@@ -9,9 +9,9 @@ use prism_types::Resources;
 use crate::LocalError;
 use crate::RunObserver;
 use crate::capacity;
-use crate::directory::Home;
+use crate::directory::RunDir;
 use crate::node::LocalNode;
-use crate::single_instance::Turn;
+use crate::single_instance::RunTicket;
 
 /// How often it is looked for more memory: more seldom than a run that waits for any does.
 const GROW: Duration = Duration::from_secs(1);
@@ -19,10 +19,10 @@ const GROW: Duration = Duration::from_secs(1);
 /// A run on its way to its share of the machine.
 #[derive(Debug)]
 pub struct Admission<'a> {
-    home: &'a Home,
+    home: &'a RunDir,
     spec: &'a JobSpec,
     machine: Resources,
-    turn: Turn,
+    turn: RunTicket,
     /// What its node begins with, unless it has to wait.
     pub share: Option<Resources>,
 }
@@ -33,7 +33,7 @@ impl<'a> Admission<'a> {
     /// # Errors
     /// When its place in the queue cannot be written.
     pub async fn ask(
-        home: &'a Home,
+        home: &'a RunDir,
         spec: &'a JobSpec,
         machine: Resources,
         out: &impl RunObserver,
@@ -131,7 +131,7 @@ impl<'a> Admission<'a> {
 /// Has what a run waits for, which its node does not know.
 const WAITS: &str = "waits";
 
-impl Home {
+impl RunDir {
     pub(crate) fn note_wait(&self, why: Option<&str>) {
         let _then_only_its_terminal_says_why = match why {
             Some(why) => std::fs::write(self.wait_file(), why),

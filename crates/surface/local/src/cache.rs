@@ -16,7 +16,7 @@ pub fn cache_dir() -> Option<PathBuf> {
 ///
 /// # Errors
 /// When a mirror is none.
-pub(crate) fn offers() -> Result<prism_daemon::Offers, LocalError> {
+pub(crate) fn offers() -> Result<prism_daemon::OfferConfig, LocalError> {
     let list = |name| {
         Vec::from_iter(
             std::env::var(name)
@@ -26,7 +26,7 @@ pub(crate) fn offers() -> Result<prism_daemon::Offers, LocalError> {
         )
     };
     let (usual, registries) = (
-        prism_daemon::Offers::default(),
+        prism_daemon::OfferConfig::default(),
         Registries::new(&list("PRISM_REGISTRIES"), &list("PRISM_REGISTRY_MIRROR"))
             .map_err(LocalError::usage)?,
     );
@@ -35,7 +35,7 @@ pub(crate) fn offers() -> Result<prism_daemon::Offers, LocalError> {
         .map(|size| size.parse())
         .transpose()
         .map_err(|e| LocalError::usage(format!("PRISM_IMAGE_CACHE: {e}")))?;
-    Ok(prism_daemon::Offers {
+    Ok(prism_daemon::OfferConfig {
         registries,
         image_cache: size.unwrap_or(usual.image_cache),
         ..usual

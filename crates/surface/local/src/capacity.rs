@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use prism_spec::JobSpec;
 use prism_types::{Bytes, Resources};
 
-use crate::directory::Home;
+use crate::directory::RunDir;
 use crate::units;
 
 /// Has what a run may use, and where.
@@ -45,14 +45,14 @@ fn place() -> String {
 }
 
 /// Another run that goes on or waits.
-struct Neighbour {
+struct ConcurrentRun {
     name: String,
     came: Option<SystemTime>,
     taken: u64,
     needs: u64,
 }
 
-impl Home {
+impl RunDir {
     /// Waits until what other runs leave is enough for a task of this one, and takes of it what its tasks can use. Answers what the
     /// machine has for it then. What it has taken is free when it no longer runs.
     pub async fn take_share(
@@ -105,7 +105,7 @@ impl Home {
         };
         // Those that came after one that waits leave it its room. A task's own run cannot wait for that: the task holds some.
         let is_ahead =
-            |other: &&Neighbour| other.needs > 0 && other.came < self.came() && above.is_none();
+            |other: &&ConcurrentRun| other.needs > 0 && other.came < self.came() && above.is_none();
         let kept = others
             .iter()
             .filter(is_ahead)
@@ -152,7 +152,7 @@ impl Home {
     }
 
     /// Without the run that this one is a task of, which would wait for it.
-    fn neighbours(&self, here: &str, above: Option<&str>) -> Vec<Neighbour> {
+    fn neighbours(&self, here: &str, above: Option<&str>) -> Vec<ConcurrentRun> {
         let beside = std::fs::read_dir(&self.root)
             .into_iter()
             .flatten()
@@ -164,7 +164,7 @@ impl Home {
             })
             .filter(|other| other.dir != self.dir && other.is_running())
             .filter(|other| other.job().is_none_or(|(id, _)| Some(&*id) != above))
-            .map(|other| Neighbour {
+            .map(|other| ConcurrentRun {
                 name: other
                     .job()
                     .map_or("a run that is starting".to_owned(), |(_, name)| name),
@@ -196,8 +196,8 @@ mod tests {
         }
     }
 
-    fn locked(root: &std::path::Path, digest: &str) -> (Home, File) {
-        let home = Home::beneath(root.to_owned(), digest);
+    fn locked(root: &std::path::Path, digest: &str) -> (RunDir, File) {
+        let home = RunDir::beneath(root.to_owned(), digest);
         let lock = home.mark_running().unwrap().unwrap();
         (home, lock)
     }

@@ -8,7 +8,7 @@ use prism_types::JobState;
 
 use crate::LocalError;
 use crate::RunObserver;
-use crate::directory::{Home, Lock};
+use crate::directory::{Lock, RunDir};
 use crate::units;
 
 /// Locked by the process that runs the job. `lock` is held by whoever only reads a finished run too.
@@ -18,19 +18,19 @@ const LOOK: Duration = Duration::from_millis(200);
 
 /// A directory that this process runs in.
 #[derive(Debug)]
-pub struct Claim {
+pub struct RunClaim {
     /// The directory.
-    pub home: Home,
+    pub home: RunDir,
     /// Whether it is another than that of the last run, so that nothing in it is to be gone on with.
     pub is_spare: bool,
     _locks: (Lock, Vec<File>),
 }
 
-impl Home {
+impl RunDir {
     /// That of the run of this content which goes on, or was interrupted, or was the last.
     ///
     /// # Errors
-    /// As [`Home::of`].
+    /// As [`RunDir::of`].
     pub fn last_of(digest: &str) -> Result<Self, LocalError> {
         let first = Self::of(digest)?;
         let all = first.of_same_content();
@@ -101,7 +101,7 @@ impl Home {
         new: bool,
         is_filter: bool,
         out: &impl RunObserver,
-    ) -> Result<Claim, LocalError> {
+    ) -> Result<RunClaim, LocalError> {
         let Some(running) = self.mark_running()? else {
             return match new || is_filter {
                 true => self.claim_spare(Vec::new()),
@@ -114,7 +114,7 @@ impl Home {
         let mut looks = 0;
         loop {
             if let Some(lock) = self.try_lock()? {
-                return Ok(Claim {
+                return Ok(RunClaim {
                     home: self.clone(),
                     is_spare: false,
                     _locks: (lock, vec![running]),
@@ -152,7 +152,7 @@ impl Home {
         }
     }
 
-    fn claim_spare(&self, mut held: Vec<File>) -> Result<Claim, LocalError> {
+    fn claim_spare(&self, mut held: Vec<File>) -> Result<RunClaim, LocalError> {
         let mut free = self.of_same_content();
         free.retain(|home| {
             home.dir != self.dir && !home.is_unfinished() && !home.is_locked() && !home.is_full()
@@ -163,7 +163,7 @@ impl Home {
                 && let Some(lock) = home.try_lock()?
             {
                 held.push(running);
-                return Ok(Claim {
+                return Ok(RunClaim {
                     home,
                     is_spare: true,
                     _locks: (lock, held),

@@ -15,7 +15,7 @@ use crate::dirs;
 
 /// The directory of one run.
 #[derive(Clone, Debug)]
-pub struct Home {
+pub struct RunDir {
     /// The parent of all run directories.
     pub root: PathBuf,
     /// This run's directory.
@@ -28,7 +28,7 @@ pub struct Lock {
     _file: File,
 }
 
-impl Home {
+impl RunDir {
     /// The directory for a content digest; not made yet.
     ///
     /// # Errors
@@ -76,7 +76,7 @@ impl Home {
         since.as_millis().try_into().ok().map(TimeMs)
     }
 
-    /// [`Home::view`] of an earlier one, if this is its id.
+    /// [`RunDir::view`] of an earlier one, if this is its id.
     pub fn view_of(&self, job: &str) -> Option<Value> {
         match self.has_run(job) {
             true => read_view(&self.dir.join(EARLIER).join(job)),
@@ -132,7 +132,7 @@ impl Home {
         Some((id.to_owned(), name.to_owned()))
     }
 
-    /// Keeps which job runs here, for [`Home::of_job`]. Without it the job is only not found by its name.
+    /// Keeps which job runs here, for [`RunDir::of_job`]. Without it the job is only not found by its name.
     pub fn note_job(&self, name: &Name, id: &str) {
         if let Some((last, _)) = self.job().filter(|(last, _)| last != id) {
             let earlier = self.dir.join(EARLIER);
@@ -262,7 +262,7 @@ impl Home {
         ))
     }
 
-    /// As [`Home::lock`]; `None` when another process has it.
+    /// As [`RunDir::lock`]; `None` when another process has it.
     ///
     /// # Errors
     /// When the directory cannot be made.
@@ -287,7 +287,7 @@ impl Home {
         Ok(Some(Lock { _file: file }))
     }
 
-    /// Says that the run is not over, until [`Home::mark_finished`].
+    /// Says that the run is not over, until [`RunDir::mark_finished`].
     ///
     /// # Errors
     /// When it cannot be written.
@@ -356,7 +356,7 @@ mod tests {
     #[test]
     fn one_process_at_a_time_and_it_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::beneath(dir.path().to_owned(), &"ab".repeat(32));
+        let home = RunDir::beneath(dir.path().to_owned(), &"ab".repeat(32));
         let lock = home.lock().unwrap();
         let told = home.lock().unwrap_err();
         assert!(
@@ -371,7 +371,7 @@ mod tests {
     #[test]
     fn a_run_is_unfinished_until_it_is_marked() {
         let dir = tempfile::tempdir().unwrap();
-        let home = Home::beneath(dir.path().to_owned(), &"cd".repeat(32));
+        let home = RunDir::beneath(dir.path().to_owned(), &"cd".repeat(32));
         let _lock = home.lock().unwrap();
         assert!(!home.is_unfinished());
         home.mark_unfinished("x.yaml").unwrap();

@@ -7,21 +7,21 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::directory::Home;
+use crate::directory::RunDir;
 
 /// How long a run that is over waits for its readers. Slower ones go on with a node of their own.
 const READERS: Duration = Duration::from_secs(2);
 
 /// The offer of a run that goes on; taken back when it is dropped.
 #[derive(Debug)]
-pub struct Offer {
+pub struct PublishedEndpoint {
     file: PathBuf,
     readers: PathBuf,
 }
 
 /// Held by whoever reads from another's node, which waits for that.
 #[derive(Debug)]
-pub struct Reading {
+pub struct ReaderLock {
     _file: File,
 }
 
@@ -38,10 +38,10 @@ fn network_identity() -> String {
     format!("{}/{}", boot.trim(), namespace.display())
 }
 
-impl Home {
+impl RunDir {
     /// Lets others look at the node of this run. Where that cannot be written, nobody else can look, and the run goes on.
-    pub fn offer(&self, api: &str, token: &str) -> Offer {
-        let offer = Offer {
+    pub fn offer(&self, api: &str, token: &str) -> PublishedEndpoint {
+        let offer = PublishedEndpoint {
             file: self.dir.join("api"),
             readers: self.dir.join("readers"),
         };
@@ -62,12 +62,12 @@ impl Home {
     }
 
     /// Address and token of the node of this run, if it is offered.
-    pub fn offered(&self) -> Option<(String, String, Reading)> {
+    pub fn offered(&self) -> Option<(String, String, ReaderLock)> {
         let reading = private(&self.dir.join("readers")).ok()?;
         // Its node is about to end when it does not wait for readers any more.
         reading.try_lock_shared().ok()?;
         let (api, token) = self.address()?;
-        Some((api, token, Reading { _file: reading }))
+        Some((api, token, ReaderLock { _file: reading }))
     }
 
     /// The host name of the other container or machine whose node is offered: its address means nothing here.
@@ -86,12 +86,12 @@ impl Home {
     }
 }
 
-/// Where a run is that [`Home::offered_elsewhere`] tells of.
+/// Where a run is that [`RunDir::offered_elsewhere`] tells of.
 pub fn elsewhere(host: &str) -> String {
     format!("in another container or on another machine, whose host name is {host}")
 }
 
-impl Offer {
+impl PublishedEndpoint {
     /// Takes it back, and waits for those who read, for a while.
     pub async fn close(self) {
         let readers = private(&self.readers);
@@ -104,7 +104,7 @@ impl Offer {
     }
 }
 
-impl Drop for Offer {
+impl Drop for PublishedEndpoint {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.file);
     }

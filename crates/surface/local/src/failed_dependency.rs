@@ -6,12 +6,12 @@ use prism_spec::{JobSpec, Work};
 use prism_types::{JobId, JobState, Reason};
 
 use crate::LocalError;
-use crate::directory::Home;
+use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::units::now;
 
-fn home_of(spec: &JobSpec) -> Result<Home, LocalError> {
-    Home::of(&crate::digest::hex_digest(&format!(
+fn home_of(spec: &JobSpec) -> Result<RunDir, LocalError> {
+    RunDir::of(&crate::digest::hex_digest(&format!(
         "refused {}/{}",
         spec.namespace, spec.name
     )))
@@ -76,12 +76,12 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
 
 /// The job of this name or id, if it is such a one.
 pub fn refused_view(job: &str) -> Option<serde_json::Value> {
-    Home::of_job(job)
+    RunDir::of_job(job)
         .filter(|home| home.refusal().is_some())?
         .view()
 }
 
-impl Home {
+impl RunDir {
     /// What is told to whoever asks for more of its job, if that is such a one.
     pub fn refusal(&self) -> Option<LocalError> {
         let job: JobView = typed(&self.view().filter(|_| !self.data().exists())?).ok()?;

@@ -9,7 +9,7 @@ use prism_types::{JobId, JobState};
 use serde_json::Value;
 
 use crate::LocalError;
-use crate::directory::Home;
+use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::units::now;
 
@@ -20,7 +20,7 @@ pub(crate) const EXTENSION: &str = "after";
 #[derive(Debug)]
 pub struct Group {
     /// Those of its jobs that count, each with its directory.
-    pub counted: Vec<(Value, Home)>,
+    pub counted: Vec<(Value, RunDir)>,
     history: GroupHistory,
     /// Later than all of the group, whatever the clock says.
     this_try: JobId,
@@ -30,8 +30,8 @@ pub struct Group {
 impl Group {
     /// `None` if no job of it ran here.
     pub fn followed_by(spec: &JobSpec, name: &str) -> Option<Self> {
-        let mut jobs: Vec<(JobView, Value, Home)> = Vec::new();
-        for home in Home::of_namespace() {
+        let mut jobs: Vec<(JobView, Value, RunDir)> = Vec::new();
+        for home in RunDir::of_namespace() {
             let views = home.earlier_views().into_iter().chain(home.view());
             let views = views
                 .filter(|view| view["group"] == name)
@@ -43,7 +43,7 @@ impl Group {
         jobs.retain(|(job, ..)| !spec.is_own_in(name, &job.name));
 
         let digest = crate::digest::hex_digest(&format!("{}/{}/{name}", spec.namespace, spec.name));
-        let file = Home::of(&digest).ok()?.dir.with_extension(EXTENSION);
+        let file = RunDir::of(&digest).ok()?.dir.with_extension(EXTENSION);
         // Without it all of the group counts.
         let kept = std::fs::read(&file).unwrap_or_default();
         let history: GroupHistory = serde_json::from_slice(&kept).unwrap_or_default();
@@ -95,7 +95,7 @@ impl Group {
 /// The field of an interrupted run's view that has the words after `prismctl run`.
 pub const INTERRUPTED: &str = "interrupted";
 
-impl Home {
+impl RunDir {
     /// A view of a job here. One that was interrupted counts as cancelled: nothing may ever go on with it.
     pub fn interrupted_as_cancelled(&self, mut view: Value) -> Value {
         if view["finished"].is_null()

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use prism_types::Name;
 
-use crate::directory::Home;
+use crate::directory::RunDir;
 
 /// The one that this command works in. Without it a name means a run of any, as on a server.
 static NAMESPACE: OnceLock<Name> = OnceLock::new();
@@ -14,7 +14,7 @@ pub fn work_in(namespace: &Name) {
     NAMESPACE.get_or_init(|| namespace.clone());
 }
 
-impl Home {
+impl RunDir {
     /// Those of the runs of the command's namespace.
     pub fn of_namespace() -> impl Iterator<Item = Self> {
         Self::all().into_iter().filter(Self::is_in_namespace)

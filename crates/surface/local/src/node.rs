@@ -2,19 +2,19 @@
 
 use std::path::PathBuf;
 
-use prism_daemon::{EmbedConfig, Embedded};
+use prism_daemon::{EmbedConfig, EmbeddedNode};
 use prism_types::Resources;
 
 use crate::LocalError;
-use crate::directory::Home;
-use crate::endpoint::Offer;
+use crate::directory::RunDir;
+use crate::endpoint::PublishedEndpoint;
 use crate::units;
 
 /// A running in-process node.
 #[derive(Debug)]
 pub struct LocalNode {
     /// Its address, token and sandbox support.
-    pub embedded: Embedded,
+    pub embedded: EmbeddedNode,
     data: PathBuf,
 }
 
@@ -48,7 +48,7 @@ impl LocalNode {
     }
 
     /// Lets other processes of this account ask it too.
-    pub fn offer(&self, home: &Home) -> Offer {
+    pub fn offer(&self, home: &RunDir) -> PublishedEndpoint {
         home.offer(&self.embedded.api_url, &self.embedded.token)
     }
 

@@ -13,7 +13,7 @@ use prism_types::Reason;
 
 use crate::LocalError;
 use crate::RunObserver;
-use crate::directory::{Home, open_lock};
+use crate::directory::{RunDir, open_lock};
 use crate::units;
 
 /// What finished runs may take on the disk together, and how long they are kept.
@@ -28,7 +28,7 @@ const LOOK: Duration = Duration::from_secs(2);
 /// The list of what was removed begins anew when it is longer.
 const NOTED_MAX: u64 = 1 << 20;
 
-impl Home {
+impl RunDir {
     /// Removes finished runs that are too old, or too many for the disk. What cannot be removed stays; another run tries again.
     pub fn prune(&self) {
         // This one has changed since it was measured.
@@ -200,7 +200,7 @@ impl Home {
 
 /// Whether other runs of the same content are kept with that of a job.
 pub fn shares_directory(id: &str) -> bool {
-    Home::of_job(id).is_some_and(|home| home.has_run(id) || !home.earlier_views().is_empty())
+    RunDir::of_job(id).is_some_and(|home| home.has_run(id) || !home.earlier_views().is_empty())
 }
 
 /// Takes such a run out of the lists, once its node has removed it.
@@ -208,7 +208,7 @@ pub fn shares_directory(id: &str) -> bool {
 /// # Errors
 /// When its directory cannot be changed.
 pub fn forget(id: &str) -> Result<(), LocalError> {
-    Home::of_job(id).map_or(Ok(()), |home| {
+    RunDir::of_job(id).map_or(Ok(()), |home| {
         home.forget(id).map_err(|e| home.fail("change", &e))
     })
 }
@@ -219,7 +219,7 @@ pub fn forget(id: &str) -> Result<(), LocalError> {
 /// When it goes on, or its files stay.
 pub fn remove(id: &str) -> Result<(), LocalError> {
     let refuse = |why: String| LocalError::file(why).because(Reason::WrongState);
-    let home = Home::of_job(id).ok_or_else(|| refuse(format!("run {id} no longer exists")))?;
+    let home = RunDir::of_job(id).ok_or_else(|| refuse(format!("run {id} no longer exists")))?;
     // Held over the removal, so that no run begins in a directory that vanishes.
     let lock = open_lock(&home.dir)
         .ok()
@@ -275,8 +275,8 @@ mod tests {
     #[test]
     fn only_old_and_large_finished_runs_that_nobody_uses_are_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let homes: Vec<Home> = (0..40)
-            .map(|i| Home::beneath(dir.path().to_owned(), &format!("{i:064x}")[48..]))
+        let homes: Vec<RunDir> = (0..40)
+            .map(|i| RunDir::beneath(dir.path().to_owned(), &format!("{i:064x}")[48..]))
             .collect();
         let mut held = None;
         for (i, home) in homes.iter().enumerate() {

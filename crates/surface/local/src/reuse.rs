@@ -1,11 +1,11 @@
 //! Lets a local run reuse an earlier run's directory when its file only adds points or changes limits.
 
-use prism_spec::{JobSpec, Keep, SpecChange, Submission};
+use prism_spec::{ExtendPolicy, JobSpec, SpecChange, Submission};
 use prism_types::JobState;
 
 use crate::LocalError;
 use crate::RunObserver;
-use crate::directory::Home;
+use crate::directory::RunDir;
 
 /// The words after `prismctl run` and the spec of the sweep that ran there.
 const SWEEP: &str = "sweep.json";
@@ -13,7 +13,7 @@ const SWEEP: &str = "sweep.json";
 /// So many of the last sweeps of its name a file may extend.
 pub const TRIED: u32 = 50;
 
-impl Home {
+impl RunDir {
     /// Keeps which sweep runs here. Without it a file with more in it is another run.
     pub fn note_sweep(&self, words: &str, spec: &JobSpec) {
         if spec.sweep().is_some()
@@ -96,7 +96,7 @@ impl Home {
                 // The file's environments are no volumes yet.
                 old.volumes
                     .retain(|volume| !file.local.environments.contains(&volume.at));
-                old.extended(spec, Keep::OnlyItsOwn)
+                old.extended(spec, ExtendPolicy::OnlyItsOwn)
                     .map_err(|why| refused.push(why))
                     .is_ok()
             })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use prism_spec::JobSpec;
 
 use crate::LocalError;
-use crate::directory::Home;
+use crate::directory::RunDir;
 
 /// Has the number of a run in the queue, and whose queue that is.
 pub(crate) const TICKET: &str = "ticket";
@@ -16,14 +16,14 @@ const LOOK: Duration = Duration::from_millis(200);
 
 /// The place of a run among those of its name. One that may run beside others has nobody ahead.
 #[derive(Debug, Default)]
-pub struct Turn {
+pub struct RunTicket {
     queue: String,
-    ahead: Vec<(u64, Home)>,
+    ahead: Vec<(u64, RunDir)>,
     /// Held until the job has its id: fences are made of ids, and have to be in the order of the queue.
     entrance: Option<File>,
 }
 
-impl Turn {
+impl RunTicket {
     /// Whether no earlier run goes on.
     pub fn has_come(&mut self) -> bool {
         // The tasks of one that was killed go on until their lease ends. One that begins again has a later number.
@@ -51,14 +51,14 @@ impl Turn {
     }
 }
 
-impl Home {
+impl RunDir {
     /// Takes the last place in the queue of its name, if the job asks for that.
     ///
     /// # Errors
     /// When that cannot be written.
-    pub fn enqueue(&self, spec: &JobSpec) -> Result<Turn, LocalError> {
+    pub fn enqueue(&self, spec: &JobSpec) -> Result<RunTicket, LocalError> {
         if !spec.single_instance {
-            return Ok(Turn::default());
+            return Ok(RunTicket::default());
         }
         let fail = |e| self.fail("mark", &e);
         let entrance = File::create(self.root.join("ticket.lock")).map_err(fail)?;
@@ -71,7 +71,7 @@ impl Home {
         let own = ahead.iter().map(|(number, _)| number + 1).max();
         let text = format!("{} {queue}", own.unwrap_or(0));
         std::fs::write(self.dir.join(TICKET), text).map_err(fail)?;
-        Ok(Turn {
+        Ok(RunTicket {
             queue,
             ahead,
             entrance: Some(entrance),

@@ -5,7 +5,7 @@ use std::path::Path;
 use prism_api::JobView;
 use prism_spec::{IsolationSpec, JobSpec, limits};
 
-use crate::directory::Home;
+use crate::directory::RunDir;
 use crate::directory::typed;
 use crate::labels::{RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 
@@ -68,7 +68,7 @@ fn file_of_server(file: &JobSpec) -> Option<std::path::PathBuf> {
     let digest =
         crate::digest::hex_digest(&format!("on a server {}/{}", file.namespace, file.name));
     Some(
-        Home::of(&digest)
+        RunDir::of(&digest)
             .ok()?
             .dir
             .with_extension(crate::group::EXTENSION),
@@ -77,7 +77,7 @@ fn file_of_server(file: &JobSpec) -> Option<std::path::PathBuf> {
 
 /// Keeps a run on a server for the runs of its name without one, if there are any.
 pub async fn keep_of_server(client: &prism_client::Client, file: &JobSpec, id: &str) -> Option<()> {
-    Home::of_job(file.name.as_str())?;
+    RunDir::of_job(file.name.as_str())?;
     let run = client
         .jobs()
         .get(id)
@@ -90,8 +90,8 @@ pub async fn keep_of_server(client: &prism_client::Client, file: &JobSpec, id: &
 
 /// The runs of a name that were made without a server, and the last that was watched on one.
 pub fn runs_here(file: &JobSpec) -> Vec<JobView> {
-    let homes = Home::all_of_job(file.name.as_str());
-    let last = |home: &Home| {
+    let homes = RunDir::all_of_job(file.name.as_str());
+    let last = |home: &RunDir| {
         let mut view = home.view()?;
         // One that was interrupted ended when it was last seen.
         if view["finished"].is_null() {

@@ -1,8 +1,9 @@
 //! Fuzz targets for the messages that reconcile state when a session resumes.
 
-use prism_protocol::Holding;
+use prism_protocol::TaskPhase;
 use prism_protocol::resume::{
-    BUCKETS_MAX, Compared, Difference, Holdings, Item, Phase, Sum, Summary, Told, compare,
+    BUCKETS_MAX, HashSum, InventoryDiff, ReportedInventory, Summary, SummaryMatch, SyncItem,
+    SyncPhase, WorkerInventory, compare,
 };
 use prism_types::{InstanceId, JobId, TaskRef, TimeMs};
 
@@ -16,26 +17,26 @@ fn task(index: u32) -> TaskRef {
     }
 }
 
-fn told() -> Told {
-    let tasks = (0..300).map(|n| (task(n), Holding::Running(TimeMs(5))));
-    let holdings = Holdings {
+fn told() -> ReportedInventory {
+    let tasks = (0..300).map(|n| (task(n), TaskPhase::Running(TimeMs(5))));
+    let holdings = WorkerInventory {
         tasks: tasks.collect(),
         instances: vec![(InstanceId::new(1, 3), None)],
         jobs: vec![(JobId::new(1, 2), 4)],
     };
-    Told::new([7; 16], holdings)
+    ReportedInventory::new([7; 16], holdings)
 }
 
 /// What the leader sees instead.
-fn own() -> Vec<Item> {
-    let tasks = (10..310).map(|n| Item::Task(task(n), Phase::Running));
-    tasks.chain([Item::Job(JobId::new(1, 2), 4)]).collect()
+fn own() -> Vec<SyncItem> {
+    let tasks = (10..310).map(|n| SyncItem::Task(task(n), SyncPhase::Running));
+    tasks.chain([SyncItem::Job(JobId::new(1, 2), 4)]).collect()
 }
 
 /// The whole exchange as it is in truth; then one end after the other is lied to.
 fn seeds() -> Vec<Vec<u8>> {
     let told = told();
-    let Compared::Differs(comparison) = compare(told.summary(), own()) else {
+    let SummaryMatch::Differs(comparison) = compare(told.summary(), own()) else {
         return Vec::new();
     };
     let sums = comparison.sums();
@@ -51,11 +52,11 @@ fn seeds() -> Vec<Vec<u8>> {
 fn fed() -> Feed {
     let (told, own) = (told(), own());
     Box::new(move |input| match input {
-        [0, rest @ ..] => match postcard::from_bytes::<(Summary, Difference)>(rest) {
+        [0, rest @ ..] => match postcard::from_bytes::<(Summary, InventoryDiff)>(rest) {
             Ok((summary, answer)) => lead(summary, &answer, &own),
             Err(why) => why.to_string(),
         },
-        [_, rest @ ..] => match postcard::from_bytes::<Vec<Sum>>(rest) {
+        [_, rest @ ..] => match postcard::from_bytes::<Vec<HashSum>>(rest) {
             Ok(sums) => match told.answer(&sums) {
                 Ok(answer) => {
                     assert!(answer.holdings.items().count() <= 302, "more than is held");
@@ -70,10 +71,10 @@ fn fed() -> Feed {
 }
 
 /// A leader that a worker says this to knows the truth as the worker summed it up, or refuses it.
-fn lead(summary: Summary, answer: &Difference, own: &[Item]) -> String {
+fn lead(summary: Summary, answer: &InventoryDiff, own: &[SyncItem]) -> String {
     let comparison = match compare(summary, own.iter().copied()) {
-        Compared::Known(items) => return format!("known, {}", items.len().min(2)),
-        Compared::Differs(comparison) => comparison,
+        SummaryMatch::Known(items) => return format!("known, {}", items.len().min(2)),
+        SummaryMatch::Differs(comparison) => comparison,
     };
     let sums = comparison.sums().len();
     assert!((1..=BUCKETS_MAX).contains(&sums), "{sums} buckets");

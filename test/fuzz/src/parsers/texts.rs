@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use prism_api::ROUTES;
 use prism_spec::{
-    BeamRow, Columns, Document, Last, MetricScanner, WireKind, last_object, parse_file,
+    BeamRow, Columns, Document, MetricScanner, TrailingObject, WireKind, last_object, parse_file,
     parse_sandbox_wire, parse_wire, parse_workload_request,
 };
 
@@ -218,7 +218,7 @@ pub(super) const METRICS: Parser = Parser {
             format!(
                 "{} {}",
                 "x".repeat(found.len().min(5)),
-                matches!(last_object(input), Last::Object(_))
+                matches!(last_object(input), TrailingObject::Object(_))
             )
         })
     },

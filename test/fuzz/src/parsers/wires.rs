@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::Membership;
-use prism_gossip::protocol::{Boot, Engine, Sealer, Setup, Timing, open};
-use prism_gossip::{GossipKey, KeyRing, Tags, Who};
+use prism_gossip::protocol::{BootNonce, Engine, Sealer, Setup, Timing, open};
+use prism_gossip::{GossipKey, KeyRing, MemberIdentity, Tags};
 use prism_pki::{ClusterId, JoinToken, Key, Peer, certificates_in, pins_in, requested};
-use prism_protocol::resume::{Difference, Holdings, Told};
+use prism_protocol::resume::{InventoryDiff, ReportedInventory, WorkerInventory};
 use prism_protocol::{
-    Hello, Holding, NodeRpc, Readings, Resume, TaskOutcome, ToControl, ToWorker, pair,
+    Hello, NodeRpc, Readings, Resume, TaskOutcome, TaskPhase, ToControl, ToWorker, pair,
 };
 use prism_transport::{SessionMessage, carry_control, carry_worker};
 use prism_types::{Id, InstanceId, JobId, NodeId, RunReport, TimeMs, named};
@@ -103,7 +103,7 @@ fn of_worker() -> Vec<Vec<u8>> {
         credits: 4,
     };
     let started = ToControl::Started(vec![(super::records::task(), TimeMs(5))]);
-    let told = Told::new([7; 16], Holdings::default());
+    let told = ReportedInventory::new([7; 16], WorkerInventory::default());
     let resume = ToControl::Resume(Box::new(Resume {
         hello: Hello {
             node: NodeId::new(1, 2),
@@ -117,10 +117,10 @@ fn of_worker() -> Vec<Vec<u8>> {
         },
         summary: told.summary(),
     }));
-    let held = ToControl::Held(Box::new(Difference {
+    let held = ToControl::Held(Box::new(InventoryDiff {
         buckets: vec![0, 3],
-        holdings: Holdings {
-            tasks: vec![(super::records::task(), Holding::Waiting)],
+        holdings: WorkerInventory {
+            tasks: vec![(super::records::task(), TaskPhase::Waiting)],
             instances: vec![(InstanceId::new(1, 2), None)],
             jobs: vec![(JobId::new(1, 2), 4)],
         },
@@ -358,7 +358,7 @@ fn engine(n: u8) -> Option<(SocketAddr, Engine)> {
     let address = SocketAddr::from(([10, 0, 0, n], 4200));
     let setup = Setup {
         cluster: CLUSTER,
-        who: Who {
+        who: MemberIdentity {
             id: NodeId::new(1, u128::from(n)),
             name: format!("s{n}").parse().ok()?,
             addresses: Vec::new(),
@@ -369,7 +369,7 @@ fn engine(n: u8) -> Option<(SocketAddr, Engine)> {
         address,
         tags: Tags::default(),
         ring: ring(),
-        boot: Boot([n; 16]),
+        boot: BootNonce([n; 16]),
         seed: u64::from(n),
         max_members: 16,
         timing: Timing::default(),
@@ -409,7 +409,7 @@ fn said_by_two() -> Vec<Vec<u8>> {
 /// A member that reads bodies which whoever has the key may have sealed; an input that begins with [`RAW`] is a datagram as it is.
 fn gossip() -> Feed {
     let (_, mut victim) = engine(3).expect("a member as any other");
-    let mut sealer = Sealer::new(CLUSTER, Boot([0xee; 16]), &ring());
+    let mut sealer = Sealer::new(CLUSTER, BootNonce([0xee; 16]), &ring());
     let mut now = Duration::ZERO;
     Box::new(move |input| {
         now += Duration::from_millis(1);

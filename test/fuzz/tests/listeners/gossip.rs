@@ -4,7 +4,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use prism_fuzz::{Dice, mutated};
-use prism_gossip::protocol::{Boot, MAX_BODY, Sealer};
+use prism_gossip::protocol::{BootNonce, MAX_BODY, Sealer};
 use prism_gossip::{GossipKey, KeyRing};
 use prism_types::Id;
 
@@ -20,7 +20,7 @@ const BURST: usize = 64;
 
 fn sealed(cluster: Id, n: u8, body: &[u8]) -> Vec<u8> {
     let ring = KeyRing::new(GossipKey::from_bytes([n; 32]));
-    Sealer::new(cluster, Boot([n; 16]), &ring).seal(&ring, body)
+    Sealer::new(cluster, BootNonce([n; 16]), &ring).seal(&ring, body)
 }
 
 /// One of each kind that an outsider can make.

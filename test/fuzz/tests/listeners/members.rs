@@ -7,7 +7,7 @@ use prism_cluster::Membership;
 use prism_fuzz::{Dice, mutated};
 use prism_pki::{ClusterId, JoinSecret, Key, Role, connect, connect_pinned, connect_unjudged};
 use prism_protocol::ToControl;
-use prism_protocol::resume::{Difference, Holdings, Told};
+use prism_protocol::resume::{InventoryDiff, ReportedInventory, WorkerInventory};
 use prism_transport::SessionMessage;
 use prism_types::{Id, NodeId, TokenId};
 use rustls::ClientConfig;
@@ -207,17 +207,17 @@ fn sessions(me: &Membership) -> Vec<Vec<u8>> {
             index,
             attempt: 1,
         };
-        (task, prism_protocol::Holding::Waiting)
+        (task, prism_protocol::TaskPhase::Waiting)
     });
-    let holdings = Holdings {
+    let holdings = WorkerInventory {
         tasks: tasks.collect(),
-        ..Holdings::default()
+        ..WorkerInventory::default()
     };
-    let summary = Told::new([7; 16], holdings.clone()).summary();
+    let summary = ReportedInventory::new([7; 16], holdings.clone()).summary();
     let said = [
         ToControl::Hello(Box::new(hello.clone())),
         ToControl::Resume(Box::new(prism_protocol::Resume { hello, summary })),
-        ToControl::Held(Box::new(Difference {
+        ToControl::Held(Box::new(InventoryDiff {
             buckets: vec![0],
             holdings,
         })),

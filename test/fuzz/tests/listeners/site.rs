@@ -5,7 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use prism_cluster::{Joining, Membership};
+use prism_cluster::{JoiningNode, Membership};
 use prism_e2e::{Place, Running, Server, until};
 use prism_pki::{JoinToken, Key};
 use prism_types::{Id, NodeId};
@@ -107,7 +107,7 @@ impl Site {
     /// A member that has joined.
     pub async fn member(&self, n: u128, role: &str) -> Membership {
         let token = self.join_token(role);
-        let who = Joining {
+        let who = JoiningNode {
             node: NodeId::new(1_800_000_000_000, n),
             name: format!("fz{n}").parse().expect("a name"),
             // Nobody answers there.

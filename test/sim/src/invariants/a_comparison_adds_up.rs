@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use prism_protocol::resume::{Item, Mismatch};
+use prism_protocol::resume::{Mismatch, SyncItem};
 
 use super::Held;
 
 /// A worker's answer was settled.
-pub fn settled(known: &Result<BTreeSet<Item>, Mismatch>) -> Held {
+pub fn settled(known: &Result<BTreeSet<SyncItem>, Mismatch>) -> Held {
     match known {
         Ok(_) => Ok(()),
         Err(why) => Err(format!("an honest answer is refused: {why}")),

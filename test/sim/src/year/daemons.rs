@@ -1,6 +1,6 @@
 //! Models the servers' automatic behaviour: discovery, leader election and reconciling the configuration with the state.
 
-use prism_state::quorum::{self, Replica, Step};
+use prism_state::quorum::{self, QuorumChange, Replica};
 use prism_state::{Command, ServerRecord};
 
 use super::{Bug, FORGET_AFTER, Power, Year};
@@ -157,23 +157,23 @@ impl Year {
         let Some(step) = quorum::next_step(&wanted, &self.replicas(leader), me) else {
             return Ok(());
         };
-        let (Step::Add(number, _)
-        | Step::Readdress(number, _)
-        | Step::Promote(number)
-        | Step::Remove(number)) = step;
+        let (QuorumChange::Add(number, _)
+        | QuorumChange::Readdress(number, _)
+        | QuorumChange::Promote(number)
+        | QuorumChange::Remove(number)) = step;
         let at = self.numbered(number).ok_or("a step is about no server")?;
         let before = self.configuration.remove(&at);
         let after = match step {
-            Step::Add(_, address) => Some(Replica {
+            QuorumChange::Add(_, address) => Some(Replica {
                 number,
                 address,
                 voter: false,
                 is_there: false,
                 is_caught_up: true,
             }),
-            Step::Readdress(_, address) => before.map(|r| Replica { address, ..r }),
-            Step::Promote(_) => before.map(|r| Replica { voter: true, ..r }),
-            Step::Remove(_) => None,
+            QuorumChange::Readdress(_, address) => before.map(|r| Replica { address, ..r }),
+            QuorumChange::Promote(_) => before.map(|r| Replica { voter: true, ..r }),
+            QuorumChange::Remove(_) => None,
         };
         self.configuration
             .extend(after.map(|replica| (at, replica)));

@@ -2,10 +2,10 @@
 
 use prism_types::{Fence, Outcome};
 
-use super::{Subject, keys, lead, put, read};
+use super::{TestedStore, keys, lead, put, read};
 use prism_store::{Batch, MAX_BATCH_BYTES, MAX_KEY_BYTES, Revision, StoreError};
 
-pub(super) async fn a_new_leadership_fences_the_older_one(store: Subject) {
+pub(super) async fn a_new_leadership_fences_the_older_one(store: TestedStore) {
     let first = lead(&store).await;
     put(&store, first, "a", "1").await;
     let second = lead(&store).await;
@@ -29,7 +29,7 @@ pub(super) async fn a_new_leadership_fences_the_older_one(store: Subject) {
     assert_eq!(store.status().fence, second);
 }
 
-pub(super) async fn a_fence_that_was_never_granted_is_refused(store: Subject) {
+pub(super) async fn a_fence_that_was_never_granted_is_refused(store: TestedStore) {
     let error = store.commit(Fence(0), Batch::new().put("a", "1")).await;
     assert!(
         matches!(error, Err(StoreError::Fenced { .. })),
@@ -45,7 +45,7 @@ pub(super) async fn a_fence_that_was_never_granted_is_refused(store: Subject) {
     assert_eq!(read(&store, "b", None).await, None);
 }
 
-pub(super) async fn a_leadership_hears_that_it_was_lost(store: Subject) {
+pub(super) async fn a_leadership_hears_that_it_was_lost(store: TestedStore) {
     let mut first = store.lead().await.expect("the store grants a leadership");
     let waiting = tokio::spawn(async move { first.lost().await });
     let mut second = store.lead().await.expect("the store grants another");
@@ -55,7 +55,7 @@ pub(super) async fn a_leadership_hears_that_it_was_lost(store: Subject) {
     assert!(lost.is_err(), "the latest leadership is not lost");
 }
 
-pub(super) async fn of_racing_leaders_only_the_last_one_writes(store: Subject) {
+pub(super) async fn of_racing_leaders_only_the_last_one_writes(store: TestedStore) {
     let mut leaders = Vec::new();
     for _ in 0..8 {
         let store = store.clone();
@@ -98,7 +98,7 @@ pub(super) async fn of_racing_leaders_only_the_last_one_writes(store: Subject) {
     );
 }
 
-pub(super) async fn oversized_batches_change_nothing(store: Subject) {
+pub(super) async fn oversized_batches_change_nothing(store: TestedStore) {
     let fence = lead(&store).await;
     let key = vec![b'k'; MAX_KEY_BYTES + 1];
     let error = store.commit(fence, Batch::new().put(key, "x")).await;

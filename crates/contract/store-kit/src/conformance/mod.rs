@@ -10,23 +10,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use prism_store::{Batch, BoxFuture, Item, KeyRange, Revision, Store, Window};
+use prism_store::{Batch, BoxFuture, HistoryLimits, Item, KeyRange, Revision, Store};
 
 /// The history window that the cases expect.
-pub const WINDOW: Window = Window {
+pub const WINDOW: HistoryLimits = HistoryLimits {
     revisions: 200,
     bytes: 1024 * 1024,
 };
 
 /// A store under test.
-pub type Subject = Arc<dyn Store>;
+pub type TestedStore = Arc<dyn Store>;
 
 /// A conformance test case.
 #[derive(Clone, Copy)]
 pub struct Case {
     /// Name of the property under test.
     pub name: &'static str,
-    run: fn(Subject) -> BoxFuture<'static, ()>,
+    run: fn(TestedStore) -> BoxFuture<'static, ()>,
 }
 
 impl Case {
@@ -34,7 +34,7 @@ impl Case {
     ///
     /// # Panics
     /// When the store breaks the contract.
-    pub async fn run(&self, store: Subject) {
+    pub async fn run(&self, store: TestedStore) {
         (self.run)(store).await;
     }
 }
@@ -84,14 +84,14 @@ pub const CASES: &[Case] = cases![
 pub async fn all<F, Fut>(mut fresh: F)
 where
     F: FnMut(&'static str) -> Fut,
-    Fut: Future<Output = Subject>,
+    Fut: Future<Output = TestedStore>,
 {
     for case in CASES {
         case.run(fresh(case.name).await).await;
     }
 }
 
-async fn lead(store: &Subject) -> prism_types::Fence {
+async fn lead(store: &TestedStore) -> prism_types::Fence {
     store
         .lead()
         .await
@@ -99,17 +99,17 @@ async fn lead(store: &Subject) -> prism_types::Fence {
         .fence
 }
 
-async fn put(store: &Subject, fence: prism_types::Fence, key: &str, value: &str) -> Revision {
+async fn put(store: &TestedStore, fence: prism_types::Fence, key: &str, value: &str) -> Revision {
     let batch = Batch::new().put(key, Bytes::copy_from_slice(value.as_bytes()));
     store.commit(fence, batch).await.expect("the batch commits")
 }
 
-async fn read(store: &Subject, key: &str, at: Option<Revision>) -> Option<String> {
+async fn read(store: &TestedStore, key: &str, at: Option<Revision>) -> Option<String> {
     let item = store.get(key.as_bytes(), at).await.expect("the key reads");
     item.map(|item| text(&item))
 }
 
-async fn keys(store: &Subject, prefix: &str, at: Option<Revision>) -> Vec<String> {
+async fn keys(store: &TestedStore, prefix: &str, at: Option<Revision>) -> Vec<String> {
     let page = store.range(KeyRange::prefix(prefix), at, 10_000).await;
     let page = page.expect("the range reads");
     page.items.iter().map(|item| item.key.to_string()).collect()

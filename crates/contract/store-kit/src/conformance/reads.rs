@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Subject, WINDOW, keys, lead, put, read, text};
+use super::{TestedStore, WINDOW, keys, lead, put, read, text};
 use prism_store::{Batch, KeyRange, Revision, StoreError};
 
-pub(super) async fn an_empty_store_answers(store: Subject) {
+pub(super) async fn an_empty_store_answers(store: TestedStore) {
     let status = store.status();
     assert_eq!(status.revision, Revision(0));
     assert_eq!(status.keys, 0);
@@ -24,7 +24,7 @@ pub(super) async fn an_empty_store_answers(store: Subject) {
     assert_eq!(ahead, Err(expected));
 }
 
-pub(super) async fn a_batch_is_one_revision(store: Subject) {
+pub(super) async fn a_batch_is_one_revision(store: TestedStore) {
     let fence = lead(&store).await;
     let batch = Batch::new().put("a", "1").put("b", "2").put("c", "3");
     let first = store.commit(fence, batch).await.expect("the batch commits");
@@ -45,7 +45,7 @@ pub(super) async fn a_batch_is_one_revision(store: Subject) {
     assert_eq!(empty, Ok(Revision(3)), "an empty batch is a commit too");
 }
 
-pub(super) async fn the_last_put_of_a_key_counts(store: Subject) {
+pub(super) async fn the_last_put_of_a_key_counts(store: TestedStore) {
     let fence = lead(&store).await;
     let batch = Batch::new()
         .delete("a")
@@ -62,7 +62,7 @@ pub(super) async fn the_last_put_of_a_key_counts(store: Subject) {
     );
 }
 
-pub(super) async fn a_range_is_ordered_and_paged(store: Subject) {
+pub(super) async fn a_range_is_ordered_and_paged(store: TestedStore) {
     let fence = lead(&store).await;
     let mut batch = Batch::new().put("m", "x").put("o", "x");
     for n in (0..100).rev() {
@@ -91,7 +91,7 @@ pub(super) async fn a_range_is_ordered_and_paged(store: Subject) {
     assert!(page.expect("an empty range reads").items.is_empty());
 }
 
-pub(super) async fn a_page_stays_at_its_revision(store: Subject) {
+pub(super) async fn a_page_stays_at_its_revision(store: TestedStore) {
     let fence = lead(&store).await;
     for n in 0..10 {
         put(&store, fence, &format!("k{n}"), "old").await;
@@ -111,7 +111,7 @@ pub(super) async fn a_page_stays_at_its_revision(store: Subject) {
     assert!(!rest.more);
 }
 
-pub(super) async fn old_revisions_show_what_was(store: Subject) {
+pub(super) async fn old_revisions_show_what_was(store: TestedStore) {
     let fence = lead(&store).await;
     put(&store, fence, "a", "1").await;
     put(&store, fence, "b", "2").await;
@@ -132,9 +132,9 @@ pub(super) async fn old_revisions_show_what_was(store: Subject) {
 }
 
 /// A small deterministic random number generator, which avoids a dependency.
-struct Dice(u64);
+struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -143,9 +143,9 @@ impl Dice {
     }
 }
 
-pub(super) async fn random_histories_read_back(store: Subject) {
+pub(super) async fn random_histories_read_back(store: TestedStore) {
     let fence = lead(&store).await;
-    let mut dice = Dice(0x5eed_cafe);
+    let mut dice = TestRng(0x5eed_cafe);
     let mut model: Vec<BTreeMap<String, String>> = vec![BTreeMap::new()];
     for n in 1..=300_u64 {
         let mut now = model[model.len() - 1].clone();
@@ -190,7 +190,7 @@ pub(super) async fn random_histories_read_back(store: Subject) {
     }
 }
 
-pub(super) async fn compacted_revisions_are_refused(store: Subject) {
+pub(super) async fn compacted_revisions_are_refused(store: TestedStore) {
     let fence = lead(&store).await;
     for n in 0..10 {
         put(&store, fence, "a", &n.to_string()).await;
@@ -228,7 +228,7 @@ pub(super) async fn compacted_revisions_are_refused(store: Subject) {
     );
 }
 
-pub(super) async fn the_window_moves_by_itself(store: Subject) {
+pub(super) async fn the_window_moves_by_itself(store: TestedStore) {
     let fence = lead(&store).await;
     let revisions = WINDOW.revisions as u64;
     for n in 0..revisions + 50 {
@@ -253,7 +253,7 @@ pub(super) async fn the_window_moves_by_itself(store: Subject) {
     assert_eq!(status.keys, 2);
 }
 
-pub(super) async fn concurrent_commits_take_one_revision_each(store: Subject) {
+pub(super) async fn concurrent_commits_take_one_revision_each(store: TestedStore) {
     let fence = lead(&store).await;
     let mut writers = Vec::new();
     for writer in 0..32 {
@@ -288,7 +288,7 @@ pub(super) async fn concurrent_commits_take_one_revision_each(store: Subject) {
     assert_eq!(store.status().keys, 64);
 }
 
-pub(super) async fn a_pinned_revision_stays_readable(store: Subject) {
+pub(super) async fn a_pinned_revision_stays_readable(store: TestedStore) {
     let fence = lead(&store).await;
     for key in ["a", "b", "c"] {
         put(&store, fence, key, "before").await;

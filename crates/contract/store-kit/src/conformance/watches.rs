@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Subject, WINDOW, lead, put};
+use super::{TestedStore, WINDOW, lead, put};
 use prism_store::{Batch, Commit, KeyRange, Revision, StoreError, Watch};
 
 async fn take(watch: &mut Watch, count: usize) -> Vec<Commit> {
@@ -17,7 +17,7 @@ fn revisions(commits: &[Commit]) -> Vec<u64> {
     commits.iter().map(|c| c.revision.0).collect()
 }
 
-pub(super) async fn a_watch_sees_every_commit_once_in_order(store: Subject) {
+pub(super) async fn a_watch_sees_every_commit_once_in_order(store: TestedStore) {
     let fence = lead(&store).await;
     let mut watch = store
         .watch("".into(), Revision(0))
@@ -36,7 +36,7 @@ pub(super) async fn a_watch_sees_every_commit_once_in_order(store: Subject) {
     }
 }
 
-pub(super) async fn a_watch_starts_in_the_past(store: Subject) {
+pub(super) async fn a_watch_starts_in_the_past(store: TestedStore) {
     let fence = lead(&store).await;
     put(&store, fence, "a", "1").await;
     put(&store, fence, "b", "2").await;
@@ -67,7 +67,7 @@ pub(super) async fn a_watch_starts_in_the_past(store: Subject) {
     assert_eq!(revisions(&take(&mut latest, 1).await), [4]);
 }
 
-pub(super) async fn a_watch_sees_only_its_prefix(store: Subject) {
+pub(super) async fn a_watch_sees_only_its_prefix(store: TestedStore) {
     let fence = lead(&store).await;
     let mut watch = store
         .watch("b/".into(), Revision(0))
@@ -100,7 +100,7 @@ pub(super) async fn a_watch_sees_only_its_prefix(store: Subject) {
     assert_eq!(commits[1].changes[0].value, None);
 }
 
-pub(super) async fn a_slow_watch_is_told(store: Subject) {
+pub(super) async fn a_slow_watch_is_told(store: TestedStore) {
     let fence = lead(&store).await;
     let mut watch = store
         .watch("".into(), Revision(0))
@@ -136,7 +136,7 @@ pub(super) async fn a_slow_watch_is_told(store: Subject) {
     assert_eq!(revisions(&take(&mut watch, 1).await), [page.revision.0 + 1]);
 }
 
-pub(super) async fn a_watch_from_the_future_is_refused(store: Subject) {
+pub(super) async fn a_watch_from_the_future_is_refused(store: TestedStore) {
     let fence = lead(&store).await;
     put(&store, fence, "a", "1").await;
     let watch = store.watch("".into(), Revision(2)).await;
@@ -147,7 +147,7 @@ pub(super) async fn a_watch_from_the_future_is_refused(store: Subject) {
     assert_eq!(watch.err(), Some(expected));
 }
 
-pub(super) async fn many_watches_of_busy_writers_agree(store: Subject) {
+pub(super) async fn many_watches_of_busy_writers_agree(store: TestedStore) {
     let fence = lead(&store).await;
     let mut readers = Vec::new();
     for _ in 0..6 {

@@ -2,7 +2,7 @@
 
 use super::{common, files};
 use crate::cursor::Cursor;
-use crate::draft::{Draft, FileDraft, ListedTask, MapDraft, Program, WorkDraft};
+use crate::draft::{FileDraft, ListedTask, MapDraft, Program, UnresolvedJob, WorkDraft};
 use crate::error::SpecError;
 use crate::job::JobSpec;
 use crate::limits;
@@ -48,11 +48,11 @@ const FIELDS: &[&str] = &[
     "repeat",
 ];
 
-pub(super) fn job(top: &Cursor<'_>) -> Result<Draft, SpecError> {
+pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     top.only("a table with a top-level job: key", FIELDS)?;
     let spec = common::base(top, "job")?;
     let program = files::program(top, false)?;
-    Ok(Draft {
+    Ok(UnresolvedJob {
         local: super::project::local(top)?,
         files: files::files(top)?,
         work: work(top, &program, spec.project.repeat)?,

@@ -4,7 +4,9 @@ use super::attachments::each;
 use super::volumes::place;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::{Attachments, Local, Outputs, Project, TASK_DIR, TreeSpec, is_digest, limits, paths};
+use crate::{
+    Attachments, LocalInputs, Outputs, Project, TASK_DIR, TreeSpec, is_digest, limits, paths,
+};
 
 pub(super) fn project(top: &Cursor<'_>, attached: &Attachments) -> Result<Project, SpecError> {
     let output = |c: &Cursor<'_>| output(c, attached);
@@ -118,17 +120,17 @@ fn tree(c: &Cursor<'_>) -> Result<TreeSpec, SpecError> {
     })
 }
 
-pub(super) fn local(top: &Cursor<'_>) -> Result<Local, SpecError> {
+pub(super) fn local(top: &Cursor<'_>) -> Result<LocalInputs, SpecError> {
     let folder = |c: &Cursor<'_>| {
         match c.request {
         true => Err(c.error("the server cannot read directories on your machine: upload their files to /contents and list them in `trees`")),
         false => Ok(c.scalar("a directory", limits::PATH_MAX)?.to_owned()),
     }
     };
-    Ok(Local {
+    Ok(LocalInputs {
         project: top.get("project").map(|c| folder(&c)).transpose()?,
         python: top.get("python").map(|c| folder(&c)).transpose()?,
         environments: each(top, "environments", folder)?,
-        ..Local::default()
+        ..LocalInputs::default()
     })
 }

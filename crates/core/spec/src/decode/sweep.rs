@@ -4,7 +4,7 @@ use prism_types::Millis;
 
 use super::{common, files, search, volumes};
 use crate::cursor::Cursor;
-use crate::draft::{Draft, Program, SweepDraft, WorkDraft};
+use crate::draft::{Program, SweepDraft, UnresolvedJob, WorkDraft};
 use crate::error::{SpecError, quoted};
 use crate::job::JobSpec;
 use crate::limits;
@@ -56,7 +56,7 @@ const FIELDS: &[&str] = &[
     "labels",
 ];
 
-pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
+pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     top.only("a table with a top-level sweep: key", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
     let (space, search) = search::search(top)?;
@@ -116,7 +116,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<Draft, SpecError> {
             draft.runners.len()
         )));
     }
-    Ok(Draft {
+    Ok(UnresolvedJob {
         local: super::project::local(top)?,
         spec,
         files: files::files(top)?,

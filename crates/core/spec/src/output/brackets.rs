@@ -4,7 +4,7 @@
 const LONG: usize = 4_096;
 
 /// What the last bracket of a text belongs to.
-pub(super) enum Opening {
+pub(super) enum OpeningBracket {
     /// That at this place.
     At(usize),
     /// One before the text.
@@ -12,7 +12,7 @@ pub(super) enum Opening {
 }
 
 /// None if that is no JSON, or takes more than the bytes that are `left` to go over.
-pub(super) fn opening(text: &[u8], left: &mut usize) -> Option<Opening> {
+pub(super) fn opening(text: &[u8], left: &mut usize) -> Option<OpeningBracket> {
     text.last().filter(|last| b"]}".contains(last))?;
     let (mut depth, mut in_string) = (0_usize, false);
     for (at, byte) in text.iter().enumerate().rev() {
@@ -25,11 +25,11 @@ pub(super) fn opening(text: &[u8], left: &mut usize) -> Option<Opening> {
             b'\n' if in_string => return None,
             _ if in_string => {}
             b']' | b'}' => depth += 1,
-            b'[' | b'{' if depth == 1 => return Some(Opening::At(at)),
+            b'[' | b'{' if depth == 1 => return Some(OpeningBracket::At(at)),
             b'[' | b'{' => depth -= 1,
             _ if b" \t\r\n,:0123456789+-.E true false null NaN Infinity".contains(byte) => {}
             _ => return None,
         }
     }
-    (text.len() > LONG).then_some(Opening::Before)
+    (text.len() > LONG).then_some(OpeningBracket::Before)
 }

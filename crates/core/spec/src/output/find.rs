@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::brackets::{Opening, opening};
+use super::brackets::{OpeningBracket, opening};
 use super::object::{self, Object};
 use crate::values::{get, lifted, values};
 
@@ -16,7 +16,7 @@ const BEHIND_TEXT: &str =
 
 /// What an output ends with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Last {
+pub enum TrailingObject {
     /// An object.
     Object(Object),
     /// Something that looks like one: what of it cannot be read.
@@ -27,12 +27,12 @@ pub enum Last {
 
 /// The last object; one that is written as JSON comes before those that only Python reads, unless the last of those has all its fields:
 /// that is the same line, printed again with `None` or `True` in it.
-pub fn last_object(output: &[u8]) -> Last {
+pub fn last_object(output: &[u8]) -> TrailingObject {
     last_object_for(output, None)
 }
 
 /// The same for a beam: no JSON comes before a later object of Python's that has the metric.
-pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
+pub fn last_object_for(output: &[u8], metric: Option<&str>) -> TrailingObject {
     let has_metric = |found: &Object| {
         metric.is_some_and(|name| get(&values(&lifted(found.text.clone(), name)), name).is_some())
     };
@@ -50,7 +50,7 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
             )),
             _ => None,
         };
-        Last::Object(Object {
+        TrailingObject::Object(Object {
             passed_over,
             ..found
         })
@@ -77,9 +77,11 @@ pub fn last_object_for(output: &[u8], metric: Option<&str>) -> Last {
     }
     match (python, broken) {
         (Some(found), _) => taken(found, very_last),
-        (None, Some(line)) => Last::Broken(line),
-        (None, None) if ends_unclosed(output) => Last::Broken("it is incomplete".to_owned()),
-        (None, None) => Last::None,
+        (None, Some(line)) => TrailingObject::Broken(line),
+        (None, None) if ends_unclosed(output) => {
+            TrailingObject::Broken("it is incomplete".to_owned())
+        }
+        (None, None) => TrailingObject::None,
     }
 }
 
@@ -101,7 +103,7 @@ pub fn object_beside_text(output: &[u8]) -> Option<String> {
     }
     let end = line.rfind('}')?;
     let start = match opening(&line.as_bytes()[..=end], &mut line.len()) {
-        Some(Opening::At(start)) => start,
+        Some(OpeningBracket::At(start)) => start,
         _ => line.find('{')?,
     };
     let object = line.get(start..=end)?;
@@ -109,7 +111,7 @@ pub fn object_beside_text(output: &[u8]) -> Option<String> {
         object.len() < line.len() && object.contains(':') && object::read(object).is_ok();
     let is_own = matches!(
         last_object(line.as_bytes()),
-        Last::Object(_) | Last::Broken(_)
+        TrailingObject::Object(_) | TrailingObject::Broken(_)
     );
     (is_beside && !is_own).then(|| line.chars().take(SHOWN).collect())
 }
@@ -168,8 +170,8 @@ impl<'a> Objects<'a> {
     fn json_over_lines(&mut self, from: usize, end: usize) -> Option<Result<Object, String>> {
         let text = &self.output[..from + self.output[from..end].trim_ascii_end().len()];
         let start = match opening(text, &mut self.left)? {
-            Opening::At(start) => Some(start).filter(|start| *start < from)?,
-            Opening::Before => {
+            OpeningBracket::At(start) => Some(start).filter(|start| *start < from)?,
+            OpeningBracket::Before => {
                 self.is_whole = false;
                 return None;
             }
@@ -411,7 +413,7 @@ mod tests {
 
     #[track_caller]
     fn is(output: &str, json: &str) {
-        let Last::Object(found) = last_object(output.as_bytes()) else {
+        let TrailingObject::Object(found) = last_object(output.as_bytes()) else {
             panic!("{output}");
         };
         assert_eq!(found.text, json, "{output}");
@@ -450,15 +452,18 @@ mod tests {
     #[test]
     fn an_item_of_a_list_is_no_result() {
         for folded in ["[{'x': 1},\n {'x': 2}]\n", "[{'x': 1,\n  'y': 2}]\n"] {
-            assert_eq!(last_object(folded.as_bytes()), Last::Broken(A_LIST.into()));
+            assert_eq!(
+                last_object(folded.as_bytes()),
+                TrailingObject::Broken(A_LIST.into())
+            );
         }
         assert_eq!(
             last_object(b"[{\"x\": 1}, {\"x\": 2}]\n"),
-            Last::Broken(A_LIST.into())
+            TrailingObject::Broken(A_LIST.into())
         );
         let list = "[\n  {\n    \"x\": 1\n  },\n  {\n    \"x\": 2\n  }\n]\n";
         assert!(
-            matches!(last_object(list.as_bytes()), Last::Broken(why) if why.contains("a list"))
+            matches!(last_object(list.as_bytes()), TrailingObject::Broken(why) if why.contains("a list"))
         );
         is(&format!("10%\r100%{{\"a\": 1}}\n{list}"), "{\"a\":1}");
     }
@@ -478,7 +483,7 @@ mod tests {
         let labelled = "Result: {\n  \"folds\": [\n    {\n      \"acc\": 2\n    }\n  ]\n}\n";
         assert_eq!(
             last_object(labelled.as_bytes()),
-            Last::Broken(BEHIND_TEXT.into())
+            TrailingObject::Broken(BEHIND_TEXT.into())
         );
         is(&format!("{{\"a\": 1}}\n{labelled}"), "{\"a\":1}");
     }
@@ -494,7 +499,7 @@ mod tests {
         }
         assert_eq!(
             last_object(b"[\n{\"a\":1},\n{\"a\":2}\n]\n"),
-            Last::Broken(A_LIST.into())
+            TrailingObject::Broken(A_LIST.into())
         );
     }
 
@@ -504,7 +509,10 @@ mod tests {
         let output = format!("{{\n  \"r\": [\n{}\n  ]\n}}\n", [row; 300].join(",\n"));
         for cut in 1..80 {
             let found = last_object(&output.as_bytes()[cut..]);
-            assert!(!matches!(found, Last::Object(o) if o.is_whole), "{cut}");
+            assert!(
+                !matches!(found, TrailingObject::Object(o) if o.is_whole),
+                "{cut}"
+            );
         }
     }
 
@@ -524,7 +532,7 @@ mod tests {
         assert!(object_beside_text(br#"it is \boxed{4}{"score": 1}"#).is_some());
         assert_eq!(
             last_object(br#"{"a":1,"t":"cu"#),
-            Last::Broken("it is incomplete".into())
+            TrailingObject::Broken("it is incomplete".into())
         );
     }
 
@@ -532,7 +540,7 @@ mod tests {
     fn a_part_of_one_is_known_as_such() {
         let end = "    {\n      \"epoch\": 1\n    }\n  ]\n}\n";
         let whole = |output: &str| match last_object(output.as_bytes()) {
-            Last::Object(found) => found.is_whole,
+            TrailingObject::Object(found) => found.is_whole,
             other => panic!("{other:?}"),
         };
         assert!(!whole(end));
@@ -549,7 +557,7 @@ mod tests {
     fn a_later_dict_with_the_metric_comes_before_json() {
         let output = b"{\"acc\": 0.7, \"epoch\": 3}\n{'acc': 0.9, 'best': 2}\n";
         let text = |metric| match last_object_for(output, Some(metric)) {
-            Last::Object(found) => found.text,
+            TrailingObject::Object(found) => found.text,
             other => panic!("{other:?}"),
         };
         assert_eq!(text("acc"), r#"{"acc":0.9,"best":2}"#);
@@ -563,7 +571,8 @@ mod tests {
             r#"{"n": 2 , "ok": TRUE }"#,
         ] {
             let found = last_object(format!("{{\"n\": 1}}\n{end}\n").as_bytes());
-            let is_it = matches!(&found, Last::Object(o) if o.text == r#"{"n":2,"ok":true}"#);
+            let is_it =
+                matches!(&found, TrailingObject::Object(o) if o.text == r#"{"n":2,"ok":true}"#);
             assert!(is_it, "{end}: {found:?}");
         }
     }
@@ -579,7 +588,7 @@ mod tests {
             let output = format!("{{\"loss\": 0.1}}\n{end}\n");
             let found = last_object_for(output.as_bytes(), Some("loss"));
             assert!(
-                matches!(&found, Last::Object(o) if o.text == format!("{{\"loss\":{value}}}")),
+                matches!(&found, TrailingObject::Object(o) if o.text == format!("{{\"loss\":{value}}}")),
                 "{end}: {found:?}"
             );
         }
@@ -588,7 +597,7 @@ mod tests {
     #[test]
     fn later_text_with_braces_takes_no_field_from_a_beam() {
         let found = last_object_for(b"{\"acc\": 1, \"f1\": 2}\nconfig: {a: 1}\n", Some("acc"));
-        assert!(matches!(found, Last::Object(o) if o.text == r#"{"acc":1,"f1":2}"#));
+        assert!(matches!(found, TrailingObject::Object(o) if o.text == r#"{"acc":1,"f1":2}"#));
     }
 
     #[test]
@@ -605,15 +614,15 @@ mod tests {
     fn what_looks_like_one_is_told() {
         assert_eq!(
             last_object(b"{acc: 0.9}\n"),
-            Last::Broken("invalid syntax at: acc: 0.9}".into())
+            TrailingObject::Broken("invalid syntax at: acc: 0.9}".into())
         );
-        assert_eq!(last_object(b"nothing\n}\n"), Last::None);
-        assert_eq!(last_object(b""), Last::None);
+        assert_eq!(last_object(b"nothing\n}\n"), TrailingObject::None);
+        assert_eq!(last_object(b""), TrailingObject::None);
     }
 
     #[test]
     fn code_with_many_braces_takes_no_longer_than_it_is_long() {
         let code = "  if (x) { y(); }\n}\n".repeat(100_000);
-        assert_eq!(last_object(code.as_bytes()), Last::None);
+        assert_eq!(last_object(code.as_bytes()), TrailingObject::None);
     }
 }

@@ -9,7 +9,9 @@ mod object;
 use serde_json::Value;
 
 pub use beside::{last_beside_text, last_in_words};
-pub use find::{Last, last_object, last_object_for, last_with, object_beside_text, with_metric};
+pub use find::{
+    TrailingObject, last_object, last_object_for, last_with, object_beside_text, with_metric,
+};
 pub use metrics::{MetricPoint, MetricScanner, with_last_measured};
 pub use object::Object;
 

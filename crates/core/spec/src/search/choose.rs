@@ -14,7 +14,7 @@ use crate::values::object;
 
 /// A point that a search has chosen.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Chosen {
+pub struct ChosenPoint {
     /// A JSON object.
     pub point: Arc<str>,
     /// The task from whose checkpoint it goes on.
@@ -25,17 +25,20 @@ pub struct Chosen {
 
 /// A search with its history.
 #[derive(Debug)]
-pub struct Chooser<'a> {
+pub struct PointChooser<'a> {
     work: &'a SweepWork,
     pub(super) plan: &'a Plan,
     pub(super) space: &'a Space,
     /// By number of the point.
-    pub(super) history: BTreeMap<u32, Chosen>,
+    pub(super) history: BTreeMap<u32, ChosenPoint>,
 }
 
-impl<'a> Chooser<'a> {
+impl<'a> PointChooser<'a> {
     /// That of a sweep with what was chosen for its tasks; `None` if it does not learn.
-    pub fn new(work: &'a SweepWork, history: impl Iterator<Item = (u32, Chosen)>) -> Option<Self> {
+    pub fn new(
+        work: &'a SweepWork,
+        history: impl Iterator<Item = (u32, ChosenPoint)>,
+    ) -> Option<Self> {
         let plan = work.plan().filter(|plan| plan.method.learns())?;
         let history = history.filter_map(|(task, chosen)| Some((work.beam(task)?.0, chosen)));
         Some(Self {
@@ -47,7 +50,7 @@ impl<'a> Chooser<'a> {
     }
 
     /// Chooses for a task; `None` if it is no beam. Later choices know of this one.
-    pub fn choose(&mut self, task: u32) -> Option<Chosen> {
+    pub fn choose(&mut self, task: u32) -> Option<ChosenPoint> {
         let (number, _) = self.work.beam(task)?;
         // Another stream than that of the random point of this number.
         let mut random = Random::new(!self.plan.seed, number.into());
@@ -57,7 +60,7 @@ impl<'a> Chooser<'a> {
             Method::Population(population) => population.choose(self, number, &mut random),
             Method::Grid | Method::Random(_) => return None,
         };
-        let chosen = Chosen {
+        let chosen = ChosenPoint {
             point: object(&point).into(),
             parent: parent.map(|number| self.work.task_of(number)),
             value: None,
@@ -67,7 +70,7 @@ impl<'a> Chooser<'a> {
     }
 
     /// Those of some points that have a value, the best first.
-    pub(super) fn ranked(&self, numbers: Range<u32>) -> Vec<(u32, &Chosen)> {
+    pub(super) fn ranked(&self, numbers: Range<u32>) -> Vec<(u32, &ChosenPoint)> {
         let direction = self.work.objective.as_ref().map(|o| o.direction);
         let sign = if direction == Some(Direction::Minimize) {
             1.0
@@ -79,7 +82,7 @@ impl<'a> Chooser<'a> {
             .range(numbers)
             .filter(|(_, c)| c.value.is_some());
         let mut ranked: Vec<_> = valued.map(|(number, chosen)| (*number, chosen)).collect();
-        let loss = |chosen: &Chosen| chosen.value.unwrap_or_default() * sign;
+        let loss = |chosen: &ChosenPoint| chosen.value.unwrap_or_default() * sign;
         ranked.sort_by(|a, b| loss(a.1).total_cmp(&loss(b.1)));
         ranked
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::listing::{Listing, of_reals};
+use super::listing::{PointList, of_reals};
 use super::{Condition, ExtendError, Method, Plan, SpecChange};
 use crate::job::{JobSpec, Work};
 use crate::sweep::{Dimension, Search, SweepWork};
@@ -10,7 +10,7 @@ use crate::values::{get, identity, identity_with, values};
 
 /// What becomes of points that a sweep has and the file that extends it has not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum ExtendPolicy {
     /// They stay.
     Others,
     /// The file must have all of the one before it. Those that were added on request stay.
@@ -67,7 +67,7 @@ impl JobSpec {
     ///
     /// # Errors
     /// Why the results that it has are none of that file.
-    pub fn extended(&self, file: &Self, keep: Keep) -> Result<Self, ExtendError> {
+    pub fn extended(&self, file: &Self, keep: ExtendPolicy) -> Result<Self, ExtendError> {
         let (old, new) = self.sweep().zip(file.sweep()).ok_or(NO_SWEEP)?;
         self.same_work(file)?;
         let mut plan = plan_of(new);
@@ -79,7 +79,7 @@ impl JobSpec {
             }
         } else {
             let (mut listing, theirs) = (listed(old, new)?, listed(new, new)?);
-            if keep == Keep::OnlyItsOwn
+            if keep == ExtendPolicy::OnlyItsOwn
                 && let Some(point) = of_its_file(old)?.iter().find(|point| !theirs.has(point))
             {
                 let message = format!(
@@ -274,8 +274,8 @@ fn plan_of(work: &SweepWork) -> Plan {
 }
 
 /// The points of a sweep, to be compared with those of `file`.
-fn listed(work: &SweepWork, file: &SweepWork) -> Result<Listing, String> {
-    let mut listing = Listing::beside(&file.space);
+fn listed(work: &SweepWork, file: &SweepWork) -> Result<PointList, String> {
+    let mut listing = PointList::beside(&file.space);
     for point in (0..work.point_count()).filter_map(|index| work.point_text(index)) {
         listing.push(point)?;
     }
@@ -308,11 +308,11 @@ fn is_same_method(was: &Plan, is: &Plan) -> bool {
 }
 
 /// Whether two files have one method with the same settings, and the same first points.
-fn same_search(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
+fn same_search(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(), String> {
     let (was, is) = (plan_of(old), plan_of(new));
     let same = is_same_method(&was, &is);
     let (listed, lists) = (given(&was), given(&is));
-    let has_list = listed.iter().all(|point| lists.contains(point)) || keep == Keep::Others;
+    let has_list = listed.iter().all(|point| lists.contains(point)) || keep == ExtendPolicy::Others;
     let fixed = match (&was.method, &is.method) {
         (Method::Hyperband(_), Method::Hyperband(_)) => {
             "Hyperband `resource`, `min`, `max` or `factor`, but only `passes` can be increased"
@@ -337,7 +337,7 @@ fn same_search(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), Strin
 }
 
 /// Whether a search that learns is the same one, only longer.
-fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
+fn goes_on(old: &SweepWork, new: &SweepWork, keep: ExtendPolicy) -> Result<(), String> {
     same_search(old, new, keep)?;
     let (was, is) = (plan_of(old), plan_of(new));
     if is.point_count() < was.point_count() - was.added {
@@ -387,7 +387,7 @@ fn goes_on(old: &SweepWork, new: &SweepWork, keep: Keep) -> Result<(), String> {
         .find(|one| !has(one))
         .or_else(|| new.space.iter().find(|one| !fits(one)));
     let why = match other {
-        _ if keep == Keep::Others => return Ok(()),
+        _ if keep == ExtendPolicy::Others => return Ok(()),
         Some((name, _)) => {
             format!("the file's space excludes earlier points because {name} changed")
         }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::Chooser;
+use super::PointChooser;
 use crate::values::{Values, values};
 
 /// Its settings.
@@ -88,7 +88,7 @@ impl Hyperband {
     }
 
     /// The point of a beam, and the beam that it goes on from.
-    pub(super) fn choose(&self, c: &Chooser<'_>, number: u32) -> (Values, Option<u32>) {
+    pub(super) fn choose(&self, c: &PointChooser<'_>, number: u32) -> (Values, Option<u32>) {
         let (rungs, within) = (self.rungs(), number % self.pass());
         let begin = number - within;
         let rung = rungs.iter().find(|r| r.beams.contains(&within));

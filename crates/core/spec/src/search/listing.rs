@@ -12,7 +12,7 @@ const PATIENCE: u32 = 20_000;
 
 /// Points in their order, within the limits.
 #[derive(Default)]
-pub(super) struct Listing {
+pub(super) struct PointList {
     pub points: Vec<String>,
     /// How often each is there.
     known: BTreeMap<String, u32>,
@@ -27,7 +27,7 @@ pub(super) fn of_reals(space: &Space) -> Vec<String> {
     reals.map(|(name, _)| name.clone()).collect()
 }
 
-impl Listing {
+impl PointList {
     /// An empty one, for points that are compared with those of this space.
     pub fn beside(space: &Space) -> Self {
         Self {
@@ -94,7 +94,7 @@ impl Plan {
                 "{beams} beams; an adaptive search can have at most {LEARNED_MAX}"
             ));
         }
-        let mut listing = Listing::default();
+        let mut listing = PointList::default();
         match self.method {
             Method::Grid if self.given.is_empty() => self.grid(space, &Vec::new(), &mut listing)?,
             Method::Grid => {
@@ -115,7 +115,7 @@ impl Plan {
     }
 
     /// Every way to complete a point, the last parameter changing fastest.
-    fn grid(&self, space: &Space, given: &Values, listing: &mut Listing) -> Result<(), String> {
+    fn grid(&self, space: &Space, given: &Values, listing: &mut PointList) -> Result<(), String> {
         let mut places = vec![0; space.len()];
         loop {
             let mut next = None;
@@ -137,7 +137,7 @@ impl Plan {
         &self,
         space: &Space,
         points: u32,
-        listing: &mut Listing,
+        listing: &mut PointList,
     ) -> Result<(), String> {
         let (mut index, mut misses) = (0, 0);
         // Those that are there are drawn again first.

@@ -11,9 +11,9 @@ mod population;
 mod tpe;
 mod withdrawn;
 
-pub use choose::{Chooser, Chosen};
+pub use choose::{ChosenPoint, PointChooser};
 pub use conditions::Condition;
-pub use extend::Keep;
+pub use extend::ExtendPolicy;
 pub use extend_error::{ExtendError, SpecChange};
 pub use hyperband::Hyperband;
 pub use population::Population;

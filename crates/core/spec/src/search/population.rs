@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Chooser;
+use super::PointChooser;
 use crate::random::Random;
 use crate::sweep::Dimension;
 use crate::values::{Values, get, values};
@@ -32,7 +32,7 @@ impl Population {
     /// The point of a beam, and the beam that it goes on from.
     pub(super) fn choose(
         &self,
-        c: &Chooser<'_>,
+        c: &PointChooser<'_>,
         number: u32,
         random: &mut Random,
     ) -> (Values, Option<u32>) {
@@ -77,7 +77,7 @@ impl Population {
         (point, parent)
     }
 
-    fn mutated(&self, c: &Chooser<'_>, parent: &Values, random: &mut Random) -> Values {
+    fn mutated(&self, c: &PointChooser<'_>, parent: &Values, random: &mut Random) -> Values {
         c.plan.complete(c.space, Vec::new(), |n, dimension| {
             let name = &c.space[n].0;
             match get(parent, name) {
@@ -90,7 +90,7 @@ impl Population {
 
 /// A point with the nearest values that the space has. What the file lists stays, and so does what a checkpoint depends on, unless the
 /// file fixes it.
-fn fitted(c: &Chooser<'_>, point: &Values, mutate: &[String], random: &mut Random) -> Values {
+fn fitted(c: &PointChooser<'_>, point: &Values, mutate: &[String], random: &mut Random) -> Values {
     c.plan.complete(c.space, Vec::new(), |n, dimension| {
         let name = &c.space[n].0;
         let value = get(point, name);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Chooser;
+use super::PointChooser;
 use crate::limits::LEARNED_MAX;
 use crate::random::{Random, exp, ln};
 use crate::sweep::Dimension;
@@ -19,9 +19,9 @@ const GOOD: (usize, usize) = (7, 25);
 const OTHERS_MAX: usize = 300;
 
 /// A point with each parameter from 0 to 1; `None` where it is not searched.
-type Units = Vec<Option<f64>>;
+type UnitPoint = Vec<Option<f64>>;
 
-pub(super) fn choose(c: &Chooser<'_>, number: u32, random: &mut Random) -> Values {
+pub(super) fn choose(c: &PointChooser<'_>, number: u32, random: &mut Random) -> Values {
     // After an extension the file may have its parameters in another order.
     let key = |point: &str| {
         if c.plan.revision > 0 {
@@ -36,7 +36,7 @@ pub(super) fn choose(c: &Chooser<'_>, number: u32, random: &mut Random) -> Value
         .map(|chosen| key(&chosen.point))
         .collect();
     // The file may list a point with its parameters in another order.
-    let given: Vec<Units> = c
+    let given: Vec<UnitPoint> = c
         .plan
         .given
         .iter()
@@ -56,7 +56,7 @@ pub(super) fn choose(c: &Chooser<'_>, number: u32, random: &mut Random) -> Value
 }
 
 /// Points that promise much, the most first.
-fn candidates(c: &Chooser<'_>, random: &mut Random) -> Vec<Values> {
+fn candidates(c: &PointChooser<'_>, random: &mut Random) -> Vec<Values> {
     let mut best = c.ranked(0..u32::MAX);
     let known = best.len();
     if known < STARTUP {
@@ -69,8 +69,8 @@ fn candidates(c: &Chooser<'_>, random: &mut Random) -> Vec<Values> {
     let others = others
         .take(OTHERS_MAX)
         .map(|(_, other)| units(c, &values(&other.point)));
-    let others: Vec<Units> = others.collect();
-    let good: Vec<Units> = best
+    let others: Vec<UnitPoint> = others.collect();
+    let good: Vec<UnitPoint> = best
         .iter()
         .map(|(_, one)| units(c, &values(&one.point)))
         .collect();
@@ -92,7 +92,7 @@ fn candidates(c: &Chooser<'_>, random: &mut Random) -> Vec<Values> {
     all.into_iter().map(|(_, point)| point).collect()
 }
 
-fn units(c: &Chooser<'_>, point: &Values) -> Units {
+fn units(c: &PointChooser<'_>, point: &Values) -> UnitPoint {
     let unit = |(name, dimension): &(String, Dimension)| {
         let value = get(point, name).filter(|_| c.plan.unmet(name, point).is_none());
         dimension.unit_of(value?)
@@ -101,8 +101,8 @@ fn units(c: &Chooser<'_>, point: &Values) -> Units {
 }
 
 /// Of a mixture of one kernel around each point and of an even spread, but for a constant.
-fn log_density(kernels: &[Kernel], points: &[Units], at: &Units) -> f64 {
-    let around = |point: &Units| {
+fn log_density(kernels: &[Kernel], points: &[UnitPoint], at: &UnitPoint) -> f64 {
+    let around = |point: &UnitPoint| {
         let each = kernels.iter().zip(point.iter().zip(at));
         each.filter_map(|(kernel, (a, b))| Some(kernel.log_density((*a)? - (*b)?)))
             .sum::<f64>()

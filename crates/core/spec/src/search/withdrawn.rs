@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Chosen;
+use super::ChosenPoint;
 use crate::sweep::SweepWork;
 use crate::values::values;
 
@@ -11,7 +11,7 @@ impl SweepWork {
     /// The beams whose point has no value in a longer run that `is_over`, of all that were `chosen`.
     pub fn withdrawn(
         &self,
-        chosen: &BTreeMap<u32, &Chosen>,
+        chosen: &BTreeMap<u32, &ChosenPoint>,
         is_over: impl Fn(u32) -> bool,
     ) -> BTreeSet<u32> {
         let Some(length) = self.plan().and_then(|plan| plan.method.own_parameter()) else {

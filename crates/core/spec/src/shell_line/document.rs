@@ -2,7 +2,7 @@
 
 /// A text for a program.
 #[derive(Debug, Default)]
-pub(super) struct Document {
+pub(super) struct HereDocument {
     word: String,
     /// `<<-`: tabs before its lines do not count.
     tabs: bool,
@@ -17,7 +17,7 @@ pub(super) struct Document {
 }
 
 /// What a character is to the word after `<<`.
-pub(super) enum Read {
+pub(super) enum DelimiterChar {
     Part,
     /// A backslash: the next character is part of the word, whatever it is.
     Escape,
@@ -27,7 +27,7 @@ pub(super) enum Read {
     End,
 }
 
-impl Document {
+impl HereDocument {
     pub fn new(depth: usize) -> Self {
         Self {
             depth,
@@ -35,11 +35,11 @@ impl Document {
         }
     }
 
-    pub fn read(&mut self, c: char, before: char) -> Read {
+    pub fn read(&mut self, c: char, before: char) -> DelimiterChar {
         match (self.quote, c) {
             (Some(quote), c) if c == quote => self.quote = None,
             (Some(_), c) => self.word.push(c),
-            (None, '<') if !self.begun && before == '<' => return Read::NoText,
+            (None, '<') if !self.begun && before == '<' => return DelimiterChar::NoText,
             (None, '-') if !self.begun && before == '<' => self.tabs = true,
             (None, ' ' | '\t') if !self.begun => {}
             (None, '\'' | '"') => {
@@ -47,17 +47,17 @@ impl Document {
             }
             (None, '\\') => {
                 self.quoted = true;
-                return Read::Escape;
+                return DelimiterChar::Escape;
             }
             (None, c) if c.is_whitespace() || ";&|<>()`".contains(c) => {
                 return match self.begun {
-                    true => Read::End,
-                    false => Read::NoText,
+                    true => DelimiterChar::End,
+                    false => DelimiterChar::NoText,
                 };
             }
             (None, c) => self.add(c),
         }
-        Read::Part
+        DelimiterChar::Part
     }
 
     pub fn add(&mut self, c: char) {

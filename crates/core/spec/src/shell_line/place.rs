@@ -1,13 +1,13 @@
 //! Tracks the shell's parsing context to decide how to quote a value.
 
-use super::document::{Document, Read};
-use super::inner::{At, Inner};
-use super::role::Role;
+use super::document::{DelimiterChar, HereDocument};
+use super::inner::{NestedShell, OuterPosition};
+use super::role::WordRole;
 use super::{one_word, quoted, words};
 
 /// What follows is read as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum In {
+pub(super) enum ShellContext {
     /// Words, within so many open parentheses.
     Words(u32),
     /// `((…))`, within so many more: `<<` is a number's there.
@@ -32,38 +32,38 @@ pub(super) enum In {
 
 /// What is written so far, and where in the shell's syntax it has come to.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ShellWriter {
     out: String,
-    inside: Vec<In>,
+    inside: Vec<ShellContext>,
     /// Documents that begin after this line, and those that have begun: the last one is the current one.
-    announced: Vec<Document>,
-    documents: Vec<Document>,
+    announced: Vec<HereDocument>,
+    documents: Vec<HereDocument>,
     /// The character before, and whether a backslash takes the next one's meaning.
     before: char,
     escapes: bool,
     /// Where the last value ends.
     value_end: usize,
-    /// One for each [`In::Words`] of `inside`.
-    roles: Vec<Role>,
+    /// One for each [`ShellContext::Words`] of `inside`.
+    roles: Vec<WordRole>,
     /// The word that is being written, if it is a line for another shell, and in how many such words this line is.
-    inner: Option<Box<Inner>>,
+    inner: Option<Box<NestedShell>>,
     shells: u8,
 }
 
-impl Place {
+impl ShellWriter {
     /// A line that is within so many others.
     pub fn within(shells: u8) -> Self {
         Self {
             inner: None,
             shells,
             out: String::new(),
-            inside: vec![In::Words(0)],
+            inside: vec![ShellContext::Words(0)],
             announced: Vec::new(),
             documents: Vec::new(),
             before: ' ',
             escapes: false,
             value_end: 0,
-            roles: vec![Role::default()],
+            roles: vec![WordRole::default()],
         }
     }
 
@@ -71,10 +71,11 @@ impl Place {
     pub fn text(&mut self, text: &str) {
         for c in text.chars() {
             let at = self.at();
-            let is_quote = matches!((at.now, c), (In::Words(_), '"' | '\'')) && !at.is_escaped;
-            let begins_line = |role: &Role| role.begins_line(&self.out);
+            let is_quote =
+                matches!((at.now, c), (ShellContext::Words(_), '"' | '\'')) && !at.is_escaped;
+            let begins_line = |role: &WordRole| role.begins_line(&self.out);
             if is_quote && self.inner.is_none() && self.roles.last().is_some_and(begins_line) {
-                self.inner = Inner::begin(at.depth, self.shells);
+                self.inner = NestedShell::begin(at.depth, self.shells);
             }
             self.pass(c);
             let depth = self.inside.len();
@@ -90,7 +91,7 @@ impl Place {
         let is_inner = inner.is_some();
         let is_last = matches!(
             (at.now, next),
-            (In::Single, Some('\'')) | (In::Double, Some('"'))
+            (ShellContext::Single, Some('\'')) | (ShellContext::Double, Some('"'))
         );
         let value = match inner.map(|inner| &mut inner.place) {
             Some(place) if !(place.out.is_empty() && is_last) => {
@@ -100,27 +101,34 @@ impl Place {
             }
             _ => value,
         };
-        let is_one_word = |role: &Role| role.is_one_word(&self.out);
+        let is_one_word = |role: &WordRole| role.is_one_word(&self.out);
         let mut text = match at.now {
-            In::Words(_) if is_inner => quoted(value),
-            In::Words(_) if self.roles.last().is_some_and(is_one_word) => one_word(value),
-            In::Words(_) | In::Numbers(_) | In::Ticks | In::Word => words(value),
-            In::Double => with_backslashes(value, "\\\"$`"),
-            In::Braces if value.chars().all(|c| c.is_ascii_alphanumeric()) => value.to_owned(),
-            In::Braces => format!("\"{}\"", with_backslashes(value, "\\\"$`")),
-            In::Single => value.replace('\'', "'\\''"),
-            In::Escaped => with_backslashes(value, "\\'"),
-            In::Comment => value.replace('\n', " "),
-            In::Document if self.documents.last().is_some_and(|d| d.quoted) => value.to_owned(),
-            In::Document => with_backslashes(value, "\\$`"),
+            ShellContext::Words(_) if is_inner => quoted(value),
+            ShellContext::Words(_) if self.roles.last().is_some_and(is_one_word) => one_word(value),
+            ShellContext::Words(_)
+            | ShellContext::Numbers(_)
+            | ShellContext::Ticks
+            | ShellContext::Word => words(value),
+            ShellContext::Double => with_backslashes(value, "\\\"$`"),
+            ShellContext::Braces if value.chars().all(|c| c.is_ascii_alphanumeric()) => {
+                value.to_owned()
+            }
+            ShellContext::Braces => format!("\"{}\"", with_backslashes(value, "\\\"$`")),
+            ShellContext::Single => value.replace('\'', "'\\''"),
+            ShellContext::Escaped => with_backslashes(value, "\\'"),
+            ShellContext::Comment => value.replace('\n', " "),
+            ShellContext::Document if self.documents.last().is_some_and(|d| d.quoted) => {
+                value.to_owned()
+            }
+            ShellContext::Document => with_backslashes(value, "\\$`"),
         };
         text.insert_str(0, self.end_of_name());
         // Digits before `>` are the number of a descriptor.
-        let is_redirected = matches!((at.now, next), (In::Words(_), Some('<' | '>')));
+        let is_redirected = matches!((at.now, next), (ShellContext::Words(_), Some('<' | '>')));
         if is_redirected && text.ends_with(|c: char| c.is_ascii_digit()) {
             text.push_str("''");
         }
-        if self.inside.contains(&In::Ticks) {
+        if self.inside.contains(&ShellContext::Ticks) {
             text = with_backslashes(&text, "\\$`");
         }
         self.out.push_str(&text);
@@ -136,25 +144,34 @@ impl Place {
             return "";
         }
         match self.now() {
-            In::Words(_) => "''",
-            In::Double | In::Braces => "\"\"",
-            In::Document if self.documents.last().is_some_and(|d| d.quoted) => "",
-            In::Document | In::Numbers(_) => "${_:+}",
-            In::Ticks | In::Single | In::Escaped | In::Comment | In::Word => "",
+            ShellContext::Words(_) => "''",
+            ShellContext::Double | ShellContext::Braces => "\"\"",
+            ShellContext::Document if self.documents.last().is_some_and(|d| d.quoted) => "",
+            ShellContext::Document | ShellContext::Numbers(_) => "${_:+}",
+            ShellContext::Ticks
+            | ShellContext::Single
+            | ShellContext::Escaped
+            | ShellContext::Comment
+            | ShellContext::Word => "",
         }
     }
 
     pub fn finish(mut self) -> String {
         // A document may end with the line, with its word or without.
-        while self.now() == In::Document {
+        while self.now() == ShellContext::Document {
             self.leave_document(self.ends_document());
         }
         self.out
     }
 
-    fn at(&self) -> At {
-        let is_quote = |now: &&In| matches!(now, In::Single | In::Double | In::Braces);
-        At {
+    fn at(&self) -> OuterPosition {
+        let is_quote = |now: &&ShellContext| {
+            matches!(
+                now,
+                ShellContext::Single | ShellContext::Double | ShellContext::Braces
+            )
+        };
+        OuterPosition {
             now: self.now(),
             depth: self.inside.len(),
             quotes: self.inside.iter().rev().take_while(is_quote).count(),
@@ -162,89 +179,98 @@ impl Place {
         }
     }
 
-    fn now(&self) -> In {
-        self.inside.last().copied().unwrap_or(In::Words(0))
+    fn now(&self) -> ShellContext {
+        self.inside
+            .last()
+            .copied()
+            .unwrap_or(ShellContext::Words(0))
     }
 
     fn leave(&mut self) {
-        if let Some(In::Words(_)) = self.inside.pop() {
+        if let Some(ShellContext::Words(_)) = self.inside.pop() {
             self.roles.pop();
         }
     }
 
     /// A command within a word begins after the character that is read.
     fn enter_command(&mut self) {
-        self.inside.push(In::Words(0));
-        self.roles.push(Role::at(self.out.len() + 1));
+        self.inside.push(ShellContext::Words(0));
+        self.roles.push(WordRole::at(self.out.len() + 1));
     }
 
     fn pass(&mut self, c: char) {
         let before = std::mem::replace(&mut self.before, c);
         if std::mem::take(&mut self.escapes) {
-            if let (In::Word, Some(document)) = (self.now(), self.announced.last_mut()) {
+            if let (ShellContext::Word, Some(document)) = (self.now(), self.announced.last_mut()) {
                 document.add(c);
             }
             self.before = 'x';
             return;
         }
-        if self.now() == In::Word && self.word(c, before) {
+        if self.now() == ShellContext::Word && self.word(c, before) {
             return;
         }
-        if self.now() == In::Comment && c == '\n' {
+        if self.now() == ShellContext::Comment && c == '\n' {
             self.leave();
         }
-        if let (In::Words(_), Some(role)) = (self.now(), self.roles.last_mut()) {
+        if let (ShellContext::Words(_), Some(role)) = (self.now(), self.roles.last_mut()) {
             role.pass(c, &self.out);
         }
         match (self.now(), c) {
-            (In::Document, '\n') => self.line_of_document(),
-            (In::Document, _) if self.documents.last().is_some_and(|d| d.quoted) => {}
-            (In::Single | In::Escaped, '\'') | (In::Double, '"') | (In::Braces, '}') => {
-                self.leave()
-            }
+            (ShellContext::Document, '\n') => self.line_of_document(),
+            (ShellContext::Document, _) if self.documents.last().is_some_and(|d| d.quoted) => {}
+            (ShellContext::Single | ShellContext::Escaped, '\'')
+            | (ShellContext::Double, '"')
+            | (ShellContext::Braces, '}') => self.leave(),
             (_, '`') => self.tick(),
-            (In::Comment | In::Single, _) => {}
+            (ShellContext::Comment | ShellContext::Single, _) => {}
             (_, '\\') => self.escapes = true,
-            (In::Escaped, _) => {}
+            (ShellContext::Escaped, _) => {}
             (_, '(') if before == '$' => self.enter_command(),
-            (In::Double | In::Braces, '{') if before == '$' => self.inside.push(In::Braces),
-            (In::Braces, '"') => self.inside.push(In::Double),
-            (In::Double | In::Braces | In::Document, _) => {}
-            (_, '"') => self.inside.push(In::Double),
-            (_, '\'') if before == '$' => self.inside.push(In::Escaped),
-            (_, '\'') => self.inside.push(In::Single),
+            (ShellContext::Double | ShellContext::Braces, '{') if before == '$' => {
+                self.inside.push(ShellContext::Braces)
+            }
+            (ShellContext::Braces, '"') => self.inside.push(ShellContext::Double),
+            (ShellContext::Double | ShellContext::Braces | ShellContext::Document, _) => {}
+            (_, '"') => self.inside.push(ShellContext::Double),
+            (_, '\'') if before == '$' => self.inside.push(ShellContext::Escaped),
+            (_, '\'') => self.inside.push(ShellContext::Single),
             (_, '#') if before.is_whitespace() || ";&|(".contains(before) => {
-                self.inside.push(In::Comment);
+                self.inside.push(ShellContext::Comment);
             }
             (now, c) => self.among_words(now, c, before),
         }
     }
 
-    fn among_words(&mut self, now: In, c: char, before: char) {
+    fn among_words(&mut self, now: ShellContext, c: char, before: char) {
         match (now, c) {
-            (In::Words(_), '\n') => self.begin_documents(),
-            (In::Words(_), '<') if before == '<' => {
-                self.announced.push(Document::new(self.inside.len()));
-                self.inside.push(In::Word);
+            (ShellContext::Words(_), '\n') => self.begin_documents(),
+            (ShellContext::Words(_), '<') if before == '<' => {
+                self.announced.push(HereDocument::new(self.inside.len()));
+                self.inside.push(ShellContext::Word);
             }
-            (In::Words(_), '(') if before == '(' => self.inside.push(In::Numbers(0)),
-            (In::Words(open), '(') => self.count(In::Words(open + 1)),
-            (In::Numbers(open), '(') => self.count(In::Numbers(open + 1)),
-            (In::Words(0), ')') if self.is_substitution() => self.leave(),
-            (In::Numbers(0), ')') => self.leave(),
-            (In::Words(open), ')') => self.count(In::Words(open.saturating_sub(1))),
-            (In::Numbers(open), ')') => self.count(In::Numbers(open - 1)),
+            (ShellContext::Words(_), '(') if before == '(' => {
+                self.inside.push(ShellContext::Numbers(0))
+            }
+            (ShellContext::Words(open), '(') => self.count(ShellContext::Words(open + 1)),
+            (ShellContext::Numbers(open), '(') => self.count(ShellContext::Numbers(open + 1)),
+            (ShellContext::Words(0), ')') if self.is_substitution() => self.leave(),
+            (ShellContext::Numbers(0), ')') => self.leave(),
+            (ShellContext::Words(open), ')') => {
+                self.count(ShellContext::Words(open.saturating_sub(1)))
+            }
+            (ShellContext::Numbers(open), ')') => self.count(ShellContext::Numbers(open - 1)),
             _ => {}
         }
     }
 
     /// Whether a parenthesis closes what `$(` opened.
     fn is_substitution(&self) -> bool {
-        matches!(self.inside[..], [.., around, _] if around != In::Ticks)
-            && !self.roles.last().is_some_and(Role::is_in_case)
+        matches!(self.inside[..], [.., around, _] if around != ShellContext::Ticks)
+            && !self.roles.last().is_some_and(WordRole::is_in_case)
     }
 
-    fn count(&mut self, open: In) {
+    fn count(&mut self, open: ShellContext) {
         if let Some(now) = self.inside.last_mut() {
             *now = open;
         }
@@ -252,16 +278,19 @@ impl Place {
 
     /// The first one opens, and the next one closes all that was opened since.
     fn tick(&mut self) {
-        let Some(at) = self.inside.iter().position(|i| *i == In::Ticks) else {
-            if !matches!(self.now(), In::Single | In::Escaped | In::Comment) {
-                self.inside.push(In::Ticks);
+        let Some(at) = self.inside.iter().position(|i| *i == ShellContext::Ticks) else {
+            if !matches!(
+                self.now(),
+                ShellContext::Single | ShellContext::Escaped | ShellContext::Comment
+            ) {
+                self.inside.push(ShellContext::Ticks);
                 self.enter_command();
             }
             return;
         };
         while self.inside.len() > at {
             match self.now() {
-                In::Document => self.leave_document(self.ends_document()),
+                ShellContext::Document => self.leave_document(self.ends_document()),
                 _ => self.leave(),
             }
         }
@@ -273,15 +302,15 @@ impl Place {
             return false;
         };
         match document.read(c, before) {
-            Read::Part => return true,
-            Read::Escape => {
+            DelimiterChar::Part => return true,
+            DelimiterChar::Escape => {
                 self.escapes = true;
                 return true;
             }
-            Read::NoText => {
+            DelimiterChar::NoText => {
                 self.announced.pop();
             }
-            Read::End => document.at[0] = self.out.len(),
+            DelimiterChar::End => document.at[0] = self.out.len(),
         }
         self.leave();
         if let ('<', Some(role)) = (c, self.roles.last_mut()) {
@@ -295,13 +324,13 @@ impl Place {
         let depth = self.inside.len();
         while let Some(document) = self.announced.pop_if(|d| d.depth >= depth) {
             self.documents.push(document);
-            self.inside.push(In::Document);
+            self.inside.push(ShellContext::Document);
         }
         self.begin_document();
     }
 
     fn begin_document(&mut self) {
-        if let (In::Document, Some(document)) = (self.now(), self.documents.last_mut()) {
+        if let (ShellContext::Document, Some(document)) = (self.now(), self.documents.last_mut()) {
             document.at[1..].fill(self.out.len() + 1);
         }
     }

@@ -14,7 +14,7 @@ const CONTINUED: &str = "\\\n";
 
 /// What the current word is to its command.
 #[derive(Debug, Default)]
-pub(super) struct Role {
+pub(super) struct WordRole {
     /// Where it begins, and where its command does.
     start: usize,
     command: usize,
@@ -28,7 +28,7 @@ pub(super) struct Role {
     cases: u32,
 }
 
-impl Role {
+impl WordRole {
     /// That of a command which begins here.
     pub fn at(start: usize) -> Self {
         Self {

@@ -3,11 +3,11 @@
 
 use std::borrow::Cow;
 
-use super::{Budget, Entry, Node, Place, Trouble, Value, too_deep};
+use super::{Budget, Entry, Node, SyntaxError, TextPosition, Value, too_deep};
 use crate::error::quoted;
 use crate::limits::{DEPTH_MAX, KEPT_LIST_MAX};
 
-pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, Trouble> {
+pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, SyntaxError> {
     let mut reader = Reader {
         text,
         at: 0,
@@ -33,12 +33,12 @@ const LONG: usize = 256 << 10;
 
 /// A long text with escapes, checked but not decoded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Long<'a> {
+pub(crate) struct LongString<'a> {
     raw: &'a str,
     length: usize,
 }
 
-impl<'a> Long<'a> {
+impl<'a> LongString<'a> {
     /// Bytes once decoded.
     pub(crate) fn len(self) -> usize {
         self.length
@@ -52,7 +52,7 @@ impl<'a> Long<'a> {
 
 /// A place in a text to go on from.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct JsonPosition {
     at: usize,
     line: usize,
     line_start: usize,
@@ -60,14 +60,14 @@ struct Mark {
 
 /// A long list that was checked once and is read again value by value.
 #[derive(Clone, Debug)]
-pub(crate) struct Rows<'a> {
+pub(crate) struct LazyList<'a> {
     text: &'a str,
-    start: Mark,
+    start: JsonPosition,
     len: usize,
     depth: usize,
 }
 
-impl<'a> Rows<'a> {
+impl<'a> LazyList<'a> {
     /// How many values it has.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -111,21 +111,21 @@ struct Reader<'a, 'b> {
 }
 
 impl<'a> Reader<'a, '_> {
-    fn place(&self) -> Place {
+    fn place(&self) -> TextPosition {
         // Bytes, not characters, within a line: requests are one long line, and counting it again for each value would
         // take quadratic time.
-        Place::new(self.line, self.at - self.line_start + 1)
+        TextPosition::new(self.line, self.at - self.line_start + 1)
     }
 
-    fn mark(&self) -> Mark {
-        Mark {
+    fn mark(&self) -> JsonPosition {
+        JsonPosition {
             at: self.at,
             line: self.line,
             line_start: self.line_start,
         }
     }
 
-    fn fail<T>(&self, message: impl Into<String>) -> Result<T, Trouble> {
+    fn fail<T>(&self, message: impl Into<String>) -> Result<T, SyntaxError> {
         Err((self.place(), message.into()))
     }
 
@@ -154,7 +154,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Node<'a>, Trouble> {
+    fn value(&mut self, depth: usize) -> Result<Node<'a>, SyntaxError> {
         let at = self.place();
         if depth > DEPTH_MAX {
             return Err((at, too_deep()));
@@ -174,7 +174,7 @@ impl<'a> Reader<'a, '_> {
         Ok(Node { value, at })
     }
 
-    fn word(&mut self, word: &str, value: Value<'a>) -> Result<Value<'a>, Trouble> {
+    fn word(&mut self, word: &str, value: Value<'a>) -> Result<Value<'a>, SyntaxError> {
         if self.text[self.at..].starts_with(word) {
             self.at += word.len();
             Ok(value)
@@ -183,7 +183,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value<'a>, Trouble> {
+    fn list(&mut self, depth: usize) -> Result<Value<'a>, SyntaxError> {
         self.at += 1;
         let mut items = Vec::new();
         let (kept, mut len) = (self.budget.kept, 0);
@@ -209,7 +209,7 @@ impl<'a> Reader<'a, '_> {
                 Some(b']') => {
                     self.at += 1;
                     return Ok(match len > KEPT_LIST_MAX {
-                        true => Value::Rows(Rows {
+                        true => Value::Rows(LazyList {
                             text: self.text,
                             start,
                             len,
@@ -225,7 +225,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn table(&mut self, depth: usize) -> Result<Value<'a>, Trouble> {
+    fn table(&mut self, depth: usize) -> Result<Value<'a>, SyntaxError> {
         self.at += 1;
         // Most have one entry or a few; four at once would be most of what a small table takes.
         let mut entries: Vec<Entry<'a>> = Vec::with_capacity(1);
@@ -265,7 +265,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn number(&mut self) -> Result<&'a str, Trouble> {
+    fn number(&mut self) -> Result<&'a str, SyntaxError> {
         let start = self.at;
         let bytes = self.text.as_bytes();
         let mut end = start;
@@ -283,17 +283,17 @@ impl<'a> Reader<'a, '_> {
     }
 
     /// A text: as it stands, decoded, or left for later when that would take much.
-    fn text(&mut self) -> Result<Value<'a>, Trouble> {
+    fn text(&mut self) -> Result<Value<'a>, SyntaxError> {
         let (raw, length) = self.string()?;
         Ok(if raw.len() > length && length > LONG {
-            Value::Long(Long { raw, length })
+            Value::Long(LongString { raw, length })
         } else {
             Value::Text(decoded(raw, length))
         })
     }
 
     /// Checks a string; gives what is between its quotes, and how long it is once decoded (shorter, if it has escapes).
-    fn string(&mut self) -> Result<(&'a str, usize), Trouble> {
+    fn string(&mut self) -> Result<(&'a str, usize), SyntaxError> {
         self.at += 1;
         let start = self.at;
         let mut length = 0;
@@ -318,7 +318,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn escape(&mut self) -> Result<char, Trouble> {
+    fn escape(&mut self) -> Result<char, SyntaxError> {
         self.at += 1;
         let c = match self.peek() {
             Some(b'u') => {
@@ -339,7 +339,7 @@ impl<'a> Reader<'a, '_> {
         Ok(c)
     }
 
-    fn unicode(&mut self) -> Result<char, Trouble> {
+    fn unicode(&mut self) -> Result<char, SyntaxError> {
         let high = self.four_digits()?;
         let code = if (0xd800..0xdc00).contains(&high) {
             if !self.text[self.at..].starts_with("\\u") {
@@ -360,7 +360,7 @@ impl<'a> Reader<'a, '_> {
         }
     }
 
-    fn four_digits(&mut self) -> Result<u32, Trouble> {
+    fn four_digits(&mut self) -> Result<u32, SyntaxError> {
         let digits = self.text.get(self.at..self.at + 4).unwrap_or("");
         let ok = digits.len() == 4 && digits.bytes().all(|b| b.is_ascii_hexdigit());
         match u32::from_str_radix(digits, 16) {

@@ -5,15 +5,15 @@ use std::borrow::Cow;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::{Budget, Entry, Node, Place, Trouble, Value, too_deep};
+use super::{Budget, Entry, Node, SyntaxError, TextPosition, Value, too_deep};
 use crate::limits::{DEPTH_MAX, TOML_MAX};
 
-pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, Trouble> {
+pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, SyntaxError> {
     if text.len() > TOML_MAX {
         let message = format!("larger than {} MiB, the limit for TOML", TOML_MAX >> 20);
-        return Err((Place::default(), message));
+        return Err((TextPosition::default(), message));
     }
-    let lines = Lines::new(text);
+    let lines = LineIndex::new(text);
     let table = DeTable::parse(text).map_err(|e| match e.span() {
         Some(span) => (
             lines.place(span.start),
@@ -24,17 +24,17 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, T
     })?;
     let mut reader = Reader { lines, budget };
     let value = reader.table(table.into_inner(), 0)?;
-    let at = Place::new(1, 1);
+    let at = TextPosition::new(1, 1);
     Ok(Node { value, at })
 }
 
 struct Reader<'a, 'b> {
-    lines: Lines<'a>,
+    lines: LineIndex<'a>,
     budget: &'b mut Budget,
 }
 
 impl<'a> Reader<'a, '_> {
-    fn table(&mut self, table: DeTable<'a>, depth: usize) -> Result<Value<'a>, Trouble> {
+    fn table(&mut self, table: DeTable<'a>, depth: usize) -> Result<Value<'a>, SyntaxError> {
         let mut fields: Vec<_> = table.into_iter().collect();
         fields.sort_by_key(|(key, _)| key.span().start);
         let mut entries = Vec::with_capacity(fields.len());
@@ -47,7 +47,7 @@ impl<'a> Reader<'a, '_> {
         Ok(Value::Table(entries))
     }
 
-    fn node(&mut self, value: Spanned<DeValue<'a>>, depth: usize) -> Result<Node<'a>, Trouble> {
+    fn node(&mut self, value: Spanned<DeValue<'a>>, depth: usize) -> Result<Node<'a>, SyntaxError> {
         let at = self.lines.place(value.span().start);
         if depth > DEPTH_MAX {
             return Err((at, too_deep()));
@@ -73,27 +73,27 @@ impl<'a> Reader<'a, '_> {
 }
 
 /// Where each line starts.
-struct Lines<'a> {
+struct LineIndex<'a> {
     text: &'a str,
     starts: Vec<usize>,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> LineIndex<'a> {
     fn new(text: &'a str) -> Self {
         let ends = text.bytes().enumerate().filter(|(_, b)| *b == b'\n');
         let starts = std::iter::once(0).chain(ends.map(|(i, _)| i + 1)).collect();
         Self { text, starts }
     }
 
-    fn place(&self, byte: usize) -> Place {
+    fn place(&self, byte: usize) -> TextPosition {
         let byte = byte.min(self.text.len());
         let line = self.starts.partition_point(|start| *start <= byte);
-        Place::new(line, byte - self.starts[line - 1] + 1)
+        TextPosition::new(line, byte - self.starts[line - 1] + 1)
     }
 }
 
-fn deepest_line(text: &str) -> Place {
+fn deepest_line(text: &str) -> TextPosition {
     let nests = |line: &str| line.bytes().filter(|b| b"[{.".contains(b)).count();
     let line = text.lines().position(|line| nests(line) > DEPTH_MAX);
-    line.map_or(Place::default(), |i| Place::new(i + 1, 1))
+    line.map_or(TextPosition::default(), |i| TextPosition::new(i + 1, 1))
 }

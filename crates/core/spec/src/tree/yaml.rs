@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use granit_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
-use super::{Budget, Entry, Node, Place, Trouble, Value, too_deep};
+use super::{Budget, Entry, Node, SyntaxError, TextPosition, Value, too_deep};
 use crate::limits::DEPTH_MAX;
 
-pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, Trouble> {
+pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, SyntaxError> {
     let mut options = granit_parser::options! { disallow_directives: true };
     options.set_emit_comments(false);
     let mut builder = Builder {
@@ -21,19 +21,22 @@ pub(super) fn read<'a>(text: &'a str, budget: &mut Budget) -> Result<Node<'a>, T
     };
     for event in Parser::new_from_str_with_options(text, options) {
         let (event, span) = event.map_err(|e| {
-            let at = Place::new(e.marker().line(), e.marker().col() + 1);
+            let at = TextPosition::new(e.marker().line(), e.marker().col() + 1);
             tab(text, at).unwrap_or_else(|| (at, format!("invalid YAML: {}", e.info())))
         })?;
         builder.on(event, place(&span))?;
     }
     match builder.root {
         Some(node) => Ok(node),
-        None => Err((Place::new(1, 1), "empty: expected a table".to_owned())),
+        None => Err((
+            TextPosition::new(1, 1),
+            "empty: expected a table".to_owned(),
+        )),
     }
 }
 
 /// The tab in an indentation that may be what a parser's error at `at` is about.
-fn tab(text: &str, at: Place) -> Option<Trouble> {
+fn tab(text: &str, at: TextPosition) -> Option<SyntaxError> {
     let first = usize::try_from(at.line).ok()?.saturating_sub(1);
     let near = text.lines().enumerate().skip(first).take(2);
     let indent = |line: &str| {
@@ -42,31 +45,31 @@ fn tab(text: &str, at: Place) -> Option<Trouble> {
     };
     let (line, column) = near.into_iter().find_map(|(i, l)| Some((i, indent(l)?)))?;
     let message = "invalid YAML: a tab in the indentation; indent with spaces";
-    Some((Place::new(line + 1, column + 1), message.to_owned()))
+    Some((TextPosition::new(line + 1, column + 1), message.to_owned()))
 }
 
-fn place(span: &Span) -> Place {
-    Place::new(span.start.line(), span.start.col() + 1)
+fn place(span: &Span) -> TextPosition {
+    TextPosition::new(span.start.line(), span.start.col() + 1)
 }
 
 /// A list or table that is not closed yet.
-struct Open<'a> {
-    kind: Kind<'a>,
-    at: Place,
+struct OpenCollection<'a> {
+    kind: CollectionKind<'a>,
+    at: TextPosition,
     anchor: usize,
 }
 
-enum Kind<'a> {
+enum CollectionKind<'a> {
     List(Vec<Node<'a>>),
     Table {
         entries: Vec<Entry<'a>>,
         merged: Vec<Node<'a>>,
-        key: Option<(Cow<'a, str>, Place)>,
+        key: Option<(Cow<'a, str>, TextPosition)>,
     },
 }
 
 struct Builder<'a, 'b> {
-    open: Vec<Open<'a>>,
+    open: Vec<OpenCollection<'a>>,
     anchors: BTreeMap<usize, Node<'a>>,
     root: Option<Node<'a>>,
     documents: usize,
@@ -74,7 +77,7 @@ struct Builder<'a, 'b> {
 }
 
 impl<'a> Builder<'a, '_> {
-    fn on(&mut self, event: Event<'a>, at: Place) -> Result<(), Trouble> {
+    fn on(&mut self, event: Event<'a>, at: TextPosition) -> Result<(), SyntaxError> {
         match event {
             Event::DocumentStart(..) => {
                 self.documents += 1;
@@ -90,10 +93,10 @@ impl<'a> Builder<'a, '_> {
                 self.add(Node { value, at }, anchor)
             }
             Event::SequenceStart(_, anchor, tag) => {
-                self.begin(Kind::List(Vec::new()), at, anchor, tag.as_deref())
+                self.begin(CollectionKind::List(Vec::new()), at, anchor, tag.as_deref())
             }
             Event::MappingStart(_, anchor, tag) => {
-                let kind = Kind::Table {
+                let kind = CollectionKind::Table {
                     entries: Vec::new(),
                     merged: Vec::new(),
                     key: None,
@@ -108,11 +111,11 @@ impl<'a> Builder<'a, '_> {
 
     fn begin(
         &mut self,
-        kind: Kind<'a>,
-        at: Place,
+        kind: CollectionKind<'a>,
+        at: TextPosition,
         anchor: usize,
         tag: Option<&Tag>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), SyntaxError> {
         if self.open.len() >= DEPTH_MAX {
             return Err((at, too_deep()));
         }
@@ -120,11 +123,11 @@ impl<'a> Builder<'a, '_> {
             return Err((at, "tags (!…) are not supported".to_owned()));
         }
         self.budget.take(1, 0).map_err(|m| (at, m))?;
-        self.open.push(Open { kind, at, anchor });
+        self.open.push(OpenCollection { kind, at, anchor });
         Ok(())
     }
 
-    fn end(&mut self, at: Place) -> Result<(), Trouble> {
+    fn end(&mut self, at: TextPosition) -> Result<(), SyntaxError> {
         let Some(open) = self.open.pop() else {
             return Err((
                 at,
@@ -132,8 +135,8 @@ impl<'a> Builder<'a, '_> {
             ));
         };
         let value = match open.kind {
-            Kind::List(items) => Value::List(items),
-            Kind::Table {
+            CollectionKind::List(items) => Value::List(items),
+            CollectionKind::Table {
                 mut entries,
                 merged,
                 ..
@@ -149,7 +152,7 @@ impl<'a> Builder<'a, '_> {
         self.add(Node { value, at }, open.anchor)
     }
 
-    fn alias(&mut self, anchor: usize, at: Place) -> Result<(), Trouble> {
+    fn alias(&mut self, anchor: usize, at: TextPosition) -> Result<(), SyntaxError> {
         let Some(node) = self.anchors.get(&anchor) else {
             return Err((
                 at,
@@ -168,7 +171,7 @@ impl<'a> Builder<'a, '_> {
     }
 
     /// Puts a finished value where it belongs.
-    fn add(&mut self, node: Node<'a>, anchor: usize) -> Result<(), Trouble> {
+    fn add(&mut self, node: Node<'a>, anchor: usize) -> Result<(), SyntaxError> {
         if anchor != 0 {
             let size = weigh(&node);
             self.budget
@@ -181,8 +184,8 @@ impl<'a> Builder<'a, '_> {
             return Ok(());
         };
         match &mut open.kind {
-            Kind::List(items) => items.push(node),
-            Kind::Table {
+            CollectionKind::List(items) => items.push(node),
+            CollectionKind::Table {
                 entries,
                 merged,
                 key,
@@ -196,7 +199,7 @@ impl<'a> Builder<'a, '_> {
     }
 }
 
-fn key_of<'a>(node: &Node<'a>) -> Result<Cow<'a, str>, Trouble> {
+fn key_of<'a>(node: &Node<'a>) -> Result<Cow<'a, str>, SyntaxError> {
     match &node.value {
         Value::Text(text) | Value::Number(text) => Ok(text.clone()),
         Value::Bool(_, written) => Ok(Cow::Borrowed(written)),
@@ -209,7 +212,7 @@ fn key_of<'a>(node: &Node<'a>) -> Result<Cow<'a, str>, Trouble> {
 }
 
 /// Adds the fields that `<<` brings, where the table has none of that name.
-fn merge<'a>(entries: &mut Vec<Entry<'a>>, merged: Vec<Node<'a>>) -> Result<(), Trouble> {
+fn merge<'a>(entries: &mut Vec<Entry<'a>>, merged: Vec<Node<'a>>) -> Result<(), SyntaxError> {
     let mut known: BTreeSet<Cow<'a, str>> = entries.iter().map(|e| e.key.clone()).collect();
     let mut sources = Vec::with_capacity(merged.len());
     for node in merged {

@@ -4,7 +4,7 @@ use prism_types::named;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Corrupt, corrupt};
+use super::{CorruptRecord, corrupt};
 
 /// The version byte of every named record. Legacy versions count up from 1.
 const NAMED_VERSION: u8 = 128;
@@ -45,20 +45,23 @@ pub(super) fn encode_named<T: Serialize>(record: &T) -> Vec<u8> {
 }
 
 /// Decodes a record that has no legacy layout.
-pub(crate) fn decode_named<T: DeserializeOwned>(key: &[u8], value: &[u8]) -> Result<T, Corrupt> {
+pub(crate) fn decode_named<T: DeserializeOwned>(
+    key: &[u8],
+    value: &[u8],
+) -> Result<T, CorruptRecord> {
     decode(key, value, |key, _| {
         Err(corrupt(key, "unsupported record version"))
     })
 }
 
-type LegacyReader<T> = fn(&[u8], &[u8]) -> Result<T, Corrupt>;
+type LegacyReader<T> = fn(&[u8], &[u8]) -> Result<T, CorruptRecord>;
 
 /// Decodes a record in either format.
 pub(crate) fn decode<T: DeserializeOwned>(
     key: &[u8],
     value: &[u8],
     legacy: LegacyReader<T>,
-) -> Result<T, Corrupt> {
+) -> Result<T, CorruptRecord> {
     match value.split_first() {
         Some((&NAMED_VERSION, body)) => named::decode(body).map_err(|e| corrupt(key, e)),
         _ => legacy(key, value),

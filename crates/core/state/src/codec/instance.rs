@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
 
-use super::{Corrupt, DataFormat, corrupt, legacy_sandbox};
+use super::{CorruptRecord, DataFormat, corrupt, legacy_sandbox};
 use crate::{InstanceRecord, State, key};
 
 pub(crate) type StoredInstance = InstanceRecord<Option<Arc<InstanceSpec>>>;
@@ -19,12 +19,15 @@ pub(super) fn encode(record: &InstanceRecord, format: DataFormat) -> Vec<u8> {
     super::format::encode_named(&with_spec(record.clone(), spec))
 }
 
-pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt> {
+pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, CorruptRecord> {
     super::decode(key, value, legacy_sandbox::decode)
 }
 
 /// Completes a stored instance from a state that already holds all revisions.
-pub(crate) fn resolve(stored: StoredInstance, state: &State) -> Result<InstanceRecord, Corrupt> {
+pub(crate) fn resolve(
+    stored: StoredInstance,
+    state: &State,
+) -> Result<InstanceRecord, CorruptRecord> {
     let spec = match stored.parent.revision_key() {
         Some(revision) => state.revisions.get(&revision).cloned(),
         None => stored.spec.clone(),

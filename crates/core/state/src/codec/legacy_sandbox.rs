@@ -9,7 +9,7 @@ use prism_types::{
 use serde::{Deserialize, Serialize};
 
 use super::instance::StoredInstance;
-use super::{Corrupt, SECOND, pack, pack_as, read, unpack};
+use super::{CorruptRecord, SECOND, pack, pack_as, read, unpack};
 use crate::{InstanceRecord, Parent};
 
 /// The message by which this layout marks a deleted sandbox.
@@ -53,7 +53,7 @@ pub(super) fn encode(record: &InstanceRecord) -> Option<Vec<u8>> {
     })
 }
 
-pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt> {
+pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, CorruptRecord> {
     let (mut legacy, attached): (LegacySandbox, Keyed<Attachments>) = match value.split_first() {
         Some((&SECOND, body)) => read(key, body)?,
         _ => (unpack(key, value)?, Keyed::default()),

@@ -4,7 +4,7 @@
 use prism_types::{JobNotes, RunNotes};
 use serde::Deserialize;
 
-use super::{Corrupt, SECOND, VERSION, body_of, corrupt, pack_as, read, unpack};
+use super::{CorruptRecord, SECOND, VERSION, body_of, corrupt, pack_as, read, unpack};
 use crate::{JobRecord, ResultRecord};
 
 /// Encodes a batch. Set `with_notes` only if every server reads version 2.
@@ -24,7 +24,7 @@ pub(super) fn unpack_results<'a, Text: Deserialize<'a>>(
     value: &'a [u8],
     wanted: impl Fn(u32) -> bool,
     bytes_of: fn(&Text) -> &[u8],
-) -> Result<Vec<ResultRecord<Text>>, Corrupt> {
+) -> Result<Vec<ResultRecord<Text>>, CorruptRecord> {
     let (body, has_notes) = match value.split_first() {
         Some((&SECOND, body)) => (body, true),
         _ => (body_of(key, value)?, false),
@@ -53,7 +53,7 @@ pub(super) fn unpack_results<'a, Text: Deserialize<'a>>(
 }
 
 /// Decodes a job record from postcard.
-pub(crate) fn unpack_job(key: &[u8], value: &[u8]) -> Result<JobRecord, Corrupt> {
+pub(crate) fn unpack_job(key: &[u8], value: &[u8]) -> Result<JobRecord, CorruptRecord> {
     let mut record: JobRecord = unpack(key, value)?;
     // The message of a cancelled job has no notes, but may quote that of a dependency.
     if record.cancel.is_none() {

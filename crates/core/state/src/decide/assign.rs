@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::Chooser;
+use prism_spec::PointChooser;
 use prism_types::{InstanceId, InstanceState, JobState, NodeId, TaskState};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use crate::{
     Action, InstanceRecord, Node, Placement, Plan, Reply, Subject, infeasible_reason,
@@ -17,7 +17,7 @@ use crate::{
 /// Most tasks that one node holds.
 const NODE_TASKS_MAX: u32 = 1_000_000;
 
-pub(super) fn assign(d: &mut Draft<'_>, plan: &Plan) -> Reply {
+pub(super) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
     let (mut accepted, mut dropped) = (0, 0);
     // Tasks added to each node by this plan.
     let mut added: BTreeMap<NodeId, u32> = BTreeMap::new();
@@ -42,12 +42,12 @@ pub(super) fn assign(d: &mut Draft<'_>, plan: &Plan) -> Reply {
     Reply::Assigned { accepted, dropped }
 }
 
-fn open_node<'a>(d: &Draft<'a>, id: NodeId) -> Option<&'a Node> {
+fn open_node<'a>(d: &ChangeBuilder<'a>, id: NodeId) -> Option<&'a Node> {
     d.state.nodes.get(&id).filter(|n| n.is_open())
 }
 
 /// How many tasks were placed.
-fn place(d: &mut Draft<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) -> u32 {
+fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) -> u32 {
     let Some(node) = open_node(d, p.node) else {
         return 0;
     };
@@ -113,7 +113,7 @@ fn choose_points(job: &mut JobDraft<'_>, tasks: &[(u32, u32)]) {
     };
     let beams = stored.beams().iter().chain(&job.beams);
     let history = beams.filter_map(|(index, beam)| Some((*index, beam.chosen.clone()?)));
-    let Some(mut chooser) = Chooser::new(work, history) else {
+    let Some(mut chooser) = PointChooser::new(work, history) else {
         return;
     };
     for (index, _) in tasks {
@@ -125,7 +125,7 @@ fn choose_points(job: &mut JobDraft<'_>, tasks: &[(u32, u32)]) {
     }
 }
 
-fn mark_running(d: &mut Draft<'_>, p: &Placement) {
+fn mark_running(d: &mut ChangeBuilder<'_>, p: &Placement) {
     let now = d.now;
     let Some(job) = d.job(p.job) else { return };
     if job.record().state == JobState::Queued {
@@ -137,7 +137,7 @@ fn mark_running(d: &mut Draft<'_>, p: &Placement) {
     }
 }
 
-fn place_instance(d: &mut Draft<'_>, id: InstanceId, node: NodeId) -> bool {
+fn place_instance(d: &mut ChangeBuilder<'_>, id: InstanceId, node: NodeId) -> bool {
     let instance = d.state.instances.get(&id);
     let Some(instance) = instance.filter(|s| s.state == InstanceState::Pending) else {
         return false;
@@ -147,7 +147,7 @@ fn place_instance(d: &mut Draft<'_>, id: InstanceId, node: NodeId) -> bool {
 
 /// Starts an instance on a node, or says what is wrong with the node.
 pub(super) fn start_instance(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
     node_id: NodeId,
 ) -> Result<(), String> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use prism_spec::{ANYHOW, BeamRow, BestRef, JobSpec};
 use prism_types::{JobId, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::settle;
 use crate::{Change, Job, State};
 
@@ -70,7 +70,7 @@ pub(super) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rej
 
 /// The spec with the values in it, if it wants any.
 pub(super) fn filled(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     spec: &JobSpec,
     job: JobId,
 ) -> Result<Option<Arc<JobSpec>>, String> {
@@ -112,13 +112,13 @@ pub(super) fn filled(
 impl State {
     /// A spec with what is best now of the sweeps that it runs after, if it wants any and there is.
     pub fn with_best(&self, spec: &JobSpec) -> Option<Arc<JobSpec>> {
-        let mut unused = Draft::new(self, prism_types::TimeMs(0));
+        let mut unused = ChangeBuilder::new(self, prism_types::TimeMs(0));
         filled(&mut unused, spec, JobId::default()).ok()?
     }
 }
 
 /// Does so for a job that this decision lets go.
-pub(super) fn when_released(d: &mut Draft<'_>, id: JobId) {
+pub(super) fn when_released(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     let (known, is) = (job.job, job.record());
     let was_held = !known.record.waiting_for.is_empty() || known.record.state.is_final();

@@ -2,13 +2,14 @@
 
 use prism_types::{Millis, Reason, TimeMs};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{
-    Change, Drain, InstanceRecord, JoinTokenRecord, NodeRecord, Phase, Reply, Subject, TokenRecord,
+    Change, Drain, DrainStage, InstanceRecord, JoinTokenRecord, NodeRecord, Reply, Subject,
+    TokenRecord,
 };
 
 /// Moves budgets, lifetimes and drains, each by as much as `by` says for the latest time in its record.
-fn move_limits(d: &mut Draft<'_>, by: impl Fn(TimeMs) -> i64) {
+fn move_limits(d: &mut ChangeBuilder<'_>, by: impl Fn(TimeMs) -> i64) {
     let (state, now) = (d.state, d.now);
     for known in state
         .jobs
@@ -52,7 +53,7 @@ fn move_limits(d: &mut Draft<'_>, by: impl Fn(TimeMs) -> i64) {
         if let Some(drain) = node
             .record
             .drain
-            .filter(|drain| drain.phase == Phase::Waiting && by(drain.since) != 0)
+            .filter(|drain| drain.phase == DrainStage::Waiting && by(drain.since) != 0)
         {
             let moved = |at: TimeMs| at.stepped(by(drain.since));
             let drain = Drain {
@@ -68,7 +69,7 @@ fn move_limits(d: &mut Draft<'_>, by: impl Fn(TimeMs) -> i64) {
     }
 }
 
-pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
+pub(super) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
     move_retries(d, |at, _| at.stepped(by));
     move_limits(d, |_| by);
     if by < 0 {
@@ -84,7 +85,7 @@ pub(super) fn step(d: &mut Draft<'_>, by: i64) -> Reply {
 }
 
 /// Tokens end by the time of day, also during a sleep. Those that a clock made which was ahead would live longer than was asked for.
-fn shorten_tokens(d: &mut Draft<'_>, by: i64) {
+fn shorten_tokens(d: &mut ChangeBuilder<'_>, by: i64) {
     let (state, now) = (d.state, d.now);
     for token in state.tokens.values().filter(|token| token.created > now) {
         d.changes.push(Change::Token(TokenRecord {
@@ -107,14 +108,14 @@ fn shorten_tokens(d: &mut Draft<'_>, by: i64) {
 }
 
 /// A new leader's clock may be behind that of the last, by how much nobody knows: nothing has more time for that than it had at first.
-pub(super) fn bound_waits(d: &mut Draft<'_>) {
+pub(super) fn bound_waits(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
     move_retries(d, |at, longest| at.min(now.after(longest)));
     move_limits(d, |latest| -latest.since(now).0.cast_signed());
 }
 
 /// `to` is given the due time, and the longest wait of the task's job.
-fn move_retries(d: &mut Draft<'_>, to: impl Fn(TimeMs, Millis) -> TimeMs) {
+fn move_retries(d: &mut ChangeBuilder<'_>, to: impl Fn(TimeMs, Millis) -> TimeMs) {
     let state = d.state;
     for (at, id, index) in &state.index.due {
         let Some(known) = state.jobs.get(id) else {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use prism_types::{Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Change, DataFormat, Join, MemberRole, Reply, State, Subject};
 
-pub(super) fn upgrade(d: &mut Draft<'_>) -> Reply {
+pub(super) fn upgrade(d: &mut ChangeBuilder<'_>) -> Reply {
     if d.meta.data_format == DataFormat::Named {
         return Reply::Ok;
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use prism_spec::{Chosen, METRIC_LINE_MAX, Objective, SweepWork};
+use prism_spec::{ChosenPoint, METRIC_LINE_MAX, Objective, SweepWork};
 use serde_json::json;
 
 use super::job_draft::JobDraft;
 use crate::sweep::compare;
-use crate::{Best, Cell, ResultRecord};
+use crate::{BestTrial, Cell, ResultRecord};
 
 /// Keeps the result of a beam with a value at hand, as it may come to be best later. Of a long one that value alone.
 pub(super) fn keep(job: &mut JobDraft<'_>, record: &ResultRecord) {
@@ -31,7 +31,7 @@ pub(super) fn withdraw(
     }
     let stored = job.job.sweep().map(|sweep| sweep.beams());
     let beams = stored.into_iter().flatten().chain(&job.beams);
-    let chosen: BTreeMap<u32, &Chosen> = beams
+    let chosen: BTreeMap<u32, &ChosenPoint> = beams
         .filter_map(|(index, beam)| Some((*index, beam.chosen.as_ref()?)))
         .collect();
     let out = sweep.withdrawn(&chosen, |index| job.cell(index).is_some_and(Cell::has_run));
@@ -47,7 +47,7 @@ pub(super) fn withdraw(
         let line = job.beam(index).map(|beam| beam.line.clone());
         let alone = || json!({ &objective.metric: value }).to_string().into();
         let result = line.filter(|line| !line.is_empty()).unwrap_or_else(alone);
-        Best {
+        BestTrial {
             index,
             value,
             result,

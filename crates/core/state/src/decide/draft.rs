@@ -14,7 +14,7 @@ use crate::{
     State, Subject, Usage, audit_digest,
 };
 
-pub(crate) struct Draft<'a> {
+pub(crate) struct ChangeBuilder<'a> {
     pub state: &'a State,
     pub now: TimeMs,
     pub changes: Vec<Change>,
@@ -37,7 +37,7 @@ pub(crate) struct Draft<'a> {
     used: BTreeMap<Name, Usage>,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> ChangeBuilder<'a> {
     pub fn new(state: &'a State, now: TimeMs) -> Self {
         Self {
             state,

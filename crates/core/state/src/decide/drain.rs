@@ -3,19 +3,19 @@
 
 use prism_types::{Millis, NodeId, Reason, Rejection, TaskRef, TimeMs};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::instance;
-use crate::{Action, Drain, Node, NodeRecord, Phase, Reply, Subject};
+use crate::{Action, Drain, DrainStage, Node, NodeRecord, Reply, Subject};
 
 pub(super) fn begin(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: NodeId,
     limit: Option<Millis>,
 ) -> Result<Reply, Rejection> {
     let node = d.known_node(id)?;
     let deadline = limit.map(|limit| d.now.after(limit));
     let before = node.record.drain;
-    if before.is_some_and(|drain| drain.phase != Phase::Waiting) {
+    if before.is_some_and(|drain| drain.phase != DrainStage::Waiting) {
         // It is being emptied by force, or is empty: there is nothing to wait for.
         return Ok(Reply::Ok);
     }
@@ -24,7 +24,7 @@ pub(super) fn begin(
         drain: Some(Drain {
             since: before.map_or(d.now, |drain| drain.since),
             deadline,
-            phase: Phase::Waiting,
+            phase: DrainStage::Waiting,
         }),
         ..(*node.record).clone()
     });
@@ -52,11 +52,11 @@ pub(crate) fn next<'a>(nodes: impl Iterator<Item = &'a Node>) -> Option<TimeMs> 
 }
 
 fn due(node: &Node) -> Option<TimeMs> {
-    let drain = node.record.drain.filter(|d| d.phase != Phase::Done)?;
+    let drain = node.record.drain.filter(|d| d.phase != DrainStage::Done)?;
     match drain.phase {
         _ if is_empty(node) => Some(TimeMs(0)),
-        Phase::Waiting => drain.deadline,
-        Phase::Stopping | Phase::Done => None,
+        DrainStage::Waiting => drain.deadline,
+        DrainStage::Stopping | DrainStage::Done => None,
     }
 }
 
@@ -65,7 +65,7 @@ fn is_empty(node: &Node) -> bool {
 }
 
 /// Moves every draining node on whose time has come.
-pub(super) fn tick(d: &mut Draft<'_>) {
+pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
     let draining = state.index.draining.iter();
     for node in draining.filter_map(|id| state.nodes.get(id)) {
@@ -74,7 +74,7 @@ pub(super) fn tick(d: &mut Draft<'_>) {
         }
         if is_empty(node) {
             let message = format!("node {} is drained and can be removed", node.record.name);
-            go_on(d, node, Phase::Done, "node.drained", message);
+            go_on(d, node, DrainStage::Done, "node.drained", message);
         } else {
             stop(d, node);
         }
@@ -82,7 +82,7 @@ pub(super) fn tick(d: &mut Draft<'_>) {
 }
 
 /// The deadline has passed: what still runs is stopped; the node says when.
-fn stop(d: &mut Draft<'_>, node: &Node) {
+fn stop(d: &mut ChangeBuilder<'_>, node: &Node) {
     let id = node.record.id;
     let mut tasks = Vec::new();
     for job in node.jobs.iter().filter_map(|id| d.state.jobs.get(id)) {
@@ -101,7 +101,13 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
         tasks.len(),
         d.state.describe_instances(node)
     );
-    go_on(d, node, Phase::Stopping, "node.drain_deadline", message);
+    go_on(
+        d,
+        node,
+        DrainStage::Stopping,
+        "node.drain_deadline",
+        message,
+    );
     if !tasks.is_empty() {
         let (node, reason) = (id, Reason::Cancelled);
         d.actions.push(Action::StopTasks {
@@ -119,7 +125,7 @@ fn stop(d: &mut Draft<'_>, node: &Node) {
     }
 }
 
-fn go_on(d: &mut Draft<'_>, node: &Node, phase: Phase, kind: &str, message: String) {
+fn go_on(d: &mut ChangeBuilder<'_>, node: &Node, phase: DrainStage, kind: &str, message: String) {
     let drain = node.record.drain.map(|drain| Drain { phase, ..drain });
     d.event(kind, Subject::Node(node.record.id), None, message);
     d.put_node(NodeRecord {

@@ -8,7 +8,7 @@ use prism_types::{
     Bytes, InstanceId, JobId, JobState, Millis, Name, Rejection, TimeMs, fair_limit,
 };
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::{remove, token};
 use crate::history::ADMINISTRATION_AGE;
 use crate::retention::{Footprint, Footprints};
@@ -23,7 +23,7 @@ const REMEMBERED: usize = 10_000;
 const NEW: Millis = Millis(60_000);
 
 /// Sets what is said of the cluster's rule; the rest of it stays.
-pub(super) fn set_default(d: &mut Draft<'_>, said: Retention) -> Reply {
+pub(super) fn set_default(d: &mut ChangeBuilder<'_>, said: Retention) -> Reply {
     let state = d.state;
     let oldest = state.jobs().next().map(|job| job.record.created);
     let since = oldest.map_or(state.meta.created, |at| at.min(state.meta.created));
@@ -42,7 +42,11 @@ pub(super) fn set_default(d: &mut Draft<'_>, said: Retention) -> Reply {
 }
 
 /// Replaces a namespace's own rule.
-pub(super) fn set(d: &mut Draft<'_>, name: &Name, rule: Retention) -> Result<Reply, Rejection> {
+pub(super) fn set(
+    d: &mut ChangeBuilder<'_>,
+    name: &Name,
+    rule: Retention,
+) -> Result<Reply, Rejection> {
     let old = d
         .state
         .find_namespace(name.as_str(), &Visibility::everything())?;
@@ -82,7 +86,11 @@ fn words(rule: Retention) -> String {
 }
 
 /// Keeps when and why a node has removed a snapshot.
-pub(super) fn note(d: &mut Draft<'_>, sandbox: InstanceId, record: &RemovedRecord) -> Reply {
+pub(super) fn note(
+    d: &mut ChangeBuilder<'_>,
+    sandbox: InstanceId,
+    record: &RemovedRecord,
+) -> Reply {
     if d.state.namespace(&record.namespace).is_some() {
         d.changes.push(Change::Removed(record.clone()));
         let (subject, message) = (Subject::Sandbox(sandbox), record.rejection().message);
@@ -97,20 +105,23 @@ pub(super) fn note(d: &mut Draft<'_>, sandbox: InstanceId, record: &RemovedRecor
 }
 
 /// One bounded step; the next goes on.
-pub(super) fn expire(d: &mut Draft<'_>, expiry: &Expiry) -> Reply {
+pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
     let (state, now) = (d.state, d.now);
     let footprints = &state.index.footprints.of;
     // Who keeps for ever has no part in this, so that it takes nothing from the others.
     let shares = |name: &Name| state.limits(Some(name), now).age.is_some();
     let sharing = footprints.iter().filter(|(name, _)| shares(name));
-    let sizes = sharing.map(|(_, footprint)| Remaining::of(state, footprint).size());
+    let sizes = sharing.map(|(_, footprint)| RemainingJobs::of(state, footprint).size());
     let share = fair_limit(sizes.collect(), expiry.room.0);
     let needed = LazyCell::new(|| remove::needed(state));
     let mut keys = 0;
     for (name, footprint) in footprints {
         let limits = state.limits(Some(name), now);
         let age = limits.age.filter(|_| expiry.by_age);
-        let (mut left, mut failures) = (Remaining::of(state, footprint), GroupFailures::default());
+        let (mut left, mut failures) = (
+            RemainingJobs::of(state, footprint),
+            GroupFailures::default(),
+        );
         for (ended, id) in &footprint.finished {
             if keys >= remove::KEYS_AT_ONCE || ended.after(LEAST) > now {
                 break;
@@ -197,7 +208,7 @@ impl<'a> GroupFailures<'a> {
 }
 
 /// What a namespace keeps without the jobs that this decision has removed or spared.
-struct Remaining<'a> {
+struct RemainingJobs<'a> {
     all: &'a Footprints,
     footprint: &'a Footprint,
     taken: BTreeSet<JobId>,
@@ -207,7 +218,7 @@ struct Remaining<'a> {
     by_size: Peekable<Rev<btree_set::Iter<'a, (u64, JobId)>>>,
 }
 
-impl<'a> Remaining<'a> {
+impl<'a> RemainingJobs<'a> {
     fn of(state: &'a State, footprint: &'a Footprint) -> Self {
         Self {
             all: &state.index.footprints,

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use prism_spec::JobSpec;
 use prism_types::{JobId, Reason, Rejection, TaskState};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use super::{job, submit};
 use crate::job::{aggregate_of, locate};
-use crate::{Change, Finish, Incomplete, Job, Reply, Subject, Submission};
+use crate::{Change, EarlyFinish, IncompleteBeams, Job, Reply, Subject, Submission};
 
 pub(super) fn extend(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     to: &Submission,
-    incomplete: &Incomplete,
+    incomplete: &IncompleteBeams,
 ) -> Result<Reply, Rejection> {
     let id = to.id;
     let known = d.known_job(id)?;
@@ -64,7 +64,7 @@ pub(super) fn extend(
     job::reopen(d.state, &mut draft, &again, d.now);
     if draft.counts.of(TaskState::Cancelled) > 0 {
         // It goes on without these, so they are not missed.
-        draft.sweep_mut().finish = Finish::Earlier;
+        draft.sweep_mut().finish = EarlyFinish::Earlier;
     }
     if known.record.state.is_final() {
         draft.record_mut().waiting_for = waiting_for;
@@ -79,7 +79,7 @@ pub(super) fn extend(
 }
 
 pub(super) fn retry_with(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: JobId,
     spec: &Arc<JobSpec>,
     only: Option<&[u32]>,
@@ -119,7 +119,7 @@ fn check(known: &Job, new: &JobSpec) -> Result<(), Rejection> {
 fn again(
     draft: &JobDraft<'_>,
     old: &JobSpec,
-    incomplete: &Incomplete,
+    incomplete: &IncompleteBeams,
 ) -> Result<Vec<u32>, Rejection> {
     let (retry, wanted) = (incomplete.retry, &incomplete.wanted);
     let new = &*draft.job.spec;

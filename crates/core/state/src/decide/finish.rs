@@ -6,14 +6,14 @@ use prism_types::{
     MessageMarker, NodeId, NodeNo, Reason, RunNote, StopCause, TaskState, reword_mount_failure,
 };
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::objective;
-use super::single::Known;
+use super::single::LossEvidence;
 use super::task::{self, counted, held, node_no};
 use crate::job::aggregate_of;
 use crate::{Cell, RESULT_MAX, Reply, ResultRecord, STDERR_TAIL_MAX, TaskResult};
 
-pub(super) fn finished(d: &mut Draft<'_>, node: NodeId, results: &[TaskResult]) -> Reply {
+pub(super) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskResult]) -> Reply {
     let no = node_no(d, node);
     let each = results.iter().map(|result| {
         let held = no.and_then(|no| Some((no, held(d, result.task, no)?)));
@@ -25,7 +25,7 @@ pub(super) fn finished(d: &mut Draft<'_>, node: NodeId, results: &[TaskResult]) 
     counted(each)
 }
 
-fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
+fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
     let id = r.task.job;
     let index = r.task.index;
     let stop = d.job(id).and_then(|job| job.stop_reason(index));
@@ -64,7 +64,7 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
         // Ended by request although nobody here asked: its node let go of it.
         (Some(Reason::Lost | Reason::Cancelled), None) => {
             keep_reached(d, r, &kept);
-            let known = Known::by(r.report.cause);
+            let known = LossEvidence::by(r.report.cause);
             task::lost(d, id, cell, kept, known);
         }
         (Some(why), None) => {
@@ -84,7 +84,7 @@ fn record(d: &mut Draft<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
 }
 
 /// The sweep of an interrupted beam may finish before it runs again. Its last line counts then, which is newer than its progress.
-fn keep_reached(d: &mut Draft<'_>, r: &TaskResult, kept: &ResultRecord) {
+fn keep_reached(d: &mut ChangeBuilder<'_>, r: &TaskResult, kept: &ResultRecord) {
     let (Some(job), Some(result)) = (d.job(r.task.job), &kept.result) else {
         return;
     };
@@ -99,7 +99,7 @@ fn keep_reached(d: &mut Draft<'_>, r: &TaskResult, kept: &ResultRecord) {
     }
 }
 
-fn time_counts(d: &mut Draft<'_>, r: &TaskResult) -> bool {
+fn time_counts(d: &mut ChangeBuilder<'_>, r: &TaskResult) -> bool {
     let job = d.job(r.task.job);
     job.is_some_and(|job| {
         let spec = &job.job.spec;
@@ -107,12 +107,12 @@ fn time_counts(d: &mut Draft<'_>, r: &TaskResult) -> bool {
     })
 }
 
-fn drains(d: &Draft<'_>, no: NodeNo) -> bool {
+fn drains(d: &ChangeBuilder<'_>, no: NodeNo) -> bool {
     let node = d.state.node_by_no(no);
     node.is_some_and(|node| node.record.drain.is_some())
 }
 
-fn to_record(d: &Draft<'_>, no: NodeNo, r: &TaskResult) -> ResultRecord {
+fn to_record(d: &ChangeBuilder<'_>, no: NodeNo, r: &TaskResult) -> ResultRecord {
     let result = r.result.as_ref().filter(|text| text.len() <= RESULT_MAX);
     let stderr_tail = match r.stderr_tail.len() <= STDERR_TAIL_MAX {
         true => Arc::clone(&r.stderr_tail),
@@ -146,7 +146,7 @@ fn tail(text: &str, max: usize) -> &str {
 }
 
 /// Says so where people look first, which is not always the task itself.
-fn note_doubt(d: &mut Draft<'_>, r: &TaskResult) {
+fn note_doubt(d: &mut ChangeBuilder<'_>, r: &TaskResult) {
     let (index, notes) = (r.task.index, r.report.notes);
     let lacks = [
         RunNote::NoResult,

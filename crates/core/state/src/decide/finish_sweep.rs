@@ -2,12 +2,12 @@
 
 use prism_types::{JobId, NodeNo, Reason, Rejection, TaskState};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::{settle, task};
 use crate::job::aggregate_of;
-use crate::{Finish, Reply, Subject};
+use crate::{EarlyFinish, Reply, Subject};
 
-pub(super) fn finish(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
+pub(super) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let known = d.known_job(id)?;
     let refuse = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
     if known.spec.sweep().is_none() {
@@ -16,14 +16,14 @@ pub(super) fn finish(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     if known.record.state.is_final() || known.record.cancel.is_some() {
         return refuse("has finished or is being cancelled; nothing was changed");
     }
-    if known.finish() != Finish::Now && !known.beams_over() {
+    if known.finish() != EarlyFinish::Now && !known.beams_over() {
         end_beams(d, id, "finished on request");
     }
     Ok(Reply::Ok)
 }
 
 /// Finishes the sweeps whose budget is used up.
-pub(super) fn tick(d: &mut Draft<'_>) {
+pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
     for (_, id) in state.index.budgets.iter().take_while(|(at, _)| *at <= now) {
         if let Some(budget) = state.jobs.get(id).and_then(|job| job.spec.budget) {
@@ -38,7 +38,7 @@ pub(super) fn tick(d: &mut Draft<'_>) {
     }
 }
 
-fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
+fn end_beams(d: &mut ChangeBuilder<'_>, id: JobId, why: &str) {
     let Some(job) = d.job(id) else { return };
     let aggregate = aggregate_of(&job.job.spec);
     let is_beam = |index: &u32| Some(*index) != aggregate;
@@ -61,7 +61,7 @@ fn end_beams(d: &mut Draft<'_>, id: JobId, why: &str) {
     for index in &placed {
         job.beam_mut(*index).stopped = true;
     }
-    job.sweep_mut().finish = Finish::Now;
+    job.sweep_mut().finish = EarlyFinish::Now;
     let message = format!("{why}; beams that have no result yet are skipped");
     let record = job.record_mut();
     // The aggregate is to run.

@@ -3,7 +3,7 @@
 
 use prism_types::{LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::node;
 use crate::{Change, InstanceRecord, MemberRecord, MemberRole, Reply, State, Subject};
 
@@ -39,7 +39,10 @@ impl State {
     }
 }
 
-pub(super) fn long_gone(d: &mut Draft<'_>, after: Option<Millis>) -> Result<Reply, Rejection> {
+pub(super) fn long_gone(
+    d: &mut ChangeBuilder<'_>,
+    after: Option<Millis>,
+) -> Result<Reply, Rejection> {
     let state = d.state;
     for id in state.long_gone(after, d.now).take(AT_ONCE) {
         forget(d, id, "it was offline for too long")?;
@@ -48,7 +51,7 @@ pub(super) fn long_gone(d: &mut Draft<'_>, after: Option<Millis>) -> Result<Repl
 }
 
 /// Frees the name of a worker that is away for a machine that joins, or says what does.
-pub(super) fn give_way(d: &mut Draft<'_>, other: &MemberRecord) -> Result<(), Rejection> {
+pub(super) fn give_way(d: &mut ChangeBuilder<'_>, other: &MemberRecord) -> Result<(), Rejection> {
     let MemberRecord { id, name, .. } = other;
     let is_away = d.state.away_since(*id).is_some_and(|at| at <= d.now);
     let way = match other.role {
@@ -67,7 +70,7 @@ pub(super) fn give_way(d: &mut Draft<'_>, other: &MemberRecord) -> Result<(), Re
     Err(Rejection::new(Reason::Conflict, why))
 }
 
-fn forget(d: &mut Draft<'_>, id: NodeId, why: &str) -> Result<(), Rejection> {
+fn forget(d: &mut ChangeBuilder<'_>, id: NodeId, why: &str) -> Result<(), Rejection> {
     if d.state.nodes.contains_key(&id) {
         node::remove(d, id)?;
     }

@@ -3,7 +3,7 @@
 
 use prism_types::{NodeId, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::join;
 use crate::{Change, GossipRecord, Reply, ServerSeen, Subject};
 
@@ -15,7 +15,7 @@ const SEALED_MAX: usize = 1024;
 const WHY_MAX: usize = 400;
 
 /// Takes the keys over, if they were made from those that are there.
-pub(super) fn set_keys(d: &mut Draft<'_>, new: &GossipRecord) -> Result<Reply, Rejection> {
+pub(super) fn set_keys(d: &mut ChangeBuilder<'_>, new: &GossipRecord) -> Result<Reply, Rejection> {
     let invalid = |message: &str| Rejection::new(Reason::Invalid, message.to_owned());
     let mut ids = new.keys.clone();
     ids.sort_unstable();
@@ -50,7 +50,11 @@ fn key_text(id: &[u8; 4]) -> String {
 }
 
 /// Notes what is seen of a server.
-pub(super) fn note(d: &mut Draft<'_>, id: NodeId, seen: ServerSeen) -> Result<Reply, Rejection> {
+pub(super) fn note(
+    d: &mut ChangeBuilder<'_>,
+    id: NodeId,
+    seen: ServerSeen,
+) -> Result<Reply, Rejection> {
     known(d, id)?;
     let name = d.state.members.get(&id).map(|m| m.name.to_string());
     let name = name.unwrap_or_else(|| id.to_string());
@@ -68,7 +72,7 @@ pub(super) fn note(d: &mut Draft<'_>, id: NodeId, seen: ServerSeen) -> Result<Re
     Ok(Reply::Ok)
 }
 
-fn known(d: &Draft<'_>, id: NodeId) -> Result<(), Rejection> {
+fn known(d: &ChangeBuilder<'_>, id: NodeId) -> Result<(), Rejection> {
     if d.state.servers.get(&id).is_none_or(|s| s.gone) {
         let message = format!("there is no server {id}");
         return Err(Rejection::new(Reason::NotFound, message));
@@ -77,7 +81,7 @@ fn known(d: &Draft<'_>, id: NodeId) -> Result<(), Rejection> {
 }
 
 /// Takes a server out that is long gone, by rule.
-pub(super) fn retire(d: &mut Draft<'_>, id: NodeId, why: &str) -> Result<Reply, Rejection> {
+pub(super) fn retire(d: &mut ChangeBuilder<'_>, id: NodeId, why: &str) -> Result<Reply, Rejection> {
     known(d, id)?;
     if why.is_empty() || why.len() > WHY_MAX {
         let message = format!("the reason for removing a server must be 1 to {WHY_MAX} bytes long");

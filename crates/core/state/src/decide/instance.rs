@@ -13,12 +13,12 @@ use std::sync::Arc;
 use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, Health, InstanceId, InstanceState, Reason};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Action, Change, DataFormat, InstanceRecord, Parent, Subject};
 
 /// Adds a pending instance.
 pub(super) fn create(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: InstanceId,
     parent: Parent,
     spec: Arc<InstanceSpec>,
@@ -47,7 +47,7 @@ pub(super) fn create(
 }
 
 /// The legacy format cannot store a generation.
-fn next_generation(d: &Draft<'_>, current: u64) -> u64 {
+fn next_generation(d: &ChangeBuilder<'_>, current: u64) -> u64 {
     match d.meta.data_format {
         DataFormat::Legacy => 0,
         DataFormat::Named => current + 1,
@@ -56,7 +56,7 @@ fn next_generation(d: &Draft<'_>, current: u64) -> u64 {
 
 /// A copy of the record with a new desired state and the next generation.
 pub(super) fn with_desired(
-    d: &Draft<'_>,
+    d: &ChangeBuilder<'_>,
     instance: &InstanceRecord,
     desired: DesiredState,
 ) -> InstanceRecord {
@@ -68,7 +68,7 @@ pub(super) fn with_desired(
 }
 
 /// Stores a record whose state has changed, and emits the event for that state.
-pub(super) fn enter_state(d: &mut Draft<'_>, record: InstanceRecord, message: String) {
+pub(super) fn enter_state(d: &mut ChangeBuilder<'_>, record: InstanceRecord, message: String) {
     let (of_sandbox, of_workload) = match record.state {
         InstanceState::Pending => ("sandbox.created", "instance.created"),
         InstanceState::Starting => ("sandbox.placed", "instance.placed"),
@@ -86,7 +86,12 @@ pub(super) fn enter_state(d: &mut Draft<'_>, record: InstanceRecord, message: St
 }
 
 /// Emits an event about the instance's parent, with the instance's reason.
-pub(super) fn emit(d: &mut Draft<'_>, instance: &InstanceRecord, kind: &str, message: String) {
+pub(super) fn emit(
+    d: &mut ChangeBuilder<'_>,
+    instance: &InstanceRecord,
+    kind: &str,
+    message: String,
+) {
     let (subject, message) = match instance.parent {
         Parent::Sandbox => (Subject::Sandbox(instance.id), message),
         Parent::Workload { id, slot, revision } => (
@@ -101,7 +106,7 @@ pub(super) fn emit(d: &mut Draft<'_>, instance: &InstanceRecord, kind: &str, mes
 }
 
 /// Sends the desired state to the instance's node. For a removed record, that is `Deleted`.
-pub(super) fn send_order(d: &mut Draft<'_>, instance: &InstanceRecord) {
+pub(super) fn send_order(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord) {
     let id = instance.id;
     d.actions
         .extend(instance.node.map(|node| Action::ApplyInstance { node, id }));
@@ -109,7 +114,7 @@ pub(super) fn send_order(d: &mut Draft<'_>, instance: &InstanceRecord) {
 
 /// Begins to stop an active instance and keeps its files.
 pub(super) fn stop(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
     reason: Option<Reason>,
     why: &str,
@@ -120,7 +125,7 @@ pub(super) fn stop(
 
 /// Begins to stop an active instance and removes its files.
 pub(super) fn delete(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
     reason: Option<Reason>,
     why: &str,
@@ -129,7 +134,12 @@ pub(super) fn delete(
     begin_stop(d, record, reason, why);
 }
 
-fn begin_stop(d: &mut Draft<'_>, mut record: InstanceRecord, reason: Option<Reason>, why: &str) {
+fn begin_stop(
+    d: &mut ChangeBuilder<'_>,
+    mut record: InstanceRecord,
+    reason: Option<Reason>,
+    why: &str,
+) {
     record.message = why.to_owned();
     if record.node.is_none() {
         return end(d, &record, InstanceState::Stopped, reason, why.to_owned());
@@ -146,7 +156,7 @@ fn begin_stop(d: &mut Draft<'_>, mut record: InstanceRecord, reason: Option<Reas
 
 /// Moves an instance to a final state. A deleted instance keeps the message of its deletion.
 pub(super) fn end(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
     state: InstanceState,
     reason: Option<Reason>,
@@ -172,7 +182,7 @@ pub(super) fn end(
 }
 
 /// Removes the record of a finished instance, and its files and logs on its node.
-pub(super) fn forget(d: &mut Draft<'_>, instance: &InstanceRecord) {
+pub(super) fn forget(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord) {
     if !instance.is_deleted() {
         send_order(d, instance);
     }

@@ -5,7 +5,7 @@ use prism_types::{
     RunReport, StopCause, TimeMs, exit_text, signal_text,
 };
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::instance::{emit, end, enter_state};
 use crate::{Change, InstanceRecord, Reply};
 
@@ -13,7 +13,7 @@ use crate::{Change, InstanceRecord, Reply};
 const DETAIL_MAX: usize = 300;
 
 pub(super) fn report(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     node: NodeId,
     id: InstanceId,
     status: &InstanceStatus,
@@ -33,7 +33,7 @@ pub(super) fn report(
     }
 }
 
-fn apply_status(d: &mut Draft<'_>, old: &InstanceRecord, status: &InstanceStatus) {
+fn apply_status(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &InstanceStatus) {
     if old.state == InstanceState::Stopping {
         if status.phase.is_final() {
             end(
@@ -52,7 +52,7 @@ fn apply_status(d: &mut Draft<'_>, old: &InstanceRecord, status: &InstanceStatus
 }
 
 /// A sandbox has no restarts and no health check.
-fn apply_to_sandbox(d: &mut Draft<'_>, old: &InstanceRecord, phase: &InstancePhase) {
+fn apply_to_sandbox(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, phase: &InstancePhase) {
     match phase {
         InstancePhase::Running { since } if old.state == InstanceState::Starting => {
             begin_run(d, old.clone(), *since);
@@ -63,7 +63,7 @@ fn apply_to_sandbox(d: &mut Draft<'_>, old: &InstanceRecord, phase: &InstancePha
     }
 }
 
-fn apply_to_replica(d: &mut Draft<'_>, old: &InstanceRecord, status: &InstanceStatus) {
+fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &InstanceStatus) {
     let mut new = InstanceRecord {
         restarts: status.restarts,
         health: status.health,
@@ -119,7 +119,7 @@ fn apply_to_replica(d: &mut Draft<'_>, old: &InstanceRecord, status: &InstanceSt
     }
 }
 
-fn begin_run(d: &mut Draft<'_>, mut record: InstanceRecord, since: TimeMs) {
+fn begin_run(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord, since: TimeMs) {
     record.state = InstanceState::Running;
     record.started = Some(since);
     record.finished = None;
@@ -127,7 +127,7 @@ fn begin_run(d: &mut Draft<'_>, mut record: InstanceRecord, since: TimeMs) {
     enter_state(d, record, "runs".to_owned());
 }
 
-fn exit(d: &mut Draft<'_>, instance: &InstanceRecord, report: &RunReport, message: String) {
+fn exit(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord, report: &RunReport, message: String) {
     let reason = report.failure();
     let state = match reason {
         None | Some(Reason::Cancelled) => InstanceState::Stopped,
@@ -136,7 +136,7 @@ fn exit(d: &mut Draft<'_>, instance: &InstanceRecord, report: &RunReport, messag
     end(d, instance, state, reason, message);
 }
 
-fn lose(d: &mut Draft<'_>, instance: &InstanceRecord, why: &str) {
+fn lose(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord, why: &str) {
     let reason = Some(Reason::Lost);
     end(d, instance, InstanceState::Failed, reason, why.to_owned());
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use prism_spec::JobSpec;
 use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, TimeMs};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use super::{settle, single, some_tasks, submit};
 use crate::job::aggregate_of;
-use crate::{Action, Change, Finish, Job, RemovedKind, Reply, State, Subject};
+use crate::{Action, Change, EarlyFinish, Job, RemovedKind, Reply, State, Subject};
 
 fn over(job: &Job, verb: &str) -> Rejection {
     Rejection::new(
@@ -22,7 +22,7 @@ fn over(job: &Job, verb: &str) -> Rejection {
     )
 }
 
-pub(super) fn cancel(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
+pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     if job.record.state == JobState::Cancelled || job.record.cancel.is_some() {
         return Ok(Reply::Ok);
@@ -52,7 +52,7 @@ fn managed_volume(job: &Job, is_it: impl Fn(&str) -> bool) -> Option<&prism_type
 }
 
 /// Cancels the jobs that need a volume of a node that is removed.
-pub(super) fn leave_with(d: &mut Draft<'_>, node: &crate::NodeRecord) {
+pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &crate::NodeRecord) {
     for job in d
         .state
         .jobs()
@@ -69,7 +69,7 @@ pub(super) fn leave_with(d: &mut Draft<'_>, node: &crate::NodeRecord) {
     }
 }
 
-pub(super) fn pause(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
+pub(super) fn pause(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     if job.record.state.is_final() {
         return Err(over(job, "paused"));
@@ -88,7 +88,7 @@ pub(super) fn pause(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     Ok(Reply::Ok)
 }
 
-pub(super) fn resume(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
+pub(super) fn resume(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     if job.record.state.is_final() {
         let mut why = over(job, "resumed");
@@ -105,7 +105,7 @@ pub(super) fn resume(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
     Ok(Reply::Ok)
 }
 
-fn set_paused(d: &mut Draft<'_>, id: JobId, paused: bool) {
+fn set_paused(d: &mut ChangeBuilder<'_>, id: JobId, paused: bool) {
     if let Some(job) = d.job(id) {
         job.record_mut().paused = paused;
     }
@@ -113,7 +113,7 @@ fn set_paused(d: &mut Draft<'_>, id: JobId, paused: bool) {
 
 /// Runs failed and cancelled tasks again: all, or those of `only`.
 pub(super) fn retry(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: JobId,
     only: Option<&[u32]>,
     new_spec: Option<&JobSpec>,
@@ -174,7 +174,7 @@ pub(super) fn retry(
 }
 
 /// A job goes on again: those that are to run after its end and have not begun wait for it anew, unless it waits for them.
-fn hold_followers(d: &mut Draft<'_>, id: JobId, it_waits_for: &BTreeSet<JobId>) {
+fn hold_followers(d: &mut ChangeBuilder<'_>, id: JobId, it_waits_for: &BTreeSet<JobId>) {
     let state = d.state;
     let later = state.jobs.range(id..).map(|(_, job)| job);
     for job in later.filter(|job| !job.record.state.is_final() && job.record.started.is_none()) {
@@ -189,7 +189,7 @@ fn hold_followers(d: &mut Draft<'_>, id: JobId, it_waits_for: &BTreeSet<JobId>) 
 
 /// Its failed and cancelled tasks; those that were left out when a sweep finished early only if these are `wanted`.
 pub(super) fn incomplete(job: &JobDraft<'_>, wanted: bool) -> Vec<u32> {
-    let was_meant = job.job.finish() != Finish::No && job.record().cancel.is_none();
+    let was_meant = job.job.finish() != EarlyFinish::No && job.record().cancel.is_none();
     match was_meant && !wanted {
         true => job.tasks_in(&[TaskState::Failed]),
         false => job.tasks_in(&[TaskState::Failed, TaskState::Cancelled]),
@@ -222,12 +222,12 @@ pub(super) fn reopen(state: &State, job: &mut JobDraft<'_>, again: &[u32], now: 
         job.sweep_mut().reopened = now.max(state.latest_id_time());
     }
     let message = choose_anew(job, again).unwrap_or_default();
-    if job.job.finish() != Finish::No {
+    if job.job.finish() != EarlyFinish::No {
         let left_out = job.counts.of(TaskState::Cancelled) > 0;
         job.sweep_mut().finish = if left_out {
-            Finish::Earlier
+            EarlyFinish::Earlier
         } else {
-            Finish::No
+            EarlyFinish::No
         };
     }
     let record = job.record_mut();
@@ -321,7 +321,10 @@ fn may_have_failed(state: &State, job: &Job, removed: JobId) -> bool {
 }
 
 /// The jobs that this one still has to wait for.
-pub(super) fn still_waiting(d: &Draft<'_>, job: &Job) -> Result<BTreeSet<JobId>, Rejection> {
+pub(super) fn still_waiting(
+    d: &ChangeBuilder<'_>,
+    job: &Job,
+) -> Result<BTreeSet<JobId>, Rejection> {
     let mut waiting = BTreeSet::new();
     for dep in &job.record.after {
         let state = d.state.jobs.get(dep).map(|j| j.record.state);

@@ -3,7 +3,7 @@
 
 use prism_types::{Millis, NodeId, Reason, Rejection, TokenId};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{
     Change, DeniedRecord, DenyTarget, Join, JoinTokenRecord, MemberRecord, MemberRole, Reply,
     ServerRecord, Subject,
@@ -33,7 +33,10 @@ fn forbidden(message: impl Into<String>) -> Rejection {
     Rejection::new(Reason::Forbidden, message.into())
 }
 
-pub(super) fn create_token(d: &mut Draft<'_>, new: &JoinTokenRecord) -> Result<Reply, Rejection> {
+pub(super) fn create_token(
+    d: &mut ChangeBuilder<'_>,
+    new: &JoinTokenRecord,
+) -> Result<Reply, Rejection> {
     if !(1..=USES_MAX).contains(&new.uses) {
         return Err(invalid(format!(
             "a join token can admit 1 to {USES_MAX} nodes, not {}",
@@ -76,7 +79,7 @@ pub(super) fn create_token(d: &mut Draft<'_>, new: &JoinTokenRecord) -> Result<R
     Ok(Reply::TokenCreated { id: new.id })
 }
 
-pub(super) fn revoke_token(d: &mut Draft<'_>, id: TokenId) -> Result<Reply, Rejection> {
+pub(super) fn revoke_token(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
     if !d.state.join_tokens.contains_key(&id) {
         let message = format!("there is no join token {id}");
         return Err(Rejection::new(Reason::NotFound, message));
@@ -89,7 +92,7 @@ pub(super) fn revoke_token(d: &mut Draft<'_>, id: TokenId) -> Result<Reply, Reje
 
 /// The founder of a cluster, which nobody lets in.
 pub(super) fn found(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     founder: &MemberRecord,
     address: &str,
 ) -> Result<Reply, Rejection> {
@@ -123,7 +126,7 @@ pub(super) fn found(
 }
 
 /// Notes where a server is; a new one gets the next number.
-fn place(d: &mut Draft<'_>, id: NodeId, address: &str) -> Result<(), Rejection> {
+fn place(d: &mut ChangeBuilder<'_>, id: NodeId, address: &str) -> Result<(), Rejection> {
     if address.is_empty() || address.len() > ADDRESS_MAX || !address.contains(':') {
         return Err(invalid(format!(
             "a server address must be HOST:PORT and at most {ADDRESS_MAX} bytes long"
@@ -160,7 +163,7 @@ fn place(d: &mut Draft<'_>, id: NodeId, address: &str) -> Result<(), Rejection> 
 }
 
 pub(super) fn move_server(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: NodeId,
     address: &str,
 ) -> Result<Reply, Rejection> {
@@ -176,7 +179,7 @@ pub(super) fn move_server(
     Ok(Reply::Ok)
 }
 
-pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
+pub(super) fn join(d: &mut ChangeBuilder<'_>, join: &Join) -> Result<Reply, Rejection> {
     let token = allowed(d, join)?;
     super::data_format::check_join(d.state, join)?;
     if let Some(why) = d.state.denied.get(&DenyTarget::Node(join.node)) {
@@ -247,7 +250,7 @@ pub(super) fn join(d: &mut Draft<'_>, join: &Join) -> Result<Reply, Rejection> {
 
 /// The token, if it is good for this join but for its uses. What is said of one whose secret was not shown does not tell whether
 /// there is such a one.
-fn allowed<'a>(d: &Draft<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Rejection> {
+fn allowed<'a>(d: &ChangeBuilder<'a>, join: &Join) -> Result<&'a JoinTokenRecord, Rejection> {
     let token = d.state.join_tokens.get(&join.token);
     let Some(token) = token.filter(|token| token.hash == join.hash) else {
         return Err(Rejection::new(
@@ -313,7 +316,7 @@ fn same_node(known: &MemberRecord, join: &Join) -> Result<(), Rejection> {
 }
 
 /// A member goes for good: nobody lets it in any more.
-pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
+pub(super) fn leave(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let Some(member) = d.state.members.get(&id) else {
         let message = format!("there is no member {id}");
         return Err(Rejection::new(Reason::NotFound, message));
@@ -351,7 +354,11 @@ pub(super) fn leave(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
     deny(d, DenyTarget::Node(id), "it was removed from the cluster")
 }
 
-pub(super) fn deny(d: &mut Draft<'_>, whom: DenyTarget, why: &str) -> Result<Reply, Rejection> {
+pub(super) fn deny(
+    d: &mut ChangeBuilder<'_>,
+    whom: DenyTarget,
+    why: &str,
+) -> Result<Reply, Rejection> {
     if why.is_empty() || why.len() > WHY_MAX {
         return Err(invalid(format!(
             "the reason for blocking must be 1 to {WHY_MAX} bytes long"
@@ -386,7 +393,7 @@ pub(super) fn deny(d: &mut Draft<'_>, whom: DenyTarget, why: &str) -> Result<Rep
     Ok(Reply::Ok)
 }
 
-pub(super) fn allow(d: &mut Draft<'_>, whom: DenyTarget) -> Result<Reply, Rejection> {
+pub(super) fn allow(d: &mut ChangeBuilder<'_>, whom: DenyTarget) -> Result<Reply, Rejection> {
     if !d.state.denied.contains_key(&whom) {
         let message = format!("{whom} is not blocked");
         return Err(Rejection::new(Reason::NotFound, message));

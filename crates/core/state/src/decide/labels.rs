@@ -2,7 +2,7 @@
 
 use prism_types::{Labels, NodeId, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::join::LABELS_MAX;
 use crate::{Change, Reply, Subject};
 
@@ -10,7 +10,7 @@ use crate::{Change, Reply, Subject};
 const TEXT_MAX: usize = 256;
 
 pub(super) fn change(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: NodeId,
     set: &Labels,
     remove: &[String],

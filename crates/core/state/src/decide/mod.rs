@@ -50,9 +50,9 @@ use crate::{
     Change, Changes, Command, IdempotencyKey, KeyRecord, Origin, Proposal, Reply, State,
     TokenRecord,
 };
-use draft::Draft;
+use draft::ChangeBuilder;
 pub use restore::{
-    BACKUP_PREFIXES, BackupOf, RESTORED_FIRST, Restored, is_empty as is_restorable, restore,
+    BACKUP_PREFIXES, BackupOf, RESTORED_FIRST, RestoredRecords, is_empty as is_restorable, restore,
 };
 pub use token::reaches_node;
 
@@ -80,7 +80,7 @@ fn decide_for(
     origin: Option<&Origin>,
     now: TimeMs,
 ) -> Result<Changes, Rejection> {
-    let mut draft = Draft::new(state, now);
+    let mut draft = ChangeBuilder::new(state, now);
     draft.asked_by = origin.map(Origin::who);
     if let Some(crate::Actor::Token { id, name }) = origin.map(|origin| &origin.actor) {
         let (token, name) = (*id, Arc::clone(name));
@@ -97,7 +97,7 @@ fn decide_for(
     clippy::too_many_lines,
     reason = "a table, with a line for each and no catch-all"
 )]
-fn carry_out(d: &mut Draft<'_>, command: &Command) -> Result<Reply, Rejection> {
+fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejection> {
     use task::GiveBack::{Recalled, Returned};
     match command {
         Command::Init { cluster } => node::init(d, *cluster),

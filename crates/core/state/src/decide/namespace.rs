@@ -3,7 +3,7 @@
 use prism_spec::JobSpec;
 use prism_types::{Name, Reason, Rejection, Resources};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::remove;
 use crate::{Change, NamespaceRecord, Quota, Reply, State, Subject, TokenRecord, Visibility};
 
@@ -11,7 +11,7 @@ use crate::{Change, NamespaceRecord, Quota, Reply, State, Subject, TokenRecord, 
 const NAMESPACES_MAX: usize = 1_000;
 
 pub(super) fn put(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     name: &Name,
     quota: &Quota,
     new: Option<bool>,
@@ -62,7 +62,7 @@ pub(super) fn put(
     Ok(Reply::Ok)
 }
 
-pub(super) fn count_snapshots(d: &mut Draft<'_>, name: &Name, bytes: u64) -> Reply {
+pub(super) fn count_snapshots(d: &mut ChangeBuilder<'_>, name: &Name, bytes: u64) -> Reply {
     let limited = d.state.namespace(name).filter(|n| n.quota.disk.is_some());
     if let Some(record) = limited.filter(|record| record.snapshots != bytes) {
         d.changes.push(Change::Namespace(NamespaceRecord {
@@ -79,7 +79,7 @@ fn is_named_by(token: &TokenRecord, name: &Name) -> bool {
 }
 
 /// Whether nothing lives there, and nobody is let in by its name.
-fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
+fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
     d.state
         .find_namespace(name.as_str(), &Visibility::everything())?;
     if *name == crate::namespace::default_name() {
@@ -136,7 +136,7 @@ fn may_remove(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
 }
 
 /// Removes as many of its jobs as one decision takes; answers how many are left.
-fn remove_jobs(d: &mut Draft<'_>, name: &Name) -> usize {
+fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
     let state = d.state;
     let Some(footprint) = state.index.footprints.of.get(name) else {
         return 0;
@@ -156,7 +156,7 @@ fn remove_jobs(d: &mut Draft<'_>, name: &Name) -> usize {
     left
 }
 
-pub(super) fn empty(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection> {
+pub(super) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
     may_remove(d, name)?;
     has_no_volumes(d, name)?;
     remove_jobs(d, name);
@@ -164,7 +164,7 @@ pub(super) fn empty(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection> 
 }
 
 /// What it has kept goes with it, so that one of the same name begins with nothing. Its events stay, for those who see all.
-pub(super) fn remove(d: &mut Draft<'_>, name: &Name) -> Result<Reply, Rejection> {
+pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
     may_remove(d, name)?;
     has_no_volumes(d, name)?;
     if let left @ 1.. = remove_jobs(d, name) {
@@ -234,7 +234,7 @@ pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> 
 }
 
 /// A later namespace of its name would have their files.
-fn has_no_volumes(d: &Draft<'_>, name: &Name) -> Result<(), Rejection> {
+fn has_no_volumes(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
     let prefix = format!("{name}.");
     let mut keys = d
         .state

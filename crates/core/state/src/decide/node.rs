@@ -2,11 +2,11 @@
 
 use prism_types::{Id, InstanceState, NodeId, NodeNo, NodeState, Reason, Rejection, Resources};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::task::{GiveBack, give_back};
 use crate::{Action, Node, NodeRecord, Registration, Reply, Subject};
 
-pub(super) fn init(d: &mut Draft<'_>, cluster: Id) -> Result<Reply, Rejection> {
+pub(super) fn init(d: &mut ChangeBuilder<'_>, cluster: Id) -> Result<Reply, Rejection> {
     match d.meta.cluster {
         Some(id) if id == cluster => Ok(Reply::Ok),
         Some(id) => Err(Rejection::new(
@@ -28,7 +28,7 @@ pub(super) fn init(d: &mut Draft<'_>, cluster: Id) -> Result<Reply, Rejection> {
 }
 
 /// The node of a server that was taken out gives its name up.
-fn claim_name(d: &mut Draft<'_>, r: &Registration) -> Result<(), Rejection> {
+fn claim_name(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<(), Rejection> {
     let taken = d.state.index.node_by_name.get(&r.name);
     let taken = taken.filter(|other| **other != r.id);
     if d.state.server(r.id).is_some_and(|server| server.gone) {
@@ -51,7 +51,7 @@ fn claim_name(d: &mut Draft<'_>, r: &Registration) -> Result<(), Rejection> {
     Ok(())
 }
 
-pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rejection> {
+pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Reply, Rejection> {
     claim_name(d, r)?;
     let mut labels = r.labels.clone();
     labels.extend(
@@ -112,7 +112,7 @@ pub(super) fn register(d: &mut Draft<'_>, r: &Registration) -> Result<Reply, Rej
 
 /// A node offers the free space of its disk, of which the files of its own work have taken some. So what was promised there stays, for
 /// stopped sandboxes too, and nothing is ended for the disk: that would free none.
-fn with_promised_disk(d: &Draft<'_>, node: &Node, offered: Resources) -> Resources {
+fn with_promised_disk(d: &ChangeBuilder<'_>, node: &Node, offered: Resources) -> Resources {
     let stopped = d
         .state
         .instances_kept(node.record.id)
@@ -132,7 +132,7 @@ fn with_promised_disk(d: &Draft<'_>, node: &Node, offered: Resources) -> Resourc
 }
 
 /// A node that comes back with less than is granted on it loses grants, the newest jobs' first, until the rest fits.
-fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
+fn make_room(d: &mut ChangeBuilder<'_>, node: &Node, capacity: Resources) {
     let no = node.record.no;
     for (job, lanes) in node.lanes.iter().rev() {
         let mut left = *lanes;
@@ -170,7 +170,7 @@ fn make_room(d: &mut Draft<'_>, node: &Node, capacity: Resources) {
 }
 
 pub(super) fn set_state(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: NodeId,
     state: NodeState,
 ) -> Result<Reply, Rejection> {
@@ -218,7 +218,7 @@ pub(super) fn set_state(
 }
 
 /// Gives up everything that a node has.
-pub(super) fn lose(d: &mut Draft<'_>, node: &Node) {
+pub(super) fn lose(d: &mut ChangeBuilder<'_>, node: &Node) {
     let no = node.record.no;
     for id in &node.jobs {
         let Some(job) = d.state.jobs.get(id) else {
@@ -241,7 +241,7 @@ pub(super) fn lose(d: &mut Draft<'_>, node: &Node) {
     }
 }
 
-pub(super) fn cordon(d: &mut Draft<'_>, id: NodeId, on: bool) -> Result<Reply, Rejection> {
+pub(super) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<Reply, Rejection> {
     let node = d.known_node(id)?;
     if node.record.cordoned != on {
         let (kind, what) = match on {
@@ -267,7 +267,7 @@ pub(super) fn cordon(d: &mut Draft<'_>, id: NodeId, on: bool) -> Result<Reply, R
     Ok(Reply::Ok)
 }
 
-pub(super) fn remove(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
+pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let node = d.known_node(id)?;
     let busy = node.tasks > 0 || !node.instances.is_empty();
     if busy {

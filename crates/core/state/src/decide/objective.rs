@@ -7,10 +7,10 @@ use prism_types::{JobId, MessageMarker, Reason, RunNote, RunNotes, TaskState};
 use serde_json::Value;
 
 use super::diverged;
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use crate::sweep::compare;
-use crate::{Best, ResultRecord, Subject};
+use crate::{BestTrial, ResultRecord, Subject};
 
 /// How it tells of a beam that has no such field.
 const PRINTED: &str = "it printed";
@@ -18,7 +18,7 @@ const PRINTED: &str = "it printed";
 const NAMED_MAX: usize = 8;
 
 /// A task is over.
-pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
+pub(super) fn ended(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
     count(d, id, record);
     if let Some(job) = d.job(id)
         && let Some(sweep) = job.job.spec.sweep().filter(|s| s.has_stages())
@@ -29,7 +29,7 @@ pub(super) fn ended(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
 }
 
 /// Takes a beam's value, or says why it has none.
-fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
+fn count(d: &mut ChangeBuilder<'_>, id: JobId, record: &ResultRecord) {
     let Some(job) = d.job(id) else { return };
     let index = record.index;
     let Some(sweep) = job.job.spec.sweep().filter(|s| !s.is_aggregate(index)) else {
@@ -70,7 +70,7 @@ fn count(d: &mut Draft<'_>, id: JobId, record: &ResultRecord) {
         return note_best(
             job,
             objective,
-            Best {
+            BestTrial {
                 index,
                 value,
                 result,
@@ -91,7 +91,7 @@ fn of_all_seeds(
     sweep: &SweepWork,
     objective: &Objective,
     index: u32,
-) -> Option<Best> {
+) -> Option<BestTrial> {
     let seeds = sweep.repetitions(index);
     let values: Vec<f64> = seeds
         .clone()
@@ -101,7 +101,7 @@ fn of_all_seeds(
         .zip(&values)
         .min_by(|a, b| compare(objective.direction, *a.1, *b.1))?;
     let line = Some(job.beam(index)?.line.clone()).filter(|line| !line.is_empty());
-    Some(Best {
+    Some(BestTrial {
         index,
         value: prism_spec::mean_and_spread(&values).0,
         result: line.unwrap_or_else(|| {
@@ -165,7 +165,7 @@ fn note_no_value(
     Some(job.message.clone())
 }
 
-fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: Best) {
+fn note_best(job: &mut JobDraft<'_>, objective: &Objective, new: BestTrial) {
     // Of equal ones the lowest number is best, whichever ended first.
     let better = job
         .sweep()

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use prism_spec::{Direction, IsolationSpec, JobSpec};
 use prism_types::{JobId, NodeId, Reason, TaskRef};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use super::task::{counted, held, node_no};
 use crate::job::aggregate_of;
 use crate::sweep::{compare, gives_up, place, rung_at, rung_step};
 use crate::{Action, BeamRecord, METRIC_LINE_MAX, Metric, Reply};
 
-pub(super) fn progress(d: &mut Draft<'_>, node: NodeId, metrics: &[Metric]) -> Reply {
+pub(super) fn progress(d: &mut ChangeBuilder<'_>, node: NodeId, metrics: &[Metric]) -> Reply {
     let no = node_no(d, node);
     let mut stop: BTreeMap<JobId, Vec<TaskRef>> = BTreeMap::new();
     let each = metrics.iter().map(|metric| {

@@ -2,12 +2,12 @@
 
 use prism_types::{NodeId, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Change, MemberRole, Reply, ServerRecord, Subject};
 
 /// All servers but one are none any more. What they have signed stays good, since workers hold it; they themselves are let in no more,
 /// and their numbers are never given again.
-pub(super) fn alone(d: &mut Draft<'_>, id: NodeId) -> Result<Reply, Rejection> {
+pub(super) fn alone(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let left = d.state.servers.get(&id).filter(|s| !s.gone);
     let Some(left) = left else {
         return Err(Rejection::new(

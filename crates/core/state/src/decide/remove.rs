@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{JobId, NodeNo, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::submit;
 use crate::retention::Footprints;
 use crate::{Action, Change, Job, RemovedKind, RemovedRecord, Reply, State, StoredJob, Subject};
@@ -12,7 +12,7 @@ use crate::{Action, Change, Job, RemovedKind, RemovedRecord, Reply, State, Store
 /// Keys after which one decision takes no more jobs, so that no commit is long.
 pub(super) const KEYS_AT_ONCE: u64 = 20_000;
 
-pub(super) fn by_hand(d: &mut Draft<'_>, id: JobId) -> Result<Reply, Rejection> {
+pub(super) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     let name = &job.spec.name;
     let refuse = |why: String| Err(Rejection::new(Reason::WrongState, why));
@@ -47,7 +47,7 @@ pub(super) fn needed(state: &State) -> BTreeMap<JobId, &Job> {
 }
 
 /// Removes a job, and keeps when and why. Answers how many keys that changes.
-pub(super) fn told(d: &mut Draft<'_>, job: &Job, why: String) -> u64 {
+pub(super) fn told(d: &mut ChangeBuilder<'_>, job: &Job, why: String) -> u64 {
     let message = format!("{} was removed {why}", job.spec.name);
     d.event("job.removed", Subject::Job(job.id()), None, message);
     d.changes.push(Change::Removed(RemovedRecord {
@@ -63,7 +63,7 @@ pub(super) fn told(d: &mut Draft<'_>, job: &Job, why: String) -> u64 {
 }
 
 /// The same without a trace.
-pub(super) fn untold(d: &mut Draft<'_>, job: &Job) -> u64 {
+pub(super) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
     let beams = job.sweep().map(|sweep| sweep.beams().keys().copied());
     let stored = StoredJob {
         id: job.id(),

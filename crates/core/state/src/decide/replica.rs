@@ -5,11 +5,15 @@ use std::sync::Arc;
 use prism_types::{DesiredState, InstanceId, NodeId, Reason, Rejection, WorkloadId};
 use sha2::{Digest, Sha256};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::instance;
 use crate::{Change, INSTANCES_MAX, InstanceRecord, Parent, Reply, WorkloadRecord};
 
-pub(super) fn create(d: &mut Draft<'_>, id: WorkloadId, slot: u32) -> Result<Reply, Rejection> {
+pub(super) fn create(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    slot: u32,
+) -> Result<Reply, Rejection> {
     let workload = super::workload::known(d.state, id)?;
     let has_slot = !workload.deleting && slot < workload.replicas;
     let Some(spec) = d.state.workload_spec(id).filter(|_| has_slot) else {
@@ -44,7 +48,7 @@ fn next_id(workload: &WorkloadRecord) -> InstanceId {
 
 /// At the limit, forgets the oldest deleted instance early. Only instances that are still stopping
 /// can exceed the limit, and node capacity bounds those.
-fn enforce_limit(d: &mut Draft<'_>) {
+fn enforce_limit(d: &mut ChangeBuilder<'_>) {
     let state = d.state;
     let index = &state.index.instances;
     if state.instances.len() - index.sandbox_count >= INSTANCES_MAX
@@ -59,7 +63,7 @@ fn enforce_limit(d: &mut Draft<'_>) {
 
 /// An instance that has already finished keeps its own reason and message.
 pub(super) fn delete(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: InstanceId,
     reason: Option<Reason>,
     message: &str,
@@ -84,7 +88,7 @@ pub(super) fn delete(
 
 /// Releases the disk quota of finished instances on a removed node. Their outcome is unchanged, so
 /// the controller does not run them again.
-pub(super) fn release_files(d: &mut Draft<'_>, node: NodeId) {
+pub(super) fn release_files(d: &mut ChangeBuilder<'_>, node: NodeId) {
     let state = d.state;
     let kept = state
         .instances_kept(node)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_types::{InstanceState, NodeNo, Outcome, Reason, Rejection, TimeMs};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::node::lose;
 use crate::{
     Change, Command, KeyValue, MetaRecord, Node, NodeRecord, Origin, Reply, RetentionRecord, State,
@@ -62,7 +62,7 @@ pub struct BackupOf {
 
 /// What is to be written, results and files aside, which are taken as they are.
 #[derive(Debug)]
-pub struct Restored {
+pub struct RestoredRecords {
     /// What may be written piece by piece before; begins with one of [`RESTORED_FIRST`].
     pub first: Vec<KeyValue>,
     /// What makes the cluster the restored one, all at once.
@@ -136,14 +136,14 @@ pub fn restore(
     of: &BackupOf,
     origin: Option<&Origin>,
     now: TimeMs,
-) -> Result<Restored, Rejection> {
+) -> Result<RestoredRecords, Rejection> {
     is_empty(own)?;
     let wrong = |why: String| {
         let message = format!("the state in the backup is inconsistent: {why}");
         Rejection::new(Reason::Invalid, message)
     };
     backup.check_invariants().map_err(wrong)?;
-    let mut work = Work {
+    let mut work = RestoreBuilder {
         state: backup,
         written: BTreeMap::new(),
         now,
@@ -163,7 +163,7 @@ pub fn restore(
     Ok(work.done(own))
 }
 
-struct Work {
+struct RestoreBuilder {
     state: State,
     /// What is not in a state: results and events; `None` is to be removed.
     written: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
@@ -172,7 +172,7 @@ struct Work {
     ended: u32,
 }
 
-impl Work {
+impl RestoreBuilder {
     /// The backup's events take the place of those that the new cluster has had.
     fn events(&mut self, events: BTreeMap<Vec<u8>, Vec<u8>>, own: &State) {
         let own_keys = own.index.events.seqs().map(event_key);
@@ -202,7 +202,7 @@ impl Work {
     fn leave_nodes(&mut self, of: &BackupOf) {
         let nodes: Vec<Node> = self.state.nodes.values().cloned().collect();
         for node in nodes {
-            let mut draft = Draft::new(&self.state, self.now);
+            let mut draft = ChangeBuilder::new(&self.state, self.now);
             self.retried += node.tasks;
             for id in &node.instances {
                 let Some(instance) = self.state.instances.get(id) else {
@@ -304,7 +304,7 @@ impl Work {
 
     fn tell(&mut self, of: &BackupOf, origin: Option<&Origin>) {
         let (retried, ended) = (self.retried, self.ended);
-        let mut draft = Draft::new(&self.state, self.now);
+        let mut draft = ChangeBuilder::new(&self.state, self.now);
         let message = format!(
             "restored from a backup of cluster {} at revision {}: {retried} tasks that were on nodes will be retried, and {ended} sandboxes are no longer running",
             of.cluster, of.revision
@@ -321,7 +321,7 @@ impl Work {
         self.take(changes);
     }
 
-    fn done(self, own: &State) -> Restored {
+    fn done(self, own: &State) -> RestoredRecords {
         let mut all = self.written;
         for key in own.keys.keys() {
             all.insert(format!("keys/{key}").into_bytes(), None);
@@ -331,7 +331,7 @@ impl Work {
         let early = |key: &[u8]| RESTORED_FIRST.iter().any(|p| key.starts_with(p.as_bytes()));
         let (first, last) = all.into_iter().partition(|(key, _)| early(key));
         let events = self.state.index.events.seqs().count();
-        Restored {
+        RestoredRecords {
             first,
             last,
             jobs: u32::try_from(self.state.jobs.len()).unwrap_or(u32::MAX),

@@ -2,7 +2,7 @@
 
 use prism_types::{NodeId, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Change, MemberRole, Reply, RootRecord, RotationRecord, Subject};
 
 /// Most bytes of a root's certificate.
@@ -15,7 +15,7 @@ fn conflict(message: impl Into<String>) -> Rejection {
 }
 
 pub(super) fn begin(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     old: &RootRecord,
     new: &RootRecord,
     again: bool,
@@ -66,7 +66,7 @@ pub(super) fn begin(
 }
 
 /// Members have shown certificates of the root with this pin. One that is gone, or another rotation, changes nothing.
-pub(super) fn moved(d: &mut Draft<'_>, pin: &[u8; 32], members: &[NodeId]) -> Reply {
+pub(super) fn moved(d: &mut ChangeBuilder<'_>, pin: &[u8; 32], members: &[NodeId]) -> Reply {
     let Some(rotation) = d.state.rotating().filter(|r| r.new.pin == *pin) else {
         return Reply::Ok;
     };
@@ -81,7 +81,7 @@ pub(super) fn moved(d: &mut Draft<'_>, pin: &[u8; 32], members: &[NodeId]) -> Re
     Reply::Ok
 }
 
-pub(super) fn end(d: &mut Draft<'_>, force: bool) -> Result<Reply, Rejection> {
+pub(super) fn end(d: &mut ChangeBuilder<'_>, force: bool) -> Result<Reply, Rejection> {
     let Some(rotation) = d.state.rotating() else {
         return Err(Rejection::new(
             Reason::WrongState,

@@ -8,7 +8,7 @@ use prism_types::{
     TimeMs,
 };
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::instance;
 use crate::{Change, INSTANCES_MAX, InstanceRecord, NodeRecord, Parent, Reply, Subject};
 
@@ -16,7 +16,7 @@ use crate::{Change, INSTANCES_MAX, InstanceRecord, NodeRecord, Parent, Reply, Su
 const DELETED: &str = "deleted by request";
 
 pub(super) fn create(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: InstanceId,
     spec: &SandboxSpec,
     on: Option<NodeId>,
@@ -44,7 +44,7 @@ pub(super) fn create(
 }
 
 /// Whether its namespace takes one more, of that name.
-fn admit(d: &Draft<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
+fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
     let namespace = super::namespace::admit(d.state, &spec.namespace, &spec.resources, 0)?;
     let named = spec
         .name
@@ -76,7 +76,7 @@ fn admit(d: &Draft<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
 }
 
 fn place_by_files(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     sandbox: &InstanceRecord,
     node: NodeId,
 ) -> Result<(), Rejection> {
@@ -95,7 +95,7 @@ fn place_by_files(
 }
 
 /// Ends its programs and keeps its files.
-pub(super) fn park(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+pub(super) fn park(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     match sandbox.state {
         InstanceState::Running => instance::stop(d, sandbox, None, "stopped by request"),
@@ -111,7 +111,7 @@ pub(super) fn park(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection
 }
 
 /// Starts one again whose files were kept. If its time is over it gets as much as at first.
-pub(super) fn start(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     let node = match (sandbox.state, sandbox.node) {
         (InstanceState::Stopping, _) => {
@@ -154,7 +154,7 @@ fn wrong_state(sandbox: &InstanceRecord, then: &str) -> Rejection {
 }
 
 /// The files that a node keeps go out of reach with it. Refused for those that their owners stopped, while they can still be had.
-pub(super) fn leave_with(d: &mut Draft<'_>, node: &NodeRecord) -> Result<(), Rejection> {
+pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result<(), Rejection> {
     let (state, name) = (d.state, &node.name);
     for sandbox in state
         .instances_kept(node.id)
@@ -187,7 +187,7 @@ pub(super) fn leave_with(d: &mut Draft<'_>, node: &NodeRecord) -> Result<(), Rej
     Ok(())
 }
 
-pub(super) fn emit_deleted(d: &mut Draft<'_>, id: InstanceId) {
+pub(super) fn emit_deleted(d: &mut ChangeBuilder<'_>, id: InstanceId) {
     d.event(
         "sandbox.deleted",
         Subject::Sandbox(id),
@@ -196,7 +196,7 @@ pub(super) fn emit_deleted(d: &mut Draft<'_>, id: InstanceId) {
     );
 }
 
-pub(super) fn delete(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+pub(super) fn delete(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     if sandbox.is_kept() {
         let reason = sandbox.reason.or(Some(Reason::Cancelled));
@@ -217,7 +217,7 @@ pub(super) fn delete(d: &mut Draft<'_>, id: InstanceId) -> Result<Reply, Rejecti
 }
 
 pub(super) fn set_timeout(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: InstanceId,
     until: Option<TimeMs>,
 ) -> Result<Reply, Rejection> {
@@ -234,7 +234,7 @@ pub(super) fn set_timeout(
     Ok(Reply::Ok)
 }
 
-fn known<'a>(d: &Draft<'a>, id: InstanceId) -> Result<&'a InstanceRecord, Rejection> {
+fn known<'a>(d: &ChangeBuilder<'a>, id: InstanceId) -> Result<&'a InstanceRecord, Rejection> {
     let sandbox = d.state.sandbox(id);
     sandbox.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no sandbox {id}")))
 }

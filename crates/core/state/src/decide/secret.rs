@@ -2,13 +2,13 @@
 
 use prism_types::{Name, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Change, Reply, SecretRecord, Subject, Visibility};
 
 /// Most of one namespace.
 const SECRETS_MAX: usize = 1_000;
 
-pub(super) fn set(d: &mut Draft<'_>, new: &SecretRecord) -> Result<Reply, Rejection> {
+pub(super) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply, Rejection> {
     let SecretRecord {
         namespace, name, ..
     } = new;
@@ -35,7 +35,11 @@ pub(super) fn set(d: &mut Draft<'_>, new: &SecretRecord) -> Result<Reply, Reject
     Ok(Reply::Ok)
 }
 
-pub(super) fn remove(d: &mut Draft<'_>, namespace: &Name, name: &str) -> Result<Reply, Rejection> {
+pub(super) fn remove(
+    d: &mut ChangeBuilder<'_>,
+    namespace: &Name,
+    name: &str,
+) -> Result<Reply, Rejection> {
     if d.state.secret(namespace, name).is_none() {
         return Err(Rejection::new(
             Reason::NotFound,

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use prism_types::{JobId, JobState, Name, NodeNo, Reason, TaskRef, TaskState};
 
 use super::best_of;
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::job::{aggregate_of, beams_over};
-use crate::{Action, Finish, JobRecord, Subject};
+use crate::{Action, EarlyFinish, JobRecord, Subject};
 
 /// Settles every touched job, and the jobs touched by that.
-pub(super) fn settle(d: &mut Draft<'_>) {
+pub(super) fn settle(d: &mut ChangeBuilder<'_>) {
     let mut todo = d.touched_jobs();
     while let Some(id) = todo.pop() {
         best_of::when_released(d, id);
@@ -22,7 +22,7 @@ pub(super) fn settle(d: &mut Draft<'_>) {
     }
 }
 
-fn limit_failures(d: &mut Draft<'_>, id: JobId) {
+fn limit_failures(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     let failed = job.counts.of(TaskState::Failed);
     let too_many = job.job.spec.max_failures.is_some_and(|max| failed > max);
@@ -37,7 +37,7 @@ fn limit_failures(d: &mut Draft<'_>, id: JobId) {
 }
 
 /// An aggregate over no result at all has nothing to do.
-fn drop_aggregate(d: &mut Draft<'_>, id: JobId) {
+fn drop_aggregate(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     let Some(index) = aggregate_of(&job.job.spec) else {
         return;
@@ -55,7 +55,7 @@ fn drop_aggregate(d: &mut Draft<'_>, id: JobId) {
     }
 }
 
-fn shrink_lanes(d: &mut Draft<'_>, id: JobId) {
+fn shrink_lanes(d: &mut ChangeBuilder<'_>, id: JobId) {
     let Some(job) = d.job(id) else { return };
     for no in job.touched_nodes() {
         let Some(job) = d.job(id) else { return };
@@ -67,7 +67,7 @@ fn shrink_lanes(d: &mut Draft<'_>, id: JobId) {
 }
 
 /// Ends the job if all its tasks are over; gives the jobs that this touches.
-fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
+fn end(d: &mut ChangeBuilder<'_>, id: JobId) -> Vec<JobId> {
     let now = d.now;
     let Some(job) = d.job(id) else {
         return Vec::new();
@@ -84,7 +84,9 @@ fn end(d: &mut Draft<'_>, id: JobId) -> Vec<JobId> {
         // What was not begun was not wanted any more.
         None if completed > 0
             && failed == 0
-            && job.sweep().is_some_and(|sweep| sweep.finish != Finish::No) =>
+            && job
+                .sweep()
+                .is_some_and(|sweep| sweep.finish != EarlyFinish::No) =>
         {
             JobState::Completed
         }
@@ -141,7 +143,7 @@ pub(super) fn cut_off_by(record: &JobRecord, name: &Name) -> String {
 }
 
 /// Lets the jobs that waited for this one go on, or cancels them.
-fn release(d: &mut Draft<'_>, id: JobId, state: JobState) -> Vec<JobId> {
+fn release(d: &mut ChangeBuilder<'_>, id: JobId, state: JobState) -> Vec<JobId> {
     let waiting = d.state.index.dependents.get(&id);
     let waiting: Vec<JobId> = waiting.into_iter().flatten().copied().collect();
     let Some(ended) = d.job(id) else {
@@ -168,7 +170,7 @@ fn release(d: &mut Draft<'_>, id: JobId, state: JobState) -> Vec<JobId> {
 /// A job that waits for more than so many is written anew only when the last of them is over: its record names them all.
 const TOLD_OF_EACH: usize = 256;
 
-fn stop_waiting(d: &mut Draft<'_>, id: JobId, over: JobId) {
+fn stop_waiting(d: &mut ChangeBuilder<'_>, id: JobId, over: JobId) {
     let Some(record) = d.record(id) else { return };
     let is_one_of_many = record.waiting_for.len() > TOLD_OF_EACH;
     let lives = |other: &JobId| d.record(*other).is_some_and(|r| !r.state.is_final());
@@ -183,7 +185,7 @@ fn stop_waiting(d: &mut Draft<'_>, id: JobId, over: JobId) {
 }
 
 /// Cancels a job: what waits is over at once, what is placed is stopped and over when its node says so.
-pub(super) fn cancel(d: &mut Draft<'_>, id: JobId, reason: Reason, message: String) {
+pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId, reason: Reason, message: String) {
     let Some(job) = d.job(id) else { return };
     let record = job.record_mut();
     record.cancel = Some(reason);
@@ -198,7 +200,7 @@ pub(super) fn cancel(d: &mut Draft<'_>, id: JobId, reason: Reason, message: Stri
 }
 
 /// Has nodes stop tasks that are placed on them.
-pub(super) fn stop(d: &mut Draft<'_>, id: JobId, placed: Vec<u32>, reason: Reason) {
+pub(super) fn stop(d: &mut ChangeBuilder<'_>, id: JobId, placed: Vec<u32>, reason: Reason) {
     let Some(job) = d.job(id) else { return };
     let mut stop: BTreeMap<NodeNo, Vec<TaskRef>> = BTreeMap::new();
     for index in placed {

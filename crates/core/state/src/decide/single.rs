@@ -5,7 +5,7 @@ use prism_types::{
     JobId, LEASE, LEASE_GRACE, LEASE_WAIT, Millis, NodeId, Reason, StopCause, TaskState,
 };
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use crate::{Cell, Reply, State};
 
@@ -25,7 +25,7 @@ impl State {
 
 /// What is known of a run that was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Known {
+pub(super) enum LossEvidence {
     /// Its node says that it is over.
     Over,
     /// Its node was not heard of for as long as its lease could last.
@@ -34,7 +34,7 @@ pub(super) enum Known {
     Nothing,
 }
 
-impl Known {
+impl LossEvidence {
     /// What a node's report of a lost run tells.
     pub(super) fn by(cause: StopCause) -> Self {
         match cause {
@@ -54,7 +54,7 @@ impl Known {
 }
 
 /// How long the next run of a lost task has to wait, whatever else it waits for.
-pub(super) fn hold(job: &JobDraft<'_>, known: Known) -> Millis {
+pub(super) fn hold(job: &JobDraft<'_>, known: LossEvidence) -> Millis {
     match job.job.spec.single_instance {
         true => known.wait(),
         false => Millis(0),
@@ -78,7 +78,7 @@ pub(super) fn may_live(cell: Cell) -> bool {
 }
 
 /// A new leader begins the waits anew.
-pub(super) fn take_over(d: &mut Draft<'_>) -> Reply {
+pub(super) fn take_over(d: &mut ChangeBuilder<'_>) -> Reply {
     let due = d.now.after(LEASE_WAIT);
     let jobs = d.state.jobs.values();
     let single = jobs.filter(|j| j.spec.single_instance && !j.record.state.is_final());

@@ -2,7 +2,7 @@
 
 use prism_types::{JobId, Reason, Rejection, TaskState};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::settle;
 use crate::{Job, Reply, Subject};
 
@@ -22,7 +22,11 @@ pub(super) fn known(job: &Job, tasks: &[u32]) -> Result<(), Rejection> {
 }
 
 /// What waits is over at once; what runs is stopped, and over when its node says so. Those that are over already stay as they are.
-pub(super) fn cancel(d: &mut Draft<'_>, id: JobId, tasks: &[u32]) -> Result<Reply, Rejection> {
+pub(super) fn cancel(
+    d: &mut ChangeBuilder<'_>,
+    id: JobId,
+    tasks: &[u32],
+) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
     known(job, tasks)?;
     let Some(job) = d.job(id) else {

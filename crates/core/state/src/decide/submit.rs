@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_spec::{ANYHOW, JobSpec};
 use prism_types::{JobId, JobNotes, JobState, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::{best_of, group, settle};
 use crate::view::{files_of, not_found};
 use crate::{Change, Job, JobRecord, RemovedRecord, Reply, State, Subject, Submission, Visibility};
@@ -18,10 +18,10 @@ const AFTER_MAX: usize = UNFINISHED_MAX as usize;
 /// Of those that run once at a time each waits for so many before it, which wait for the others.
 const EARLIER_MAX: usize = 1_024;
 
-pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejection> {
+pub(super) fn submit(d: &mut ChangeBuilder<'_>, s: &Submission) -> Result<Reply, Rejection> {
     check(d.state, s)?;
     super::token::may_run(d, &s.spec)?;
-    let After { needed, anyhow } = resolve(d.state, &s.spec)?;
+    let JobDependencies { needed, anyhow } = resolve(d.state, &s.spec)?;
     best_of::check(d.state, &s.spec, s.id)?;
     let after = needed;
     let state_of = |id: &JobId| d.state.jobs.get(id).map(|j| j.record.state);
@@ -74,7 +74,7 @@ pub(super) fn submit(d: &mut Draft<'_>, s: &Submission) -> Result<Reply, Rejecti
     Ok(Reply::JobCreated { id: s.id })
 }
 
-pub(super) fn keep_blobs(d: &mut Draft<'_>, s: &Submission) {
+pub(super) fn keep_blobs(d: &mut ChangeBuilder<'_>, s: &Submission) {
     let named = crate::retention::Footprints::contents(&s.spec);
     for (sha, content) in &s.blobs {
         if named.contains_key(sha.as_str()) && d.state.blob_users(sha) == 0 {
@@ -95,7 +95,7 @@ pub(super) fn earlier<'a>(state: &'a State, spec: &'a JobSpec) -> impl Iterator<
 }
 
 /// A job that can never run is accepted and over at once, so that asking for it gives an answer.
-fn add_cancelled(d: &mut Draft<'_>, s: &Submission, record: JobRecord, dep: &Job) {
+fn add_cancelled(d: &mut ChangeBuilder<'_>, s: &Submission, record: JobRecord, dep: &Job) {
     let reason = Reason::DependencyFailed;
     let message = settle::cut_off_by(&dep.record, &dep.spec.name);
     d.event(
@@ -171,7 +171,7 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
 
 /// The jobs that another is to run after.
 #[derive(Default)]
-struct After {
+struct JobDependencies {
     /// Those that have to complete.
     needed: BTreeSet<JobId>,
     /// Those that only have to be over.
@@ -206,8 +206,8 @@ pub(super) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<
 }
 
 /// The jobs of the same namespace that `after:` names: an id, the latest of a name, or all of a group.
-fn resolve(state: &State, spec: &JobSpec) -> Result<After, Rejection> {
-    let mut after = After::default();
+fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> {
+    let mut after = JobDependencies::default();
     for text in &spec.after {
         let (text, ids) = match text.strip_prefix(ANYHOW) {
             Some(text) => (text, &mut after.anyhow),

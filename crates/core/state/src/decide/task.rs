@@ -6,8 +6,8 @@ use prism_types::{
     StopCause, TaskRef, TaskState, TimeMs,
 };
 
-use super::draft::Draft;
-use super::single::{self, Known};
+use super::draft::ChangeBuilder;
+use super::single::{self, LossEvidence};
 use crate::{Cell, FailedAttempt, Reply, ResultRecord, Subject, backoff};
 
 /// Events about failing tasks that one job may cause.
@@ -27,16 +27,20 @@ pub(super) enum GiveBack {
 }
 
 /// The cell of the attempt `t` if that attempt is on node `no` now.
-pub(super) fn held(d: &mut Draft<'_>, t: TaskRef, no: NodeNo) -> Option<Cell> {
+pub(super) fn held(d: &mut ChangeBuilder<'_>, t: TaskRef, no: NodeNo) -> Option<Cell> {
     let cell = d.job(t.job)?.cell(t.index)?;
     (cell.attempt == t.attempt && cell.placed_on() == Some(no)).then_some(cell)
 }
 
-pub(super) fn node_no(d: &Draft<'_>, id: NodeId) -> Option<NodeNo> {
+pub(super) fn node_no(d: &ChangeBuilder<'_>, id: NodeId) -> Option<NodeNo> {
     d.state.nodes.get(&id).map(|n| n.record.no)
 }
 
-pub(super) fn started(d: &mut Draft<'_>, node: NodeId, tasks: &[(TaskRef, TimeMs)]) -> Reply {
+pub(super) fn started(
+    d: &mut ChangeBuilder<'_>,
+    node: NodeId,
+    tasks: &[(TaskRef, TimeMs)],
+) -> Reply {
     let no = node_no(d, node);
     let each = tasks.iter().map(|(task, _)| {
         let cell = no.and_then(|no| held(d, *task, no));
@@ -51,7 +55,12 @@ pub(super) fn started(d: &mut Draft<'_>, node: NodeId, tasks: &[(TaskRef, TimeMs
     counted(each)
 }
 
-pub(super) fn returned(d: &mut Draft<'_>, node: NodeId, tasks: &[TaskRef], why: GiveBack) -> Reply {
+pub(super) fn returned(
+    d: &mut ChangeBuilder<'_>,
+    node: NodeId,
+    tasks: &[TaskRef],
+    why: GiveBack,
+) -> Reply {
     let no = node_no(d, node);
     let each = tasks.iter().map(|task| {
         let here = no.and_then(|no| held(d, *task, no)).is_some();
@@ -76,7 +85,7 @@ pub(super) fn counted(each: impl Iterator<Item = bool>) -> Reply {
 }
 
 /// Takes a placed task from its node. A task that was to be stopped is over; others wait or are queued again.
-pub(super) fn give_back(d: &mut Draft<'_>, id: JobId, index: u32, why: GiveBack) {
+pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: GiveBack) {
     let now = d.now;
     let Some(job) = d.job(id) else { return };
     let Some(cell) = job.cell(index) else { return };
@@ -94,7 +103,7 @@ pub(super) fn give_back(d: &mut Draft<'_>, id: JobId, index: u32, why: GiveBack)
         }
         (Some(reason), _) => job.set(index, cell.ended(TaskState::Cancelled, Some(reason))),
         (None, GiveBack::Evicted) if job.job.spec.single_instance => {
-            let due = now.after(single::hold(job, Known::Nothing));
+            let due = now.after(single::hold(job, LossEvidence::Nothing));
             job.set(index, cell.retrying(Reason::Lost, due));
         }
         // Where two runs must never be taken for one, no number is used twice.
@@ -106,18 +115,18 @@ pub(super) fn give_back(d: &mut Draft<'_>, id: JobId, index: u32, why: GiveBack)
         }
         (None, GiveBack::Lost) => {
             let record = without_report(index, cell, no, now, "its node or supervisor was lost");
-            lost(d, id, cell, record, Known::Silent);
+            lost(d, id, cell, record, LossEvidence::Silent);
         }
     }
 }
 
 /// A loss: tried again without using up `retries`, but not for ever.
 pub(super) fn lost(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: JobId,
     mut cell: Cell,
     record: ResultRecord,
-    known: Known,
+    known: LossEvidence,
 ) {
     let now = d.now;
     let Some(job) = d.job(id) else { return };
@@ -158,7 +167,7 @@ fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, report: &Ru
 
 /// A failure: tried again after a while as long as there are retries left.
 pub(super) fn failed(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: JobId,
     mut cell: Cell,
     record: ResultRecord,
@@ -193,7 +202,7 @@ pub(super) fn failed(
 
 /// Ends a task and keeps its one result.
 pub(super) fn end(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: JobId,
     cell: Cell,
     record: ResultRecord,
@@ -215,7 +224,12 @@ pub(super) fn end(
 }
 
 /// Ends a beam with what it has reached. One that had reached nothing when its sweep finished is as one that was not begun.
-pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record: ResultRecord) {
+pub(super) fn stopped_early(
+    d: &mut ChangeBuilder<'_>,
+    id: JobId,
+    cell: Cell,
+    mut record: ResultRecord,
+) {
     let Some(job) = d.job(id) else { return };
     let line = job.beam(record.index).map(|beam| beam.line.clone());
     record.result = record.result.or(line.filter(|line| !line.is_empty()));
@@ -232,7 +246,7 @@ pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record
     let is_half = stages.is_some() && spec.checkpoints.is_some() || lacks_value;
     let (note, why) = match job
         .sweep()
-        .is_some_and(|sweep| sweep.finish == crate::Finish::Now)
+        .is_some_and(|sweep| sweep.finish == crate::EarlyFinish::Now)
     {
         true => (
             RunNote::BeamCutOff,
@@ -255,7 +269,7 @@ pub(super) fn stopped_early(d: &mut Draft<'_>, id: JobId, cell: Cell, mut record
 }
 
 fn failure_event(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: JobId,
     index: u32,
     cell: Cell,

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use prism_types::{Reason, TaskState};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use super::{drain, finish_sweep, instance};
 use crate::{Change, RemovedKind, RemovedRecord, Reply};
 
 /// Most timers of one kind that one tick handles.
 const PER_TICK: usize = 20_000;
 
-pub(super) fn tick(d: &mut Draft<'_>) -> Reply {
+pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
     let index = &d.state.index;
     let now = d.now;
     for (_, job, task) in index

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use prism_spec::{Attachments, IsolationSpec, JobSpec, VolumeSpec};
 use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Change, Reply, Role, Subject, TokenRecord, Visibility};
 
 /// Most tokens.
 const TOKENS_MAX: usize = 10_000;
 
 pub(super) fn create(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     new: TokenRecord,
     by: Option<TokenId>,
 ) -> Result<Reply, Rejection> {
@@ -53,7 +53,7 @@ pub(super) fn create(
 }
 
 /// For a day whoever shows one is told that it has expired.
-pub(super) fn forget_expired(d: &mut Draft<'_>) {
+pub(super) fn forget_expired(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
     let forgotten = |t: &&TokenRecord| t.expires.is_some_and(|at| at.after(Millis::DAY) <= now);
     let forgotten = d.state.tokens.values().filter(forgotten);
@@ -62,7 +62,7 @@ pub(super) fn forget_expired(d: &mut Draft<'_>) {
 }
 
 /// Refuses work that reaches a machine itself to a token without the right to it.
-pub(super) fn may_run(d: &Draft<'_>, spec: &JobSpec) -> Result<(), Rejection> {
+pub(super) fn may_run(d: &ChangeBuilder<'_>, spec: &JobSpec) -> Result<(), Rejection> {
     needs_plain(
         d,
         reaches_node(spec.isolation, &spec.volumes, &spec.attached),
@@ -70,7 +70,7 @@ pub(super) fn may_run(d: &Draft<'_>, spec: &JobSpec) -> Result<(), Rejection> {
 }
 
 /// The same for a sandbox or workload.
-pub(super) fn may_attach(d: &Draft<'_>, attached: &Attachments) -> Result<(), Rejection> {
+pub(super) fn may_attach(d: &ChangeBuilder<'_>, attached: &Attachments) -> Result<(), Rejection> {
     needs_plain(d, reaches_node(IsolationSpec::Sandbox, &[], attached))
 }
 
@@ -100,7 +100,7 @@ pub fn reaches_node(
     }
 }
 
-fn needs_plain(d: &Draft<'_>, why: Option<String>) -> Result<(), Rejection> {
+fn needs_plain(d: &ChangeBuilder<'_>, why: Option<String>) -> Result<(), Rejection> {
     let Some(why) = why else { return Ok(()) };
     let Some(actor) = &d.actor else { return Ok(()) };
     if d.state
@@ -156,7 +156,7 @@ fn rights(token: &TokenRecord, now: TimeMs) -> String {
 }
 
 /// Whether the holder of a token may make another: an administrator, as far as their own token goes and no further.
-fn may_make(d: &Draft<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejection> {
+fn may_make(d: &ChangeBuilder<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejection> {
     let maker = d.state.tokens.get(&by);
     let maker = maker.filter(|m| m.role == Role::Admin && m.expires.is_none_or(|at| at > d.now));
     let Some(maker) = maker else {
@@ -189,7 +189,7 @@ fn may_make(d: &Draft<'_>, by: TokenId, new: &TokenRecord) -> Result<(), Rejecti
     Ok(())
 }
 
-pub(super) fn revoke(d: &mut Draft<'_>, id: TokenId) -> Result<Reply, Rejection> {
+pub(super) fn revoke(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
     let Some(token) = d.state.tokens.get(&id) else {
         let message = format!("there is no token {id}");
         return Err(Rejection::new(Reason::NotFound, message));
@@ -200,7 +200,7 @@ pub(super) fn revoke(d: &mut Draft<'_>, id: TokenId) -> Result<Reply, Rejection>
     Ok(Reply::Ok)
 }
 
-pub(super) fn revoke_with_made(d: &mut Draft<'_>, id: TokenId) -> Result<Reply, Rejection> {
+pub(super) fn revoke_with_made(d: &mut ChangeBuilder<'_>, id: TokenId) -> Result<Reply, Rejection> {
     revoke(d, id)?;
     // Who replaces a token makes the next one with it first.
     let own = d.actor.as_ref().map(|actor| actor.token);

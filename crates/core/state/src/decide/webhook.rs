@@ -2,14 +2,14 @@
 
 use prism_types::{Id, Name, Reason, Rejection};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::{Change, Reply, Subject, Visibility, WebhookProgress, WebhookRecord};
 
 /// Most of one namespace.
 const WEBHOOKS_MAX: usize = 20;
 
 /// A new one begins with the next event. One that is changed keeps its place, and what has failed is tried at once.
-pub(super) fn set(d: &mut Draft<'_>, new: &WebhookRecord) -> Result<Reply, Rejection> {
+pub(super) fn set(d: &mut ChangeBuilder<'_>, new: &WebhookRecord) -> Result<Reply, Rejection> {
     let WebhookRecord {
         namespace, name, ..
     } = new;
@@ -47,7 +47,7 @@ pub(super) fn set(d: &mut Draft<'_>, new: &WebhookRecord) -> Result<Reply, Rejec
     Ok(Reply::Ok)
 }
 
-pub(super) fn advance(d: &mut Draft<'_>, id: Id, progress: &WebhookProgress) -> Reply {
+pub(super) fn advance(d: &mut ChangeBuilder<'_>, id: Id, progress: &WebhookProgress) -> Reply {
     let Some(old) = d.state.webhooks().find(|hook| hook.id == id) else {
         return Reply::Ok;
     };
@@ -67,7 +67,11 @@ pub(super) fn advance(d: &mut Draft<'_>, id: Id, progress: &WebhookProgress) -> 
     Reply::Ok
 }
 
-pub(super) fn remove(d: &mut Draft<'_>, namespace: &Name, name: &Name) -> Result<Reply, Rejection> {
+pub(super) fn remove(
+    d: &mut ChangeBuilder<'_>,
+    namespace: &Name,
+    name: &Name,
+) -> Result<Reply, Rejection> {
     if d.state.webhook(namespace, name).is_none() {
         return Err(Rejection::new(
             Reason::NotFound,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_spec::WorkloadSpec;
 use prism_types::{Reason, Rejection, WorkloadId};
 
-use super::draft::Draft;
+use super::draft::ChangeBuilder;
 use crate::workload::RevisionKey;
 use crate::{Change, DataFormat, INSTANCES_MAX, Reply, State, Subject, WorkloadRecord};
 
@@ -17,7 +17,7 @@ const WORKLOADS_MAX: usize = 10_000;
 const TOTAL_REPLICAS_MAX: usize = INSTANCES_MAX / 2;
 
 pub(super) fn apply(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     id: WorkloadId,
     spec: &WorkloadSpec,
 ) -> Result<Reply, Rejection> {
@@ -34,7 +34,11 @@ pub(super) fn apply(
     }
 }
 
-fn create(d: &mut Draft<'_>, id: WorkloadId, spec: &WorkloadSpec) -> Result<Reply, Rejection> {
+fn create(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+) -> Result<Reply, Rejection> {
     if d.state.workloads.contains_key(&id) {
         let message = format!("workload {id} already exists");
         return Err(Rejection::new(Reason::Conflict, message));
@@ -63,7 +67,7 @@ fn create(d: &mut Draft<'_>, id: WorkloadId, spec: &WorkloadSpec) -> Result<Repl
 }
 
 fn update(
-    d: &mut Draft<'_>,
+    d: &mut ChangeBuilder<'_>,
     old: &WorkloadRecord,
     spec: &WorkloadSpec,
 ) -> Result<Reply, Rejection> {
@@ -117,7 +121,7 @@ fn admit(state: &State, spec: &WorkloadSpec, old_replicas: u32) -> Result<(), Re
     Ok(())
 }
 
-fn store(d: &mut Draft<'_>, record: WorkloadRecord, kind: &str) -> Reply {
+fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord, kind: &str) -> Reply {
     let (id, revision) = (record.id, record.revision);
     let message = format!(
         "workload {}: revision {revision}, replicas {}",
@@ -132,7 +136,7 @@ fn store(d: &mut Draft<'_>, record: WorkloadRecord, kind: &str) -> Reply {
     }
 }
 
-pub(super) fn delete(d: &mut Draft<'_>, id: WorkloadId) -> Result<Reply, Rejection> {
+pub(super) fn delete(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply, Rejection> {
     let workload = known(d.state, id)?;
     if !workload.deleting {
         let message = format!(
@@ -150,7 +154,7 @@ pub(super) fn delete(d: &mut Draft<'_>, id: WorkloadId) -> Result<Reply, Rejecti
     Ok(Reply::Ok)
 }
 
-pub(super) fn remove(d: &mut Draft<'_>, id: WorkloadId) -> Result<Reply, Rejection> {
+pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply, Rejection> {
     let state = d.state;
     let workload = known(state, id)?;
     if !workload.deleting || state.instances_of(id).any(|i| !i.state.is_final()) {

@@ -28,22 +28,22 @@ pub(crate) struct Footprint {
     /// Bytes of the jobs that are not over, and of the files that only they name.
     pub running: u64,
     /// How many jobs name each file's content.
-    pub files: Users,
+    pub files: ReferenceCounts,
     /// How many of them are over.
-    pub kept_files: Users,
+    pub kept_files: ReferenceCounts,
 }
 
-type Users = BTreeMap<Arc<str>, u32>;
+type ReferenceCounts = BTreeMap<Arc<str>, u32>;
 
 /// Answers whether it is the first.
-fn add_user(users: &mut Users, sha: &str) -> bool {
+fn add_user(users: &mut ReferenceCounts, sha: &str) -> bool {
     let count = users.entry(sha.into()).or_default();
     *count += 1;
     *count == 1
 }
 
 /// Answers whether it was the last.
-fn take_user(users: &mut Users, sha: &str) -> bool {
+fn take_user(users: &mut ReferenceCounts, sha: &str) -> bool {
     if let Some(count @ 2..) = users.get_mut(sha) {
         *count -= 1;
         return false;

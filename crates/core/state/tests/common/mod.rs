@@ -181,7 +181,7 @@ impl World {
     }
 
     /// What a look through the stored events finds.
-    pub fn audit_check(&self) -> Checked {
+    pub fn audit_check(&self) -> ChainCheck {
         let stored = |key: &str| self.store.get(key.as_bytes());
         let meta = decode_meta(b"", stored(meta_key()).unwrap()).unwrap();
         let history = stored(history_key()).map(|value| decode_history(b"", value).unwrap());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{JobSpec, Keep};
+use prism_spec::{ExtendPolicy, JobSpec};
 use serde_json::{Value, json};
 
 use super::*;
@@ -59,7 +59,7 @@ fn extend<E: std::fmt::Debug>(
     };
     w.ok(Command::ExtendSweep {
         to,
-        incomplete: Incomplete::default(),
+        incomplete: IncompleteBeams::default(),
     });
     w.check();
 }
@@ -147,12 +147,15 @@ fn of_a_wider_grid_only_the_new_points_run_and_then_the_aggregate() {
     let job = w.submit(1, grid(599));
     run(&mut w, job);
     extend(&mut w, job, |spec| {
-        spec.extended(&grid(1), Keep::OnlyItsOwn)
+        spec.extended(&grid(1), ExtendPolicy::OnlyItsOwn)
     });
     assert_eq!(run(&mut w, job), [(3..601).collect(), vec![2]]);
     assert_eq!(w.job(job).best().unwrap().point, r#"{"x":1}"#);
     assert_eq!(point(&w, job, 0)["x"], 599);
-    let fewer = w.job(job).spec().extended(&grid(2), Keep::OnlyItsOwn);
+    let fewer = w
+        .job(job)
+        .spec()
+        .extended(&grid(2), ExtendPolicy::OnlyItsOwn);
     assert!(
         fewer
             .unwrap_err()
@@ -286,7 +289,7 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
         let spec = w
             .job(job)
             .spec()
-            .extended(&with("sum"), Keep::OnlyItsOwn)
+            .extended(&with("sum"), ExtendPolicy::OnlyItsOwn)
             .unwrap()
             .into();
         let to = Submission {
@@ -297,9 +300,9 @@ fn what_was_left_out_or_added_on_request_stays_so_when_the_aggregate_is_mended()
         };
         w.ok(Command::ExtendSweep {
             to,
-            incomplete: Incomplete {
+            incomplete: IncompleteBeams {
                 retry: true,
-                ..Incomplete::default()
+                ..IncompleteBeams::default()
             },
         });
         assert_eq!(run(&mut w, job), [[2]]);
@@ -335,7 +338,7 @@ fn a_point_that_is_listed_later_is_all_that_runs() {
         let job = w.submit(1, with("3"));
         run(&mut w, job);
         extend(&mut w, job, |spec| {
-            spec.extended(&with("4, list: [{x: 0.25}]"), Keep::OnlyItsOwn)
+            spec.extended(&with("4, list: [{x: 0.25}]"), ExtendPolicy::OnlyItsOwn)
         });
         assert_eq!(run(&mut w, job), [[3]]);
         assert_eq!(point(&w, job, 3)["x"], 0.25);
@@ -350,7 +353,7 @@ fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
     let spec = w
         .job(job)
         .spec()
-        .extended(&search("space: {x: [2, 3]}"), Keep::Others)
+        .extended(&search("space: {x: [2, 3]}"), ExtendPolicy::Others)
         .unwrap();
     let wanted = spec.beams_of_file();
     let to = Submission {
@@ -361,9 +364,9 @@ fn of_the_beams_that_were_left_out_those_run_that_the_next_file_has() {
     };
     w.ok(Command::ExtendSweep {
         to,
-        incomplete: Incomplete {
+        incomplete: IncompleteBeams {
             wanted,
-            ..Incomplete::default()
+            ..IncompleteBeams::default()
         },
     });
     assert_eq!(run(&mut w, job), [[1, 2]]);
@@ -376,7 +379,10 @@ fn a_bayesian_search_goes_on_with_a_parameter_that_no_earlier_point_has() {
         let new = search(&format!(
             "space: {{opt: [adam, rms, sgd], m: {{uniform: [0, 1], when: {{opt: {when}}}}}}}\nsearch: {{bayes: 4}}"
         ));
-        assert_eq!(old.extended(&new, Keep::OnlyItsOwn).is_ok(), goes_on);
+        assert_eq!(
+            old.extended(&new, ExtendPolicy::OnlyItsOwn).is_ok(),
+            goes_on
+        );
     }
 }
 
@@ -387,7 +393,7 @@ fn a_condition_may_gain_a_value_that_is_new() {
             "space: {{opt: [adam, sgd{more}], m: {{uniform: [0, 1], when: {{opt: [sgd{more}]}}}}}}\nsearch: {{bayes: {points}}}"
         ))
     };
-    let longer = with("", 2).extended(&with(", rms", 4), Keep::OnlyItsOwn);
+    let longer = with("", 2).extended(&with(", rms", 4), ExtendPolicy::OnlyItsOwn);
     assert_eq!(longer.unwrap().task_count(), 4);
 }
 
@@ -402,7 +408,10 @@ fn later_generations_keep_to_the_space_of_an_extension() {
     let job = w.submit(1, with("{x: {uniform: [5, 6]}, batch: 32}", 1));
     run(&mut w, job);
     extend(&mut w, job, |spec| {
-        spec.extended(&with("{x: {uniform: [0, 1]}, batch: 64}", 2), Keep::Others)
+        spec.extended(
+            &with("{x: {uniform: [0, 1]}, batch: 64}", 2),
+            ExtendPolicy::Others,
+        )
     });
     run(&mut w, job);
     for point in [2, 3].map(|beam| point(&w, job, beam)) {

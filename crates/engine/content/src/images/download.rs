@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-use prism_spec::Piece;
+use prism_spec::ContentRange;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -169,7 +169,7 @@ impl Download<'_> {
                     retrying(|| repository.manifest(&format!("sha256:{digest}")))
                 })?;
                 self.scope
-                    .write(&[Piece::rest(digest, bytes.len() as u64, 0)], &bytes)?;
+                    .write(&[ContentRange::rest(digest, bytes.len() as u64, 0)], &bytes)?;
                 Ok(bytes)
             })
     }

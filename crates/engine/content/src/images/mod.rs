@@ -84,7 +84,11 @@ impl ImageCache {
             Ok((digest, bytes))
         })?;
         self.scope.write(
-            &[prism_spec::Piece::rest(&digest, bytes.len() as u64, 0)],
+            &[prism_spec::ContentRange::rest(
+                &digest,
+                bytes.len() as u64,
+                0,
+            )],
             &bytes,
         )?;
         if image.digest.is_none() {

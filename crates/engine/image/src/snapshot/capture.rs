@@ -23,8 +23,8 @@ use super::format::{self, EntryType, TarEntry};
 use super::{ID_OVERFLOW, ID_RANGE};
 use crate::sparse::{Extent, map};
 use crate::{
-    Budget, DEPTH_MAX, DIRECTORY_MODE_KEPT, LITERAL_KEY, Limits, NAME_MAX, PATH_MAX, Refusal, hex,
-    printable,
+    ArchiveViolation, Budget, DEPTH_MAX, DIRECTORY_MODE_KEPT, LITERAL_KEY, Limits, NAME_MAX,
+    PATH_MAX, hex, printable,
 };
 
 /// zstd level: the default; higher costs more time than the disk saves.
@@ -101,7 +101,7 @@ fn capture(
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::open(upper, flags, Mode::empty())
         .map_err(|error| SnapshotError::file("cannot open", upper, error))?;
-    let metered = Digesting {
+    let metered = DigestWriter {
         inner: file,
         hasher: Sha256::new(),
         bytes: 0,
@@ -138,13 +138,13 @@ fn capture(
     })
 }
 
-struct Digesting {
+struct DigestWriter {
     inner: File,
     hasher: Sha256,
     bytes: u64,
 }
 
-impl Write for Digesting {
+impl Write for DigestWriter {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         let written = self.inner.write(buffer)?;
         self.hasher.update(&buffer[..written]);
@@ -160,7 +160,7 @@ impl Write for Digesting {
 struct Capture<'a> {
     upper: &'a Path,
     out: &'a Path,
-    to: zstd::stream::write::Encoder<'static, Digesting>,
+    to: zstd::stream::write::Encoder<'static, DigestWriter>,
     uid_base: Option<u32>,
     budget: Budget,
     /// First path of every file with several names.
@@ -231,10 +231,10 @@ impl Capture<'_> {
             let length = path.len();
             *path = join(path, &name);
             if path.len() > PATH_MAX {
-                return Err(self.refused(path, Refusal::PathTooLong));
+                return Err(self.refused(path, ArchiveViolation::PathTooLong));
             }
             if depth >= DEPTH_MAX {
-                return Err(self.refused(path, Refusal::TooDeep { max: DEPTH_MAX }));
+                return Err(self.refused(path, ArchiveViolation::TooDeep { max: DEPTH_MAX }));
             }
             self.entry(directory, &name, path, depth)?;
             path.truncate(length);
@@ -253,7 +253,7 @@ impl Capture<'_> {
             }
             if names.len() as u64 > self.budget.limits.entries_max {
                 let max = self.budget.limits.entries_max;
-                return Err(self.refused(path, Refusal::TooManyEntries { max }));
+                return Err(self.refused(path, ArchiveViolation::TooManyEntries { max }));
             }
         }
         // In order, so that the same tree gives the same archive.
@@ -520,7 +520,7 @@ impl Capture<'_> {
         }
     }
 
-    fn refused(&self, path: &[u8], why: Refusal) -> SnapshotError {
+    fn refused(&self, path: &[u8], why: ArchiveViolation) -> SnapshotError {
         SnapshotError::Archive {
             file: PathBuf::from(self.out),
             error: why.at(path),

@@ -10,7 +10,7 @@ mod restore;
 
 pub use capture::{Snapshot, snapshot};
 pub use error::SnapshotError;
-pub use restore::{Restored, restore};
+pub use restore::{RestoredSnapshot, restore};
 
 /// Ids that one sandbox owns, starting at its base.
 const ID_RANGE: u32 = 65_536;

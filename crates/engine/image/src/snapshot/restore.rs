@@ -11,11 +11,11 @@ use prism_sys::beneath::remove_tree;
 
 use super::ID_RANGE;
 use super::error::SnapshotError;
-use crate::{Budget, Limits, Owners, Rules, Unpacker, plain};
+use crate::{Budget, Limits, OwnerMapping, UnpackRules, Unpacker, plain};
 
 /// A restored snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoredSnapshot {
     /// `sha256:<hex>` of the archive as it was read; compare it with the one at the snapshot.
     pub digest: String,
     /// Entries unpacked.
@@ -34,14 +34,14 @@ pub fn restore(
     upper: &Path,
     uid_base: Option<u32>,
     limits: Limits,
-) -> Result<Restored, SnapshotError> {
+) -> Result<RestoredSnapshot, SnapshotError> {
     static COUNTER: AtomicU64 = AtomicU64::new(0);
     let owners = match uid_base {
         Some(base) if base.checked_add(ID_RANGE).is_none() => {
             return Err(SnapshotError::Base(base));
         }
-        Some(base) if rustix::process::geteuid().is_root() => Owners::Offset(base),
-        _ => Owners::Caller,
+        Some(base) if rustix::process::geteuid().is_root() => OwnerMapping::Offset(base),
+        _ => OwnerMapping::Caller,
     };
     let (Some(parent), Some(_)) = (upper.parent(), upper.file_name()) else {
         return Err(SnapshotError::NotEmpty(upper.to_owned()));
@@ -81,9 +81,9 @@ pub fn restore(
 fn unpack(
     archive: &Path,
     work: &Path,
-    owners: Owners,
+    owners: OwnerMapping,
     limits: Limits,
-) -> Result<Restored, SnapshotError> {
+) -> Result<RestoredSnapshot, SnapshotError> {
     let refuse = |error| SnapshotError::Archive {
         file: PathBuf::from(archive),
         error,
@@ -97,7 +97,7 @@ fn unpack(
     let mut budget = Budget::new(limits);
     let stream_max = budget.stream_max();
     let stream = plain(file, limits, stream_max).map_err(|why| refuse(why.whole()))?;
-    let rules = Rules {
+    let rules = UnpackRules {
         owners,
         snapshot: true,
     };
@@ -105,7 +105,7 @@ fn unpack(
         .run(BufReader::with_capacity(64 << 10, stream.reader))
         .map_err(refuse)?;
     let digest = format!("sha256:{}", stream.stored.hex());
-    Ok(Restored {
+    Ok(RestoredSnapshot {
         digest,
         files: budget.entries(),
     })

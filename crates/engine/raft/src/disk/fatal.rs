@@ -22,9 +22,9 @@ pub(crate) fn fatal(what: &str, path: &Path, error: &io::Error) -> ! {
 
 /// Held by whoever writes to the store. A panic there leaves as little known as a failed write, and ends the process likewise:
 /// a server without its log would only seem to live.
-pub(crate) struct Vital(pub(crate) &'static str);
+pub(crate) struct WriterPanicGuard(pub(crate) &'static str);
 
-impl Drop for Vital {
+impl Drop for WriterPanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // As above.

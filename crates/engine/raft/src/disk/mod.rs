@@ -21,10 +21,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub(crate) use fatal::{Vital, fatal};
+pub(crate) use fatal::{WriterPanicGuard, fatal};
 pub(crate) use format::prepare;
 pub(crate) use lock::DirLock;
-pub(crate) use room::Room;
+pub(crate) use room::DiskSpace;
 pub(crate) use small::{Tail, TailFile, read_vote, write_vote};
 
 use prism_faults::{Id, id, point};
@@ -32,7 +32,7 @@ use prism_faults::{Id, id, point};
 use crate::{Config, OpenError};
 
 /// Makes what was written to a file durable.
-pub(crate) type Sync = fn(&File) -> io::Result<()>;
+pub(crate) type SyncFn = fn(&File) -> io::Result<()>;
 
 /// The real one: data and the metadata needed to read it back.
 pub(crate) fn sync_file(file: &File) -> io::Result<()> {
@@ -44,7 +44,7 @@ const SLOW: Duration = Duration::from_secs(1);
 
 /// The failpoints of one replacement.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Steps {
+pub(crate) struct ReplaceFailpoints {
     before_write: Id,
     before_sync: Id,
     before_rename: Id,
@@ -52,7 +52,7 @@ pub(crate) struct Steps {
 }
 
 /// Of the file `format`.
-pub(crate) const FORMAT: Steps = Steps {
+pub(crate) const FORMAT: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.format.before_write"),
     before_sync: id!("raft.format.before_sync"),
     before_rename: id!("raft.format.before_rename"),
@@ -60,7 +60,7 @@ pub(crate) const FORMAT: Steps = Steps {
 };
 
 /// Of the first file `tail`.
-pub(crate) const TAIL: Steps = Steps {
+pub(crate) const TAIL: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.tail_file.before_write"),
     before_sync: id!("raft.tail_file.before_sync"),
     before_rename: id!("raft.tail_file.before_rename"),
@@ -68,7 +68,7 @@ pub(crate) const TAIL: Steps = Steps {
 };
 
 /// Of a segment.
-pub(crate) const SEGMENT: Steps = Steps {
+pub(crate) const SEGMENT: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.segment.before_write"),
     before_sync: id!("raft.segment.before_sync"),
     before_rename: id!("raft.segment.before_rename"),
@@ -76,7 +76,7 @@ pub(crate) const SEGMENT: Steps = Steps {
 };
 
 /// Of the file `vote`.
-pub(crate) const VOTE: Steps = Steps {
+pub(crate) const VOTE: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.vote.before_write"),
     before_sync: id!("raft.vote.before_sync"),
     before_rename: id!("raft.vote.before_rename"),
@@ -84,7 +84,7 @@ pub(crate) const VOTE: Steps = Steps {
 };
 
 /// Of the file `snapshot`.
-pub(crate) const SNAPSHOT: Steps = Steps {
+pub(crate) const SNAPSHOT: ReplaceFailpoints = ReplaceFailpoints {
     before_write: id!("raft.snapshot.before_write"),
     before_sync: id!("raft.snapshot.before_sync"),
     before_rename: id!("raft.snapshot.before_rename"),
@@ -95,18 +95,18 @@ pub(crate) const SNAPSHOT: Steps = Steps {
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
     dir: Arc<Path>,
-    sync: Sync,
+    sync: SyncFn,
     /// Room set aside in a fresh log segment, in bytes.
     pub(crate) room: u64,
     /// What waits while the disk is full.
-    pub(crate) full: Arc<Room>,
+    pub(crate) full: Arc<DiskSpace>,
     /// Held as long as anything may write to the directory.
     pub(crate) lock: Arc<DirLock>,
 }
 
 impl Disk {
     /// Locks the directory of a store.
-    pub(crate) fn take(config: &Config, sync: Sync) -> Result<Self, OpenError> {
+    pub(crate) fn take(config: &Config, sync: SyncFn) -> Result<Self, OpenError> {
         let dir = &config.dir;
         point!("raft.dir.before_make")
             .and_then(|()| fs::create_dir_all(dir))
@@ -116,7 +116,7 @@ impl Disk {
             dir: Arc::from(dir.as_path()),
             sync,
             room: config.segment_bytes,
-            full: Arc::new(Room::default()),
+            full: Arc::new(DiskSpace::default()),
             lock: Arc::new(DirLock::take(dir)?),
         })
     }
@@ -160,7 +160,7 @@ impl Disk {
     /// written by `fill` to a file beside it first. A failure ends the process.
     pub(crate) fn replace<T>(
         &self,
-        steps: &Steps,
+        steps: &ReplaceFailpoints,
         path: &Path,
         fill: impl FnOnce(&mut File) -> io::Result<T>,
     ) -> T {
@@ -187,7 +187,7 @@ impl Disk {
     }
 
     /// As [`Disk::replace`], with content that is at hand.
-    pub(crate) fn replace_with(&self, steps: &Steps, path: &Path, content: &[u8]) {
+    pub(crate) fn replace_with(&self, steps: &ReplaceFailpoints, path: &Path, content: &[u8]) {
         self.replace(steps, path, |file| file.write_all(content));
     }
 }

@@ -11,12 +11,12 @@ const AGAIN: Duration = Duration::from_millis(200);
 
 /// Whether there is room.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct DiskSpace {
     full: AtomicBool,
     closing: AtomicBool,
 }
 
-impl Room {
+impl DiskSpace {
     /// Whether something waits for room now.
     pub(crate) fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_waited_for_and_other_errors_are_not() {
-        let room = Room::default();
+        let room = DiskSpace::default();
         let mut tries = 0;
         let answer = room.wait(Path::new("f"), || {
             tries += 1;

@@ -9,14 +9,14 @@ use crate::raft::{Entry, LogId, Vote};
 
 /// Where an entry is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct EntryLocation {
     pub(super) segment: u32,
     pub(super) offset: u32,
 }
 
 /// A segment that holds entries.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(super) struct IndexedSegment {
     pub(super) file: Arc<File>,
     /// The entry before its first one.
     pub(super) before: Option<LogId>,
@@ -26,17 +26,17 @@ pub(super) struct Held {
 
 /// An entry at hand, or where to read it.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum EntryLookup {
     Entry(Entry),
-    Place(Arc<File>, Place),
+    Place(Arc<File>, EntryLocation),
 }
 
 /// The log in memory.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    pub(super) segments: BTreeMap<u64, Held>,
+    pub(super) segments: BTreeMap<u64, IndexedSegment>,
     /// Places of the entries from `first` on, as far as they are written.
-    places: VecDeque<Place>,
+    places: VecDeque<EntryLocation>,
     first: u64,
     /// The entries from `recent_first` on: all that are not applied yet.
     recent: VecDeque<Entry>,
@@ -54,8 +54,8 @@ fn small(number: u64) -> usize {
 impl Index {
     /// An index of what was found on disk.
     pub(super) fn recovered(
-        segments: BTreeMap<u64, Held>,
-        places: VecDeque<Place>,
+        segments: BTreeMap<u64, IndexedSegment>,
+        places: VecDeque<EntryLocation>,
         before: Option<LogId>,
         last: Option<LogId>,
     ) -> Self {
@@ -85,7 +85,7 @@ impl Index {
     }
 
     /// Adds the places of entries that were written.
-    pub(super) fn written(&mut self, places: &[Place], segment: u64, end: u64) {
+    pub(super) fn written(&mut self, places: &[EntryLocation], segment: u64, end: u64) {
         self.places.extend(places);
         if let Some(held) = self.segments.get_mut(&segment) {
             held.end = end;
@@ -104,7 +104,7 @@ impl Index {
     }
 
     /// What is there of a range of entries.
-    pub(super) fn find(&self, range: Range<u64>) -> Vec<Found> {
+    pub(super) fn find(&self, range: Range<u64>) -> Vec<EntryLookup> {
         let kept = self.purged.map_or(0, |id| id.index + 1);
         let first = self.first.max(kept);
         let end = self.last.map_or(0, |id| id.index + 1);
@@ -113,19 +113,19 @@ impl Index {
             .collect()
     }
 
-    fn find_one(&self, index: u64) -> Option<Found> {
+    fn find_one(&self, index: u64) -> Option<EntryLookup> {
         if let Some(at) = index.checked_sub(self.recent_first)
             && let Some(entry) = self.recent.get(small(at))
         {
-            return Some(Found::Entry(entry.clone()));
+            return Some(EntryLookup::Entry(entry.clone()));
         }
         let place = self.places.get(small(index.checked_sub(self.first)?))?;
         let held = self.segments.get(&u64::from(place.segment))?;
-        Some(Found::Place(Arc::clone(&held.file), *place))
+        Some(EntryLookup::Place(Arc::clone(&held.file), *place))
     }
 
     /// Where an entry is on disk.
-    pub(super) fn place(&self, index: u64) -> Option<Place> {
+    pub(super) fn place(&self, index: u64) -> Option<EntryLocation> {
         let at = index.checked_sub(self.first)?;
         self.places.get(small(at)).copied()
     }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use prism_faults::point;
 
 use super::frame::{self, BODY_VERSION};
-use super::index::{Held, Index, Place};
+use super::index::{EntryLocation, Index, IndexedSegment};
 use super::reader::Reader;
 use super::segment::{self, Header, SEGMENT_HEADER};
 use super::storage::Log;
-use super::writer::Active;
+use super::writer::ActiveSegment;
 use crate::disk::{Disk, Tail, TailFile, fatal, read_vote};
 use crate::raft::LogId;
 use crate::{Config, OpenError};
@@ -55,7 +55,7 @@ fn shown(id: Option<LogId>) -> String {
 }
 
 /// A frame that is not one.
-struct Bad {
+struct CorruptFrame {
     at: u64,
     /// The entry that should be there.
     next: u64,
@@ -70,8 +70,8 @@ fn reader(path: &Path) -> Result<Reader, OpenError> {
 struct Scan<'a> {
     disk: &'a Disk,
     tail: Tail,
-    segments: BTreeMap<u64, Held>,
-    places: VecDeque<Place>,
+    segments: BTreeMap<u64, IndexedSegment>,
+    places: VecDeque<EntryLocation>,
     before: Option<LogId>,
     last: Option<LogId>,
     first_path: PathBuf,
@@ -151,7 +151,7 @@ impl<'a> Scan<'a> {
             return Err(self.gap(&path, number, header.before));
         }
         let end = self.frames(&path, &mut reader, &header, newest)?;
-        let held = Held {
+        let held = IndexedSegment {
             file: Arc::new(segment::open(&path)),
             before: header.before,
             end,
@@ -193,7 +193,7 @@ impl<'a> Scan<'a> {
                 Ok((frame, body)) if frame.stride() as u64 <= left => (frame, body),
                 bad => {
                     let why = bad.err().unwrap_or("the file ends inside an entry");
-                    let bad = Bad { at, next, why };
+                    let bad = CorruptFrame { at, next, why };
                     self.torn_or_damaged(path, reader, &bad, newest, known)?;
                     break;
                 }
@@ -235,11 +235,11 @@ impl<'a> Scan<'a> {
         &self,
         path: &Path,
         reader: &mut Reader,
-        bad: &Bad,
+        bad: &CorruptFrame,
         newest: bool,
         known: u64,
     ) -> Result<(), OpenError> {
-        let Bad { at, next, why } = bad;
+        let CorruptFrame { at, next, why } = bad;
         let corrupt = |more: String| Err(OpenError::corrupt(path, *at, format!("{why}{more}")));
         if *at < known {
             return corrupt(format!(", although the file was durable up to {known}"));
@@ -273,7 +273,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Opens the newest segment for writing at its end.
-    fn active(&self) -> Result<Active, OpenError> {
+    fn active(&self) -> Result<ActiveSegment, OpenError> {
         let Some((number, held)) = self.segments.last_key_value() else {
             let dir = self.disk.log_dir();
             return Err(OpenError::corrupt(&dir, 0, "it contains no log segment"));
@@ -288,7 +288,7 @@ impl<'a> Scan<'a> {
         self.disk
             .sync_after(point!("raft.open.before_sync"), &held.file, &path);
         point!("raft.open.after_sync").unwrap_or_else(|error| fatal("sync", &path, &error));
-        Ok(Active {
+        Ok(ActiveSegment {
             number: *number,
             file: Arc::clone(&held.file),
             path,
@@ -298,8 +298,8 @@ impl<'a> Scan<'a> {
     }
 }
 
-pub(super) fn place(segment: u64, offset: u64) -> Place {
-    Place {
+pub(super) fn place(segment: u64, offset: u64) -> EntryLocation {
+    EntryLocation {
         segment: u32::try_from(segment)
             .expect("four billion segments are more than any disk holds"),
         offset: u32::try_from(offset).expect("a segment is far below 4 GiB"),

@@ -13,9 +13,9 @@ use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::frame::{self, FRAME_HEADER};
-use super::index::{Found, Index, Place};
-use super::writer::{Active, Length, Order, Writer, lock};
-use crate::disk::{Disk, TailFile, Vital};
+use super::index::{EntryLocation, EntryLookup, Index};
+use super::writer::{ActiveSegment, LengthLimit, LogCommand, Writer, lock};
+use crate::disk::{Disk, TailFile, WriterPanicGuard};
 use crate::raft::{Entry, LogId, Types, Vote};
 use crate::{Config, OpenError};
 
@@ -29,9 +29,9 @@ const SENT_STEP: u64 = 16;
 /// The log of an open store. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Log {
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<LogCommand>,
     index: Arc<Mutex<Index>>,
-    length: Arc<Length>,
+    length: Arc<LengthLimit>,
 }
 
 impl Log {
@@ -40,13 +40,13 @@ impl Log {
         config: &Config,
         disk: &Disk,
         index: Index,
-        active: Active,
+        active: ActiveSegment,
         tail: TailFile,
     ) -> Result<Self, OpenError> {
         let (orders, inbox) = mpsc::channel(ORDERS);
         let last = index.last;
         let index = Arc::new(Mutex::new(index));
-        let length = Arc::new(Length {
+        let length = Arc::new(LengthLimit {
             limit: AtomicU64::new(u64::MAX),
             long: Notify::new(),
         });
@@ -63,7 +63,7 @@ impl Log {
         std::thread::Builder::new()
             .name("prism-log".to_owned())
             .spawn(move || {
-                let _vital = Vital("the log");
+                let _vital = WriterPanicGuard("the log");
                 writer.run(inbox);
             })
             .map_err(OpenError::io("start the log thread of", &config.dir))?;
@@ -74,7 +74,7 @@ impl Log {
         })
     }
 
-    async fn order(&self, order: impl FnOnce(oneshot::Sender<()>) -> Order) -> io::Result<()> {
+    async fn order(&self, order: impl FnOnce(oneshot::Sender<()>) -> LogCommand) -> io::Result<()> {
         let stopped = || io::Error::other("the log has stopped");
         let (done, answer) = oneshot::channel();
         self.orders.send(order(done)).await.map_err(|_| stopped())?;
@@ -84,7 +84,7 @@ impl Log {
     /// Ends the log thread, after all it was asked to do before.
     pub(crate) async fn stop(&self) {
         // An error means that it has ended already.
-        let _ended = self.order(Order::Stop).await;
+        let _ended = self.order(LogCommand::Stop).await;
     }
 
     /// Says that entries up to `index` are applied, and need not be in memory.
@@ -123,7 +123,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> std::ops::Range<u64> {
     start..end
 }
 
-fn read_entry(file: &File, place: Place) -> io::Result<Entry> {
+fn read_entry(file: &File, place: EntryLocation) -> io::Result<Entry> {
     let offset = u64::from(place.offset);
     let mut bytes = vec![0; FRAME_HEADER];
     file.read_exact_at(&mut bytes, offset)?;
@@ -138,12 +138,12 @@ fn read_entry(file: &File, place: Place) -> io::Result<Entry> {
     frame::entry(&frame, body).map_err(|why| named(&why))
 }
 
-fn read_all(found: Vec<Found>) -> io::Result<Vec<Entry>> {
+fn read_all(found: Vec<EntryLookup>) -> io::Result<Vec<Entry>> {
     found
         .into_iter()
         .map(|found| match found {
-            Found::Entry(entry) => Ok(entry),
-            Found::Place(file, place) => read_entry(&file, place),
+            EntryLookup::Entry(entry) => Ok(entry),
+            EntryLookup::Place(file, place) => read_entry(&file, place),
         })
         .collect()
 }
@@ -154,7 +154,10 @@ impl RaftLogReader<Types> for Log {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let found = lock(&self.index).find(bounds(&range));
-        if found.iter().all(|found| matches!(found, Found::Entry(_))) {
+        if found
+            .iter()
+            .all(|found| matches!(found, EntryLookup::Entry(_)))
+        {
             return read_all(found);
         }
         tokio::task::spawn_blocking(move || read_all(found))
@@ -213,7 +216,7 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = *vote;
-        self.order(|done| Order::Vote(vote, done)).await?;
+        self.order(|done| LogCommand::Vote(vote, done)).await?;
         lock(&self.index).vote = Some(vote);
         Ok(())
     }
@@ -235,16 +238,16 @@ impl RaftLogStorage<Types> for Log {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         lock(&self.index).push(&entries);
-        let order = Order::Append(entries, callback);
+        let order = LogCommand::Append(entries, callback);
         let sent = self.orders.send(order).await;
         sent.map_err(|_| io::Error::other("the log has stopped"))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        self.order(|done| Order::Cut(last, done)).await
+        self.order(|done| LogCommand::Cut(last, done)).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.order(|done| Order::Purge(upto, done)).await
+        self.order(|done| LogCommand::Purge(upto, done)).await
     }
 }

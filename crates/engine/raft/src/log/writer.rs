@@ -11,7 +11,7 @@ use prism_faults::point;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::frame;
-use super::index::{Held, Index, Place};
+use super::index::{EntryLocation, Index, IndexedSegment};
 use super::recover::place;
 use super::segment::{self, Header};
 use crate::disk::{Disk, Tail, TailFile, fatal, write_vote};
@@ -23,7 +23,7 @@ const WRITE_BYTES: usize = 8 * 1024 * 1024;
 const KEEP_BUFFER: usize = 1024 * 1024;
 
 /// What the log thread is asked to do.
-pub(super) enum Order {
+pub(super) enum LogCommand {
     Append(Vec<Entry>, IOFlushed<Types>),
     Vote(Vote, oneshot::Sender<()>),
     Cut(Option<LogId>, oneshot::Sender<()>),
@@ -33,7 +33,7 @@ pub(super) enum Order {
 
 /// The segment that is written to.
 #[derive(Debug)]
-pub(super) struct Active {
+pub(super) struct ActiveSegment {
     pub(super) number: u64,
     pub(super) file: Arc<File>,
     pub(super) path: PathBuf,
@@ -44,7 +44,7 @@ pub(super) struct Active {
 
 /// When the log counts as long.
 #[derive(Debug)]
-pub(super) struct Length {
+pub(super) struct LengthLimit {
     pub(super) limit: std::sync::atomic::AtomicU64,
     pub(super) long: Notify,
 }
@@ -52,35 +52,35 @@ pub(super) struct Length {
 pub(super) struct Writer {
     pub(super) disk: Disk,
     pub(super) index: Arc<Mutex<Index>>,
-    pub(super) active: Active,
+    pub(super) active: ActiveSegment,
     /// The last entry that was written.
     pub(super) last: Option<LogId>,
     pub(super) tail: TailFile,
     pub(super) segment_bytes: u64,
-    pub(super) length: Arc<Length>,
+    pub(super) length: Arc<LengthLimit>,
     pub(super) buffer: Vec<u8>,
 }
 
 impl Writer {
     /// Carries out orders until there can be no more.
-    pub(super) fn run(mut self, mut orders: mpsc::Receiver<Order>) {
+    pub(super) fn run(mut self, mut orders: mpsc::Receiver<LogCommand>) {
         let mut next = None;
         while let Some(order) = next.take().or_else(|| orders.blocking_recv()) {
             match order {
-                Order::Append(entries, done) => next = self.append(entries, done, &mut orders),
-                Order::Vote(vote, done) => {
+                LogCommand::Append(entries, done) => next = self.append(entries, done, &mut orders),
+                LogCommand::Vote(vote, done) => {
                     write_vote(&self.disk, &vote);
                     answer(done);
                 }
-                Order::Cut(last, done) => {
+                LogCommand::Cut(last, done) => {
                     self.cut(last);
                     answer(done);
                 }
-                Order::Purge(upto, done) => {
+                LogCommand::Purge(upto, done) => {
                     self.purge(upto);
                     answer(done);
                 }
-                Order::Stop(done) => {
+                LogCommand::Stop(done) => {
                     // The next start sets room aside again. Whether this lasts does not matter: there are zeros, or nothing.
                     let _still_there = self.active.file.set_len(self.active.offset);
                     answer(done);
@@ -95,8 +95,8 @@ impl Writer {
         &mut self,
         entries: Vec<Entry>,
         done: IOFlushed<Types>,
-        orders: &mut mpsc::Receiver<Order>,
-    ) -> Option<Order> {
+        orders: &mut mpsc::Receiver<LogCommand>,
+    ) -> Option<LogCommand> {
         if self.active.offset >= self.segment_bytes {
             self.rotate();
         }
@@ -106,7 +106,7 @@ impl Writer {
         let mut other = None;
         while self.buffer.len() < WRITE_BYTES {
             match orders.try_recv() {
-                Ok(Order::Append(entries, done)) => {
+                Ok(LogCommand::Append(entries, done)) => {
                     self.encode(&entries, &mut places);
                     waiting.push(done);
                 }
@@ -124,7 +124,7 @@ impl Writer {
         other
     }
 
-    fn encode(&mut self, entries: &[Entry], places: &mut Vec<Place>) {
+    fn encode(&mut self, entries: &[Entry], places: &mut Vec<EntryLocation>) {
         let start = self.active.offset;
         for entry in entries {
             let at = start + self.buffer.len() as u64;
@@ -134,8 +134,8 @@ impl Writer {
         }
     }
 
-    fn flush(&mut self, places: &[Place]) {
-        let Active { file, path, .. } = &self.active;
+    fn flush(&mut self, places: &[EntryLocation]) {
+        let ActiveSegment { file, path, .. } = &self.active;
         let end = self.active.offset + self.buffer.len() as u64;
         let from = self.active.offset.max(self.active.room);
         segment::reserve(&self.disk, file, path, from, end);
@@ -171,7 +171,7 @@ impl Writer {
 
     /// Ends the current segment and begins the next.
     fn rotate(&mut self) {
-        let Active {
+        let ActiveSegment {
             file, path, offset, ..
         } = &self.active;
         point!("raft.rotate.before_truncate")
@@ -190,14 +190,14 @@ impl Writer {
     fn begin(&mut self, header: Header) {
         let (file, path) = segment::create(&self.disk, &header);
         let offset = segment::SEGMENT_HEADER as u64;
-        self.active = Active {
+        self.active = ActiveSegment {
             number: header.number,
             file: Arc::new(file),
             path,
             offset,
             room: self.disk.room,
         };
-        let held = Held {
+        let held = IndexedSegment {
             file: Arc::clone(&self.active.file),
             before: header.before,
             end: offset,
@@ -228,7 +228,7 @@ impl Writer {
         };
         let number = u64::from(place.segment);
         let path = segment::path(&self.disk, number);
-        self.active = Active {
+        self.active = ActiveSegment {
             number,
             file: Arc::new(segment::open(&path)),
             path,
@@ -238,7 +238,7 @@ impl Writer {
         // The tail goes back first, and durably: it must never be ahead of the log.
         self.tail.retreat(&self.disk, &self.tail_here(committed));
         self.remove(later.into_iter().rev());
-        let Active {
+        let ActiveSegment {
             file, path, offset, ..
         } = &self.active;
         file.set_len(*offset)

@@ -11,26 +11,26 @@ use tempfile::TempDir;
 use crate::Config;
 use crate::disk::sync_file;
 use crate::log::Log;
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::raft::{Entry, LeaderId, LogId, Types, Vote};
-use crate::store::Opened;
+use crate::store::OpenedStorage;
 
 struct Fresh {
     segment_bytes: u64,
 }
 
-impl StoreBuilder<Types, Log, Machine, TempDir> for Fresh {
-    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<Types>> {
+impl StoreBuilder<Types, Log, StateMachine, TempDir> for Fresh {
+    async fn build(&self) -> Result<(TempDir, Log, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let opened = reopen(&dir, self.segment_bytes);
         Ok((dir, opened.log, opened.machine))
     }
 }
 
-fn reopen(dir: &TempDir, segment_bytes: u64) -> Opened {
+fn reopen(dir: &TempDir, segment_bytes: u64) -> OpenedStorage {
     let mut config = Config::new(dir.path());
     config.segment_bytes = segment_bytes;
-    Opened::read(&config, sync_file).expect("the directory opens")
+    OpenedStorage::read(&config, sync_file).expect("the directory opens")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,7 +72,7 @@ async fn ids(log: &mut Log) -> Vec<(u64, u64)> {
         .collect()
 }
 
-async fn again(dir: &TempDir, opened: Opened) -> Opened {
+async fn again(dir: &TempDir, opened: OpenedStorage) -> OpenedStorage {
     opened.log.stop().await;
     opened.lock.release();
     drop(opened);
@@ -134,7 +134,7 @@ async fn a_log_that_lost_its_snapshot_is_refused() {
     opened.log.stop().await;
     opened.lock.release();
     drop(opened);
-    let error = Opened::read(&Config::new(dir.path()), sync_file)
+    let error = OpenedStorage::read(&Config::new(dir.path()), sync_file)
         .err()
         .unwrap()
         .to_string();

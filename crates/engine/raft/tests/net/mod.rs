@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use prism_raft::{Dial, Pipe, RaftStore};
+use prism_raft::{Dial, PeerStream, RaftStore};
 use prism_store::BoxFuture;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -56,7 +56,11 @@ struct From {
 }
 
 impl Dial for From {
-    fn dial(&self, server: u64, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Pipe>>> {
+    fn dial(
+        &self,
+        server: u64,
+        address: &str,
+    ) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
         let (net, me, address) = (self.net.clone(), self.me, address.to_owned());
         Box::pin(async move {
             assert_eq!(address, format!("at-{server}"));
@@ -84,7 +88,7 @@ impl Dial for From {
                 }
             });
             all.streams.lock().unwrap().push(([me, server], serving));
-            Ok(Box::new(near) as Box<dyn Pipe>)
+            Ok(Box::new(near) as Box<dyn PeerStream>)
         })
     }
 }

@@ -21,7 +21,7 @@ const ATTEMPTS: usize = 40;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// The lock on an instance's parent group; `None` where another holds it, who then keeps it from being cleared away just as well.
-pub type Claim = Option<OwnedFd>;
+pub type CgroupLock = Option<OwnedFd>;
 
 /// Makes a parent group and claims it: `make` gives what it made and is asked again when another cleared that away before the
 /// claim.
@@ -31,7 +31,7 @@ pub type Claim = Option<OwnedFd>;
 pub fn made<T>(
     make: impl Fn() -> Result<T, String>,
     at: impl Fn(&T) -> &Path,
-) -> Result<(T, Claim), String> {
+) -> Result<(T, CgroupLock), String> {
     let mut attempts = 0..ATTEMPTS;
     loop {
         let new = make()?;
@@ -50,7 +50,7 @@ pub fn made<T>(
 ///
 /// # Errors
 /// The kernel's, and that the directory was removed meanwhile.
-fn lock(dir: &Path) -> io::Result<Claim> {
+fn lock(dir: &Path) -> io::Result<CgroupLock> {
     let file = File::open(dir)?;
     match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}

@@ -29,7 +29,7 @@ pub struct Group {
     /// Open files to join what only some limits need, as `applied` says.
     joins: Vec<OwnedFd>,
     /// The limits that are written.
-    applied: Option<Applied>,
+    applied: Option<AppliedLimits>,
     /// Bytes that were charged to it when the run began: what an earlier one has left.
     held: u64,
     /// Kernel's count of out-of-memory kills when the run began.
@@ -67,9 +67,9 @@ impl Group {
 }
 
 /// The limits that a group holds: cpu, memory, pids, io.
-type Applied = (u64, u64, u32, u64);
+type AppliedLimits = (u64, u64, u32, u64);
 
-fn wanted(limits: &Limits) -> Applied {
+fn wanted(limits: &Limits) -> AppliedLimits {
     (
         u64::from(limits.cpu.0),
         limits.memory.0,
@@ -80,7 +80,7 @@ fn wanted(limits: &Limits) -> Applied {
 
 /// What a group knows at the end of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outcome {
+pub struct CgroupOutcome {
     /// Highest memory use in bytes, if it is counted.
     pub peak: Option<u64>,
     /// How much of that earlier runs had left in the group: files that the kernel keeps in memory.
@@ -136,13 +136,13 @@ pub trait Driver {
     fn refused(&self, group: &Group) -> u64;
 
     /// What became of a run.
-    fn outcome(&self, group: &Group) -> Outcome;
+    fn outcome(&self, group: &Group) -> CgroupOutcome;
 
     /// Counts of a live group.
     fn usage(&self, name: &str) -> Usage;
 
     /// How a live group fares with its memory.
-    fn paging(&self, name: &str) -> Option<Paging>;
+    fn paging(&self, name: &str) -> Option<PagingStats>;
 
     /// Whether processes can be held on some processors.
     fn can_hold(&self) -> bool;
@@ -211,7 +211,7 @@ pub fn join(files: &[BorrowedFd<'_>]) -> io::Result<()> {
 /// Moves this process, which is to be a supervisor, out of the service or login that began it, by which systemd would end
 /// it: in the trees that systemd knows processes by.
 pub fn leave_service() {
-    let Ok(trees) = Trees::read() else {
+    let Ok(trees) = CgroupMounts::read() else {
         return;
     };
     if let Some(root) = &trees.v2 {
@@ -229,20 +229,20 @@ pub fn leave_service() {
 
 /// Whether this process may make groups that limit memory, or there are none here that anybody could hand down.
 pub fn may_make_groups() -> bool {
-    match Trees::read() {
-        Ok(Trees { v2: Some(root), .. }) => base::find(&root).is_ok(),
+    match CgroupMounts::read() {
+        Ok(CgroupMounts { v2: Some(root), .. }) => base::find(&root).is_ok(),
         _ => true,
     }
 }
 
 /// Where the trees are mounted.
-struct Trees {
+struct CgroupMounts {
     v2: Option<PathBuf>,
     /// With the options that name the controllers of each.
     v1: Vec<(PathBuf, String)>,
 }
 
-impl Trees {
+impl CgroupMounts {
     fn read() -> io::Result<Self> {
         let mounts = fs::read_to_string("/proc/self/mountinfo")?;
         let mut trees = Self {
@@ -276,7 +276,7 @@ impl Trees {
 /// # Errors
 /// Why there is none that may be written.
 pub fn detect(instance: &str) -> Result<Box<dyn Driver>, String> {
-    let Trees { v1, v2 } = Trees::read().map_err(|e| e.to_string())?;
+    let CgroupMounts { v1, v2 } = CgroupMounts::read().map_err(|e| e.to_string())?;
     if let Some(root) = v2 {
         match V2::prepare(&root, instance) {
             Ok(driver) => return Ok(Box::new(driver)),
@@ -289,7 +289,7 @@ pub fn detect(instance: &str) -> Result<Box<dyn Driver>, String> {
 
 /// The parent group that an instance has in cgroup v2, if its supervisor was begun from here.
 pub fn parent_of_v2(instance: &str) -> Option<PathBuf> {
-    let base = base::find(&Trees::read().ok()?.v2?).ok()?;
+    let base = base::find(&CgroupMounts::read().ok()?.v2?).ok()?;
     Some(base.join(base::OURS).join(instance)).filter(|parent| parent.is_dir())
 }
 
@@ -359,14 +359,14 @@ fn read_number(path: &Path) -> Option<u64> {
 
 /// Counts of `memory.stat`.
 #[derive(Clone, Copy, Debug)]
-pub struct Paging {
+pub struct PagingStats {
     /// Bytes that no file on a disk holds.
     pub unreclaimable: u64,
     /// Pages that were waited for, ever.
     pub major_faults: u64,
 }
 
-impl Paging {
+impl PagingStats {
     /// `anonymous` is what this version of control groups calls the memory of programs.
     fn of(group: &Path, anonymous: &str) -> Option<Self> {
         let text = read(&group.join("memory.stat"))?;

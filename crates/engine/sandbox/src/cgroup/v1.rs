@@ -11,8 +11,8 @@ use prism_runtime::{Capability, Limits, Usage};
 
 use crate::procfs;
 
-use super::claim::{self, Claim};
-use super::{Applied, Driver, Group, Outcome, wanted};
+use super::claim::{self, CgroupLock};
+use super::{AppliedLimits, CgroupOutcome, Driver, Group, wanted};
 
 /// Order of a group's open files.
 const MEMORY_JOIN: usize = 0;
@@ -40,7 +40,7 @@ pub struct V1 {
     swap: bool,
     disks: Vec<String>,
     /// Kept for the driver's life.
-    _claim: Claim,
+    _claim: CgroupLock,
 }
 
 impl V1 {
@@ -171,7 +171,12 @@ impl V1 {
         Ok(())
     }
 
-    fn write_limits(&self, name: &str, old: Option<Applied>, new: Applied) -> Result<(), String> {
+    fn write_limits(
+        &self,
+        name: &str,
+        old: Option<AppliedLimits>,
+        new: AppliedLimits,
+    ) -> Result<(), String> {
         let (cpu, memory, pids, io) = new;
         if old.is_none_or(|o| o.1 != memory) && (old.is_some() || memory != 0) {
             self.set_memory(&self.memory.join(name), memory)?;
@@ -318,7 +323,7 @@ impl Driver for V1 {
         text.and_then(|t| super::field(&t, "max")).unwrap_or(0)
     }
 
-    fn outcome(&self, group: &Group) -> Outcome {
+    fn outcome(&self, group: &Group) -> CgroupOutcome {
         let peak = match group.files.get(PEAK) {
             Some(file) => read_at_start(file.as_fd()).and_then(|t| t.trim().parse().ok()),
             None => super::read_number(
@@ -329,7 +334,7 @@ impl Driver for V1 {
             ),
         };
         let limit = group.applied.map_or(0, |(_, memory, ..)| memory);
-        Outcome {
+        CgroupOutcome {
             peak,
             inherited: group.held,
             out_of_memory: self.has_killed(group),
@@ -348,8 +353,8 @@ impl Driver for V1 {
         }
     }
 
-    fn paging(&self, name: &str) -> Option<super::Paging> {
-        super::Paging::of(&self.memory.join(name), "rss")
+    fn paging(&self, name: &str) -> Option<super::PagingStats> {
+        super::PagingStats::of(&self.memory.join(name), "rss")
     }
 
     fn can_hold(&self) -> bool {

@@ -10,8 +10,8 @@ use prism_runtime::{Capability, Limits, Usage};
 
 use prism_sys::process;
 
-use super::claim::{self, Claim};
-use super::{Driver, Group, Outcome, base, wanted};
+use super::claim::{self, CgroupLock};
+use super::{CgroupOutcome, Driver, Group, base, wanted};
 
 const HAND_DOWN: &str = "delegate the controller: for non-root users, run `sudo systemctl edit user@.service` and add Delegate=yes under [Service]";
 
@@ -27,7 +27,7 @@ pub struct V2 {
     /// Whether processes can be born in a group; else they join it.
     births: bool,
     /// Kept for the driver's life.
-    _claim: Claim,
+    _claim: CgroupLock,
 }
 
 impl V2 {
@@ -197,9 +197,9 @@ impl Driver for V2 {
         Some(self.kills_and_ooms(&group.name)[1])
     }
 
-    fn outcome(&self, group: &Group) -> Outcome {
+    fn outcome(&self, group: &Group) -> CgroupOutcome {
         let [kills, ooms] = self.kills_and_ooms(&group.name);
-        Outcome {
+        CgroupOutcome {
             // The kernel's peak is of the group's whole life; a pooled group lives through many runs, so the caller's own
             // count of the run is used instead.
             peak: None,
@@ -220,8 +220,8 @@ impl Driver for V2 {
         }
     }
 
-    fn paging(&self, name: &str) -> Option<super::Paging> {
-        super::Paging::of(&self.parent.join(name), "anon")
+    fn paging(&self, name: &str) -> Option<super::PagingStats> {
+        super::PagingStats::of(&self.parent.join(name), "anon")
     }
 
     fn can_hold(&self) -> bool {

@@ -14,21 +14,21 @@ use prism_sys::process::{self, SingleThread};
 use prism_sys::{creds, filter, stdio};
 use prism_types::Endpoint;
 
-use super::Order;
-use crate::transfer::{self, Steady, Target, about};
+use super::AgentRequest;
+use crate::transfer::{self, FixedSizeReader, Target, about};
 use crate::{procfs, seccomp, supervisor, wire};
 
 /// It is outside of the sandbox's limits, and an archive may claim names of any length.
 const MEMORY_MAX: u64 = 1 << 30;
 
 /// The node's socket, and what is left to do once it has that.
-type Ready = (OwnedFd, Box<dyn FnOnce() -> io::Result<()>>);
+type ReadyChannel = (OwnedFd, Box<dyn FnOnce() -> io::Result<()>>);
 
 /// The life of an agent; its standard input is a socket to the node.
 pub(crate) fn serve() -> ! {
     let life = || {
         let mut node = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-        let order: Order = wire::read_frame(&mut node)?;
+        let order: AgentRequest = wire::read_frame(&mut node)?;
         let room =
             enter(&order).map_err(|e| io::Error::other(format!("cannot enter the sandbox: {e}")));
         let (socket, rest) = match room.and_then(|room| open(order.to, room)) {
@@ -52,7 +52,7 @@ fn tell(node: &mut UnixStream, outcome: io::Result<()>) -> io::Result<()> {
 }
 
 /// Becomes root of the sandbox, and nothing more. Answers how many bytes it may write there.
-fn enter(order: &Order) -> io::Result<u64> {
+fn enter(order: &AgentRequest) -> io::Result<u64> {
     let proof = SingleThread::prove()?;
     let init = process::pidfd(order.init)?;
     // The sandbox's mounts and network belong to the users of its supervisor.
@@ -80,7 +80,7 @@ fn enter(order: &Order) -> io::Result<u64> {
     Ok(room)
 }
 
-fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
+fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
     match to {
         Endpoint::Connect(port) => Ok((connect(port)?.into(), Box::new(|| Ok(())))),
         Endpoint::Listen(port) => match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
@@ -91,7 +91,7 @@ fn open(to: Endpoint, room: u64) -> io::Result<Ready> {
         },
         Endpoint::File(path, offset) => {
             let path = PathBuf::from(path);
-            let mut file = Steady::open(&path, offset).map_err(|e| about(&path, e))?;
+            let mut file = FixedSizeReader::open(&path, offset).map_err(|e| about(&path, e))?;
             through(move |node| {
                 let mut node = BufWriter::with_capacity(256 << 10, node);
                 io::copy(&mut file, &mut node)?;
@@ -144,7 +144,7 @@ fn left_behind(clashes: &[String]) -> String {
     format!("{}; all other files were copied", named.join("; "))
 }
 
-fn through(work: impl FnOnce(UnixStream) -> io::Result<()> + 'static) -> io::Result<Ready> {
+fn through(work: impl FnOnce(UnixStream) -> io::Result<()> + 'static) -> io::Result<ReadyChannel> {
     let (theirs, ours) = UnixStream::pair()?;
     Ok((theirs.into(), Box::new(|| work(ours))))
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use prism_runtime::{Opened, RuntimeError};
+use prism_runtime::{OpenedChannel, RuntimeError};
 use prism_types::Endpoint;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ const END_WAIT: Duration = Duration::from_secs(1);
 
 /// What an agent is told. It answers with a result and the socket, and with another result when it is done.
 #[derive(Debug, Serialize, Deserialize)]
-struct Order {
+struct AgentRequest {
     /// The sandbox's first process.
     init: u32,
     to: Endpoint,
@@ -41,7 +41,7 @@ struct Agent {
 }
 
 impl Agent {
-    fn start(order: &Order) -> io::Result<Self> {
+    fn start(order: &AgentRequest) -> io::Result<Self> {
         let (control, theirs) = UnixStream::pair()?;
         control.set_read_timeout(Some(ANSWER_WAIT))?;
         let process = Command::new("/proc/self/exe")
@@ -82,13 +82,13 @@ pub fn open_channel(
     root: &Path,
     to: Endpoint,
     disk: (PathBuf, u64),
-) -> Result<Opened, RuntimeError> {
+) -> Result<OpenedChannel, RuntimeError> {
     let init = root
         .parent()
         .and_then(|dir| dir.file_name()?.to_str()?.parse().ok());
     let init = init.ok_or_else(|| failed(io::ErrorKind::InvalidInput.into()))?;
     let stays = !matches!(to, Endpoint::Connect(_) | Endpoint::Listen(_));
-    let mut agent = Agent::start(&Order { init, to, disk }).map_err(failed)?;
+    let mut agent = Agent::start(&AgentRequest { init, to, disk }).map_err(failed)?;
     agent.answer()?;
     // Waits for it, which taking it does not.
     rustix::net::recv(&agent.control, &mut [0], rustix::net::RecvFlags::PEEK)
@@ -97,7 +97,7 @@ pub fn open_channel(
     let socket = socket.ok_or_else(|| failed(io::ErrorKind::UnexpectedEof.into()))?;
     rustix::io::ioctl_fionbio(&socket, true).map_err(|e| failed(e.into()))?;
     let agent = stays.then_some(agent);
-    Ok(Opened {
+    Ok(OpenedChannel {
         socket,
         outcome: Box::new(|| agent.map_or(Ok(()), |mut agent| agent.answer())),
     })

@@ -6,19 +6,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use prism_runtime::Launch;
-use prism_sys::mounts::{self, Tree};
+use prism_sys::mounts::{self, DetachedMount};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
-use super::{Named, Step};
+use super::{SetupResult, StepContext};
 
 /// Those of a launch, taken while the host's tree is still there.
 pub struct Devices {
-    files: Vec<(PathBuf, Metadata, Tree)>,
+    files: Vec<(PathBuf, Metadata, DetachedMount)>,
     /// The host's `/sys`, read-only: ROCm finds its GPUs there.
-    pub sys: Option<Tree>,
+    pub sys: Option<DetachedMount>,
 }
 
-fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, Tree)> {
+fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, DetachedMount)> {
     Ok((
         path.to_owned(),
         fs::metadata(path)?,
@@ -26,12 +26,12 @@ fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, Tree)> {
     ))
 }
 
-pub fn open(launch: &Launch) -> Step<Devices> {
+pub fn open(launch: &Launch) -> SetupResult<Devices> {
     let files = launch
         .devices
         .iter()
         .map(|path| open_one(path).step(format_args!("mount {}", path.display())));
-    let sys = || -> io::Result<Tree> {
+    let sys = || -> io::Result<DetachedMount> {
         // An ordinary account cannot leave out what is mounted beneath.
         let mut tree = mounts::clone_tree(Path::new("/sys"), false)
             .or_else(|_| mounts::clone_tree(Path::new("/sys"), true))?;
@@ -43,7 +43,7 @@ pub fn open(launch: &Launch) -> Step<Devices> {
         .iter()
         .any(|path| path == Path::new("/dev/kfd"));
     Ok(Devices {
-        files: files.collect::<Step<_>>()?,
+        files: files.collect::<SetupResult<_>>()?,
         sys: is_amd.then(sys).transpose().step("mount /sys")?,
     })
 }

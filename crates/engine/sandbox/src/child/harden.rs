@@ -6,11 +6,11 @@ use prism_runtime::Launch;
 use prism_sys::{creds, filter, landlock};
 
 use super::user::User;
-use super::{Context, Named, Step};
+use super::{Context, SetupResult, StepContext};
 
 /// Who is locked in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum ProcessRole {
     /// Our own first process of a sandbox, which does nothing.
     Idle,
     /// A task.
@@ -21,7 +21,7 @@ pub enum Who {
     Program,
 }
 
-impl Who {
+impl ProcessRole {
     /// A task of an ordinary account is not to write over that account's protected files. But where it has other users, it needs root's
     /// powers for what `tar` gives to those.
     pub fn task(ctx: &Context<'_>, launch: &Launch) -> Self {
@@ -41,32 +41,32 @@ impl Who {
 
 /// Gives up all privilege for good, but that over the sandbox's own users. The filter comes last, because it forbids what the steps before
 /// it need.
-pub fn lock(ctx: &Context<'_>, who: Who) -> Step<()> {
+pub fn lock(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
     let kept = match who {
-        Who::Idle => 0,
-        Who::BoundTask => creds::OVER_OWN_USERS & !creds::DAC_OVERRIDE,
-        Who::Task | Who::Program => creds::OVER_OWN_USERS,
+        ProcessRole::Idle => 0,
+        ProcessRole::BoundTask => creds::OVER_OWN_USERS & !creds::DAC_OVERRIDE,
+        ProcessRole::Task | ProcessRole::Program => creds::OVER_OWN_USERS,
     };
     creds::keep_capabilities(kept).step("drop capabilities")?;
     creds::no_new_privs().step("forbid new privileges")?;
     creds::umask(0o022);
     // Each command would be a domain of its own, and `lsof`, `fuser` and debuggers in one could not look at what another has started.
-    if ctx.landlock >= landlock::FIRST_WITH_REFER && who != Who::Program {
-        confine(ctx.landlock, who != Who::Idle)?;
+    if ctx.landlock >= landlock::FIRST_WITH_REFER && who != ProcessRole::Program {
+        confine(ctx.landlock, who != ProcessRole::Idle)?;
     }
     load_filter(ctx)
 }
 
 /// The same for a command of another user than root, who can become root of the sandbox again by `sudo`. So an exec has to bring root's
 /// capabilities back, which `no_new_privs` would forbid. It can bring no others: they are out of the bounding set, and every mount is `nosuid`.
-pub fn lock_as(ctx: &Context<'_>, user: &User) -> Step<()> {
+pub fn lock_as(ctx: &Context<'_>, user: &User) -> SetupResult<()> {
     load_filter(ctx)?;
     creds::keep_capabilities(creds::OVER_OWN_USERS).step("drop capabilities")?;
     creds::umask(0o022);
     user.take()
 }
 
-fn load_filter(ctx: &Context<'_>) -> Step<()> {
+fn load_filter(ctx: &Context<'_>) -> SetupResult<()> {
     if !ctx.filter.is_empty() {
         filter::load(ctx.filter).step("load the seccomp filter")?;
     }
@@ -74,7 +74,7 @@ fn load_filter(ctx: &Context<'_>) -> Step<()> {
 }
 
 /// Within its root a program may do all but make devices; a task's signals and abstract sockets stay in it.
-fn confine(abi: u32, scoped: bool) -> Step<()> {
+fn confine(abi: u32, scoped: bool) -> SetupResult<()> {
     let mut governed = landlock::FILES_ALL;
     for (since, right) in [(3, landlock::TRUNCATE), (5, landlock::IOCTL_DEV)] {
         if abi < since {

@@ -19,11 +19,11 @@ use std::fmt::Display;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
 
-use harden::Who;
+use harden::ProcessRole;
 use prism_runtime::{InlineFile, Isolation, Launch, Limits, Program, Scratch};
 use prism_sys::filter::Instruction;
 use prism_sys::process::{self, SingleThread};
-use prism_sys::sibling::Then;
+use prism_sys::sibling::NextProgram;
 use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_sys::table::Entry;
 use prism_sys::{creds, first, mounts};
@@ -49,7 +49,7 @@ pub struct Context<'a> {
     /// Landlock's version; 0 for none.
     pub landlock: u32,
     /// Wakes the supervisor.
-    pub wake: Wake<'a>,
+    pub wake: WakeChannel<'a>,
     /// Where to tell what became of it.
     pub entry: &'static Entry,
     /// Whether cgroups limit what runs.
@@ -60,14 +60,14 @@ pub struct Context<'a> {
 
 /// How a child wakes the supervisor when its program has begun or ended.
 #[derive(Clone, Copy, Debug)]
-pub enum Wake<'a> {
+pub enum WakeChannel<'a> {
     /// Only that.
     Event(BorrowedFd<'a>),
     /// By a record of this name in a pipe; a waiting first process adds that of the end.
     News(BorrowedFd<'a>, [u8; first::TAG]),
 }
 
-impl<'a> Wake<'a> {
+impl<'a> WakeChannel<'a> {
     fn fd(self) -> BorrowedFd<'a> {
         match self {
             Self::Event(fd) | Self::News(fd, _) => fd,
@@ -87,7 +87,7 @@ impl<'a> Wake<'a> {
 
 /// What a sandbox's first process takes of its slot.
 #[derive(Debug)]
-pub struct Place<'a> {
+pub struct SlotHandles<'a> {
     /// Cgroup files to join by; see [`crate::cgroup::Driver::joins`].
     pub joins: Vec<BorrowedFd<'a>>,
     /// The id outside that is 0 inside; 0 when they are the same.
@@ -98,7 +98,7 @@ pub struct Place<'a> {
     pub user: Option<BorrowedFd<'a>>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> SlotHandles<'a> {
     /// That of a slot.
     pub fn of(driver: Option<&dyn cgroup::Driver>, slot: &'a Slot) -> Self {
         let grouped = driver.zip(slot.group.as_ref());
@@ -140,33 +140,33 @@ pub fn own_umask() -> u32 {
 }
 
 /// The result of a setup step.
-type Step<T> = Result<T, StartError>;
+type SetupResult<T> = Result<T, StartError>;
 
-trait Named<T> {
+trait StepContext<T> {
     /// Names the step that failed.
-    fn step(self, what: impl Display) -> Step<T>;
+    fn step(self, what: impl Display) -> SetupResult<T>;
 }
 
-impl<T, E: Display> Named<T> for Result<T, E> {
-    fn step(self, what: impl Display) -> Step<T> {
+impl<T, E: Display> StepContext<T> for Result<T, E> {
+    fn step(self, what: impl Display) -> SetupResult<T> {
         self.map_err(|e| format!("{what}: {e}").into())
     }
 }
 
 /// Moves this process into new namespaces.
-fn unshare(ctx: &Context<'_>, kinds: i32) -> Step<()> {
+fn unshare(ctx: &Context<'_>, kinds: i32) -> SetupResult<()> {
     process::unshare(ctx.proof, kinds)
         .map_err(|e| StartError::new(StartErrorKind::Namespaces, format!("make namespaces: {e}")))
 }
 
 /// Runs the life of a child, and tells if it fails.
-fn live(entry: &Entry, life: impl FnOnce() -> Step<()>) -> ! {
+fn live(entry: &Entry, life: impl FnOnce() -> SetupResult<()>) -> ! {
     or_tell(entry, life);
     process::exit(0)
 }
 
 /// Runs a part of it; if that fails, tells why and ends.
-fn or_tell<T>(entry: &Entry, part: impl FnOnce() -> Step<T>) -> T {
+fn or_tell<T>(entry: &Entry, part: impl FnOnce() -> SetupResult<T>) -> T {
     // A panic must not unwind into the supervisor's loop, of which this process is a copy.
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(part)) {
         Ok(Ok(done)) => return done,
@@ -183,7 +183,7 @@ const UNSHARED: i32 =
 /// the program ended. Without a program it becomes `idle` where it can, and lives until it is killed.
 pub fn init(
     ctx: &Context<'_>,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
     idle: Option<BorrowedFd<'_>>,
@@ -204,16 +204,16 @@ pub fn init(
 /// The same in a maker's memory: what it becomes instead of staying. `program` is the one for a launch of its kind.
 pub fn first(
     ctx: &Context<'_>,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
     program: BorrowedFd<'_>,
-) -> Step<Then> {
+) -> SetupResult<NextProgram> {
     let awaited = match (begin(ctx, place, launch, stdio, Some(program))?, ctx.wake) {
-        (Some(pid), Wake::News(_, tag)) => Some(first::Awaited { tag, pid }),
+        (Some(pid), WakeChannel::News(_, tag)) => Some(first::AwaitedChild { tag, pid }),
         _ => None,
     };
-    Ok(Then {
+    Ok(NextProgram {
         program: program::KEPT,
         awaited,
     })
@@ -223,11 +223,11 @@ pub fn first(
 /// be at [`program::KEPT`] afterwards. All else that this process had open is closed.
 fn begin(
     ctx: &Context<'_>,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
     keep: Option<BorrowedFd<'_>>,
-) -> Step<Option<u32>> {
+) -> SetupResult<Option<u32>> {
     arrive(ctx, place)?;
     if let Some(task) = launch.id.as_task() {
         pids::begin_apart(task);
@@ -237,7 +237,7 @@ fn begin(
     let Some(program) = &launch.program else {
         program::place(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
         each.set_open_files()?;
-        harden::lock(ctx, Who::Idle)?;
+        harden::lock(ctx, ProcessRole::Idle)?;
         ctx.entry.running(0);
         ctx.wake.write();
         return Ok(None);
@@ -246,7 +246,7 @@ fn begin(
     plan.entry = Some(ctx.entry);
     program::place(ctx.wake.fd(), stdio, program.tty, keep, true)?;
     each.set_open_files()?;
-    harden::lock(ctx, Who::task(ctx, launch))?;
+    harden::lock(ctx, ProcessRole::task(ctx, launch))?;
     creds::umask(umask_of(launch));
     ctx.entry.await_release();
     let pid = process::spawn(ctx.proof, &plan).map_err(|e| program::why_here(program, &e))?;
@@ -260,7 +260,7 @@ fn begin(
 }
 
 /// The first steps of a first process.
-fn arrive(ctx: &Context<'_>, place: &Place<'_>) -> Step<()> {
+fn arrive(ctx: &Context<'_>, place: &SlotHandles<'_>) -> SetupResult<()> {
     process::die_with_parent();
     creds::umask(0);
     join_group(ctx.grouped, &place.joins)
@@ -269,13 +269,13 @@ fn arrive(ctx: &Context<'_>, place: &Place<'_>) -> Step<()> {
 /// Becomes root inside of what [`enter`] has made, in the working directory with these files. Answers its limits.
 fn move_in(
     ctx: &Context<'_>,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     files: &[InlineFile],
-) -> Step<Each> {
+) -> SetupResult<ProcessLimits> {
     root::change()?;
     let has_volumes = !launch.volumes.is_empty() || !launch.devices.is_empty();
-    let each = Each::of(&launch.limits).with_files_of(disk_of(launch));
+    let each = ProcessLimits::of(&launch.limits).with_files_of(disk_of(launch));
     each.set(ctx.grouped)?;
     let user = place.user.as_ref().ok_or("no user namespace")?;
     process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")?;
@@ -294,7 +294,7 @@ fn umask_of(launch: &Launch) -> u32 {
 }
 
 /// Puts this process under the limits of its run, or where it has no group, before the server among those that the kernel may kill.
-fn join_group(grouped: bool, joins: &[BorrowedFd<'_>]) -> Step<()> {
+fn join_group(grouped: bool, joins: &[BorrowedFd<'_>]) -> SetupResult<()> {
     if !grouped {
         crate::oom_score::raise();
     }
@@ -316,7 +316,7 @@ pub fn is_silent(launch: &Launch) -> bool {
 }
 
 /// Makes and enters everything that separates it but the users; its root is only built.
-fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<()> {
+fn enter(ctx: &Context<'_>, place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
     let sources = root::open(ctx, place, launch)?;
     network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
@@ -337,13 +337,13 @@ fn wait_for(
     launch: &Launch,
     pid: u32,
     may_stay: impl FnOnce() -> bool,
-) -> Step<bool> {
+) -> SetupResult<bool> {
     // Of everything reaped here, not only of the program.
     let used = Cell::new((0, 0));
     let reap =
         |blocks| {
             let end = process::reap(None, blocks).step("wait for the program")?;
-            Step::Ok(end.inspect(|end| {
+            SetupResult::Ok(end.inspect(|end| {
                 used.update(|(cpu_us, peak)| (cpu_us + end.cpu_us, end.peak.max(peak)))
             }))
         };
@@ -383,7 +383,7 @@ fn is_alone() -> bool {
 
 /// Limits that are each process's own, beneath those of the cgroup; 0 for none.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Each {
+pub struct ProcessLimits {
     nofile: u32,
     pids: u32,
     memory: u64,
@@ -396,7 +396,7 @@ pub struct Each {
 /// What the kernel lets a user lock unless told otherwise. systemd gives root an eighth of the machine.
 const LOCKED: u64 = 8 << 20;
 
-impl Each {
+impl ProcessLimits {
     /// Those of a launch.
     pub fn of(limits: &Limits) -> Self {
         Self {
@@ -464,7 +464,7 @@ impl Each {
     }
 
     /// Sets them for this process and its children, all but that of open files.
-    fn set(self, grouped: bool) -> Step<()> {
+    fn set(self, grouped: bool) -> SetupResult<()> {
         let open_files_later = Self { nofile: 0, ..self };
         limit(&open_files_later.list(grouped))?;
         let Some(writes) = self.writes else {
@@ -476,7 +476,7 @@ impl Each {
     }
 
     /// Sets that of open files, once what the supervisor had open is closed: that can be more.
-    fn set_open_files(self) -> Step<()> {
+    fn set_open_files(self) -> SetupResult<()> {
         match self.nofile {
             0 => Ok(()),
             n => limit(&[(creds::Resource::Files, u64::from(n))]),
@@ -484,7 +484,7 @@ impl Each {
     }
 }
 
-fn limit(to: &[(creds::Resource, u64)]) -> Step<()> {
+fn limit(to: &[(creds::Resource, u64)]) -> SetupResult<()> {
     to.iter().try_for_each(|(resource, value)| {
         creds::limit(*resource, *value).step(format_args!("limit {}", resource.name()))
     })
@@ -493,7 +493,7 @@ fn limit(to: &[(creds::Resource, u64)]) -> Step<()> {
 /// Starts a program in a sandbox (its first process, and its limits), as a child of the supervisor, and ends.
 pub fn exec(
     ctx: &Context<'_>,
-    inside: (u32, Each),
+    inside: (u32, ProcessLimits),
     joins: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
@@ -506,11 +506,11 @@ pub fn exec(
 /// The same in a maker's memory.
 pub fn enter_sandbox(
     ctx: &Context<'_>,
-    (init, each): (u32, Each),
+    (init, each): (u32, ProcessLimits),
     joins: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
-) -> Step<()> {
+) -> SetupResult<()> {
     creds::umask(0);
     join_group(ctx.grouped, joins)?;
     join_sandbox(ctx, init)?;
@@ -534,7 +534,7 @@ pub fn enter_sandbox(
     each.set_open_files()?;
     match user {
         Some(user) => harden::lock_as(ctx, user)?,
-        None => harden::lock(ctx, Who::Program)?,
+        None => harden::lock(ctx, ProcessRole::Program)?,
     }
     let pid = process::spawn(ctx.proof, &plan).map_err(|e| program::why_here(program, &e))?;
     ctx.entry.running(pid);
@@ -542,7 +542,7 @@ pub fn enter_sandbox(
     Ok(())
 }
 
-fn join_sandbox(ctx: &Context<'_>, init: u32) -> Step<()> {
+fn join_sandbox(ctx: &Context<'_>, init: u32) -> SetupResult<()> {
     let target = process::pidfd(init).step("find the sandbox")?;
     let kinds = UNSHARED & !libc::CLONE_NEWCGROUP | libc::CLONE_NEWPID | libc::CLONE_NEWNET;
     process::join(ctx.proof, target.as_fd(), kinds).step("join the sandbox")?;

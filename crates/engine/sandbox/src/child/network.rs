@@ -7,12 +7,12 @@ use std::os::unix::fs::FileExt;
 
 use prism_sys::{mounts, process};
 
-use super::{Context, Named, Place, Step};
+use super::{Context, SetupResult, SlotHandles, StepContext};
 
 /// Counts the sockets of the namespace in which it was opened.
-pub struct Sockets(File);
+pub struct SocketCounter(File);
 
-impl Sockets {
+impl SocketCounter {
     pub fn here() -> io::Result<Self> {
         File::open("/proc/self/net/sockstat").map(Self)
     }
@@ -27,10 +27,14 @@ impl Sockets {
 }
 
 /// Enters it, while the host's `/proc` is still seen.
-pub fn enter(ctx: &Context<'_>, place: &Place<'_>, launch: &prism_runtime::Launch) -> Step<()> {
+pub fn enter(
+    ctx: &Context<'_>,
+    place: &SlotHandles<'_>,
+    launch: &prism_runtime::Launch,
+) -> SetupResult<()> {
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
-    if launch.network.is_some() || Sockets::here().is_ok_and(|sockets| sockets.linger()) {
+    if launch.network.is_some() || SocketCounter::here().is_ok_and(|sockets| sockets.linger()) {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
         let _read_only = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");

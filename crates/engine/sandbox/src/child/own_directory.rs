@@ -7,19 +7,19 @@ use std::path::Path;
 
 use prism_runtime::{Launch, Program, Volume};
 
-use super::{Named, Step, program};
+use super::{SetupResult, StepContext, program};
 use crate::short_path;
 use crate::work_paths::{is_in, is_in_machines_work, moved, work_paths};
 
 /// Makes it beneath `scratch`, fills it and enters it. Answers the program as it is there: where it was told of `/work`, it is told of this.
-pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program> {
+pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
     let program = make(scratch, launch, program)?;
     program::enter(Some(&program), &launch.files)?;
     Ok(program)
 }
 
 /// The same without entering it, nor what is written there then.
-pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program> {
+pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
     let (work, temporary) = (scratch.join("work"), scratch.join("tmp"));
     for dir in [&work, &temporary] {
         fs::create_dir_all(dir).step(format_args!("create directory {}", dir.display()))?;
@@ -75,7 +75,7 @@ pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> Step<Program>
 }
 
 /// A volume for a process that sees the machine as it is: a link in its working directory. That it is to be read only binds nobody there.
-fn show(volume: &Volume, work: &Path) -> Step<()> {
+fn show(volume: &Volume, work: &Path) -> SetupResult<()> {
     let failed = |e| super::volumes::source_error(&volume.path, e);
     fs::metadata(&volume.path).map_err(failed)?;
     let Ok(beneath) = volume.at.strip_prefix(program::DEFAULT_DIRECTORY) else {

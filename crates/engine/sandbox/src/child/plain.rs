@@ -7,7 +7,7 @@ use prism_sys::creds;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::table::Entry;
 
-use super::{Each, Named, Stdio, WAKE, disk_of, join_group, live};
+use super::{ProcessLimits, Stdio, StepContext, WAKE, disk_of, join_group, live};
 use super::{own_directory, own_umask, program};
 
 /// Becomes it. `grouped`: whether cgroups limit what runs. There is no other process to tell that the program runs, so the descriptor for
@@ -23,7 +23,7 @@ pub fn plain(
     live(entry, || {
         join_group(grouped, joins)?;
         let program = launch.program.as_ref().ok_or("no program")?;
-        let each = Each::plain(&launch.limits).with_files_of(disk_of(launch));
+        let each = ProcessLimits::plain(&launch.limits).with_files_of(disk_of(launch));
         each.set(grouped)?;
         creds::umask(own_umask());
         let at_home = match &launch.scratch {

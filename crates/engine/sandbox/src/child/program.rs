@@ -14,7 +14,7 @@ use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_sys::{process, stdio};
 use prism_types::MessageMarker;
 
-use super::{Named, Stdio, Step, WAKE};
+use super::{SetupResult, Stdio, StepContext, WAKE};
 use crate::hints;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -33,7 +33,7 @@ pub fn directory(program: &Program) -> Cow<'_, str> {
 
 /// Makes and enters the working directory and writes the files into it. Inside a sandbox this happens after the change of root,
 /// as root inside, so no link in an image leads anywhere else.
-pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> Step<()> {
+pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> SetupResult<()> {
     let dir = &*program.map_or(DEFAULT_DIRECTORY.into(), directory);
     if !dir.starts_with('/') {
         return Err(format!("working directory {dir:?} is not absolute").into());
@@ -54,7 +54,7 @@ pub fn enter(program: Option<&Program>, files: &[InlineFile]) -> Step<()> {
     files.iter().try_for_each(write_file)
 }
 
-fn write_file(file: &InlineFile) -> Step<()> {
+fn write_file(file: &InlineFile) -> SetupResult<()> {
     let path = Path::new(&file.path);
     let plain = path.components().all(|c| matches!(c, Component::Normal(_)));
     if !plain || file.path.is_empty() {
@@ -80,7 +80,7 @@ pub fn path_of(program: &Program) -> &str {
 }
 
 /// Everything that the exec needs, allocated.
-pub fn plan(program: &Program) -> Step<process::Plan> {
+pub fn plan(program: &Program) -> SetupResult<process::SpawnPlan> {
     let name = program.argv.first().ok_or("the program name is empty")?;
     let paths: Vec<String> = if name.contains('/') {
         vec![name.clone()]
@@ -94,7 +94,7 @@ pub fn plan(program: &Program) -> Step<process::Plan> {
             .map(|dir| format!("{dir}/{name}"))
             .collect()
     };
-    let mut plan = process::Plan::new(&paths, &program.argv, program.env.iter())
+    let mut plan = process::SpawnPlan::new(&paths, &program.argv, program.env.iter())
         .step("prepare the program's arguments")?;
     plan.terminal = program.tty.is_some();
     Ok(plan)
@@ -220,7 +220,7 @@ pub fn place(
     tty: Option<(u16, u16)>,
     keep: Option<BorrowedFd<'_>>,
     for_long: bool,
-) -> Step<()> {
+) -> SetupResult<()> {
     let keep = keep
         .map(|fd| stdio::copy_above(fd, 10).step("keep a descriptor"))
         .transpose()?;

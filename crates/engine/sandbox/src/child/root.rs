@@ -8,11 +8,11 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use prism_runtime::{Image, Launch, Scratch};
-use prism_sys::mounts::Tree;
+use prism_sys::mounts::DetachedMount;
 use prism_sys::{creds, mounts};
 
-use super::{Context, Named, Place, Step, devices, volumes};
-use crate::owners::{self, Owners};
+use super::{Context, SetupResult, SlotHandles, StepContext, devices, volumes};
+use crate::owners::{self, OwnershipMode};
 use crate::template::MAX_LAYERS;
 
 /// Where the merged root is mounted, seen from the scratch directory.
@@ -27,15 +27,19 @@ pub const HOSTS_BEGIN: &str = "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ";
 const NO_POWERS: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV;
 
 /// What a root takes from the host, as detached mounts.
-pub struct Sources {
-    layers: Vec<Tree>,
-    scratch: Option<Tree>,
+pub struct RootMounts {
+    layers: Vec<DetachedMount>,
+    scratch: Option<DetachedMount>,
     devices: devices::Devices,
     volumes: Vec<volumes::Source>,
 }
 
 /// Opens what the launch names, while the host's tree is still there.
-pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sources> {
+pub fn open(
+    ctx: &Context<'_>,
+    place: &SlotHandles<'_>,
+    launch: &Launch,
+) -> SetupResult<RootMounts> {
     let image = match &launch.image {
         Image::Host => &[][..],
         Image::Layers(layers) => layers,
@@ -54,8 +58,8 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sourc
             Some(detach(ctx, dir, false, place).step("mount the scratch directory")?)
         }
     };
-    Ok(Sources {
-        layers: layers.collect::<Step<_>>()?,
+    Ok(RootMounts {
+        layers: layers.collect::<SetupResult<_>>()?,
         scratch,
         devices: devices::open(launch)?,
         volumes: volumes::open(ctx, place, launch)?,
@@ -63,15 +67,20 @@ pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Sourc
 }
 
 /// A private copy of a directory's mount: without devices or set-user-id, and what is in it belongs to the sandbox's ids.
-fn detach(ctx: &Context<'_>, from: &Path, read_only: bool, place: &Place<'_>) -> io::Result<Tree> {
+fn detach(
+    ctx: &Context<'_>,
+    from: &Path,
+    read_only: bool,
+    place: &SlotHandles<'_>,
+) -> io::Result<DetachedMount> {
     let shown = match ctx.template.owners {
-        Owners::Same => None,
-        Owners::Shown { .. } => {
+        OwnershipMode::Same => None,
+        OwnershipMode::Shown { .. } => {
             // Unless a kernel that could not show them had them given away, nothing is done.
             owners::give(from, 0)?;
             place.user
         }
-        Owners::Given(base) => {
+        OwnershipMode::Given(base) => {
             owners::give(from, base)?;
             None
         }
@@ -82,7 +91,12 @@ fn detach(ctx: &Context<'_>, from: &Path, read_only: bool, place: &Place<'_>) ->
 }
 
 /// Builds the root, in a new copy of the template's mount namespace.
-pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sources) -> Step<()> {
+pub fn build(
+    ctx: &Context<'_>,
+    place: &SlotHandles<'_>,
+    launch: &Launch,
+    sources: &RootMounts,
+) -> SetupResult<()> {
     sources.devices.add().step("mount the devices")?;
     // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
     creds::act_on_files_as(place.base, place.base)
@@ -113,13 +127,13 @@ pub fn build(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &So
 }
 
 /// Moves into what [`build`] has made.
-pub fn change() -> Step<()> {
+pub fn change() -> SetupResult<()> {
     std::env::set_current_dir(MERGED).step("enter the new root")?;
     mounts::cover_root_with_here().step("change the root")
 }
 
 /// Mounts the scratch space at `b` and enters it.
-fn scratch(place: &Place<'_>, launch: &Launch, sources: &Sources) -> Step<()> {
+fn scratch(place: &SlotHandles<'_>, launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
     let at = Path::new("/b");
     match (&launch.scratch, &sources.scratch) {
         (Scratch::Memory { bytes }, _) => {
@@ -142,7 +156,7 @@ fn scratch(place: &Place<'_>, launch: &Launch, sources: &Sources) -> Step<()> {
 }
 
 /// Directories at the top: real ones, whatever an image has in their place.
-fn upper(launch: &Launch) -> Step<()> {
+fn upper(launch: &Launch) -> SetupResult<()> {
     const ALWAYS: &[(&str, u32)] = &[
         ("upper", 0o755),
         ("work", 0o755),
@@ -171,7 +185,7 @@ fn upper(launch: &Launch) -> Step<()> {
 
 /// Its own name leads to itself, as on any machine. Images leave this file to whoever runs them. A snapshot brings its own, under the name
 /// that it was taken of; what was changed inside stays.
-fn hosts(name: &str) -> Step<()> {
+fn hosts(name: &str) -> SetupResult<()> {
     let (dir, file) = (Path::new("upper/etc"), Path::new("upper/etc/hosts"));
     // What was in a sandbox before may have put a link here, to anything that is seen from this place.
     if !fs::symlink_metadata(dir).is_ok_and(|m| m.is_dir()) {
@@ -199,7 +213,12 @@ fn hosts(name: &str) -> Step<()> {
     Ok(())
 }
 
-fn overlay(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch, sources: &Sources) -> Step<()> {
+fn overlay(
+    ctx: &Context<'_>,
+    place: &SlotHandles<'_>,
+    launch: &Launch,
+    sources: &RootMounts,
+) -> SetupResult<()> {
     let skeleton = match launch.image {
         Image::Host => {
             let skeleton = Path::new("/skel");
@@ -273,7 +292,7 @@ fn forget_the_mark() {
 }
 
 /// An image, or a scratch directory from an archive, may have a link here that leads out of the root.
-fn real_directory(name: &str) -> Step<()> {
+fn real_directory(name: &str) -> SetupResult<()> {
     if let Some((parent, _)) = name.rsplit_once('/') {
         real_directory(parent)?;
     }
@@ -286,14 +305,14 @@ fn real_directory(name: &str) -> Step<()> {
     }
 }
 
-fn relocate(from: &str, to: &str) -> Step<()> {
+fn relocate(from: &str, to: &str) -> SetupResult<()> {
     mounts::mount(from, Path::new(to), "", libc::MS_MOVE, "")
         .step(format_args!("mount /{}", from.trim_start_matches("../")))
 }
 
 /// A `/proc` of the sandbox's own processes, read-only, without what tells of the host. In a container that covers parts of its own
 /// the kernel allows no other, so it is that one.
-fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> Step<()> {
+fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
     real_directory("proc")?;
     if ctx.template.shares_proc {
         return relocate("/proc", &format!("{MERGED}/proc"));
@@ -321,7 +340,7 @@ fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> Step<()> {
     Ok(())
 }
 
-fn dev(launch: &Launch) -> Step<()> {
+fn dev(launch: &Launch) -> SetupResult<()> {
     real_directory("dev")?;
     relocate("../dev", &format!("{MERGED}/dev"))?;
     // A sandbox gets its terminals with its first program: file systems are what many idle ones cost.
@@ -336,7 +355,7 @@ const SHARED_MEMORY: &str = "run/shm";
 
 /// Shared memory of a task whose files are on a disk; elsewhere it is in memory as they are. Sandboxes have it among their files: file
 /// systems are what many idle ones cost.
-fn shared_memory(place: &Place<'_>, launch: &Launch) -> Step<()> {
+fn shared_memory(place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
     let at = Path::new(MERGED).join(SHARED_MEMORY);
     if launch.program.is_none() && real_directory(SHARED_MEMORY).is_ok() {
         // It is empty at each start, as after a boot.
@@ -366,7 +385,7 @@ fn shared_memory(place: &Place<'_>, launch: &Launch) -> Step<()> {
 }
 
 /// Mounts a folder in memory that is open to all.
-fn memory_files(place: &Place<'_>, launch: &Launch, at: &Path) -> Step<()> {
+fn memory_files(place: &SlotHandles<'_>, launch: &Launch, at: &Path) -> SetupResult<()> {
     let size = match launch.limits.memory.0 {
         0 => String::new(),
         bytes => format!("size={bytes},"),
@@ -376,7 +395,7 @@ fn memory_files(place: &Place<'_>, launch: &Launch, at: &Path) -> Step<()> {
 }
 
 /// Mounts a `/dev/pts`.
-fn terminals(at: &Path) -> Step<()> {
+fn terminals(at: &Path) -> SetupResult<()> {
     let flags = libc::MS_NOSUID | libc::MS_NOEXEC;
     let options = "newinstance,ptmxmode=0666,mode=620";
     mounts::mount("devpts", at, "devpts", flags, options).step("mount /dev/pts")
@@ -394,7 +413,7 @@ pub fn room_left(launch: &Launch) -> [u64; 4] {
 }
 
 /// Gives a running sandbox its terminals, unless it has them. Its `/dev` is ours and read-only, so the path is what it says.
-pub fn add_terminals() -> Step<()> {
+pub fn add_terminals() -> SetupResult<()> {
     if Path::new("/dev/pts/ptmx").exists() {
         return Ok(());
     }

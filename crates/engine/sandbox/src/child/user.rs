@@ -13,7 +13,7 @@ use prism_types::split_user;
 use rustix::thread::{self, CapabilitySet, CapabilitySets, Gid, Uid};
 
 use super::program::DEFAULT_DIRECTORY;
-use super::{Named, Step};
+use super::{SetupResult, StepContext};
 
 /// Puts Prism's own programs into a root. The real `sudo` cannot work where nothing is set-user-id.
 pub fn add_tools(root: &Path) -> io::Result<()> {
@@ -35,7 +35,7 @@ pub struct User {
 }
 
 /// Whose a command is, unless it is root's, and the command with that user's name and home. Called inside, as root.
-pub fn of(asked: &Program) -> Step<(Option<User>, Program)> {
+pub fn of(asked: &Program) -> SetupResult<(Option<User>, Program)> {
     let (who, argv) = split_user(&asked.argv);
     let mut program = Program {
         argv: argv.to_vec(),
@@ -95,7 +95,7 @@ fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
     rows.filter(|row| row.len() == columns).collect()
 }
 
-fn number(text: &str, what: &str) -> Step<u32> {
+fn number(text: &str, what: &str) -> SetupResult<u32> {
     text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535").into())
 }
 
@@ -158,7 +158,7 @@ impl User {
     }
 
     /// Becomes it, and keeps of root's powers only that to change ids.
-    pub fn take(&self) -> Step<()> {
+    pub fn take(&self) -> SetupResult<()> {
         let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
         let input = rustix::stdio::stdin();
         if input.is_terminal() {

@@ -7,31 +7,37 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 
 use prism_runtime::{Launch, Volume};
-use prism_sys::mounts::{self, Tree};
+use prism_sys::mounts::{self, DetachedMount};
 use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::MessageMarker;
 
 use super::program::DEFAULT_DIRECTORY;
-use super::{Context, Named, Place, Step};
-use crate::owners::Owners;
+use super::{Context, SetupResult, SlotHandles, StepContext};
+use crate::owners::OwnershipMode;
 use crate::slots::IDS;
 
 /// One of them, taken from the host's tree.
 pub struct Source {
-    tree: Tree,
+    tree: DetachedMount,
     is_folder: bool,
     volume: Volume,
 }
 
 /// Takes those of a launch, while the host's tree is still there.
-pub fn open(ctx: &Context<'_>, place: &Place<'_>, launch: &Launch) -> Step<Vec<Source>> {
+pub fn open(
+    ctx: &Context<'_>,
+    place: &SlotHandles<'_>,
+    launch: &Launch,
+) -> SetupResult<Vec<Source>> {
     // Its files belong to the same numbers inside as on the host, so that root is root; where that cannot be, to nobody.
-    let ids = place.user.filter(|_| ctx.template.owners != Owners::Same);
+    let ids = place
+        .user
+        .filter(|_| ctx.template.owners != OwnershipMode::Same);
     let mut sources = Vec::new();
     for volume in launch.volumes.iter().cloned() {
         let failed = |e| source_error(&volume.path, e);
         let found = fs::metadata(&volume.path).map_err(failed)?;
-        if ctx.template.owners != Owners::Same {
+        if ctx.template.owners != OwnershipMode::Same {
             check_owner(&volume, &found)?;
         }
         let top = fs::canonicalize(&volume.path).map_err(failed)?;
@@ -67,7 +73,7 @@ pub(super) fn source_error(path: &Path, error: io::Error) -> StartError {
 }
 
 /// The mounts beneath a volume, upper ones first, each as a volume.
-fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Volume>> {
+fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> SetupResult<Vec<Volume>> {
     let mut points = mounts::beneath(top).map_err(|e| source_error(top, e))?;
     points.sort();
     points.dedup();
@@ -95,7 +101,7 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> Step<Vec<Vol
     Ok(parts)
 }
 
-fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> Step<Source> {
+fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> SetupResult<Source> {
     let failed = |e| source_error(&volume.path, e);
     let found = fs::metadata(&volume.path).map_err(failed)?;
     let mut tree = mounts::clone_tree(&volume.path, false).map_err(failed)?;
@@ -111,7 +117,7 @@ fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> Step<Source> {
 }
 
 /// What belongs to an id that a sandbox does not have, as those of a directory service do, is a stranger's even to root inside.
-fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
+fn check_owner(volume: &Volume, found: &fs::Metadata) -> SetupResult<()> {
     let id = found.uid().max(found.gid());
     if id < IDS || (volume.read_only && is_open_to_all(found)) {
         return Ok(());
@@ -123,7 +129,7 @@ fn check_owner(volume: &Volume, found: &fs::Metadata) -> Step<()> {
 }
 
 /// Where no ids are mapped, a task is one of all the others to the files.
-fn check_unmapped(volume: &Volume, found: &fs::Metadata, refused: &io::Error) -> Step<()> {
+fn check_unmapped(volume: &Volume, found: &fs::Metadata, refused: &io::Error) -> SetupResult<()> {
     let path = volume.path.display();
     let why = match refused.raw_os_error() {
         Some(libc::ENOSYS) => "before Linux 5.12",
@@ -146,7 +152,7 @@ fn is_open_to_all(found: &fs::Metadata) -> bool {
 }
 
 /// Mounts them in the root that is being built at `root`, over places that are made for them.
-pub fn show(sources: &[Source], root: &Path) -> Step<()> {
+pub fn show(sources: &[Source], root: &Path) -> SetupResult<()> {
     let mut places = Vec::new();
     for source in sources {
         let at = &source.volume.at;

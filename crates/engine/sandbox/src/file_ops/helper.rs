@@ -11,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 use prism_runtime::RuntimeError;
 use prism_sys::process::{self, SingleThread};
 
-use super::{Done, FileOp};
+use super::{FileOp, FileOutcome};
 use crate::supervisor::COMMAND;
 use crate::wire;
 
@@ -30,7 +30,7 @@ impl Helpers {
     ///
     /// # Errors
     /// Those of [`FileOp::run`]; `Unavailable` when the helper fails.
-    pub fn run(&self, users: Option<&Path>, op: &FileOp<'_>) -> Result<Done, RuntimeError> {
+    pub fn run(&self, users: Option<&Path>, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
         let Some(users) = users else {
             return op.run();
         };
@@ -52,7 +52,7 @@ impl Helpers {
             .take()
     }
 
-    fn ask(&self, mut helper: Helper, op: &FileOp<'_>) -> Result<Done, RuntimeError> {
+    fn ask(&self, mut helper: Helper, op: &FileOp<'_>) -> Result<FileOutcome, RuntimeError> {
         let answer = helper.ask(op).map_err(failed)?;
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let other = idle.replace(helper);
@@ -96,7 +96,7 @@ impl Helper {
         matches!(self.process.try_wait(), Ok(None))
     }
 
-    fn ask(&mut self, op: &FileOp<'_>) -> io::Result<Result<Done, RuntimeError>> {
+    fn ask(&mut self, op: &FileOp<'_>) -> io::Result<Result<FileOutcome, RuntimeError>> {
         let to = self.to.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         to.write_all(&wire::frame(op, Vec::new())?)?;
         wire::read_frame(&mut self.from)

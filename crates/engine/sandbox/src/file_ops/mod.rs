@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use prism_image::snapshot::{self, SnapshotError};
 use prism_image::{ImageError, ImageStore, Limits};
-use prism_runtime::{Entry, EntryKind, RuntimeError, Saved};
+use prism_runtime::{Entry, EntryKind, RuntimeError, SnapshotSize};
 use prism_sys::beneath::remove_tree;
 use prism_types::{MessageMarker, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ const LIST_MAX: usize = 100_000;
 /// One thing to do. `root` is that of a running sandbox, as the host sees it.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FileOp<'a> {
-    /// At most `max` bytes of a file: [`Done::Data`].
+    /// At most `max` bytes of a file: [`FileOutcome::Data`].
     Read {
         /// Of the sandbox.
         root: PathBuf,
@@ -51,17 +51,17 @@ pub enum FileOp<'a> {
         /// Its permissions.
         mode: u32,
     },
-    /// How many more bytes a scratch directory with this limit may take: [`Done::Room`].
+    /// How many more bytes a scratch directory with this limit may take: [`FileOutcome::Room`].
     Room(PathBuf, u64),
-    /// What is in a directory: [`Done::Entries`].
+    /// What is in a directory: [`FileOutcome::Entries`].
     List(PathBuf, String),
-    /// What a path is: [`Done::Entries`], one.
+    /// What a path is: [`FileOutcome::Entries`], one.
     Stat(PathBuf, String),
     /// A directory with its parents.
     MakeDir(PathBuf, String),
     /// Removes a file, or a directory with all that is in it.
     Remove(PathBuf, String),
-    /// Saves what is in a scratch directory as an archive: [`Done::Saved`].
+    /// Saves what is in a scratch directory as an archive: [`FileOutcome::Saved`].
     Snapshot {
         /// The scratch directory.
         scratch: PathBuf,
@@ -75,7 +75,7 @@ pub enum FileOp<'a> {
         /// The scratch directory.
         scratch: PathBuf,
     },
-    /// Empties a scratch directory and moves it, if it can be used again: [`Done::Recycled`].
+    /// Empties a scratch directory and moves it, if it can be used again: [`FileOutcome::Recycled`].
     Recycle {
         /// The directory.
         scratch: PathBuf,
@@ -84,7 +84,7 @@ pub enum FileOp<'a> {
     },
     /// Removes a scratch directory, if it is there.
     Discard(PathBuf),
-    /// Loads an image into the store in a directory: [`Done::Name`].
+    /// Loads an image into the store in a directory: [`FileOutcome::Name`].
     LoadImage {
         /// The store.
         store: PathBuf,
@@ -101,7 +101,7 @@ pub enum FileOp<'a> {
 
 /// What came of it.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Done {
+pub enum FileOutcome {
     /// Nothing more to say.
     Yes,
     /// Bytes, and whether they are the last.
@@ -111,7 +111,7 @@ pub enum Done {
     /// Entries, by name.
     Entries(Vec<Entry>),
     /// The size of an archive.
-    Saved(Saved),
+    Saved(SnapshotSize),
     /// Whether it can be used again.
     Recycled(bool),
     /// What it is called.
@@ -123,7 +123,7 @@ impl FileOp<'_> {
     ///
     /// # Errors
     /// `NotFound`; `Invalid` with what is wrong; `Unavailable` when the disk fails.
-    pub fn run(&self) -> Result<Done, RuntimeError> {
+    pub fn run(&self) -> Result<FileOutcome, RuntimeError> {
         match self {
             Self::Read {
                 root,
@@ -143,23 +143,23 @@ impl FileOp<'_> {
                     bytes_max: WRITE_MAX,
                 };
                 let written = open(root)?.write(OsStr::new(path), &mut &data[..], &options);
-                written.map(|_| Done::Yes).map_err(file_error)
+                written.map(|_| FileOutcome::Yes).map_err(file_error)
             }
-            Self::Room(scratch, limit) => {
-                Ok(Done::Room(crate::supervisor::room_in(scratch, *limit)))
-            }
+            Self::Room(scratch, limit) => Ok(FileOutcome::Room(crate::supervisor::room_in(
+                scratch, *limit,
+            ))),
             Self::List(root, path) => list(root, path),
             Self::Stat(root, path) => {
                 let found = open(root)?.stat(OsStr::new(path)).map_err(file_error)?;
-                Ok(Done::Entries(vec![entry(found)]))
+                Ok(FileOutcome::Entries(vec![entry(found)]))
             }
             Self::MakeDir(root, path) => {
                 let made = open(root)?.mkdir(OsStr::new(path), None);
-                made.map(|()| Done::Yes).map_err(file_error)
+                made.map(|()| FileOutcome::Yes).map_err(file_error)
             }
             Self::Remove(root, path) => {
                 let removed = open(root)?.remove(OsStr::new(path), true);
-                removed.map(|()| Done::Yes).map_err(file_error)
+                removed.map(|()| FileOutcome::Yes).map_err(file_error)
             }
             Self::Snapshot { scratch, archive } => save(scratch, archive),
             Self::Restore { archive, scratch } => {
@@ -168,20 +168,20 @@ impl FileOp<'_> {
                 let base = knows_users().then_some(0);
                 let upper = scratch.join("upper");
                 snapshot::restore(archive, &upper, base, Limits::SNAPSHOT)
-                    .map(|_| Done::Yes)
+                    .map(|_| FileOutcome::Yes)
                     .map_err(snapshot_error)
             }
             Self::Recycle { scratch: dir, to } => scratch::recycle(dir, to)
-                .map(Done::Recycled)
+                .map(FileOutcome::Recycled)
                 .map_err(|e| unavailable("empty", dir, &e)),
             Self::Discard(dir) => discard(dir)
-                .map(|()| Done::Yes)
+                .map(|()| FileOutcome::Yes)
                 .map_err(|e| not_removed(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
             Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
             Self::LoadImage { store, from, name } => ImageStore::open(store)
                 .and_then(|store| store.load(from, name.as_deref()))
-                .map(|image| Done::Name(image.name.to_string()))
+                .map(|image| FileOutcome::Name(image.name.to_string()))
                 .map_err(image_error),
         }
     }
@@ -196,7 +196,7 @@ fn open(root: &Path) -> Result<RootDir, RuntimeError> {
     RootDir::open(root).map_err(file_error)
 }
 
-fn read(root: &Path, path: &str, offset: u64, max: usize) -> Result<Done, RuntimeError> {
+fn read(root: &Path, path: &str, offset: u64, max: usize) -> Result<FileOutcome, RuntimeError> {
     let mut file = open(root)?
         .open_file(OsStr::new(path))
         .map_err(file_error)?;
@@ -205,10 +205,10 @@ fn read(root: &Path, path: &str, offset: u64, max: usize) -> Result<Done, Runtim
         .and_then(|_| file.by_ref().take(max as u64).read_to_end(&mut data))
         .map_err(|e| RuntimeError::Invalid(format!("cannot read the file: {e}")))?;
     let end = data.len() < max || offset + data.len() as u64 >= file.size;
-    Ok(Done::Data(data, end))
+    Ok(FileOutcome::Data(data, end))
 }
 
-fn list(root: &Path, path: &str) -> Result<Done, RuntimeError> {
+fn list(root: &Path, path: &str) -> Result<FileOutcome, RuntimeError> {
     let listing = open(root)?
         .list(OsStr::new(path), LIST_MAX)
         .map_err(file_error)?;
@@ -217,31 +217,31 @@ fn list(root: &Path, path: &str) -> Result<Done, RuntimeError> {
             "{path} exceeds the listing limit of {LIST_MAX} entries; download it as an archive, or run find in the sandbox"
         )));
     }
-    Ok(Done::Entries(
+    Ok(FileOutcome::Entries(
         listing.entries.into_iter().map(entry).collect(),
     ))
 }
 
-fn save(scratch: &Path, archive: &Path) -> Result<Done, RuntimeError> {
+fn save(scratch: &Path, archive: &Path) -> Result<FileOutcome, RuntimeError> {
     let upper = scratch.join("upper");
     let base = knows_users().then(|| owners::base_of_dir(&upper).unwrap_or(0));
     let saved = snapshot::snapshot(&upper, archive, base, Limits::SNAPSHOT);
     let saved = saved.map_err(snapshot_error)?;
-    Ok(Done::Saved(Saved {
+    Ok(FileOutcome::Saved(SnapshotSize {
         bytes: saved.bytes,
         entries: saved.files,
     }))
 }
 
-fn remove_image(store: &Path, name: &str) -> Result<Done, ImageError> {
+fn remove_image(store: &Path, name: &str) -> Result<FileOutcome, ImageError> {
     let store = ImageStore::open(store)?;
     store.remove(name)?;
     store
         .collect_garbage(&store.replaced_layers()?)
-        .map(|_| Done::Yes)
+        .map(|_| FileOutcome::Yes)
 }
 
-fn reclaim(top: &Path) -> io::Result<Done> {
+fn reclaim(top: &Path) -> io::Result<FileOutcome> {
     use std::os::unix::fs::PermissionsExt;
     let mut left = vec![top.to_owned()];
     while let Some(path) = left.pop() {
@@ -260,7 +260,7 @@ fn reclaim(top: &Path) -> io::Result<Done> {
             );
         }
     }
-    Ok(Done::Yes)
+    Ok(FileOutcome::Yes)
 }
 
 fn discard(dir: &Path) -> io::Result<()> {

@@ -39,7 +39,7 @@ pub struct WriteOptions {
 }
 
 /// A parent directory that is open, and a name in it.
-struct Place {
+struct ParentEntry {
     parent: OwnedFd,
     name: OsString,
 }
@@ -171,7 +171,7 @@ impl RootDir {
 
     /// Where a file is to be written: links in the last place are followed by hand, because the
     /// rename needs the directory, and each step is resolved inside the root again.
-    fn place(&self, path: &OsStr) -> Result<(Place, Option<Stat>), FileError> {
+    fn place(&self, path: &OsStr) -> Result<(ParentEntry, Option<Stat>), FileError> {
         let mut current = path.to_owned();
         for _ in 0..LINKS_MAX {
             let place = self.open_place(path, &current)?;
@@ -195,7 +195,7 @@ impl RootDir {
         Err(failed(path, "cannot follow it", Errno::LOOP))
     }
 
-    fn open_place(&self, shown_path: &OsStr, path: &OsStr) -> Result<Place, FileError> {
+    fn open_place(&self, shown_path: &OsStr, path: &OsStr) -> Result<ParentEntry, FileError> {
         let bytes = path.as_bytes();
         let cut = bytes
             .iter()
@@ -211,7 +211,7 @@ impl RootDir {
         }
         let parent = OsStr::from_bytes(if parent.is_empty() { b"/" } else { parent });
         let (parent, _) = self.look(parent, OFlags::DIRECTORY)?;
-        Ok(Place {
+        Ok(ParentEntry {
             parent,
             name: OsStr::from_bytes(name).to_owned(),
         })

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::epoll::{self, EventFlags};
 
-use super::output::Flow;
+use super::output::ReadOutcome;
 use super::state::Supervisor;
 use super::token::Token;
 
@@ -17,13 +17,13 @@ const REST: Duration = Duration::from_millis(20);
 
 /// These streams.
 #[derive(Debug, Default)]
-pub struct Unheard {
+pub struct BackgroundOutput {
     sources: Vec<Option<File>>,
     /// Those that rest, and until when.
     resting: Vec<(usize, Instant)>,
 }
 
-impl Unheard {
+impl BackgroundOutput {
     /// When the first of them is read again.
     pub fn due(&self) -> Option<Instant> {
         self.resting.first().map(|(_, until)| *until)
@@ -42,8 +42,8 @@ impl Unheard {
 
 impl Supervisor {
     /// Takes over a stream whose run is over. `flow` is what its last reading came to.
-    pub(super) fn hear_no_more(&mut self, source: File, flow: Flow) {
-        if flow != Flow::Over {
+    pub(super) fn hear_no_more(&mut self, source: File, flow: ReadOutcome) {
+        if flow != ReadOutcome::Over {
             self.unheard.add(self.epoll.as_fd(), source);
         }
     }

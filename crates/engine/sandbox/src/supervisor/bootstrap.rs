@@ -58,9 +58,9 @@ impl Arguments {
 }
 
 /// Tells whoever started this that it is ready, or why not.
-pub struct Ready(File);
+pub struct ReadyPipe(File);
 
-impl Ready {
+impl ReadyPipe {
     /// Ready.
     pub fn well(mut self) {
         let _ = self.0.write_all(b"ok");
@@ -74,11 +74,11 @@ impl Ready {
 }
 
 /// A process that is to be a supervisor.
-pub struct Detached {
+pub struct DetachedProcess {
     /// Proof that forking is sound.
     pub proof: SingleThread,
     /// Who waits for it.
-    pub ready: Ready,
+    pub ready: ReadyPipe,
     /// Why it has no namespaces, if it has none: then it runs plain programs only.
     pub no_namespaces: Option<String>,
     /// The socket of its launcher, if it is in a user namespace of its own.
@@ -98,15 +98,15 @@ pub fn shed_preloaded_threads() {
 
 /// First stage: forks away from whoever called, enters namespaces of its own, and comes out as the supervisor. The caller's
 /// process ends with 0 when the supervisor is ready, or with 1 after saying why not.
-pub fn detach(args: &Arguments) -> Result<Detached, String> {
+pub fn detach(args: &Arguments) -> Result<DetachedProcess, String> {
     let proof = SingleThread::prove().map_err(|e| e.to_string())?;
     if let (Some(fd), Some(_)) = (args.ready, args.user) {
         // Second stage of a normal user's supervisor.
         let ready = inherit(fd)?;
         let launcher = io::stdin().as_fd().try_clone_to_owned();
-        return Ok(Detached {
+        return Ok(DetachedProcess {
             proof,
-            ready: Ready(ready),
+            ready: ReadyPipe(ready),
             no_namespaces: None,
             launcher: Some(launcher.map_err(|e| format!("inherit the launcher: {e}"))?),
         });
@@ -135,13 +135,13 @@ pub fn detach(args: &Arguments) -> Result<Detached, String> {
             drop(from);
             let to = File::from(OwnedFd::from(to));
             match leave(proof, args, &to) {
-                Ok(no_namespaces) => Ok(Detached {
+                Ok(no_namespaces) => Ok(DetachedProcess {
                     proof,
-                    ready: Ready(to),
+                    ready: ReadyPipe(to),
                     no_namespaces,
                     launcher: None,
                 }),
-                Err(why) => Ready(to).fail(&why),
+                Err(why) => ReadyPipe(to).fail(&why),
             }
         }
     }
@@ -234,7 +234,7 @@ fn close_others(keep: &File) -> io::Result<()> {
 
 /// What a supervisor holds of its directory.
 #[derive(Debug)]
-pub struct Home {
+pub struct SupervisorDir {
     /// The directory.
     pub dir: PathBuf,
     /// Where daemons connect.
@@ -247,7 +247,7 @@ pub struct Home {
     _lock: File,
 }
 
-impl Home {
+impl SupervisorDir {
     /// Whether the directory is no more.
     pub fn is_removed(&self) -> bool {
         let place = fs::read_link(format!("/proc/self/fd/{}", self.handle.as_raw_fd()));
@@ -264,7 +264,7 @@ impl Home {
 ///
 /// # Errors
 /// What failed.
-pub fn settle(args: &Arguments) -> Result<Option<Home>, String> {
+pub fn settle(args: &Arguments) -> Result<Option<SupervisorDir>, String> {
     let err = |what: &str, e: io::Error| format!("{what} {}: {e}", args.dir.display());
     point!("sup.home.before_make")
         .and_then(|()| {
@@ -302,7 +302,7 @@ pub fn settle(args: &Arguments) -> Result<Option<Home>, String> {
     listener
         .set_nonblocking(true)
         .map_err(|e| err("prepare the socket in", e))?;
-    Ok(Some(Home {
+    Ok(Some(SupervisorDir {
         dir,
         listener,
         due: None,

@@ -11,9 +11,9 @@ const EACH: u64 = 1_000 / NAMES;
 
 /// What is held, by processor.
 #[derive(Debug, Default)]
-pub struct Claims(BTreeMap<usize, Vec<UnixDatagram>>);
+pub struct CpuClaims(BTreeMap<usize, Vec<UnixDatagram>>);
 
-impl Claims {
+impl CpuClaims {
     /// Has as much of a processor as `milli` thousandths of it take; false, and nothing changed, where others have too much.
     pub fn set(&mut self, cpu: usize, milli: u64) -> bool {
         let wanted = usize::try_from(milli.div_ceil(EACH).min(NAMES)).unwrap_or(0);
@@ -40,7 +40,7 @@ mod tests {
     fn a_processor_is_one_supervisors_until_it_lets_go() {
         // No machine has so many.
         let cpu = 1_000_000 + usize::try_from(std::process::id()).unwrap();
-        let (mut one, mut other) = (Claims::default(), Claims::default());
+        let (mut one, mut other) = (CpuClaims::default(), CpuClaims::default());
         assert!(one.set(cpu, 600));
         assert!(!other.set(cpu, 500));
         assert!(other.set(cpu, 250));
@@ -48,6 +48,6 @@ mod tests {
         drop(other);
         assert!(one.set(cpu, 1_000));
         assert!(one.set(cpu, 0));
-        assert!(Claims::default().set(cpu, 1_000));
+        assert!(CpuClaims::default().set(cpu, 1_000));
     }
 }

@@ -14,8 +14,8 @@ use prism_sys::processors;
 use prism_sys::table::Entry;
 use prism_types::MilliCpu;
 
-use super::cpu_reservations::Places;
-use super::run::{Kind, Run};
+use super::cpu_reservations::CpuReservations;
+use super::run::{Run, RunKind};
 use super::state::Supervisor;
 use crate::cgroup::Driver;
 use crate::wire::Reply;
@@ -37,7 +37,7 @@ const ROUND: usize = 64;
 
 /// What is known of a run's turns on the processors.
 #[derive(Debug, Default)]
-pub struct Crowding {
+pub struct CpuContention {
     /// When to look next; never while no program runs in it.
     next: Option<Instant>,
     wait: Duration,
@@ -55,8 +55,8 @@ pub struct Crowding {
 
 /// What the supervisor keeps for all.
 #[derive(Debug, Default)]
-pub struct Neighbours {
-    places: Places,
+pub struct CpuPinning {
+    places: CpuReservations,
     due: BinaryHeap<Reverse<(Instant, usize)>>,
     /// When the next round of looks may begin.
     rested: Option<Instant>,
@@ -66,12 +66,12 @@ pub struct Neighbours {
     kept_to: Option<Vec<usize>>,
 }
 
-impl Neighbours {
+impl CpuPinning {
     /// With the processors that this process may use.
     pub fn new() -> Self {
         processors::programs_may_use_mine();
         Self {
-            places: Places::shared(processors::mine()),
+            places: CpuReservations::shared(processors::mine()),
             ..Self::default()
         }
     }
@@ -85,7 +85,7 @@ impl Neighbours {
 
 /// What a run was found to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum CpuBehavior {
     /// It computes for three quarters of its limit or more.
     Crowds,
     /// For less than two fifths.
@@ -93,29 +93,29 @@ enum Verdict {
     Neither,
 }
 
-fn judge(used: Duration, elapsed: Duration, milli: u64) -> Verdict {
+fn judge(used: Duration, elapsed: Duration, milli: u64) -> CpuBehavior {
     // In parts of the limit, hundredfold.
     let share = used.as_micros() * 100_000;
     let most = elapsed.as_micros() * u128::from(milli);
     if share >= 75 * most {
-        Verdict::Crowds
+        CpuBehavior::Crowds
     } else if share < 40 * most {
-        Verdict::Rests
+        CpuBehavior::Rests
     } else {
-        Verdict::Neither
+        CpuBehavior::Neither
     }
 }
 
 /// How much of the time since the last look counts as such.
 fn held_back(pid: u32, used: Duration, elapsed: Duration, milli: u64) -> Duration {
-    let wants_more = judge(used, elapsed, milli) == Verdict::Crowds
+    let wants_more = judge(used, elapsed, milli) == CpuBehavior::Crowds
         && crate::procfs::runnable(pid) * 1_000 > milli;
     if wants_more { elapsed } else { Duration::ZERO }
 }
 
 impl Supervisor {
     /// Sets processors aside for a task that is about to begin, if it asked for whole ones and there are so many.
-    pub(super) fn give_processors(&mut self, index: usize, cpu: MilliCpu) -> Crowding {
+    pub(super) fn give_processors(&mut self, index: usize, cpu: MilliCpu) -> CpuContention {
         let milli = u64::from(cpu.0);
         let is_whole = milli > 0 && milli.is_multiple_of(1_000);
         let places = &mut self.neighbours.places;
@@ -123,20 +123,20 @@ impl Supervisor {
         if let Some(held) = &held {
             self.table[index].give_processors(&places.cpus(held));
         }
-        Crowding {
+        CpuContention {
             is_own: held.is_some(),
             held,
-            ..Crowding::default()
+            ..CpuContention::default()
         }
     }
 
     /// Takes back those of a task that did not begin.
-    pub(super) fn take_processors_back(&mut self, unused: Crowding, cpu: MilliCpu) {
+    pub(super) fn take_processors_back(&mut self, unused: CpuContention, cpu: MilliCpu) {
         let held = unused.held.unwrap_or_default();
         self.neighbours.places.give_back(&held, u64::from(cpu.0));
     }
 
-    /// See [`Places::settle`].
+    /// See [`CpuReservations::settle`].
     pub(super) fn settle_places(&mut self) {
         self.neighbours.places.settle();
     }
@@ -193,30 +193,30 @@ impl Supervisor {
             return;
         };
         let last = crowding.last.replace((used, now));
-        if let Some((before, at)) = last.filter(|_| run.kind != Kind::Sandbox) {
+        if let Some((before, at)) = last.filter(|_| run.kind != RunKind::Sandbox) {
             crowding.held_back += held_back(run.pid, used.saturating_sub(before), now - at, milli);
         }
-        let idle = run.kind == Kind::Sandbox && run.inner == 0;
+        let idle = run.kind == RunKind::Sandbox && run.inner == 0;
         let verdict = match last {
-            _ if idle => Verdict::Rests,
+            _ if idle => CpuBehavior::Rests,
             // Its programs may have bound themselves to another task's processors, and get only a part of those.
             Some((before, at))
                 if crowding.is_own && used.saturating_sub(before) * BUSY > now - at =>
             {
-                Verdict::Crowds
+                CpuBehavior::Crowds
             }
             Some((before, at)) => judge(used.saturating_sub(before), now - at, milli),
-            None => Verdict::Neither,
+            None => CpuBehavior::Neither,
         };
         match verdict {
-            Verdict::Crowds if !crowding.is_confined => {
+            CpuBehavior::Crowds if !crowding.is_confined => {
                 let places = &mut self.neighbours.places;
                 crowding.held = crowding.held.take().or_else(|| places.take(milli));
                 crowding.is_confined = crowding.held.is_some();
                 self.keep_to_the_rest();
             }
-            Verdict::Rests if !crowding.is_own => self.let_go(index),
-            Verdict::Crowds | Verdict::Rests | Verdict::Neither => {}
+            CpuBehavior::Rests if !crowding.is_own => self.let_go(index),
+            CpuBehavior::Crowds | CpuBehavior::Rests | CpuBehavior::Neither => {}
         }
         let Some(run) = self.runs[index].as_mut().filter(|_| !idle) else {
             return;
@@ -360,13 +360,13 @@ mod tests {
             let elapsed = Duration::from_millis(100);
             judge(Duration::from_millis(used), elapsed, milli)
         };
-        assert_eq!(judge(100, 1_000), Verdict::Crowds);
-        assert_eq!(judge(75, 1_000), Verdict::Crowds);
-        assert_eq!(judge(74, 1_000), Verdict::Neither);
-        assert_eq!(judge(40, 1_000), Verdict::Neither);
-        assert_eq!(judge(39, 1_000), Verdict::Rests);
-        assert_eq!(judge(39, 500), Verdict::Crowds);
-        assert_eq!(judge(100, 4_000), Verdict::Rests);
-        assert_eq!(judge(0, 1), Verdict::Rests);
+        assert_eq!(judge(100, 1_000), CpuBehavior::Crowds);
+        assert_eq!(judge(75, 1_000), CpuBehavior::Crowds);
+        assert_eq!(judge(74, 1_000), CpuBehavior::Neither);
+        assert_eq!(judge(40, 1_000), CpuBehavior::Neither);
+        assert_eq!(judge(39, 1_000), CpuBehavior::Rests);
+        assert_eq!(judge(39, 500), CpuBehavior::Crowds);
+        assert_eq!(judge(100, 4_000), CpuBehavior::Rests);
+        assert_eq!(judge(0, 1), CpuBehavior::Rests);
     }
 }

@@ -2,21 +2,21 @@
 
 use std::cmp::Reverse;
 
-use super::claims::Claims;
+use super::claims::CpuClaims;
 
 /// What is promised of each processor to runs that are held on it.
 #[derive(Debug, Default)]
-pub struct Places {
+pub struct CpuReservations {
     /// The processors, in order.
     pub all: Vec<usize>,
     taken: Vec<u64>,
     /// What other supervisors of this machine are told of it.
-    claims: Option<Claims>,
+    claims: Option<CpuClaims>,
     /// Places of which they are told more than is promised now.
     freed: Vec<usize>,
 }
 
-impl Places {
+impl CpuReservations {
     /// All of these, none of them promised.
     pub fn new(cpus: Vec<usize>) -> Self {
         let taken = vec![0; cpus.len()];
@@ -30,7 +30,7 @@ impl Places {
 
     /// The same, of processors that other supervisors hold runs on too.
     pub fn shared(cpus: Vec<usize>) -> Self {
-        let claims = Some(Claims::default());
+        let claims = Some(CpuClaims::default());
         Self {
             claims,
             ..Self::new(cpus)
@@ -81,7 +81,7 @@ impl Places {
         Some(found)
     }
 
-    /// Takes back what [`Places::take`] gave for a limit.
+    /// Takes back what [`CpuReservations::take`] gave for a limit.
     pub fn give_back(&mut self, held: &[usize], milli: u64) {
         let (_, share) = Self::need(milli);
         for place in held {
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn held_runs_get_places_of_their_own_while_there_are_any() {
-        let mut places = Places::new(vec![0, 1, 4, 5]);
+        let mut places = CpuReservations::new(vec![0, 1, 4, 5]);
         let first = places.take(1_000).unwrap();
         assert_eq!(places.cpus(&first), [5]);
         let wide = places.take(1_500).unwrap();
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn the_rest_is_what_is_not_promised() {
-        let mut places = Places::new(vec![0, 1, 2, 3]);
+        let mut places = CpuReservations::new(vec![0, 1, 2, 3]);
         assert_eq!(places.rest(), None);
         let small = places.take(300).unwrap();
         assert_eq!(places.rest(), None, "most of it is free");
@@ -151,12 +151,12 @@ mod tests {
 
     #[test]
     fn what_takes_all_processors_is_not_held() {
-        let mut places = Places::new(vec![0, 1]);
+        let mut places = CpuReservations::new(vec![0, 1]);
         assert!(places.leaves_any(1_000));
         for milli in [1_001, 2_000, 64_000, u64::from(u32::MAX)] {
             assert_eq!(places.take(milli), None);
         }
-        assert_eq!(Places::new(vec![0]).take(1), None);
-        assert_eq!(Places::default().take(1), None);
+        assert_eq!(CpuReservations::new(vec![0]).take(1), None);
+        assert_eq!(CpuReservations::default().take(1), None);
     }
 }

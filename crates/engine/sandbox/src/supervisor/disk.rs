@@ -16,9 +16,9 @@ use prism_types::{Millis, RunId, RunNotes, StopCause};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, statat};
 
 use super::limits::size;
-use super::run::Kind;
+use super::run::RunKind;
 use super::state::{MAX_RUNS, Supervisor};
-use super::write_blocking::{self, Full};
+use super::write_blocking::{self, DiskFullPhase};
 use crate::procfs;
 
 /// Between two counts of a run that is writing.
@@ -51,7 +51,7 @@ const MAX_OPEN: usize = 20_000;
 
 /// The disk account of a run.
 #[derive(Clone, Debug)]
-pub struct Account {
+pub struct DiskAccount {
     dir: PathBuf,
     bytes: u64,
     files: u64,
@@ -63,10 +63,10 @@ pub struct Account {
     next: Option<Instant>,
     wait: Duration,
     /// Of a sandbox that is refused writes.
-    pub(super) full: Option<Full>,
+    pub(super) full: Option<DiskFullPhase>,
 }
 
-impl Account {
+impl DiskAccount {
     /// That of a launch, if its disk is limited.
     pub fn of(launch: &Launch) -> Option<Self> {
         match &launch.scratch {
@@ -85,7 +85,7 @@ impl Account {
     }
 }
 
-impl Account {
+impl DiskAccount {
     /// The limit.
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -127,21 +127,21 @@ pub fn files(bytes: u64) -> u64 {
 }
 
 /// The counting child.
-struct Counter {
+struct DiskScanner {
     pid: u32,
     whom: Vec<(usize, RunId)>,
 }
 
 /// What the supervisor keeps for all accounts.
-pub struct Accounts {
+pub struct DiskAccounting {
     /// Where the counting child tells what it found.
     results: &'static [Entry],
-    counter: Option<Counter>,
+    counter: Option<DiskScanner>,
     /// When to look whose time has come; `None` while no run has a limit.
     due: Option<Instant>,
 }
 
-impl Accounts {
+impl DiskAccounting {
     /// # Errors
     /// The kernel's, of memory.
     pub fn new() -> Result<Self, String> {
@@ -211,7 +211,7 @@ impl Supervisor {
                 index,
                 dir: account.dir.clone(),
                 limit: match run.kind {
-                    Kind::Sandbox => write_blocking::COUNTED,
+                    RunKind::Sandbox => write_blocking::COUNTED,
                     _ => (account.bytes, account.files),
                 },
                 volumes: account.volumes.clone(),
@@ -236,7 +236,7 @@ impl Supervisor {
                 self.busy.insert(pid);
                 let whom = |job: &Job| Some((job.index, self.runs[job.index].as_ref()?.id.clone()));
                 let whom = batch.iter().filter_map(whom).collect();
-                self.accounts.counter = Some(Counter { pid, whom });
+                self.accounts.counter = Some(DiskScanner { pid, whom });
             }
             // No process to be had just now; the next round tries again.
             Err(_) => self.accounts.due = Some(now + SOON),
@@ -247,7 +247,7 @@ impl Supervisor {
     fn inner_by_sandbox(&self) -> BTreeMap<usize, Vec<u32>> {
         let mut inner: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
         for run in self.runs.iter().flatten() {
-            if let Kind::Exec(sandbox) = run.kind {
+            if let RunKind::Exec(sandbox) = run.kind {
                 inner.entry(sandbox).or_default().push(run.pid);
             }
         }
@@ -256,7 +256,7 @@ impl Supervisor {
 
     /// The counting child is done; it took so much of a processor.
     pub(super) fn disks_are_counted(&mut self, cpu_us: u64) {
-        let Some(Counter { whom, .. }) = self.accounts.counter.take() else {
+        let Some(DiskScanner { whom, .. }) = self.accounts.counter.take() else {
             return;
         };
         let now = Instant::now();
@@ -268,7 +268,7 @@ impl Supervisor {
             let Some(run) = self.run(index).filter(|run| run.id == id) else {
                 continue;
             };
-            let most = if busy || run.kind == Kind::Task {
+            let most = if busy || run.kind == RunKind::Task {
                 LATER.0
             } else {
                 LATER.1

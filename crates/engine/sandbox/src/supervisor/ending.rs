@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use prism_sys::process::Ended;
+use prism_sys::process::ChildExit;
 use prism_sys::table::State;
 use prism_types::{GRACE, Millis, RunId, RunNote, RunNotes, RunReport, StopCause};
 
 use super::limits;
-use super::output::{Flow, Segments, Stream};
-use super::run::{Kind, Phase, Run};
-use super::state::{Alarm, Supervisor, now};
+use super::output::{ReadOutcome, Segments, Stream};
+use super::run::{Run, RunKind, RunPhase};
+use super::state::{Supervisor, TimerAction, now};
 use super::token::unwatch;
 use crate::procfs;
 
@@ -23,7 +23,7 @@ const LAST_LINES: Duration = Duration::from_millis(300);
 
 impl Supervisor {
     /// A child has ended: a run's first process, a helper, or a program whose helper has not told of it yet.
-    pub(super) fn on_exit(&mut self, mut ended: Ended) {
+    pub(super) fn on_exit(&mut self, mut ended: ChildExit) {
         if !self.by_pid.contains_key(&ended.pid) {
             self.note_made();
         }
@@ -39,7 +39,7 @@ impl Supervisor {
             }
             // What it told before it ended comes first. A task's end may be on its way; that of others is their process's.
             let told = matches!(self.table[index].state(), State::Ended { .. });
-            if !told && self.run(index).is_some_and(|run| run.kind == Kind::Task) {
+            if !told && self.run(index).is_some_and(|run| run.kind == RunKind::Task) {
                 self.hear_news();
             }
             let ran = match self.table[index].state() {
@@ -47,7 +47,7 @@ impl Supervisor {
                 // A plain child tells only of failure; what was killed on its way never ran.
                 State::Preparing => self
                     .run(index)
-                    .is_some_and(|run| run.kind == Kind::Plain && run.ending.is_none()),
+                    .is_some_and(|run| run.kind == RunKind::Plain && run.ending.is_none()),
                 State::Failed(_) => false,
             };
             if ran {
@@ -68,7 +68,7 @@ impl Supervisor {
         }
     }
 
-    fn on_helper_exit(&mut self, index: usize, ended: Ended) {
+    fn on_helper_exit(&mut self, index: usize, ended: ChildExit) {
         if let Some(run) = self.run(index) {
             run.helper = None;
         }
@@ -79,7 +79,7 @@ impl Supervisor {
     }
 
     /// Writes a run's report, tells it, and gives back what it held.
-    pub(super) fn finish(&mut self, index: usize, ended: Ended) {
+    pub(super) fn finish(&mut self, index: usize, ended: ChildExit) {
         self.note_shared_hits();
         self.finish_inside(index);
         self.starting.retain(|i| *i != index);
@@ -90,7 +90,7 @@ impl Supervisor {
             // Its own end is no news any more, and the index may be another run's by then.
             self.helpers.remove(&helper);
         }
-        if run.kind == Kind::Plain {
+        if run.kind == RunKind::Plain {
             self.kill_rest(&run);
             crate::short_path::remove(&run.logs);
         }
@@ -116,13 +116,13 @@ impl Supervisor {
                 self.keep_reusable(sandbox, slot);
             } else if run.has_survivors && slot.group.is_some() {
                 self.slots.abandon(slot);
-            } else if run.kind == Kind::Plain {
+            } else if run.kind == RunKind::Plain {
                 self.slots.give_back_dying(slot);
             } else {
                 self.slots.give_back(slot, self.driver.as_deref());
             }
         }
-        if let Kind::Exec(parent) = run.kind {
+        if let RunKind::Exec(parent) = run.kind {
             let tells_of_kill =
                 report.notes.has(RunNote::ProcessKilled) && self.may_be_victim(&run, &report);
             if report.cause == StopCause::OutOfMemory || tells_of_kill {
@@ -147,7 +147,7 @@ impl Supervisor {
         let Some(run) = self.runs[index].as_ref().filter(|run| run.is_instance()) else {
             return;
         };
-        if run.saves || run.kind != Kind::Sandbox {
+        if run.saves || run.kind != RunKind::Sandbox {
             self.timers.retain(|Reverse((_, id, _))| *id != run.id);
         }
         for command in self.inner(index).take(run.inner).collect::<Vec<_>>() {
@@ -184,8 +184,10 @@ impl Supervisor {
 
     /// The programs in a sandbox.
     pub(super) fn inner(&self, parent: usize) -> impl Iterator<Item = usize> {
-        let is_inner =
-            move |run: &Option<Run>| run.as_ref().is_some_and(|r| r.kind == Kind::Exec(parent));
+        let is_inner = move |run: &Option<Run>| {
+            run.as_ref()
+                .is_some_and(|r| r.kind == RunKind::Exec(parent))
+        };
         self.runs
             .iter()
             .enumerate()
@@ -197,7 +199,7 @@ impl Supervisor {
     fn close_streams(&mut self, run: &mut Run) -> Vec<Segments> {
         let mut unsaved = std::mem::take(&mut run.unsaved);
         // What it left running in its sandbox may go on writing, to its terminal too.
-        let others_write = matches!(run.kind, Kind::Exec(_));
+        let others_write = matches!(run.kind, RunKind::Exec(_));
         for (n, stream) in run.streams.iter_mut().enumerate() {
             if let Some(mut stream) = stream.take() {
                 if run.watched {
@@ -249,8 +251,9 @@ impl Supervisor {
     pub(super) fn end(&mut self, index: usize, cause: StopCause, grace: Millis) {
         // One whose beginning was not heard of yet has its grace too.
         self.look_at(index);
-        let is_untold =
-            |run: &Run| run.kind == Kind::Task && run.phase == Phase::Starting && run.pid != 0;
+        let is_untold = |run: &Run| {
+            run.kind == RunKind::Task && run.phase == RunPhase::Starting && run.pid != 0
+        };
         self.note_one_made(index);
         // The program may be at work before its first process has had a processor to say so.
         if self
@@ -263,8 +266,8 @@ impl Supervisor {
             return;
         };
         run.ending.get_or_insert(cause);
-        let (id, kind, starting) = (run.id.clone(), run.kind, run.phase == Phase::Starting);
-        if starting && matches!(kind, Kind::Exec(_)) {
+        let (id, kind, starting) = (run.id.clone(), run.kind, run.phase == RunPhase::Starting);
+        if starting && matches!(kind, RunKind::Exec(_)) {
             // Its helper may be just between starting the program and telling of it; `begin` kills what it tells of.
             return;
         }
@@ -273,11 +276,13 @@ impl Supervisor {
             return;
         }
         // A second signal would end what the first has begun to save the work.
-        if !std::mem::replace(&mut run.saves, true) || !matches!(kind, Kind::Task | Kind::Plain) {
+        if !std::mem::replace(&mut run.saves, true)
+            || !matches!(kind, RunKind::Task | RunKind::Plain)
+        {
             self.terminate(index);
         }
-        if kind != Kind::Sandbox || self.look_for_others(index) {
-            self.alarm(id, Duration::from_millis(grace.0), Alarm::Kill);
+        if kind != RunKind::Sandbox || self.look_for_others(index) {
+            self.alarm(id, Duration::from_millis(grace.0), TimerAction::Kill);
         } else if let Some(idle) = self.run(index) {
             idle.saves = false;
         }
@@ -292,13 +297,13 @@ impl Supervisor {
             return;
         }
         match run.kind {
-            Kind::Exec(_) => return self.signal_command(index, libc::SIGTERM),
-            Kind::Sandbox => return self.terminate_sandbox(index),
-            Kind::Task if run.is_instance() => return self.terminate_sandbox(index),
-            Kind::Task | Kind::Plain => {}
+            RunKind::Exec(_) => return self.signal_command(index, libc::SIGTERM),
+            RunKind::Sandbox => return self.terminate_sandbox(index),
+            RunKind::Task if run.is_instance() => return self.terminate_sandbox(index),
+            RunKind::Task | RunKind::Plain => {}
         }
         let mut all = procfs::descendants(run.pid);
-        if run.kind == Kind::Task {
+        if run.kind == RunKind::Task {
             self.signal_all(&all, libc::SIGTERM);
             return;
         }
@@ -320,26 +325,26 @@ impl Supervisor {
 
     /// Whether a command or plain run whose program is over goes on, since others in it live: left by it, or asked to end too and still saving
     /// their work.
-    fn waits_for_others(&mut self, index: usize, ended: Ended) -> bool {
+    fn waits_for_others(&mut self, index: usize, ended: ChildExit) -> bool {
         let run = self.runs.get_mut(index).and_then(Option::as_mut);
         let waits = |run: &&mut Run| match run.kind {
-            Kind::Plain => run.saves || run.ending.is_none(),
-            Kind::Exec(_) => {
+            RunKind::Plain => run.saves || run.ending.is_none(),
+            RunKind::Exec(_) => {
                 run.saves || run.watched && run.terminal.is_none() && run.ending.is_none()
             }
-            Kind::Task | Kind::Sandbox => false,
+            RunKind::Task | RunKind::Sandbox => false,
         };
         let Some(run) = run.filter(waits) else {
             return false;
         };
         run.over = Some(ended);
-        let plain = run.kind == Kind::Plain;
+        let plain = run.kind == RunKind::Plain;
         if !plain && !run.saves {
             run.left = Some(Instant::now());
         } else if !plain && run.ending.is_none() {
             // It was ended by a signal, which some of what it started may pay no heed to.
             let id = run.id.clone();
-            self.alarm(id, Duration::from_millis(GRACE.0), Alarm::Kill);
+            self.alarm(id, Duration::from_millis(GRACE.0), TimerAction::Kill);
         }
         let live = self.look_for_others(index);
         if live && plain {
@@ -354,18 +359,18 @@ impl Supervisor {
             return false;
         };
         let live = match run.kind {
-            Kind::Sandbox => run.inner > 0 || !procfs::children(run.pid).is_empty(),
-            Kind::Exec(_) if !run.saves => {
+            RunKind::Sandbox => run.inner > 0 || !procfs::children(run.pid).is_empty(),
+            RunKind::Exec(_) if !run.saves => {
                 run.left.is_some_and(|since| since.elapsed() < LAST_LINES)
                     && run.streams.iter().flatten().any(Stream::has_writers)
             }
-            Kind::Exec(_) => run.over.is_some() && !self.started_by(run).is_empty(),
+            RunKind::Exec(_) => run.over.is_some() && !self.started_by(run).is_empty(),
             _ => run.over.is_some() && self.rest_lives(run),
         };
         if live {
             let id = run.id.clone();
-            self.alarm(id, LOOK_AGAIN, Alarm::Look);
-        } else if run.kind == Kind::Sandbox {
+            self.alarm(id, LOOK_AGAIN, TimerAction::Look);
+        } else if run.kind == RunKind::Sandbox {
             self.kill(index);
         }
         live
@@ -376,9 +381,9 @@ impl Supervisor {
     pub(super) fn program_of(&self, index: usize) -> Option<i32> {
         let run = self.runs.get(index)?.as_ref()?;
         let pid = match run.kind {
-            Kind::Task => procfs::child_named(run.pid, self.table[index].pid())?,
-            Kind::Sandbox => return None,
-            Kind::Exec(_) | Kind::Plain => run.pid,
+            RunKind::Task => procfs::child_named(run.pid, self.table[index].pid())?,
+            RunKind::Sandbox => return None,
+            RunKind::Exec(_) | RunKind::Plain => run.pid,
         };
         i32::try_from(pid).ok().filter(|pid| *pid > 0)
     }
@@ -394,10 +399,10 @@ impl Supervisor {
             };
             match alarm {
                 // What a program that was in time has left has a limit of its own.
-                Alarm::Timeout if self.run(index).is_some_and(|run| run.left.is_some()) => {}
-                Alarm::Timeout if self.table[index].has_ended_well() => {}
-                Alarm::Timeout if self.postpone_timeout(index) => {}
-                Alarm::Timeout => {
+                TimerAction::Timeout if self.run(index).is_some_and(|run| run.left.is_some()) => {}
+                TimerAction::Timeout if self.table[index].has_ended_well() => {}
+                TimerAction::Timeout if self.postpone_timeout(index) => {}
+                TimerAction::Timeout => {
                     let grace = self.run(index).map_or(GRACE, |run| run.grace);
                     // What was killed for memory before may be all that it has waited for since.
                     let cause = match self.lacks_a_killed_one(index) {
@@ -406,16 +411,16 @@ impl Supervisor {
                     };
                     self.end(index, cause, grace);
                 }
-                Alarm::Left => self.look_at_left(index),
-                Alarm::Kill => {
+                TimerAction::Left => self.look_at_left(index),
+                TimerAction::Kill => {
                     if let Some(run) = self.run(index) {
                         run.outlived_grace =
-                            run.saves && matches!(run.kind, Kind::Task | Kind::Plain);
+                            run.saves && matches!(run.kind, RunKind::Task | RunKind::Plain);
                     }
                     self.kill(index);
                 }
-                Alarm::Survivors => self.leave_survivors(index),
-                Alarm::Look => self.look_after_end(index),
+                TimerAction::Survivors => self.leave_survivors(index),
+                TimerAction::Look => self.look_after_end(index),
             }
         }
     }
@@ -434,7 +439,7 @@ impl Supervisor {
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
         };
-        if flow != Some(Flow::Over) {
+        if flow != Some(ReadOutcome::Over) {
             return;
         }
         if let Some(stream) = run.streams[n].take() {
@@ -444,7 +449,7 @@ impl Supervisor {
             run.cut[n] = limits::cut(&stream);
             run.unsaved.extend(stream.into_parts().1);
         }
-        if matches!(run.kind, Kind::Exec(_))
+        if matches!(run.kind, RunKind::Exec(_))
             && run.over.is_some()
             && run.streams.iter().all(Option::is_none)
         {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use prism_runtime::{Observed, RunEvent};
+use prism_runtime::{RunEvent, RunObservation};
 
 use super::run::Run;
 use super::state::Supervisor;
@@ -52,7 +52,7 @@ impl Supervisor {
     fn write_journal(&mut self) {
         let mut written = self.journal.flush();
         if written.is_ok() && self.journal.is_stale() {
-            let live: Vec<Observed> = self.runs.iter().flatten().map(Run::observed).collect();
+            let live: Vec<RunObservation> = self.runs.iter().flatten().map(Run::observed).collect();
             written = self.journal.rewrite(self.ended.values().chain(&live));
         }
         match written {

@@ -7,14 +7,14 @@ use prism_sys::process::{self, Fork};
 use prism_types::{Bytes, MilliCpu, RunId, RunReport, StopCause};
 
 use super::launch::{check_program, fresh};
-use super::run::{Kind, Phase};
-use super::shortage::{Asked, NOT_STARTED};
+use super::run::{RunKind, RunPhase};
+use super::shortage::{NOT_STARTED, PendingStart};
 use super::state::{Supervisor, now};
-use super::streams::{Ends, streams};
+use super::streams::{StreamEnds, streams};
 use crate::cgroup::{Driver, Group};
-use crate::child::{self, Each};
+use crate::child::{self, ProcessLimits};
 use crate::slots::{Slot, group_name};
-use crate::spawner::{Brought, Work};
+use crate::spawner::{SpawnFds, SpawnWork};
 
 /// So long the output of a command is kept whole for whoever asked for it and is about to read it.
 pub(super) const READER_COMES: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ impl Supervisor {
         let starting = match self.by_id.get(&exec.inside) {
             Some(index) => self.runs[*index]
                 .as_ref()
-                .is_some_and(|r| r.phase == Phase::Starting),
+                .is_some_and(|r| r.phase == RunPhase::Starting),
             None => self.queue.contains(&exec.inside),
         };
         if starting {
@@ -41,7 +41,7 @@ impl Supervisor {
             match self.exec(&exec) {
                 Ok(refused) => self
                     .shortage
-                    .keep(exec.id.clone(), Asked::Exec(exec, refused)),
+                    .keep(exec.id.clone(), PendingStart::Exec(exec, refused)),
                 Err(why) => self.not_executed(exec, why),
             }
         }
@@ -85,7 +85,7 @@ impl Supervisor {
             .ok_or("the sandbox no longer exists")?;
         // A main program that exits at once can be reaped before its start is announced.
         let has_ended = sandbox.ending.is_some() || !self.by_pid.contains_key(&sandbox.pid);
-        if !matches!(sandbox.kind, Kind::Sandbox | Kind::Task) || has_ended {
+        if !matches!(sandbox.kind, RunKind::Sandbox | RunKind::Task) || has_ended {
             return Err(format!("{} is not a running sandbox", exec.inside));
         }
         let each = super::write_blocking::limits_in(sandbox);
@@ -122,7 +122,7 @@ impl Supervisor {
             timeout: exec.timeout,
             ..no_limits(exec.log_bytes)
         };
-        let (id, kind) = (exec.id.clone(), Kind::Exec(parent));
+        let (id, kind) = (exec.id.clone(), RunKind::Exec(parent));
         let mut run = fresh(id, kind, ends, &exec.logs, &limits);
         run.kills_before = kills;
         run.ooms_before = ooms.unwrap_or(0);
@@ -136,10 +136,10 @@ impl Supervisor {
     fn start_inside(
         &mut self,
         (index, parent): (usize, usize),
-        inside: (u32, Each),
+        inside: (u32, ProcessLimits),
         made: Option<&Group>,
         exec: &Exec,
-    ) -> std::io::Result<(Ends, u32)> {
+    ) -> std::io::Result<(StreamEnds, u32)> {
         let (mut ends, stdio) = streams(Some(&exec.program), &exec.logs, exec.log_bytes)?;
         self.leave_files(&stdio)?;
         let soon = Instant::now() + READER_COMES;
@@ -150,13 +150,13 @@ impl Supervisor {
         let slot = self.runs[parent].as_ref().and_then(|run| run.slot.as_ref());
         let group = made.or_else(|| slot.and_then(|slot| slot.group.as_ref()));
         let grouped = self.driver.as_deref().zip(group);
-        let brought = Brought {
+        let brought = SpawnFds {
             net: None,
             user: None,
             into: grouped.and_then(|(driver, group)| driver.clone_into(group)),
             joins: grouped.map_or_else(Vec::new, |(driver, group)| driver.joins(group)),
         };
-        let work = Work::Exec(inside.0, inside.1, &exec.program);
+        let work = SpawnWork::Exec(inside.0, inside.1, &exec.program);
         if let Some(n) = spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
             self.ordered(n, index, &exec.id);
             return Ok((ends, 0));

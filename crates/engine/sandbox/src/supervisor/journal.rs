@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use prism_faults::point;
-use prism_runtime::{Observed, sealed};
+use prism_runtime::{RunObservation, sealed};
 use prism_types::{RunId, named};
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Record {
     /// A run, as it began or as it ended.
-    Run(Observed),
+    Run(RunObservation),
     /// Runs that need not be remembered.
     Forgotten(Vec<RunId>),
 }
@@ -55,7 +55,7 @@ impl Journal {
     /// # Errors
     /// When the file cannot be read; `InvalidData`, naming the byte, when something else than its end is damaged. It is left as it
     /// is then.
-    pub fn open(path: &Path) -> io::Result<(Self, BTreeMap<RunId, Observed>)> {
+    pub fn open(path: &Path) -> io::Result<(Self, BTreeMap<RunId, RunObservation>)> {
         let old = match fs::read(path) {
             Ok(bytes) => bytes,
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -133,7 +133,10 @@ impl Journal {
     ///
     /// # Errors
     /// The disk's; the old file stays then.
-    pub fn rewrite<'a>(&mut self, runs: impl Iterator<Item = &'a Observed>) -> io::Result<()> {
+    pub fn rewrite<'a>(
+        &mut self,
+        runs: impl Iterator<Item = &'a RunObservation>,
+    ) -> io::Result<()> {
         let mut bytes = start();
         for run in runs {
             append(&mut bytes, &Record::Run(run.clone()));
@@ -212,7 +215,7 @@ fn checksum(bytes: &[u8]) -> u32 {
 }
 
 /// The runs, how many bytes are whole, and what is wrong behind them if that is more than an unfinished write.
-fn replay(bytes: &[u8]) -> (BTreeMap<RunId, Observed>, usize, Option<&'static str>) {
+fn replay(bytes: &[u8]) -> (BTreeMap<RunId, RunObservation>, usize, Option<&'static str>) {
     let mut runs = BTreeMap::new();
     if bytes.len() < START && MAGIC.starts_with(bytes.get(..MAGIC.len()).unwrap_or(bytes)) {
         return (runs, 0, None);
@@ -285,8 +288,8 @@ mod tests {
     use super::*;
     use prism_types::TimeMs;
 
-    fn run(n: u32) -> Observed {
-        Observed {
+    fn run(n: u32) -> RunObservation {
+        RunObservation {
             id: RunId::new(format!("r{n}")).unwrap(),
             started: TimeMs(7),
             pid: 9,

@@ -7,9 +7,9 @@ use std::time::Instant;
 use prism_sys::process::{self, Fork};
 use rustix::process::Uid;
 
-use super::run::{Kind, Run};
+use super::run::{Run, RunKind};
 use super::signals::with_descendants;
-use super::state::{Alarm, Supervisor};
+use super::state::{Supervisor, TimerAction};
 use super::survivors;
 use crate::cgroup::{Driver, Group};
 use crate::procfs;
@@ -26,20 +26,20 @@ impl Supervisor {
         if run.pid == 0 {
             return;
         }
-        if matches!(run.kind, Kind::Exec(_)) {
+        if matches!(run.kind, RunKind::Exec(_)) {
             return self.signal_command(index, libc::SIGKILL);
         }
-        if run.kind == Kind::Plain {
+        if run.kind == RunKind::Plain {
             let at = Instant::now() + survivors::AFTER;
             self.timers
-                .push(Reverse((at, run.id.clone(), Alarm::Survivors)));
+                .push(Reverse((at, run.id.clone(), TimerAction::Survivors)));
         }
         if run.over.is_some() {
             // Its number may be another's by now; `look_for_others` sees to the rest.
             self.kill_rest(run);
             return;
         }
-        let alone = run.kind != Kind::Plain;
+        let alone = run.kind != RunKind::Plain;
         // Named before: once the program is gone, they are children of others.
         let rest = if alone {
             Vec::new()
@@ -59,7 +59,7 @@ impl Supervisor {
 
     /// The group that a plain run has to itself.
     fn own_group<'a>(&self, run: &'a Run) -> Option<(&dyn Driver, &'a Group)> {
-        let slot = run.slot.as_ref().filter(|_| run.kind == Kind::Plain)?;
+        let slot = run.slot.as_ref().filter(|_| run.kind == RunKind::Plain)?;
         self.driver.as_deref().zip(slot.group.as_ref())
     }
 
@@ -143,7 +143,7 @@ pub(super) fn is_refused(pid: u32, signal: i32) -> bool {
 /// or in one that it had when it was told to end. Orphans fall to whom this process has fallen to.
 pub(super) fn orphans_of(run: &Run) -> Vec<u32> {
     let heir = std::os::unix::process::parent_id();
-    let is_its = |family: procfs::Family| {
+    let is_its = |family: procfs::ProcessStat| {
         !family.is_zombie && (family.session == run.pid || run.sessions.contains(&family.session))
     };
     let all = procfs::children(heir).into_iter();

@@ -13,20 +13,20 @@ use prism_types::{GRACE, Millis, RunId, RunReport, grace_of};
 use rustix::event::epoll::EventFlags;
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::cpu_pinning::Crowding;
-use super::disk::Account;
+use super::cpu_pinning::CpuContention;
+use super::disk::DiskAccount;
 use super::leases;
-use super::plain::Apart;
-use super::reuse::Reusable;
-use super::run::{Kind, Phase, Run};
-use super::shortage::Asked;
+use super::plain::VforkChild;
+use super::reuse::ReusableSandbox;
+use super::run::{Run, RunKind, RunPhase};
+use super::shortage::PendingStart;
 use super::start_polling::{LOOK, SELDOM};
-use super::state::{Alarm, Supervisor, now};
-use super::streams::{Ends, streams};
+use super::state::{Supervisor, TimerAction, now};
+use super::streams::{StreamEnds, streams};
 use super::token::{Token, watch};
-use crate::child::{self, Context, Place, Stdio, Wake};
-use crate::slots::{Needs, Slot};
-use crate::spawner::{Brought, Work};
+use crate::child::{self, Context, SlotHandles, Stdio, WakeChannel};
+use crate::slots::{Slot, SlotNeeds};
+use crate::spawner::{SpawnFds, SpawnWork};
 
 /// Most launches that wait.
 const MAX_QUEUED: usize = 200_000;
@@ -38,11 +38,11 @@ pub(super) fn preparing_at_once() -> usize {
 }
 
 /// A run on its way: our ends, its ends, and its process.
-struct Begun {
-    ends: Ends,
+struct StartingRun {
+    ends: StreamEnds,
     stdio: Stdio,
     side: Fork,
-    apart: Option<Apart>,
+    apart: Option<VforkChild>,
 }
 
 impl Supervisor {
@@ -82,7 +82,7 @@ impl Supervisor {
             });
             self.events.extend(exited);
         } else if let Some(index) = self.by_id.get(id).copied()
-            && let Some(run) = self.run(index).filter(|run| run.phase == Phase::Running)
+            && let Some(run) = self.run(index).filter(|run| run.phase == RunPhase::Running)
         {
             let started = RunEvent::Started {
                 id: id.clone(),
@@ -110,7 +110,9 @@ impl Supervisor {
                 return false;
             };
             match self.launch(&launch, held) {
-                Ok(()) => self.shortage.keep(launch.id.clone(), Asked::Launch(launch)),
+                Ok(()) => self
+                    .shortage
+                    .keep(launch.id.clone(), PendingStart::Launch(launch)),
                 Err(why) => self.not_launched(launch, held, why),
             }
         }
@@ -142,7 +144,7 @@ impl Supervisor {
             run.look = run.silent.then_some(run.since + look);
             let cpu = run.limits.cpu;
             if let Some(Millis(ms)) = run.limits.timeout {
-                self.alarm(id, Duration::from_millis(ms), Alarm::Timeout);
+                self.alarm(id, Duration::from_millis(ms), TimerAction::Timeout);
             }
             self.let_go(index);
             let crowding = self.give_processors(index, cpu);
@@ -171,10 +173,10 @@ impl Supervisor {
         let found = self.slot_for(launch);
         let (slot, mut reusable) = found.inspect_err(|_| self.free.push(index))?;
         let crowding = match held || launch.is_instance() {
-            true => Crowding::default(),
+            true => CpuContention::default(),
             false => self.give_processors(index, launch.limits.cpu),
         };
-        let Begun {
+        let StartingRun {
             ends,
             stdio,
             side,
@@ -203,12 +205,12 @@ impl Supervisor {
             run.grace = grace_of(&program.env);
         }
         (run.slot, run.reusable, run.crowding) = (Some(slot), reusable, crowding);
-        run.account = Account::of(launch);
+        run.account = DiskAccount::of(launch);
         if let prism_runtime::Scratch::Disk { dir, .. } = &launch.scratch {
             run.scratch = Some(dir.clone());
         }
         run.apart = apart;
-        if launch.lanes > 0 && run.kind == Kind::Task {
+        if launch.lanes > 0 && run.kind == RunKind::Task {
             self.in_lanes.push(index);
         }
         run.silent = run.apart.is_some() || child::is_silent(launch);
@@ -221,14 +223,17 @@ impl Supervisor {
     }
 
     /// A slot, with the sandbox in it if an earlier task has left one.
-    fn slot_for(&mut self, launch: &Launch) -> Result<(Slot, Option<Box<Reusable>>), String> {
+    fn slot_for(
+        &mut self,
+        launch: &Launch,
+    ) -> Result<(Slot, Option<Box<ReusableSandbox>>), String> {
         if self.may_reuse(launch)
             && let Some((sandbox, slot)) = self.take_reusable(launch)
         {
             self.queue.note_reused(&launch.id);
             return Ok((slot, Some(sandbox)));
         }
-        let needs = Needs {
+        let needs = SlotNeeds {
             namespaces: launch.isolation == Isolation::Sandboxed,
             group: launch.program.is_some(),
         };
@@ -244,8 +249,8 @@ impl Supervisor {
         index: usize,
         launch: &Launch,
         slot: &Slot,
-        reusable: &mut Option<Box<Reusable>>,
-    ) -> std::io::Result<Begun> {
+        reusable: &mut Option<Box<ReusableSandbox>>,
+    ) -> std::io::Result<StartingRun> {
         let sandboxed = launch.isolation == Isolation::Sandboxed;
         let keep = launch.limits.log_bytes;
         let (mut ends, mut stdio) = streams(launch.program.as_ref(), &launch.logs, keep)?;
@@ -267,8 +272,8 @@ impl Supervisor {
             Fork::Parent(pid)
         } else if sandboxed {
             let spawner = self.free_spawner();
-            let brought = Brought::of(self.driver.as_deref(), slot);
-            let work = Work::First(slot.base, launch);
+            let brought = SpawnFds::of(self.driver.as_deref(), slot);
+            let work = SpawnWork::First(slot.base, launch);
             match spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
                 Some(n) => {
                     self.ordered(n, index, &launch.id);
@@ -295,7 +300,7 @@ impl Supervisor {
                 self.fork_plain((index, launch), slot, &stdio)?
             }
         };
-        Ok(Begun {
+        Ok(StartingRun {
             ends,
             stdio,
             side,
@@ -310,7 +315,7 @@ impl Supervisor {
         slot: &Slot,
         stdio: &Stdio,
     ) -> std::io::Result<Fork> {
-        let brought = Brought::of(self.driver.as_deref(), slot);
+        let brought = SpawnFds::of(self.driver.as_deref(), slot);
         match &self.launcher {
             Some(launcher) => launcher
                 .launch(run, self.driver.is_some(), &brought, stdio)
@@ -321,7 +326,10 @@ impl Supervisor {
 
     /// The life of a forked child.
     fn child(&self, index: usize, launch: &Launch, slot: &Slot, stdio: Stdio) -> ! {
-        let (ctx, place) = (self.context(index), Place::of(self.driver.as_deref(), slot));
+        let (ctx, place) = (
+            self.context(index),
+            SlotHandles::of(self.driver.as_deref(), slot),
+        );
         if launch.isolation == Isolation::Plain {
             child::plain(
                 (ctx.proof, ctx.entry, ctx.grouped),
@@ -340,7 +348,7 @@ impl Supervisor {
             template: &self.template,
             filter: &self.filter,
             landlock: self.landlock,
-            wake: Wake::Event(self.wake.as_fd()),
+            wake: WakeChannel::Event(self.wake.as_fd()),
             entry: &self.table[index],
             grouped: self.driver.is_some(),
             user: self.user,
@@ -352,11 +360,11 @@ impl Supervisor {
         match run.kind {
             // A maker's process, whose number is not known yet.
             _ if pid == 0 => {}
-            Kind::Task | Kind::Sandbox | Kind::Plain => {
+            RunKind::Task | RunKind::Sandbox | RunKind::Plain => {
                 run.pid = pid;
                 self.by_pid.insert(pid, index);
             }
-            Kind::Exec(_) => {
+            RunKind::Exec(_) => {
                 run.helper = Some(pid);
                 self.helpers.insert(pid, index);
             }
@@ -365,7 +373,11 @@ impl Supervisor {
             self.busy.insert(pid);
         }
         if let Some(Millis(ms)) = timeout {
-            self.alarm(run.id.clone(), Duration::from_millis(ms), Alarm::Timeout);
+            self.alarm(
+                run.id.clone(),
+                Duration::from_millis(ms),
+                TimerAction::Timeout,
+            );
         }
         if let Some(pipe) = &run.beginning {
             let token = Token::Beginning(index);
@@ -383,13 +395,13 @@ impl Supervisor {
         self.note_shared_hits();
         self.by_id.insert(run.id.clone(), index);
         self.starting.push(index);
-        if matches!(run.kind, Kind::Task | Kind::Plain) {
+        if matches!(run.kind, RunKind::Task | RunKind::Plain) {
             self.watch_kills();
         }
         let watched = match run.kind {
-            Kind::Task | Kind::Plain => index,
-            Kind::Exec(sandbox) => sandbox,
-            Kind::Sandbox => usize::MAX,
+            RunKind::Task | RunKind::Plain => index,
+            RunKind::Exec(sandbox) => sandbox,
+            RunKind::Sandbox => usize::MAX,
         };
         self.runs[index] = Some(run);
         self.watch_disk(watched);
@@ -397,26 +409,32 @@ impl Supervisor {
     }
 
     /// Sets a timer.
-    pub(super) fn alarm(&mut self, id: RunId, after: Duration, what: Alarm) {
+    pub(super) fn alarm(&mut self, id: RunId, after: Duration, what: TimerAction) {
         if let Some(at) = Instant::now().checked_add(after) {
             self.timers.push(Reverse((at, id, what)));
         }
     }
 }
 
-fn kind_of(launch: &Launch) -> Kind {
+fn kind_of(launch: &Launch) -> RunKind {
     match (launch.isolation, &launch.program) {
-        (Isolation::Plain, _) => Kind::Plain,
-        (Isolation::Sandboxed, Some(_)) => Kind::Task,
-        (Isolation::Sandboxed, None) => Kind::Sandbox,
+        (Isolation::Plain, _) => RunKind::Plain,
+        (Isolation::Sandboxed, Some(_)) => RunKind::Task,
+        (Isolation::Sandboxed, None) => RunKind::Sandbox,
     }
 }
 
-pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Limits) -> Run {
+pub(super) fn fresh(
+    id: RunId,
+    kind: RunKind,
+    ends: StreamEnds,
+    logs: &Path,
+    limits: &Limits,
+) -> Run {
     Run {
         id,
         kind,
-        phase: Phase::Starting,
+        phase: RunPhase::Starting,
         pid: 0,
         helper: None,
         beginning: ends.beginning,
@@ -451,7 +469,7 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         inner_peak: 0,
         account: None,
         scratch: None,
-        crowding: Crowding::default(),
+        crowding: CpuContention::default(),
         cut: [None, None],
         trouble: None,
         has_survivors: false,
@@ -459,8 +477,8 @@ pub(super) fn fresh(id: RunId, kind: Kind, ends: Ends, logs: &Path, limits: &Lim
         kills_before: 0,
         ooms_before: 0,
         refused_before: 0,
-        hits: super::shared_limits::Hits::default(),
-        thrashing: super::thrashing::Thrashing::default(),
+        hits: super::shared_limits::LimitHits::default(),
+        thrashing: super::thrashing::ThrashingState::default(),
     }
 }
 

@@ -21,12 +21,12 @@ pub(super) fn boot_now() -> BootMs {
 
 /// Which runs end when: by run, and in the order of their ends, as the next one is asked for in every round of the loop.
 #[derive(Debug, Default)]
-struct Ends {
+struct LeaseDeadlines {
     of: BTreeMap<RunId, BootMs>,
     order: BTreeSet<(BootMs, RunId)>,
 }
 
-impl Ends {
+impl LeaseDeadlines {
     /// A run has an end, in place of the one that it had.
     fn set(&mut self, id: RunId, until: BootMs) {
         self.remove(&id);
@@ -67,7 +67,7 @@ impl Ends {
 /// The leases of a supervisor's runs, and the timer that wakes it for the next end.
 #[derive(Debug)]
 pub struct Leases {
-    ends: Ends,
+    ends: LeaseDeadlines,
     timer: OwnedFd,
     armed: Option<BootMs>,
 }
@@ -80,7 +80,7 @@ impl Leases {
     pub fn new() -> std::io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Self {
-            ends: Ends::default(),
+            ends: LeaseDeadlines::default(),
             timer: timerfd_create(TimerfdClockId::Boottime, flags)?,
             armed: None,
         })
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn an_end_is_moved_forward_only_and_comes_once() {
-        let mut ends = Ends::default();
+        let mut ends = LeaseDeadlines::default();
         ends.set(id(1), BootMs(10));
         ends.set(id(2), BootMs(20));
         ends.renew(&id(1), BootMs(5));
@@ -229,7 +229,7 @@ mod tests {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (seed >> 33) % below
         };
-        let (mut ends, mut plain) = (Ends::default(), BTreeMap::new());
+        let (mut ends, mut plain) = (LeaseDeadlines::default(), BTreeMap::new());
         for _ in 0..20_000 {
             let run = id(u32::try_from(draw(20)).unwrap());
             let at = BootMs(draw(100));

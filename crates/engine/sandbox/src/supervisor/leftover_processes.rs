@@ -8,8 +8,8 @@ use prism_sys::table::State;
 use prism_types::{MessageMarker, RunNote};
 
 use super::killing::orphans_of;
-use super::run::Kind;
-use super::state::{Alarm, Supervisor};
+use super::run::RunKind;
+use super::state::{Supervisor, TimerAction};
 use crate::procfs;
 
 /// How long those have that no longer hold the output. Also how often is looked whether they do.
@@ -29,7 +29,7 @@ impl Supervisor {
         if run.ending.is_none() && run.left.is_none() {
             run.left = Some(Instant::now());
             let id = run.id.clone();
-            self.alarm(id, QUIET, Alarm::Left);
+            self.alarm(id, QUIET, TimerAction::Left);
         }
     }
 
@@ -57,10 +57,10 @@ impl Supervisor {
         let (id, grace) = (run.id.clone(), Duration::from_millis(run.grace.0));
         let left = grace.saturating_sub(since.elapsed());
         if run.streams.iter().any(Option::is_some) && !left.is_zero() {
-            self.alarm(id, left.min(QUIET), Alarm::Left);
+            self.alarm(id, left.min(QUIET), TimerAction::Left);
             return;
         }
-        let (pid, plain) = (run.pid, run.kind == Kind::Plain);
+        let (pid, plain) = (run.pid, run.kind == RunKind::Plain);
         let rest = match plain {
             true => {
                 // Its number may be another's by now; that of its process group is not while somebody is in it.
@@ -74,7 +74,7 @@ impl Supervisor {
         if rest.is_empty() {
             // What only its control group holds ends with that.
             if plain {
-                self.alarm(id, grace, Alarm::Kill);
+                self.alarm(id, grace, TimerAction::Kill);
             }
             return;
         }
@@ -83,7 +83,7 @@ impl Supervisor {
         for pid in rest {
             let _ = process::kill(pid.cast_signed(), libc::SIGTERM);
         }
-        self.alarm(id, grace, Alarm::Kill);
+        self.alarm(id, grace, TimerAction::Kill);
     }
 }
 

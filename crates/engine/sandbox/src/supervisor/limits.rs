@@ -3,9 +3,9 @@
 use prism_types::{ExitStatus, MessageMarker, MilliCpu, Millis, RunNote, RunReport, StopCause};
 
 use super::output::Stream;
-use super::run::{Kind, Run};
+use super::run::{Run, RunKind};
 use super::shared_limits::SharedLimits;
-use crate::cgroup::{self, Outcome};
+use crate::cgroup::{self, CgroupOutcome};
 
 /// A size for people.
 pub fn size(bytes: u64) -> String {
@@ -25,8 +25,8 @@ pub fn size(bytes: u64) -> String {
 pub fn name_them(
     report: &mut RunReport,
     run: &Run,
-    outcome: Outcome,
-    (memory, pids, files): (u64, u32, Files),
+    outcome: CgroupOutcome,
+    (memory, pids, files): (u64, u32, TmpfsUsage),
     has_groups: bool,
 ) {
     if let (StopCause::Timeout, Some(limit)) = (report.cause, run.limits.timeout) {
@@ -51,7 +51,7 @@ pub fn name_them(
     } else if report.cause == StopCause::OutOfMemory && !run.hits.killed {
         let peak = size(report.memory_peak);
         let few = report.memory_peak.max(files.bytes) < memory / 4 * 3;
-        let others = match few && matches!(run.kind, Kind::Exec(_)) {
+        let others = match few && matches!(run.kind, RunKind::Exec(_)) {
             true => "; all processes in the sandbox share that limit (--memory)",
             false => "",
         };
@@ -92,7 +92,7 @@ pub fn name_them(
     }
 }
 
-fn name_process_limits(report: &mut RunReport, run: &Run, outcome: Outcome, pids: u32) {
+fn name_process_limits(report: &mut RunReport, run: &Run, outcome: CgroupOutcome, pids: u32) {
     if run.had_all_pids {
         let why = format!("the limit of {pids} {}", MessageMarker::ProcessLimit);
         report.add_note(RunNote::ProcessLimit, &why);
@@ -126,14 +126,14 @@ fn shared_process_limit(pids: u64) -> Option<String> {
 
 /// What a run's files took of its memory when its program was over; nothing for those on a disk.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Files {
+pub struct TmpfsUsage {
     bytes: u64,
     room: [u64; 4],
     /// The most that one of its programs had.
     largest: u64,
 }
 
-impl Files {
+impl TmpfsUsage {
     /// By what its first process has told of room and of its programs.
     pub fn of(room: [u64; 4], largest: u64) -> Self {
         let [blocks, free, ..] = room;
@@ -234,7 +234,7 @@ pub fn cut(stream: &Stream) -> Option<String> {
 mod tests {
     use prism_types::{ExitStatus, MilliCpu, Millis, RunReport, StopCause, TimeMs};
 
-    use super::{Files, held_back, refused_memory, size};
+    use super::{TmpfsUsage, held_back, refused_memory, size};
 
     #[test]
     fn who_used_all_of_a_part_was_held_back() {
@@ -273,8 +273,8 @@ mod tests {
     fn files_in_memory_are_told_where_they_were_in_the_way() {
         let page = rustix::param::page_size() as u64;
         let room = |used: u64, all: u64| [all / page, (all - used) / page, 9, 3];
-        let files = |used, all| Files::of(room(used, all), 60 << 20);
-        let told = |files: Files, cause, code| {
+        let files = |used, all| TmpfsUsage::of(room(used, all), 60 << 20);
+        let told = |files: TmpfsUsage, cause, code| {
             let report = RunReport {
                 exit: ExitStatus::Code(code),
                 cause,
@@ -292,12 +292,12 @@ mod tests {
             told(files(1 << 20, 64 << 20), StopCause::OutOfMemory, 0),
             ""
         );
-        assert_eq!(told(Files::default(), StopCause::OutOfMemory, 0), "");
-        let removed = Files::of(room(0, 64 << 20), 2 << 20);
+        assert_eq!(told(TmpfsUsage::default(), StopCause::OutOfMemory, 0), "");
+        let removed = TmpfsUsage::of(room(0, 64 << 20), 2 << 20);
         let text = told(removed, StopCause::OutOfMemory, 0);
         assert!(text.contains("2 MiB, but in-memory files"), "{text}");
         let full = files(16 << 20, 16 << 20);
-        assert!(full.refused() && !many.refused() && !Files::default().refused());
+        assert!(full.refused() && !many.refused() && !TmpfsUsage::default().refused());
         assert!(told(full, StopCause::None, 1).contains("is full"));
         assert_eq!(told(full, StopCause::None, 0), "");
     }

@@ -4,24 +4,24 @@ use std::path::{Path, PathBuf};
 
 use prism_runtime::{Image, Isolation, Program};
 
-use super::shortage::Asked;
+use super::shortage::PendingStart;
 
 /// The working directory of runs, where files that are sent lie.
 const WORK: &str = "/work";
 
 /// Extends `why`, the message for an absent program, with advice if the program was not uploaded or
 /// is not visible in the sandbox.
-pub fn explained(asked: &Asked, why: &str) -> Option<String> {
+pub fn explained(asked: &PendingStart, why: &str) -> Option<String> {
     let (program, isolation, has_image) = match asked {
-        Asked::Launch(launch) => {
+        PendingStart::Launch(launch) => {
             let has_image = launch.image != Image::Host;
             (launch.program.as_ref()?, launch.isolation, has_image)
         }
-        Asked::Exec(exec, _) => (&exec.program, Isolation::Sandboxed, false),
-        Asked::Stopped | Asked::Returned => return None,
+        PendingStart::Exec(exec, _) => (&exec.program, Isolation::Sandboxed, false),
+        PendingStart::Stopped | PendingStart::Returned => return None,
     };
     let name = prism_types::split_user(&program.argv).1.first()?;
-    let is_task = matches!(asked, Asked::Launch(_));
+    let is_task = matches!(asked, PendingStart::Launch(_));
     if is_sent(program, name) {
         let sent = match is_task {
             true => "a task has only the files listed in its job: add it to `files:`",

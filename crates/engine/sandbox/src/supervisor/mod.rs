@@ -122,8 +122,8 @@ pub fn supervisor_main(args: impl Iterator<Item = OsString>) -> ! {
     prism_sys::process::exit(1)
 }
 
-fn serve(detached: bootstrap::Detached, args: &bootstrap::Arguments) -> ! {
-    let bootstrap::Detached {
+fn serve(detached: bootstrap::DetachedProcess, args: &bootstrap::Arguments) -> ! {
+    let bootstrap::DetachedProcess {
         proof,
         ready,
         no_namespaces,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use prism_types::StopCause;
 
-use super::run::Kind;
+use super::run::RunKind;
 use super::state::Supervisor;
 use crate::procfs;
 
@@ -30,7 +30,7 @@ impl Supervisor {
         }
         let all = self.runs.iter().enumerate();
         let tasks = all.filter_map(|(index, run)| Some((index, run.as_ref()?)));
-        let tasks = tasks.filter(|(_, run)| matches!(run.kind, Kind::Task | Kind::Plain));
+        let tasks = tasks.filter(|(_, run)| matches!(run.kind, RunKind::Task | RunKind::Plain));
         let tasks: Vec<_> = tasks.map(|(index, run)| (index, run.since)).collect();
         for (index, since) in &tasks {
             self.count_threads(*index);
@@ -50,7 +50,7 @@ impl Supervisor {
         let is_uncounted = self.driver.is_none();
         if let Some(run) = self
             .run(index)
-            .filter(|run| is_uncounted && run.kind == Kind::Task)
+            .filter(|run| is_uncounted && run.kind == RunKind::Task)
         {
             let threads: u64 = procfs::descendants(run.pid)
                 .into_iter()
@@ -63,7 +63,7 @@ impl Supervisor {
     /// Whether the kernel has killed a program for memory in a task that nothing ends yet.
     pub(super) fn lacks_a_killed_one(&self, index: usize) -> bool {
         let run = self.runs.get(index).and_then(Option::as_ref);
-        let run = run.filter(|run| matches!(run.kind, Kind::Task | Kind::Plain));
+        let run = run.filter(|run| matches!(run.kind, RunKind::Task | RunKind::Plain));
         let group = run
             .filter(|run| run.ending.is_none())
             .and_then(|run| run.slot.as_ref()?.group.as_ref());

@@ -24,7 +24,7 @@ const UNLIMITED_SEGMENT: u64 = 4 << 20;
 
 /// What came of reading a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flow {
+pub enum ReadOutcome {
     /// Nothing more now.
     Dry,
     /// There may be more; it was another's turn.
@@ -84,9 +84,9 @@ impl Stream {
     }
 
     /// Takes what is there, up to one turn's worth. While the disk is full a writer soon waits, as for any full pipe.
-    pub fn pump(&mut self, buffer: &mut [u8]) -> Flow {
+    pub fn pump(&mut self, buffer: &mut [u8]) -> ReadOutcome {
         if self.is_stuck() && !self.segments.save() {
-            return Flow::Dry;
+            return ReadOutcome::Dry;
         }
         self.take(buffer)
     }
@@ -114,34 +114,34 @@ impl Stream {
         self.segments.held.len() >= HELD_MAX
     }
 
-    fn take(&mut self, buffer: &mut [u8]) -> Flow {
+    fn take(&mut self, buffer: &mut [u8]) -> ReadOutcome {
         let mut taken = 0;
         while taken < TURN {
             match self.source.read(buffer) {
-                Ok(0) => return Flow::Over,
+                Ok(0) => return ReadOutcome::Over,
                 Ok(n) => {
                     self.segments.write(&buffer[..n]);
                     taken += n;
                 }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Flow::Dry,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return ReadOutcome::Dry,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 // A terminal whose last user is gone says EIO.
-                Err(_) => return Flow::Over,
+                Err(_) => return ReadOutcome::Over,
             }
         }
-        Flow::More
+        ReadOutcome::More
     }
 
     /// Takes all that is there. Only for streams without living writers, or whose writers do not count any more.
-    pub fn drain(&mut self, buffer: &mut [u8]) -> Flow {
+    pub fn drain(&mut self, buffer: &mut [u8]) -> ReadOutcome {
         // A pipe holds at most a mebibyte; a writer that goes on regardless is cut off.
         for _ in 0..16 {
             let flow = self.take(buffer);
-            if flow != Flow::More {
+            if flow != ReadOutcome::More {
                 return flow;
             }
         }
-        Flow::More
+        ReadOutcome::More
     }
 
     /// The reading end, and the files if something still waits for room in them.
@@ -463,17 +463,21 @@ impl Input {
     }
 
     /// Writes what fits; `Over` when it can be dropped.
-    pub fn push(&mut self) -> Flow {
+    pub fn push(&mut self) -> ReadOutcome {
         while !self.waiting.is_empty() {
             let (bytes, _) = self.waiting.as_slices();
             match self.sink.write(bytes) {
                 Ok(n) => drop(self.waiting.drain(..n)),
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Flow::More,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return ReadOutcome::More,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return Flow::Over,
+                Err(_) => return ReadOutcome::Over,
             }
         }
-        if self.closing { Flow::Over } else { Flow::Dry }
+        if self.closing {
+            ReadOutcome::Over
+        } else {
+            ReadOutcome::Dry
+        }
     }
 }
 

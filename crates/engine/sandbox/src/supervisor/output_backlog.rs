@@ -3,14 +3,14 @@
 
 use std::time::{Duration, Instant};
 
-use prism_runtime::{Observed, Volume};
+use prism_runtime::{RunObservation, Volume};
 use prism_sys::beneath::remove_tree;
 use prism_sys::start_error::StartErrorKind;
 use prism_types::RunId;
 use rustix::event::epoll::EventFlags;
 
 use super::output::Segments;
-use super::run::{Kind, Run};
+use super::run::{Run, RunKind};
 use super::state::Supervisor;
 
 /// How often it is tried again: when the disk is full, and when a reader is behind.
@@ -19,15 +19,15 @@ const READER_AGAIN: Duration = Duration::from_millis(5);
 
 /// What waits.
 #[derive(Debug, Default)]
-pub struct Unsaved {
+pub struct OutputBacklog {
     /// Runs that are over, with their reports.
-    over: Vec<(Observed, Vec<Segments>)>,
+    over: Vec<(RunObservation, Vec<Segments>)>,
     /// Streams of living runs, which are not read while much waits.
     stuck: Vec<(usize, usize)>,
     due: Option<Instant>,
 }
 
-impl Unsaved {
+impl OutputBacklog {
     /// When it is tried again.
     pub fn due(&self) -> Option<Instant> {
         self.due
@@ -53,8 +53,8 @@ impl Unsaved {
     }
 
     /// Those that are over, as whoever asks is to see them: their end is no news yet.
-    pub fn observed(&self) -> impl Iterator<Item = Observed> + '_ {
-        self.over.iter().map(|(run, _)| Observed {
+    pub fn observed(&self) -> impl Iterator<Item = RunObservation> + '_ {
+        self.over.iter().map(|(run, _)| RunObservation {
             exited: None,
             ..run.clone()
         })
@@ -67,10 +67,10 @@ pub(super) fn make_room(run: &Run) {
     let own: &[&str] = match run.kind {
         // An instance needs its files for the next launch.
         _ if run.is_instance() => &[],
-        Kind::Task => &["upper"],
+        RunKind::Task => &["upper"],
         // What it has put in the place of a volume is yet to be copied.
-        Kind::Plain if dir.join(Volume::LINKS).exists() => &["tmp"],
-        Kind::Plain => &["tmp", "work"],
+        RunKind::Plain if dir.join(Volume::LINKS).exists() => &["tmp"],
+        RunKind::Plain => &["tmp", "work"],
         _ => &[],
     };
     for name in own {
@@ -83,7 +83,7 @@ impl Supervisor {
     /// Tells of a run that is over once its output is on the disk.
     pub(super) fn tell_of(
         &mut self,
-        run: Observed,
+        run: RunObservation,
         start_error: StartErrorKind,
         unsaved: Vec<Segments>,
     ) {

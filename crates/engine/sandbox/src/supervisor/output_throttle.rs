@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::epoll::{self, EventFlags};
 
-use super::output::{Flow, Stream};
+use super::output::{ReadOutcome, Stream};
 use super::state::Supervisor;
 use super::token::Token;
 
@@ -19,14 +19,14 @@ const LITTLE: u64 = 32 << 10;
 
 /// What floods have taken of the present window.
 #[derive(Debug, Default)]
-pub struct Floods {
+pub struct OutputThrottle {
     spent: Duration,
     until: Option<Instant>,
     /// Streams that are not read until it is over.
     resting: Vec<(usize, usize)>,
 }
 
-impl Floods {
+impl OutputThrottle {
     /// When those that rest are read again.
     pub fn due(&self) -> Option<Instant> {
         self.until.filter(|_| !self.resting.is_empty())
@@ -45,7 +45,7 @@ impl Floods {
 
 impl Supervisor {
     /// Reads a stream, and has it rest if it is a flood whose time is up.
-    pub(super) fn read(&mut self, index: usize, n: usize) -> Option<Flow> {
+    pub(super) fn read(&mut self, index: usize, n: usize) -> Option<ReadOutcome> {
         let since = Instant::now();
         let run = self.runs.get_mut(index).and_then(Option::as_mut)?;
         let stream = run.streams[n].as_mut()?;
@@ -62,7 +62,7 @@ impl Supervisor {
         if stuck {
             return Some(flow);
         }
-        if brought > LITTLE && flow != Flow::Over {
+        if brought > LITTLE && flow != ReadOutcome::Over {
             let now = Instant::now();
             if self.floods.spend(now - since, now) {
                 watch_for(self.epoll.as_fd(), stream, (index, n), EventFlags::empty());
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn floods_have_their_share_of_each_window() {
-        let mut floods = Floods::default();
+        let mut floods = OutputThrottle::default();
         let start = Instant::now();
         let ms = Duration::from_millis;
         assert!(!floods.spend(ms(1) / 2, start));

@@ -9,11 +9,11 @@ use std::path::Path;
 use prism_runtime::{Launch, Program, Scratch};
 use prism_sys::start_error::StartError;
 use prism_sys::table::Entry;
-use prism_sys::vfork::{Setup, Start, Step};
+use prism_sys::vfork::{Setup, VforkHandle, VforkStep};
 use prism_types::Bytes;
 
 use super::state::Supervisor;
-use crate::child::{self, Each, Stdio, own_directory};
+use crate::child::{self, ProcessLimits, Stdio, own_directory};
 use crate::slots::Slot;
 
 /// Memory that the kernel may take in the group for a process that has not yet left this one's memory, beside its arguments.
@@ -22,8 +22,8 @@ const SPARE: u64 = 1 << 20;
 
 /// A program that shares this process's memory until it begins.
 #[derive(Debug)]
-pub struct Apart {
-    start: Start,
+pub struct VforkChild {
+    start: VforkHandle,
     name: String,
     /// Where it is looked for.
     path: String,
@@ -31,7 +31,7 @@ pub struct Apart {
     dir: String,
 }
 
-impl Apart {
+impl VforkChild {
     /// Whether its program has begun, or it is over.
     pub fn has_left(&self) -> bool {
         self.start.has_left()
@@ -41,11 +41,11 @@ impl Apart {
     pub fn failure(&self) -> Option<StartError> {
         let (step, error) = self.start.failure()?;
         let what = match step {
-            Step::Join => "join the cgroup",
-            Step::Limit => "set resource limits",
-            Step::Directory => "enter working directory",
-            Step::Streams => "redirect a standard stream",
-            Step::Exec => {
+            VforkStep::Join => "join the cgroup",
+            VforkStep::Limit => "set resource limits",
+            VforkStep::Directory => "enter working directory",
+            VforkStep::Streams => "redirect a standard stream",
+            VforkStep::Exec => {
                 return Some(child::why(
                     (&self.name, &self.path),
                     Path::new(&self.dir),
@@ -74,7 +74,7 @@ impl Supervisor {
         launch: &Launch,
         slot: &Slot,
         stdio: &Stdio,
-    ) -> Option<std::io::Result<(Apart, u32)>> {
+    ) -> Option<std::io::Result<(VforkChild, u32)>> {
         let program = launch.program.as_ref()?;
         let is_sent =
             !launch.files.is_empty() || !launch.layers.is_empty() || !launch.volumes.is_empty();
@@ -114,7 +114,7 @@ impl Supervisor {
         let setup = Setup {
             joins,
             into,
-            limits: Each::plain(&launch.limits).list(self.driver.is_some()),
+            limits: ProcessLimits::plain(&launch.limits).list(self.driver.is_some()),
             directory: directory.as_fd(),
             streams: [end(&stdio.input), end(&stdio.output), end(&stdio.error)],
             umask: child::own_umask(),
@@ -123,10 +123,10 @@ impl Supervisor {
         };
         let name = program.argv.first().cloned().unwrap_or_default();
         let (path, dir) = (child::path_of(program).to_owned(), program.cwd.clone());
-        let begun = Start::begin(self.proof, plan, &setup, entry);
+        let begun = VforkHandle::begin(self.proof, plan, &setup, entry);
         Some(begun.map(|(start, pid)| {
             (
-                Apart {
+                VforkChild {
                     start,
                     name,
                     path,

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use prism_sys::table::State;
 use prism_types::Millis;
 
-use super::run::{Kind, Phase, Run};
-use super::state::{Alarm, Supervisor};
-use crate::owners::Owners;
+use super::run::{Run, RunKind, RunPhase};
+use super::state::{Supervisor, TimerAction};
+use crate::owners::OwnershipMode;
 
 /// Preparing that takes less is not worth leaving out; one that takes more than the most hangs, as on a dead file server.
 const LEAST: Duration = Duration::from_millis(200);
@@ -15,9 +15,9 @@ const MOST: Duration = Duration::from_secs(1_800);
 
 impl Supervisor {
     fn task_with_given_files(&mut self, index: usize) -> Option<&mut Run> {
-        let is_so = matches!(self.template.owners, Owners::Given(_));
+        let is_so = matches!(self.template.owners, OwnershipMode::Given(_));
         self.run(index)
-            .filter(|run| is_so && run.kind == Kind::Task)
+            .filter(|run| is_so && run.kind == RunKind::Task)
     }
 
     /// Its program has begun: its time runs from here.
@@ -25,7 +25,7 @@ impl Supervisor {
         let runs = matches!(self.table[index].state(), State::Running(_));
         if let Some(run) = self.task_with_given_files(index)
             && runs
-            && run.phase == Phase::Starting
+            && run.phase == RunPhase::Starting
             && run.since.elapsed() > LEAST
         {
             run.since = Instant::now();
@@ -42,12 +42,12 @@ impl Supervisor {
             .timeout
             .map_or(Duration::ZERO, |Millis(ms)| Duration::from_millis(ms));
         let rest = match run.phase {
-            Phase::Starting if run.since.elapsed() < MOST => limit.max(LEAST),
+            RunPhase::Starting if run.since.elapsed() < MOST => limit.max(LEAST),
             _ => limit.saturating_sub(run.since.elapsed()),
         };
         let id = run.id.clone();
         if !rest.is_zero() {
-            self.alarm(id, rest, Alarm::Timeout);
+            self.alarm(id, rest, TimerAction::Timeout);
         }
         !rest.is_zero()
     }

@@ -1,21 +1,21 @@
 //! Builds the report of a finished run.
 
-use prism_sys::process::Ended;
+use prism_sys::process::ChildExit;
 use prism_sys::start_error::StartErrorKind;
 use prism_sys::table::State;
 use prism_types::{ExitStatus, Millis, RunNote, RunNotes, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
-use super::disk::Account;
-use super::limits::{self, Files};
-use super::run::{Kind, Phase, Run};
+use super::disk::DiskAccount;
+use super::limits::{self, TmpfsUsage};
+use super::run::{Run, RunKind, RunPhase};
 use super::state::Supervisor;
-use crate::cgroup::Outcome;
+use crate::cgroup::CgroupOutcome;
 use crate::hints;
 
 impl Supervisor {
     /// How a run ended, what it used, and which limits it hit.
-    pub(super) fn report(&self, index: usize, run: &mut Run, ended: Ended) -> RunReport {
+    pub(super) fn report(&self, index: usize, run: &mut Run, ended: ChildExit) -> RunReport {
         let told = self.table[index].state();
         let (outcome, limit) = (self.outcome(run), run.limits.memory.0);
         let (notes, detail) = run.trouble.take().unwrap_or_default();
@@ -60,11 +60,11 @@ impl Supervisor {
         self.find_cause(&mut report, run, outcome);
         let unhappy = report.exit != ExitStatus::Code(0);
         let within = match run.kind {
-            Kind::Exec(parent) => self.runs[parent].as_ref().unwrap_or(run),
+            RunKind::Exec(parent) => self.runs[parent].as_ref().unwrap_or(run),
             _ => run,
         };
         let (memory, pids) = (within.limits.memory.0, within.limits.pids);
-        let files = Files::of(self.table[index].room(), largest);
+        let files = TmpfsUsage::of(self.table[index].room(), largest);
         if report.cause == StopCause::None && !unhappy && files.refused() {
             // A shell that outlives a program without room for its files ends well, with half of them.
             report.cause = StopCause::OutOfMemory;
@@ -80,23 +80,23 @@ impl Supervisor {
     }
 
     /// Why a run ended that nothing here has ended.
-    fn find_cause(&self, report: &mut RunReport, run: &Run, outcome: Outcome) {
+    fn find_cause(&self, report: &mut RunReport, run: &Run, outcome: CgroupOutcome) {
         let unhappy = report.exit != ExitStatus::Code(0);
         // A shell that outlives what the kernel killed ends well, without what that was to do. In a sandbox it may have been another
         // program's.
-        let own = !matches!(run.kind, Kind::Exec(_));
+        let own = !matches!(run.kind, RunKind::Exec(_));
         let killed = outcome.out_of_memory && (own || self.may_be_victim(run, report));
         let lacked = killed || run.hits.lacked_memory(report.exit);
         if report.cause == StopCause::None && lacked && (unhappy || own) {
             report.cause = StopCause::OutOfMemory;
         }
-        if report.cause == StopCause::None && run.phase == Phase::Starting {
+        if report.cause == StopCause::None && run.phase == RunPhase::Starting {
             report.cause = StopCause::StartFailed;
             report.replace_detail("killed during startup".into());
         }
         if report.cause == StopCause::None
             && (unhappy || own)
-            && let Some(over) = run.account.as_ref().and_then(Account::over)
+            && let Some(over) = run.account.as_ref().and_then(DiskAccount::over)
         {
             report.cause = StopCause::DiskExceeded;
             report.replace_detail(over);
@@ -106,7 +106,7 @@ impl Supervisor {
             ExitStatus::Code(128 + libc::SIGXFSZ),
         ];
         if report.cause == StopCause::None
-            && run.kind == Kind::Task
+            && run.kind == RunKind::Task
             && ends.contains(&report.exit)
             && getrlimit(Resource::Fsize).current.is_none()
             && let Some(account) = &run.account
@@ -115,7 +115,7 @@ impl Supervisor {
             report.replace_detail(account.too_long());
         }
 
-        if run.kind == Kind::Plain
+        if run.kind == RunKind::Plain
             && report.detail.is_empty()
             && let Some(why) = hints::of_status(report.exit, &self.home.dir)
         {
@@ -125,7 +125,7 @@ impl Supervisor {
 
     /// Whether a kill for memory in its sandbox may have met a program of this command: the kernel takes the largest.
     pub(super) fn may_be_victim(&self, run: &Run, report: &RunReport) -> bool {
-        let Kind::Exec(parent) = run.kind else {
+        let RunKind::Exec(parent) = run.kind else {
             return true;
         };
         let limit = self.runs[parent].as_ref().map_or(0, |s| s.limits.memory.0);
@@ -136,15 +136,15 @@ impl Supervisor {
         killed.contains(&report.exit) || report.memory_peak >= limit / 4
     }
 
-    fn outcome(&self, run: &Run) -> Outcome {
+    fn outcome(&self, run: &Run) -> CgroupOutcome {
         let Some(driver) = self.driver.as_deref() else {
-            return Outcome::default();
+            return CgroupOutcome::default();
         };
-        if let Kind::Exec(parent) = run.kind {
+        if let RunKind::Exec(parent) = run.kind {
             let group = self.runs[parent]
                 .as_ref()
                 .and_then(|sandbox| sandbox.slot.as_ref()?.group.as_ref());
-            return Outcome {
+            return CgroupOutcome {
                 peak: None,
                 inherited: 0,
                 out_of_memory: group.is_some_and(|g| driver.kills(g) > run.kills_before),
@@ -160,7 +160,7 @@ impl Supervisor {
         run.slot
             .as_ref()
             .and_then(|slot| slot.group.as_ref())
-            .map_or_else(Outcome::default, |group| driver.outcome(group))
+            .map_or_else(CgroupOutcome::default, |group| driver.outcome(group))
     }
 }
 
@@ -176,7 +176,7 @@ fn start_notes(kind: StartErrorKind) -> RunNotes {
 }
 
 /// The most memory that a run used, by its group and by the `largest` of its processes.
-fn own_peak(outcome: Outcome, largest: u64, limit: u64) -> u64 {
+fn own_peak(outcome: CgroupOutcome, largest: u64, limit: u64) -> u64 {
     match outcome.peak {
         None => largest,
         // There the kernel gives up what was inherited, and how much of it is not known.

@@ -2,19 +2,19 @@
 
 use std::os::fd::AsFd;
 
-use prism_runtime::{Observed, RunEvent, RuntimeError, Usage};
+use prism_runtime::{RunEvent, RunObservation, RuntimeError, Usage};
 use prism_sys::{process, stdio};
 use prism_types::{Millis, RunId, StopCause};
 use rustix::event::epoll::{self, EventFlags};
 
 use super::journal::Record;
-use super::output::Flow;
+use super::output::ReadOutcome;
 use super::peers::Peer;
-use super::run::{Kind, Phase, Run};
+use super::run::{Run, RunKind, RunPhase};
 use super::state::{Supervisor, now};
 use super::token::{Token, unwatch, watch};
 use crate::procfs;
-use crate::wire::{Answer, Question, Reply, Request};
+use crate::wire::{QueryResponse, Reply, Request, SupervisorQuery};
 
 /// Daemons that may be connected; one is usual.
 const MAX_PEERS: usize = 16;
@@ -101,7 +101,7 @@ impl Supervisor {
         };
         let live = self.runs.iter().flatten();
         let started = live
-            .filter(|run| run.phase == Phase::Running)
+            .filter(|run| run.phase == RunPhase::Running)
             .map(|run| RunEvent::Started {
                 id: run.id.clone(),
                 at: run.started,
@@ -167,13 +167,15 @@ impl Supervisor {
         let (mut saving, mut asked) = (Vec::new(), Vec::new());
         for run in self.runs.iter().flatten() {
             match run.kind {
-                Kind::Sandbox => saving.push((run.id.clone(), prism_types::GRACE)),
+                RunKind::Sandbox => saving.push((run.id.clone(), prism_types::GRACE)),
                 // A second SIGTERM could break off what it is saving.
-                Kind::Task | Kind::Plain if run.ending.is_some() => asked.push(run.id.clone()),
-                Kind::Task | Kind::Plain => {
+                RunKind::Task | RunKind::Plain if run.ending.is_some() => {
+                    asked.push(run.id.clone())
+                }
+                RunKind::Task | RunKind::Plain => {
                     saving.push((run.id.clone(), run.grace.min(GRACE_AT_END)))
                 }
-                Kind::Exec(_) => {}
+                RunKind::Exec(_) => {}
             }
         }
         self.stop(&ids, Millis(0));
@@ -181,7 +183,7 @@ impl Supervisor {
             self.alarm(
                 id,
                 std::time::Duration::from_millis(GRACE_AT_END.0),
-                super::state::Alarm::Kill,
+                super::state::TimerAction::Kill,
             );
         }
         for (id, grace) in saving {
@@ -189,22 +191,22 @@ impl Supervisor {
         }
     }
 
-    fn answer(&mut self, question: Question) -> Result<Answer, RuntimeError> {
+    fn answer(&mut self, question: SupervisorQuery) -> Result<QueryResponse, RuntimeError> {
         match question {
-            Question::Input { id, bytes, eof } => self.feed(&id, &bytes, eof),
-            Question::Signal { id, signal } => self.signal(&id, signal),
-            Question::Resize { id, rows, columns } => {
+            SupervisorQuery::Input { id, bytes, eof } => self.feed(&id, &bytes, eof),
+            SupervisorQuery::Signal { id, signal } => self.signal(&id, signal),
+            SupervisorQuery::Resize { id, rows, columns } => {
                 let run = self.live(&id)?;
                 let terminal = run.terminal.as_ref().ok_or_else(|| {
                     RuntimeError::Invalid(format!("{} has no terminal", id.label()))
                 })?;
                 stdio::resize(terminal.as_fd(), rows, columns)
                     .map_err(|e| RuntimeError::Invalid(format!("resize the terminal: {e}")))?;
-                Ok(Answer::Done)
+                Ok(QueryResponse::Done)
             }
-            Question::Observe => Ok(Answer::Runs(self.observe())),
-            Question::Usage(id) => self.usage(&id).map(Answer::Usage),
-            Question::FirstProcess(id) => {
+            SupervisorQuery::Observe => Ok(QueryResponse::Runs(self.observe())),
+            SupervisorQuery::Usage(id) => self.usage(&id).map(QueryResponse::Usage),
+            SupervisorQuery::FirstProcess(id) => {
                 // Who asks may write files there, and keep sockets in its network, which then must be no later sandbox's.
                 if let Some(index) = self.by_id.get(&id) {
                     self.watch_disk(*index);
@@ -214,18 +216,18 @@ impl Supervisor {
                     slot.net = None;
                 }
                 match run.kind {
-                    Kind::Exec(parent) => {
+                    RunKind::Exec(parent) => {
                         let sandbox = self.runs[parent].as_ref();
-                        Ok(Answer::Process(sandbox.map_or(0, |s| s.pid)))
+                        Ok(QueryResponse::Process(sandbox.map_or(0, |s| s.pid)))
                     }
                     // Its root is the host's, which file requests must not reach.
-                    Kind::Plain if run.is_instance() => Err(RuntimeError::Unsupported(format!(
+                    RunKind::Plain if run.is_instance() => Err(RuntimeError::Unsupported(format!(
                         "run {id} is unsandboxed and has no root of its own"
                     ))),
-                    _ => Ok(Answer::Process(run.pid)),
+                    _ => Ok(QueryResponse::Process(run.pid)),
                 }
             }
-            Question::Capabilities => Ok(Answer::Capabilities(self.capabilities())),
+            SupervisorQuery::Capabilities => Ok(QueryResponse::Capabilities(self.capabilities())),
         }
     }
 
@@ -233,11 +235,11 @@ impl Supervisor {
         let index = self.by_id.get(id).copied();
         index
             .and_then(|i| self.run(i))
-            .filter(|run| run.phase == Phase::Running)
+            .filter(|run| run.phase == RunPhase::Running)
             .ok_or_else(|| RuntimeError::NotFound(format!("{} is not running", id.label())))
     }
 
-    fn feed(&mut self, id: &RunId, bytes: &[u8], eof: bool) -> Result<Answer, RuntimeError> {
+    fn feed(&mut self, id: &RunId, bytes: &[u8], eof: bool) -> Result<QueryResponse, RuntimeError> {
         let index = self.by_id.get(id).copied();
         let (index, run) = index
             .and_then(|i| Some((i, self.run(i)?)))
@@ -247,7 +249,7 @@ impl Supervisor {
         })?;
         input.add(bytes, eof)?;
         self.push_input(index);
-        Ok(Answer::Done)
+        Ok(QueryResponse::Done)
     }
 
     /// Writes waiting input.
@@ -259,19 +261,19 @@ impl Supervisor {
             return;
         };
         match input.push() {
-            Flow::More => {
+            ReadOutcome::More => {
                 let token = Token::Input(index);
                 watch(self.epoll.as_fd(), input.fd(), token, EventFlags::OUT);
             }
-            Flow::Dry => unwatch(self.epoll.as_fd(), input.fd()),
-            Flow::Over => {
+            ReadOutcome::Dry => unwatch(self.epoll.as_fd(), input.fd()),
+            ReadOutcome::Over => {
                 unwatch(self.epoll.as_fd(), input.fd());
                 run.input = None;
             }
         }
     }
 
-    fn signal(&mut self, id: &RunId, signal: i32) -> Result<Answer, RuntimeError> {
+    fn signal(&mut self, id: &RunId, signal: i32) -> Result<QueryResponse, RuntimeError> {
         if !(1..=64).contains(&signal) {
             return Err(RuntimeError::Invalid(format!(
                 "{signal} is not a valid signal"
@@ -280,24 +282,24 @@ impl Supervisor {
         let missing = || RuntimeError::NotFound(format!("{} is not running", id.label()));
         let index = *self.by_id.get(id).ok_or_else(missing)?;
         let run = self.run(index).ok_or_else(missing)?;
-        if run.kind == Kind::Sandbox && signal == libc::SIGKILL {
+        if run.kind == RunKind::Sandbox && signal == libc::SIGKILL {
             run.ending.get_or_insert(StopCause::Requested);
             self.kill(index);
-            return Ok(Answer::Done);
+            return Ok(QueryResponse::Done);
         }
-        let is_command = matches!(run.kind, Kind::Exec(_));
+        let is_command = matches!(run.kind, RunKind::Exec(_));
         let pid = self.program_of(index).ok_or_else(missing)?;
         if is_command {
             self.signal_command(index, signal);
-            return Ok(Answer::Done);
+            return Ok(QueryResponse::Done);
         }
         process::kill(pid, signal)
             .map_err(|e| RuntimeError::NotFound(format!("signal {}: {e}", id.label())))?;
-        Ok(Answer::Done)
+        Ok(QueryResponse::Done)
     }
 
-    fn observe(&self) -> Vec<Observed> {
-        let queued = self.queue.iter().map(|launch| Observed {
+    fn observe(&self) -> Vec<RunObservation> {
+        let queued = self.queue.iter().map(|launch| RunObservation {
             id: launch.id.clone(),
             started: now(),
             pid: 0,
@@ -320,7 +322,7 @@ impl Supervisor {
             .as_ref()
             .and_then(|slot| Some(slot.group.as_ref()?.name.clone()));
         let mut pids = procfs::descendants(pid);
-        if kind != Kind::Sandbox && kind != Kind::Task {
+        if kind != RunKind::Sandbox && kind != RunKind::Task {
             pids.push(pid);
         }
         for program in self.inner(index).collect::<Vec<_>>() {
@@ -341,7 +343,7 @@ impl Supervisor {
             let counted = driver.usage(&name);
             usage.memory = counted.memory;
             let mut all = driver.processes(&name);
-            if kind != Kind::Plain {
+            if kind != RunKind::Plain {
                 // Our own first process is none of the run's.
                 all.retain(|p| p.unsigned_abs() != pid);
             }

@@ -7,15 +7,15 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
 use prism_runtime::{Launch, Scratch};
-use prism_sys::process::{self, Ended, Fork};
+use prism_sys::process::{self, ChildExit, Fork};
 use prism_sys::table::{Entry, State};
 use prism_sys::{mounts, stdio};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 
 use super::state::{MAX_RUNS, Supervisor};
-use crate::child::{self, Place, Stdio};
+use crate::child::{self, SlotHandles, Stdio};
 use crate::slots::Slot;
-use crate::spawner::{self, Brought, Work};
+use crate::spawner::{self, SpawnFds, SpawnWork};
 
 /// How long one waits for its next task.
 const IDLE: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ const OPEN_FILES: u32 = 64;
 
 /// One of them.
 #[derive(Debug)]
-pub struct Reusable {
+pub struct ReusableSandbox {
     pid: u32,
     socket: OwnedFd,
     /// The namespace of its host name, from its second task on.
@@ -45,7 +45,7 @@ pub struct Reusable {
 #[derive(Debug, Default)]
 pub struct Pool {
     /// Each with when it goes, in that order.
-    idle: Vec<(Box<Reusable>, Slot, Instant)>,
+    idle: Vec<(Box<ReusableSandbox>, Slot, Instant)>,
     /// The slots of those that were killed, by their first process.
     dying: HashMap<u32, Slot>,
     /// The namespace of this process's host name, if it may come back to that; looked for at need.
@@ -59,7 +59,7 @@ impl Pool {
     }
 }
 
-impl Reusable {
+impl ReusableSandbox {
     /// Whether a new sandbox for this task would be built the same.
     fn suits(&self, launch: &Launch) -> bool {
         fn shape(it: &Launch) -> impl PartialEq {
@@ -80,9 +80,9 @@ impl Reusable {
     }
 
     /// The end of its first process, as that of the task that it had then. A peak below an earlier one is not known.
-    pub fn of_last_task(&self, ended: Ended, entry: &Entry) -> Ended {
+    pub fn of_last_task(&self, ended: ChildExit, entry: &Entry) -> ChildExit {
         let (cpu_us, peak) = self.earlier;
-        Ended {
+        ChildExit {
             pid: ended.pid,
             status: if entry.has_ended_well() {
                 0
@@ -96,8 +96,8 @@ impl Reusable {
 
     /// Gives it a task; answers its first process.
     pub fn order(&self, index: usize, launch: &Launch, stdio: &Stdio) -> io::Result<u32> {
-        let (socket, work) = (self.socket.as_fd(), Work::First(0, launch));
-        let sent = spawner::order(socket, index, work, &Brought::default(), stdio);
+        let (socket, work) = (self.socket.as_fd(), SpawnWork::First(0, launch));
+        let sent = spawner::order(socket, index, work, &SpawnFds::default(), stdio);
         sent.ok_or(io::ErrorKind::FileTooLarge)?.map(|()| self.pid)
     }
 }
@@ -139,10 +139,10 @@ impl Supervisor {
         (index, launch): (usize, &Launch),
         slot: &Slot,
         stdio: &Stdio,
-    ) -> io::Result<(Box<Reusable>, u32)> {
+    ) -> io::Result<(Box<ReusableSandbox>, u32)> {
         let kind = SocketType::SEQPACKET;
         let (socket, theirs) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None)?;
-        let mut made = Box::new(Reusable {
+        let mut made = Box::new(ReusableSandbox {
             pid: 0,
             socket,
             names: None,
@@ -154,12 +154,12 @@ impl Supervisor {
         made.order(index, launch, stdio)?;
         let driver = self.driver.as_deref();
         let flags = u64::from(libc::CLONE_NEWPID.cast_unsigned());
-        let Fork::Parent(pid) = process::fork(self.proof, flags, Brought::of(driver, slot).into)?
+        let Fork::Parent(pid) = process::fork(self.proof, flags, SpawnFds::of(driver, slot).into)?
         else {
             let tasks = (theirs, &self.table[..MAX_RUNS]);
             child::reused::init(
                 &self.context(index),
-                &Place::of(driver, slot),
+                &SlotHandles::of(driver, slot),
                 launch,
                 tasks,
             )
@@ -169,8 +169,11 @@ impl Supervisor {
     }
 
     /// One that waits and suits a task, made ready for it.
-    pub(super) fn take_reusable(&mut self, launch: &Launch) -> Option<(Box<Reusable>, Slot)> {
-        let suits = |it: &Reusable| it.template == self.template.number && it.suits(launch);
+    pub(super) fn take_reusable(
+        &mut self,
+        launch: &Launch,
+    ) -> Option<(Box<ReusableSandbox>, Slot)> {
+        let suits = |it: &ReusableSandbox| it.template == self.template.number && it.suits(launch);
         let at = self.reusable.idle.iter().position(|(it, ..)| suits(it))?;
         let (mut found, mut slot, _) = self.reusable.idle.remove(at);
         if slot.renew(self.driver.as_deref(), &launch.limits)
@@ -182,7 +185,7 @@ impl Supervisor {
         None
     }
 
-    fn rename(&self, sandbox: &mut Reusable, name: &str) -> io::Result<()> {
+    fn rename(&self, sandbox: &mut ReusableSandbox, name: &str) -> io::Result<()> {
         if sandbox.names.is_none() {
             sandbox.names = stdio::receive_fd(sandbox.socket.as_fd())?;
         }
@@ -207,7 +210,7 @@ impl Supervisor {
         self.announce(index, pid);
         self.finish(
             index,
-            Ended {
+            ChildExit {
                 pid,
                 status: 0,
                 cpu_us: 0,
@@ -217,14 +220,14 @@ impl Supervisor {
     }
 
     /// Keeps one for the next task.
-    pub(super) fn keep_reusable(&mut self, sandbox: Box<Reusable>, slot: Slot) {
+    pub(super) fn keep_reusable(&mut self, sandbox: Box<ReusableSandbox>, slot: Slot) {
         self.reusable
             .idle
             .push((sandbox, slot, Instant::now() + IDLE));
     }
 
     /// Ends one that has no task.
-    pub(super) fn retire(&mut self, sandbox: &Reusable, slot: Slot) {
+    pub(super) fn retire(&mut self, sandbox: &ReusableSandbox, slot: Slot) {
         self.signal_all(&[sandbox.pid], libc::SIGKILL);
         self.reusable.dying.insert(sandbox.pid, slot);
     }

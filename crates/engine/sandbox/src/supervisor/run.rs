@@ -4,19 +4,19 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use prism_runtime::{Limits, Observed};
-use prism_sys::process::Ended;
+use prism_runtime::{Limits, RunObservation};
+use prism_sys::process::ChildExit;
 use prism_types::{Millis, RunId, RunNotes, StopCause, TimeMs};
 
-use super::cpu_pinning::Crowding;
-use super::disk::Account;
+use super::cpu_pinning::CpuContention;
+use super::disk::DiskAccount;
 use super::output::{Input, Segments, Stream};
-use super::plain::Apart;
+use super::plain::VforkChild;
 use crate::slots::Slot;
 
 /// What kind of run it is; decides whose exit ends it and how it is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RunKind {
     /// A program in a sandbox of its own; ends with the sandbox's first process, which tells of the program.
     Task,
     /// A sandbox that programs are started in.
@@ -29,7 +29,7 @@ pub enum Kind {
 
 /// How far it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum RunPhase {
     /// Being prepared; not told yet.
     Starting,
     /// Told.
@@ -42,9 +42,9 @@ pub struct Run {
     /// Its name.
     pub id: RunId,
     /// Its kind.
-    pub kind: Kind,
+    pub kind: RunKind,
     /// How far it is.
-    pub phase: Phase,
+    pub phase: RunPhase,
     /// Its first process: pid 1 of a sandbox, else the program; 0 until known.
     pub pid: u32,
     /// The short-lived process that starts a program in a running sandbox.
@@ -52,7 +52,7 @@ pub struct Run {
     /// Closes when a plain run's program begins (or it failed to).
     pub beginning: Option<OwnedFd>,
     /// A plain run's program before it has begun, if it was not forked.
-    pub apart: Option<Apart>,
+    pub apart: Option<VforkChild>,
     /// Whether nobody tells that its program has begun.
     pub silent: bool,
     /// When to look then.
@@ -68,7 +68,7 @@ pub struct Run {
     /// What it holds of the pool.
     pub slot: Option<Slot>,
     /// Its sandbox, while that lives and may serve another task.
-    pub reusable: Option<Box<super::reuse::Reusable>>,
+    pub reusable: Option<Box<super::reuse::ReusableSandbox>>,
     /// Standard output (or the terminal) and standard error.
     pub streams: [Option<Stream>; 2],
     /// What the streams have brought before they were closed.
@@ -98,7 +98,7 @@ pub struct Run {
     /// Since when its program is over and others live that it has left.
     pub left: Option<Instant>,
     /// How a plain run's program ended, while others in it still save their work.
-    pub over: Option<Ended>,
+    pub over: Option<ChildExit>,
     /// Sessions that a command had beneath it when it was asked to end: they are still its own when it is gone.
     pub sessions: std::collections::BTreeSet<u32>,
     /// Its limits, for programs that are started in it.
@@ -110,11 +110,11 @@ pub struct Run {
     /// Largest resident size of them.
     pub inner_peak: u64,
     /// What it wrote to disk, if that is limited.
-    pub account: Option<Account>,
+    pub account: Option<DiskAccount>,
     /// Where it writes, if that is on a disk.
     pub scratch: Option<PathBuf>,
     /// Whether it keeps its neighbours from the processors.
-    pub crowding: Crowding,
+    pub crowding: CpuContention,
     /// What is to be told of output that was not kept.
     pub cut: [Option<String>; 2],
     /// Whether the output could not be kept, and why; or why it was ended.
@@ -130,20 +130,20 @@ pub struct Run {
     /// Refused processes of its sandbox when it began (for programs in sandboxes).
     pub refused_before: u64,
     /// Hits of limits that it shares with all others.
-    pub hits: super::shared_limits::Hits,
+    pub hits: super::shared_limits::LimitHits,
     /// How it fares at its limit of memory.
-    pub thrashing: super::thrashing::Thrashing,
+    pub thrashing: super::thrashing::ThrashingState,
 }
 
 impl Run {
     /// See [`prism_runtime::Launch::is_instance`]. A workload's kind is `Task` or `Plain`.
     pub fn is_instance(&self) -> bool {
-        self.kind == Kind::Sandbox || self.id.is_instance()
+        self.kind == RunKind::Sandbox || self.id.is_instance()
     }
 
     /// As the contract tells of it.
-    pub fn observed(&self) -> Observed {
-        Observed {
+    pub fn observed(&self) -> RunObservation {
+        RunObservation {
             id: self.id.clone(),
             started: self.started,
             pid: self.pid,

@@ -17,13 +17,13 @@ pub struct SharedLimits {
 
 /// What was counted while a run was live.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Hits {
+pub struct LimitHits {
     /// Whether the kernel killed a program for memory: its own, another run's, or one that is none of Prism's.
     pub killed: bool,
     refused: bool,
 }
 
-impl Hits {
+impl LimitHits {
     /// Whether a run that ended so lacked memory.
     pub fn lacked_memory(self, exit: ExitStatus) -> bool {
         // A shell tells of a killed program by its own status.
@@ -44,7 +44,7 @@ impl SharedLimits {
     }
 
     /// Adds the shared limits that were hit to a report.
-    pub fn add_notes(hits: Hits, report: &mut RunReport) {
+    pub fn add_notes(hits: LimitHits, report: &mut RunReport) {
         let whose = || match crate::in_container() {
             true => "this container",
             false => "this account or service",

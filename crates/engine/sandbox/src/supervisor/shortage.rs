@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use prism_runtime::{Exec, Launch, Observed};
+use prism_runtime::{Exec, Launch, RunObservation};
 use prism_sys::start_error::StartErrorKind;
 use prism_types::{MessageMarker, RunId, RunNote, RunReport, StopCause};
 use rustix::process::{Resource, getrlimit};
 
 use super::missing_program;
-use super::run::Phase;
+use super::run::RunPhase;
 use super::state::{Supervisor, now};
 use crate::hints;
 
@@ -27,7 +27,7 @@ pub(super) const NOT_STARTED: &str = "stopped before it started";
 /// What was asked for and has not begun.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly every value is a launch")]
-pub enum Asked {
+pub enum PendingStart {
     /// A run.
     Launch(Launch),
     /// A program in a sandbox, and how many processes that was refused before.
@@ -40,7 +40,7 @@ pub enum Asked {
 
 /// What there is too little of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lack {
+pub enum ScarceResource {
     /// Processes and threads.
     Processes,
     /// Open files.
@@ -51,7 +51,7 @@ pub enum Lack {
     Namespaces,
 }
 
-impl Lack {
+impl ScarceResource {
     /// What a failure was for want of, by the kernel's number in its text, which may come from another process.
     fn of(kind: StartErrorKind, why: &str) -> Option<Self> {
         let (_, number) = why.rsplit_once("(os error ")?;
@@ -68,8 +68,8 @@ impl Lack {
 
 /// What is on its way, and when it is tried again.
 #[derive(Debug, Default)]
-pub struct Shortage {
-    asked: HashMap<RunId, Asked>,
+pub struct StartRetries {
+    asked: HashMap<RunId, PendingStart>,
     /// Nothing begins before.
     again: Option<Instant>,
     pause: Duration,
@@ -79,9 +79,9 @@ pub struct Shortage {
     alone: Option<Instant>,
 }
 
-impl Shortage {
+impl StartRetries {
     /// Keeps what is on its way, until it has begun.
-    pub fn keep(&mut self, id: RunId, asked: Asked) {
+    pub fn keep(&mut self, id: RunId, asked: PendingStart) {
         self.asked.insert(id, asked);
     }
 
@@ -98,7 +98,7 @@ impl Shortage {
             if !self.is_returned(id)
                 && let Some(asked) = self.asked.get_mut(id)
             {
-                *asked = Asked::Stopped;
+                *asked = PendingStart::Stopped;
             }
         }
     }
@@ -106,13 +106,15 @@ impl Shortage {
     /// A launch that has not begun is to go back; false if it is to end, or going already.
     pub fn take_back(&mut self, id: &RunId) -> bool {
         let asked = self.asked.get_mut(id);
-        let launch = asked.filter(|asked| matches!(asked, Asked::Launch(_)));
-        launch.map(|asked| *asked = Asked::Returned).is_some()
+        let launch = asked.filter(|asked| matches!(asked, PendingStart::Launch(_)));
+        launch
+            .map(|asked| *asked = PendingStart::Returned)
+            .is_some()
     }
 
     /// Whether it is going back.
     pub fn is_returned(&self, id: &RunId) -> bool {
-        matches!(self.asked.get(id), Some(Asked::Returned))
+        matches!(self.asked.get(id), Some(PendingStart::Returned))
     }
 
     /// When it is tried again.
@@ -134,7 +136,7 @@ impl Supervisor {
     pub(super) fn will_give_back(&self) -> bool {
         self.by_id.values().any(|index| {
             let run = self.runs[*index].as_ref();
-            run.is_some_and(|run| run.phase == Phase::Running && !run.is_instance())
+            run.is_some_and(|run| run.phase == RunPhase::Running && !run.is_instance())
         })
     }
 
@@ -158,8 +160,8 @@ impl Supervisor {
 
     /// A launch failed before it had a process.
     pub(super) fn not_launched(&mut self, launch: Launch, held: bool, why: String) {
-        let lack = Lack::of(StartErrorKind::Other, &why);
-        if lack == Some(Lack::Files) {
+        let lack = ScarceResource::of(StartErrorKind::Other, &why);
+        if lack == Some(ScarceResource::Files) {
             // Those that are ready for others have some.
             self.slots.clear(self.driver.as_deref());
         }
@@ -178,7 +180,7 @@ impl Supervisor {
 
     /// A program for a sandbox failed before it had a process.
     pub(super) fn not_executed(&mut self, exec: Exec, why: String) {
-        let lack = Lack::of(StartErrorKind::Other, &why);
+        let lack = ScarceResource::of(StartErrorKind::Other, &why);
         if lack.is_some() && self.waits() {
             self.shortage.programs = true;
             return self.early.push(exec);
@@ -210,11 +212,11 @@ impl Supervisor {
     /// Looks at what is over before it is told: `None` if it never began, and is to begin later or goes back to the daemon.
     pub(super) fn begins_later(
         &mut self,
-        mut over: Observed,
+        mut over: RunObservation,
         kind: StartErrorKind,
-    ) -> Option<Observed> {
+    ) -> Option<RunObservation> {
         let asked = self.shortage.asked.remove(&over.id);
-        if matches!(asked, Some(Asked::Returned)) {
+        if matches!(asked, Some(PendingStart::Returned)) {
             self.tell_returned(over.id);
             return None;
         }
@@ -229,9 +231,9 @@ impl Supervisor {
             return Some(over);
         };
         // Memory and files of its own are a child's own limits.
-        let lack = Lack::of(kind, &report.detail).filter(|lack| match lack {
-            Lack::Processes | Lack::Namespaces => true,
-            Lack::Files | Lack::Memory => false,
+        let lack = ScarceResource::of(kind, &report.detail).filter(|lack| match lack {
+            ScarceResource::Processes | ScarceResource::Namespaces => true,
+            ScarceResource::Files | ScarceResource::Memory => false,
         });
         let Some(lack) = lack else {
             if kind == StartErrorKind::ProgramAbsent
@@ -241,7 +243,7 @@ impl Supervisor {
             }
             return Some(over);
         };
-        if matches!(asked, Asked::Stopped) {
+        if matches!(asked, PendingStart::Stopped) {
             report.cause = StopCause::Requested;
             report.replace_detail(NOT_STARTED.to_owned());
             return Some(over);
@@ -256,8 +258,8 @@ impl Supervisor {
             return Some(over);
         }
         let in_time = match &asked {
-            Asked::Launch(launch) => launch.lease.is_none() || self.leases.has(&launch.id),
-            Asked::Exec(..) | Asked::Stopped | Asked::Returned => true,
+            PendingStart::Launch(launch) => launch.lease.is_none() || self.leases.has(&launch.id),
+            PendingStart::Exec(..) | PendingStart::Stopped | PendingStart::Returned => true,
         };
         if !in_time || !self.waits() {
             self.explain_shortage(lack, report);
@@ -266,19 +268,19 @@ impl Supervisor {
         // Its time is to run from its next beginning.
         self.timers.retain(|timer| timer.0.1 != over.id);
         match asked {
-            Asked::Launch(launch) => self.queue.push_first(launch),
-            Asked::Exec(exec, _) => {
+            PendingStart::Launch(launch) => self.queue.push_first(launch),
+            PendingStart::Exec(exec, _) => {
                 self.shortage.programs = true;
                 self.early.push(exec);
             }
-            Asked::Stopped | Asked::Returned => {}
+            PendingStart::Stopped | PendingStart::Returned => {}
         }
         None
     }
 
     /// Whether it was its sandbox that allowed no more processes.
-    fn is_at_own_limit(&self, asked: &Asked) -> bool {
-        let Asked::Exec(exec, before) = asked else {
+    fn is_at_own_limit(&self, asked: &PendingStart) -> bool {
+        let PendingStart::Exec(exec, before) = asked else {
             return false;
         };
         let sandbox = self.by_id.get(&exec.inside);
@@ -289,9 +291,9 @@ impl Supervisor {
     }
 
     /// The reason of what is not tried again: whose limit it is, and what to do.
-    fn explain_shortage(&self, lack: Lack, report: &mut RunReport) {
+    fn explain_shortage(&self, lack: ScarceResource, report: &mut RunReport) {
         let limit = match lack {
-            Lack::Processes => match self.most_processes() {
+            ScarceResource::Processes => match self.most_processes() {
                 Some(most) if self.processes().0 >= most - most / 4 => format!(
                     "this account has reached its limit of {most} {processes} (`ulimit -u`); stop some, or raise the limit",
                     processes = MessageMarker::AnyProcessLimit
@@ -302,16 +304,16 @@ impl Supervisor {
                     MessageMarker::AnyProcessLimit
                 ),
             },
-            Lack::Files => {
+            ScarceResource::Files => {
                 let most = getrlimit(Resource::Nofile).current;
                 let most = most.map_or_else(String::new, |most| format!("{most} "));
                 format!("the limit of {most}open files was reached (`ulimit -n`); raise the limit")
             }
-            Lack::Memory => "this node does not have enough free memory".to_owned(),
-            Lack::Namespaces => hints::NO_MORE_NAMESPACES.to_owned(),
+            ScarceResource::Memory => "this node does not have enough free memory".to_owned(),
+            ScarceResource::Namespaces => hints::NO_MORE_NAMESPACES.to_owned(),
         };
         report.detail = format!("{}: {limit}", step_of(&report.detail));
-        if lack == Lack::Processes {
+        if lack == ScarceResource::Processes {
             report.notes.insert(RunNote::StartProcessLimit);
         }
     }
@@ -324,29 +326,29 @@ fn step_of(why: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::{Lack, StartErrorKind};
+    use super::{ScarceResource, StartErrorKind};
 
     #[test]
     fn only_what_others_give_back_is_waited_for() {
         let of = |error, kind| {
-            Lack::of(
+            ScarceResource::of(
                 kind,
                 &format!("any step: {}", std::io::Error::from_raw_os_error(error)),
             )
         };
         for (error, lack) in [
-            (libc::EAGAIN, Some(Lack::Processes)),
-            (libc::EMFILE, Some(Lack::Files)),
-            (libc::ENFILE, Some(Lack::Files)),
-            (libc::ENOMEM, Some(Lack::Memory)),
-            (libc::ENOSPC, Some(Lack::Namespaces)),
+            (libc::EAGAIN, Some(ScarceResource::Processes)),
+            (libc::EMFILE, Some(ScarceResource::Files)),
+            (libc::ENFILE, Some(ScarceResource::Files)),
+            (libc::ENOMEM, Some(ScarceResource::Memory)),
+            (libc::ENOSPC, Some(ScarceResource::Namespaces)),
             (libc::EPERM, None),
         ] {
             assert_eq!(of(error, StartErrorKind::Namespaces), lack);
         }
         assert_eq!(of(libc::ENOSPC, StartErrorKind::Other), None);
         assert_eq!(
-            Lack::of(StartErrorKind::ProgramAbsent, "program not found: x"),
+            ScarceResource::of(StartErrorKind::ProgramAbsent, "program not found: x"),
             None
         );
     }

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use prism_sys::process;
 
-use super::run::{Kind, Run};
+use super::run::{Run, RunKind};
 use super::state::Supervisor;
 use crate::procfs;
 
 impl Supervisor {
     /// A command and all that it started, parents first. A daemon that has left both its session and its parent is not among them.
     pub(super) fn started_by(&self, command: &Run) -> Vec<u32> {
-        let (Kind::Exec(sandbox), 1..) = (command.kind, command.pid) else {
+        let (RunKind::Exec(sandbox), 1..) = (command.kind, command.pid) else {
             return Vec::new();
         };
         let mut roots = self.runs[sandbox]

@@ -4,15 +4,15 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
 use prism_sys::first::Record;
-use prism_sys::process::{self, Ended, Fork};
+use prism_sys::process::{self, ChildExit, Fork};
 use prism_sys::table::State;
 use prism_types::RunId;
 use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType, socketpair};
 
-use super::run::{Kind, Phase, Run};
-use super::state::{Alarm, MAX_RUNS, Supervisor};
+use super::run::{Run, RunKind, RunPhase};
+use super::state::{MAX_RUNS, Supervisor, TimerAction};
 use crate::child::Stdio;
-use crate::spawner::{self, Brought, Tools, Work};
+use crate::spawner::{self, SpawnFds, SpawnWork, SpawnerContext};
 
 /// Most makers. Each has a record of the table, after those of the runs.
 pub const MOST: usize = 32;
@@ -54,8 +54,8 @@ impl Supervisor {
         &self,
         n: usize,
         index: usize,
-        work: Work<'_>,
-        brought: &Brought<'_>,
+        work: SpawnWork<'_>,
+        brought: &SpawnFds<'_>,
         stdio: &Stdio,
     ) -> bool {
         let Some(Some(spawner)) = self.spawners.list.get(n) else {
@@ -134,7 +134,7 @@ impl Supervisor {
                 let Some([idle, waiting]) = &self.programs else {
                     process::exit(1)
                 };
-                let tools = Tools {
+                let tools = SpawnerContext {
                     proof: self.proof,
                     own,
                     table: &self.table[..MAX_RUNS],
@@ -206,7 +206,7 @@ impl Supervisor {
         if pid == 0 || !is_unmade(run) {
             return;
         }
-        if matches!(run.kind, Kind::Exec(_)) {
+        if matches!(run.kind, RunKind::Exec(_)) {
             run.helper = Some(pid);
             self.helpers.insert(pid, index);
         } else {
@@ -220,7 +220,7 @@ impl Supervisor {
     pub(super) fn end_unmade(&mut self) {
         for index in self.starting.clone() {
             if matches!(self.table[index].state(), State::Failed(_)) && self.has_no_process(index) {
-                let nothing = Ended {
+                let nothing = ChildExit {
                     pid: 0,
                     status: 0,
                     cpu_us: 0,
@@ -240,7 +240,7 @@ impl Supervisor {
         let Some(id) = self.run(index).map(|run| run.id.clone()) else {
             return false;
         };
-        self.alarm(id, NO_PROCESS_YET, Alarm::Kill);
+        self.alarm(id, NO_PROCESS_YET, TimerAction::Kill);
         true
     }
 
@@ -282,8 +282,8 @@ impl Supervisor {
 /// Whether no process of it is known.
 fn is_unmade(run: &Run) -> bool {
     match run.kind {
-        Kind::Task | Kind::Sandbox => run.pid == 0,
-        Kind::Exec(_) => run.helper.is_none() && run.phase == Phase::Starting,
-        Kind::Plain => false,
+        RunKind::Task | RunKind::Sandbox => run.pid == 0,
+        RunKind::Exec(_) => run.helper.is_none() && run.phase == RunPhase::Starting,
+        RunKind::Plain => false,
     }
 }

@@ -33,7 +33,7 @@ const HOLDS_EACH: Duration = Duration::from_millis(50);
 
 /// What the last count has left.
 #[derive(Debug, Default)]
-pub struct Room {
+pub struct StartCapacity {
     /// Runs that may begin before the next count.
     left: u64,
     /// When it is too old, and before when there is no other.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use prism_sys::table::State;
 
-use super::run::Kind;
+use super::run::RunKind;
 use super::state::Supervisor;
 use super::token::unwatch;
 
@@ -58,15 +58,15 @@ impl Supervisor {
             return;
         };
         match run.kind {
-            Kind::Plain if run.apart.as_ref().is_some_and(|apart| apart.has_left()) => {
+            RunKind::Plain if run.apart.as_ref().is_some_and(|apart| apart.has_left()) => {
                 self.hear_beginning(index);
             }
-            Kind::Task => {
+            RunKind::Task => {
                 if let State::Running(pid) = self.table[index].state() {
                     self.begin(index, pid);
                 }
             }
-            Kind::Plain | Kind::Sandbox | Kind::Exec(_) => {}
+            RunKind::Plain | RunKind::Sandbox | RunKind::Exec(_) => {}
         }
     }
 

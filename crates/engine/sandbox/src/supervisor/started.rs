@@ -9,7 +9,7 @@ use rustix::event::epoll::EventFlags;
 
 use super::journal::Record;
 use super::output::{Input, Stream};
-use super::run::{Kind, Phase};
+use super::run::{RunKind, RunPhase};
 use super::state::Supervisor;
 use super::token::{Token, unwatch, watch};
 
@@ -66,7 +66,7 @@ impl Supervisor {
         let over = matches!(self.table[index].state(), State::Ended { .. });
         let epoll = self.epoll.as_fd();
         if let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut)
-            && run.phase == Phase::Starting
+            && run.phase == RunPhase::Starting
             && !over
         {
             run.watched = true;
@@ -95,13 +95,13 @@ impl Supervisor {
         let Some(run) = self.runs.get_mut(index).and_then(Option::as_mut) else {
             return;
         };
-        if run.phase == Phase::Running {
+        if run.phase == RunPhase::Running {
             return;
         }
-        run.phase = Phase::Running;
+        run.phase = RunPhase::Running;
         run.look = None;
         self.shortage.has_begun(&run.id);
-        if matches!(run.kind, Kind::Exec(_)) {
+        if matches!(run.kind, RunKind::Exec(_)) {
             run.pid = told;
             self.by_pid.insert(told, index);
             self.busy.insert(told);

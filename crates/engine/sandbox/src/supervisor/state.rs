@@ -6,33 +6,33 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use prism_faults::point;
-use prism_runtime::{Exec, Observed, RunEvent};
+use prism_runtime::{Exec, RunEvent, RunObservation};
 use prism_sys::filter::Instruction;
 use prism_sys::first;
-use prism_sys::process::{self, Ended, SingleThread};
+use prism_sys::process::{self, ChildExit, SingleThread};
 use prism_sys::table::{self, Entry};
-use prism_sys::unforked::Unforked;
+use prism_sys::unforked::DontForkVec;
 use prism_types::{RunId, RunReport, StopCause, TimeMs};
 use rustix::event::{EventfdFlags, epoll, eventfd};
 
-use super::background_output::Unheard;
-use super::bootstrap::{self, Arguments, Home};
-use super::cpu_pinning::Neighbours;
-use super::disk::Accounts;
+use super::background_output::BackgroundOutput;
+use super::bootstrap::{self, Arguments, SupervisorDir};
+use super::cpu_pinning::CpuPinning;
+use super::disk::DiskAccounting;
 use super::journal::{Journal, Record};
 use super::leases::Leases;
-use super::output_backlog::Unsaved;
-use super::output_throttle::Floods;
+use super::output_backlog::OutputBacklog;
+use super::output_throttle::OutputThrottle;
 use super::peers::Peer;
 use super::run::Run;
 use super::shared_limits::SharedLimits;
-use super::shortage::Shortage;
+use super::shortage::StartRetries;
 use super::spawner_pool::{self, SpawnerPool};
-use super::start_capacity::Room;
+use super::start_capacity::StartCapacity;
 use super::token::{Token, watch};
-use super::waiting::Waiting;
+use super::waiting::LaunchQueue;
 use crate::cgroup::{self, Driver};
-use crate::etc::Stamp;
+use crate::etc::HostFingerprint;
 use crate::launcher::Launcher;
 use crate::slots::Slots;
 use crate::template::{self, Template};
@@ -45,7 +45,7 @@ const HOME_LOOK: Duration = Duration::from_secs(10);
 
 /// What a timer does when it fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Alarm {
+pub enum TimerAction {
     /// The run's time is up.
     Timeout,
     /// Its grace is over.
@@ -61,13 +61,13 @@ pub enum Alarm {
 /// Everything.
 pub struct Supervisor {
     pub(super) proof: SingleThread,
-    pub(super) home: Home,
+    pub(super) home: SupervisorDir,
     pub(super) idle: Duration,
     pub(super) epoll: OwnedFd,
     pub(super) signals: OwnedFd,
     pub(super) wake: OwnedFd,
     pub(super) table: &'static [Entry],
-    pub(super) runs: Unforked<Option<Run>>,
+    pub(super) runs: DontForkVec<Option<Run>>,
     pub(super) free: Vec<usize>,
     pub(super) by_id: HashMap<RunId, usize>,
     pub(super) by_pid: HashMap<u32, usize>,
@@ -78,16 +78,16 @@ pub struct Supervisor {
     /// Helpers that are starting a program.
     pub(super) helpers: HashMap<u32, usize>,
     /// Children that ended before their helper told of them.
-    pub(super) stray: HashMap<u32, Ended>,
-    pub(super) queue: Waiting,
+    pub(super) stray: HashMap<u32, ChildExit>,
+    pub(super) queue: LaunchQueue,
     pub(super) starting: Vec<usize>,
     /// Tasks in sandboxes that take a lane of their job, or are held until they may.
     pub(super) in_lanes: Vec<usize>,
     /// Programs for sandboxes that do not run yet.
     pub(super) early: Vec<Exec>,
-    pub(super) ended: BTreeMap<RunId, Observed>,
+    pub(super) ended: BTreeMap<RunId, RunObservation>,
     pub(super) journal: Journal,
-    pub(super) timers: BinaryHeap<Reverse<(Instant, RunId, Alarm)>>,
+    pub(super) timers: BinaryHeap<Reverse<(Instant, RunId, TimerAction)>>,
     pub(super) events: Vec<RunEvent>,
     pub(super) peers: Vec<Option<Peer>>,
     pub(super) slots: Slots,
@@ -118,17 +118,17 @@ pub struct Supervisor {
     /// When the journal, which could not be written, is tried again.
     pub(super) journal_again: Option<Instant>,
     pub(super) buffer: Vec<u8>,
-    pub(super) accounts: Accounts,
-    pub(super) neighbours: Neighbours,
+    pub(super) accounts: DiskAccounting,
+    pub(super) neighbours: CpuPinning,
     /// When to look for tasks in which a program was killed for memory; `None` while there are no tasks.
     pub(super) kills_due: Option<Instant>,
     pub(super) shared_limits: SharedLimits,
-    pub(super) floods: Floods,
-    pub(super) unheard: Unheard,
-    pub(super) unsaved: Unsaved,
+    pub(super) floods: OutputThrottle,
+    pub(super) unheard: BackgroundOutput,
+    pub(super) unsaved: OutputBacklog,
     pub(super) leases: Leases,
-    pub(super) shortage: Shortage,
-    pub(super) room: Room,
+    pub(super) shortage: StartRetries,
+    pub(super) room: StartCapacity,
     /// `/dev/null`, for streams that go nowhere.
     pub(super) null: std::fs::File,
 }
@@ -145,7 +145,10 @@ fn open_null() -> std::io::Result<std::fs::File> {
 /// The programs of first processes, where programs in memory are possible.
 fn first_programs() -> Option<[OwnedFd; 2]> {
     let make = |kind| first::program(kind).ok();
-    Some([make(first::Kind::Idle)?, make(first::Kind::Waiting)?])
+    Some([
+        make(first::InitKind::Idle)?,
+        make(first::InitKind::Waiting)?,
+    ])
 }
 
 /// The table, and the launcher that shares it if there is one.
@@ -194,7 +197,7 @@ fn groups(name: &str) -> (Option<Box<dyn Driver>>, String) {
 /// user's supervisor.
 fn parts(
     proof: SingleThread,
-    home: &Home,
+    home: &SupervisorDir,
     (isolates, user): (bool, bool),
     seed: u32,
 ) -> Result<(Slots, Template), String> {
@@ -207,7 +210,7 @@ fn parts(
     let owners = slots
         .settle_owners(&home.dir)
         .map_err(|e| err("create a user namespace", e))?;
-    let plan = template::Plan {
+    let plan = template::TemplatePlan {
         home: &home.dir,
         user,
         owners,
@@ -225,7 +228,7 @@ impl Supervisor {
         if self.template.is_current() {
             return;
         }
-        let plan = template::Plan {
+        let plan = template::TemplatePlan {
             home: &self.home.dir,
             user: self.user.is_some(),
             owners: self.template.owners,
@@ -242,7 +245,7 @@ impl Supervisor {
                 super::say(&format!(
                     "cannot refresh the sandbox template; continuing with the previous one: {why}"
                 ));
-                self.template.of = Some(Stamp::now());
+                self.template.of = Some(HostFingerprint::now());
             }
         }
     }
@@ -253,7 +256,7 @@ impl Supervisor {
     /// What failed.
     pub fn new(
         proof: SingleThread,
-        home: Home,
+        home: SupervisorDir,
         args: &Arguments,
         no_namespaces: Option<String>,
         launcher: Option<OwnedFd>,
@@ -276,7 +279,7 @@ impl Supervisor {
             wake: wake().map_err(|e| err("create an eventfd", e))?,
             table,
             launcher,
-            runs: Unforked::new(MAX_RUNS).map_err(|e| err("reserve memory", e))?,
+            runs: DontForkVec::new(MAX_RUNS).map_err(|e| err("reserve memory", e))?,
             free: Vec::new(),
             by_id: HashMap::new(),
             by_pid: HashMap::new(),
@@ -284,7 +287,7 @@ impl Supervisor {
             reap_all_at: None,
             helpers: HashMap::new(),
             stray: HashMap::new(),
-            queue: Waiting::new(std::thread::available_parallelism().map_or(2, usize::from)),
+            queue: LaunchQueue::new(std::thread::available_parallelism().map_or(2, usize::from)),
             starting: Vec::new(),
             in_lanes: Vec::new(),
             early: Vec::new(),
@@ -314,15 +317,15 @@ impl Supervisor {
             held_since: None,
             journal_again: None,
             buffer: vec![0; 64 << 10],
-            accounts: Accounts::new()?,
-            neighbours: Neighbours::new(),
+            accounts: DiskAccounting::new()?,
+            neighbours: CpuPinning::new(),
             kills_due: None,
-            floods: Floods::default(),
-            unheard: Unheard::default(),
-            unsaved: Unsaved::default(),
+            floods: OutputThrottle::default(),
+            unheard: BackgroundOutput::default(),
+            unsaved: OutputBacklog::default(),
             leases: Leases::new().map_err(|e| err("create a timer", e))?,
-            shortage: Shortage::default(),
-            room: Room::default(),
+            shortage: StartRetries::default(),
+            room: StartCapacity::default(),
             null: open_null().map_err(|e| err("open /dev/null", e))?,
             home,
         };
@@ -344,7 +347,7 @@ impl Supervisor {
     }
 
     /// Takes over what an earlier supervisor remembered; what it ran is lost with it.
-    fn inherit(&mut self, found: BTreeMap<RunId, Observed>) {
+    fn inherit(&mut self, found: BTreeMap<RunId, RunObservation>) {
         self.watch_own();
         for (id, mut run) in found {
             if run.exited.is_none() {
@@ -396,7 +399,7 @@ impl Supervisor {
 
     /// A run that is over before it was one.
     pub(super) fn refuse(&mut self, id: RunId, logs: std::path::PathBuf, report: RunReport) {
-        let run = Observed {
+        let run = RunObservation {
             id,
             started: report.started,
             pid: 0,
@@ -407,7 +410,7 @@ impl Supervisor {
     }
 
     /// Notes and tells an end.
-    pub(super) fn remember(&mut self, run: Observed) {
+    pub(super) fn remember(&mut self, run: RunObservation) {
         self.leases.over(&run.id);
         if let Some(report) = &run.exited {
             self.events.push(RunEvent::Exited {

@@ -13,7 +13,7 @@ use crate::child::Stdio;
 
 /// Our ends of a run's streams.
 #[derive(Default)]
-pub(super) struct Ends {
+pub(super) struct StreamEnds {
     pub(super) streams: [Option<Stream>; 2],
     pub(super) input: Option<Input>,
     pub(super) terminal_socket: Option<OwnedFd>,
@@ -25,8 +25,8 @@ pub(super) fn streams(
     program: Option<&Program>,
     logs: &Path,
     keep: u64,
-) -> std::io::Result<(Ends, Stdio)> {
-    let (mut ends, mut stdio) = (Ends::default(), Stdio::default());
+) -> std::io::Result<(StreamEnds, Stdio)> {
+    let (mut ends, mut stdio) = (StreamEnds::default(), Stdio::default());
     let Some(program) = program else {
         return Ok((ends, stdio));
     };

@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use prism_sys::process::Ended;
+use prism_sys::process::ChildExit;
 use prism_types::{MessageMarker, RunNote};
 
-use super::state::{Alarm, Supervisor};
+use super::state::{Supervisor, TimerAction};
 use crate::procfs;
 
 /// How long after a run was killed it is looked who is still there.
@@ -34,7 +34,7 @@ impl Supervisor {
         let survivors = self.signal_all(&all, libc::SIGKILL);
         let (id, pid, over) = (run.id.clone(), run.pid, run.over);
         if survivors.is_empty() {
-            return self.alarm(id, AFTER, Alarm::Survivors);
+            return self.alarm(id, AFTER, TimerAction::Survivors);
         }
         if over.is_none() {
             self.by_pid.remove(&pid);
@@ -45,7 +45,7 @@ impl Supervisor {
         let Some(run) = self.run(index) else { return };
         run.trouble = Some((RunNote::ForeignOwner.into(), told));
         run.has_survivors = true;
-        let unreaped = Ended {
+        let unreaped = ChildExit {
             pid,
             status: libc::SIGKILL,
             cpu_us: 0,

@@ -23,14 +23,14 @@ struct Sample {
 
 /// What was seen of one.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Thrashing {
+pub struct ThrashingState {
     last: Option<Sample>,
     stalled: Duration,
     /// How long it has waited for pages at its limit, in all.
     held_back: Duration,
 }
 
-impl Thrashing {
+impl ThrashingState {
     /// What its report says of it.
     pub fn told(&self) -> Option<String> {
         let time = prism_types::Millis(self.held_back.as_secs() * 1_000);
@@ -96,7 +96,7 @@ mod tests {
 
     /// The second at which a task is ended that has so many faults and milliseconds of work in each.
     fn ended_at(faults: u64, work_ms: u64, share: u32) -> Option<u64> {
-        let (mut seen, start) = (Thrashing::default(), Instant::now());
+        let (mut seen, start) = (ThrashingState::default(), Instant::now());
         (0..60).find(|second| {
             let sample = Sample {
                 at: start + Duration::from_secs(*second),

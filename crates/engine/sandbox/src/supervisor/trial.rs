@@ -17,9 +17,9 @@ use prism_types::{Bytes, MilliCpu, RunId};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::state::Supervisor;
-use crate::child::{self, Place, Stdio};
-use crate::owners::Owners;
-use crate::slots::Needs;
+use crate::child::{self, SlotHandles, Stdio};
+use crate::owners::OwnershipMode;
+use crate::slots::SlotNeeds;
 use crate::{hints, probe, subids};
 
 /// Longest that it may take. Nothing else happens here meanwhile.
@@ -172,7 +172,7 @@ impl Supervisor {
         let index = self
             .place()
             .ok_or_else(|| "too many tasks and sandboxes are running".to_owned())?;
-        let needs = Needs {
+        let needs = SlotNeeds {
             namespaces: true,
             group: true,
         };
@@ -194,7 +194,7 @@ impl Supervisor {
             let born_in = group.and_then(|(driver, group)| driver.clone_into(group));
             match process::fork(self.proof, flags, born_in)? {
                 Fork::Child => {
-                    let place = Place::of(driver, &slot);
+                    let place = SlotHandles::of(driver, &slot);
                     child::init(&self.context(index), &place, launch, stdio, None)
                 }
                 Fork::Parent(pid) => {
@@ -225,11 +225,11 @@ impl Supervisor {
 const USERS: &str = "user-namespaces";
 
 /// How root's sandboxes come to own their files; others have nothing to map.
-fn mapped_ids(owners: Owners) -> Option<Capability> {
+fn mapped_ids(owners: OwnershipMode) -> Option<Capability> {
     let found = match owners {
-        Owners::Same => return None,
-        Owners::Shown { .. } => Ok("mounted".to_owned()),
-        Owners::Given(_) => {
+        OwnershipMode::Same => return None,
+        OwnershipMode::Shown { .. } => Ok("mounted".to_owned()),
+        OwnershipMode::Given(_) => {
             Err("overlayfs cannot use an ID-mapped mount of the data directory".to_owned())
         }
     };

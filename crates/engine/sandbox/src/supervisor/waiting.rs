@@ -18,7 +18,7 @@ const BET_AGAIN: u32 = 64;
 
 /// One job's tasks.
 #[derive(Debug, Default)]
-struct Lanes {
+struct JobSlots {
     width: u32,
     /// Tasks that are ready or live.
     taken: u32,
@@ -34,7 +34,7 @@ struct Lanes {
     ended: u32,
 }
 
-impl Lanes {
+impl JobSlots {
     fn without_lane(&self) -> impl Iterator<Item = &RunId> {
         self.held
             .iter()
@@ -48,9 +48,9 @@ impl Lanes {
 
 /// What was accepted and has not begun, in order.
 #[derive(Debug, Default)]
-pub struct Waiting {
+pub struct LaunchQueue {
     ready: VecDeque<Launch>,
-    lanes: HashMap<JobId, Lanes>,
+    lanes: HashMap<JobId, JobSlots>,
     ids: HashSet<RunId>,
     /// How many are held, and the most that are.
     held: usize,
@@ -75,7 +75,7 @@ fn split(queue: &mut VecDeque<Launch>, gone: &HashSet<&RunId>) -> Vec<Launch> {
     out
 }
 
-impl Waiting {
+impl LaunchQueue {
     /// Nothing waits; at most so many are held at once.
     pub fn new(held_max: usize) -> Self {
         Self {
@@ -98,7 +98,7 @@ impl Waiting {
     }
 
     /// The next one to prepare, and whether it is to be held before its program. Without, it has its lane until
-    /// [`Waiting::over`].
+    /// [`LaunchQueue::over`].
     pub fn pop(&mut self) -> Option<(Launch, bool)> {
         if let Some(launch) = self.ready.pop_front() {
             self.ids.remove(&launch.id);
@@ -115,7 +115,7 @@ impl Waiting {
         Some((launch, true))
     }
 
-    /// Takes back what [`Waiting::pop`] has just given and could not begin, to give it again first.
+    /// Takes back what [`LaunchQueue::pop`] has just given and could not begin, to give it again first.
     pub fn put_back(&mut self, launch: Launch, held: bool) {
         self.ids.insert(launch.id.clone());
         let lanes = job_of(&launch).and_then(|job| self.lanes.get_mut(&job));
@@ -147,7 +147,7 @@ impl Waiting {
         std::mem::take(&mut self.released)
     }
 
-    fn lanes_of(&self, id: &RunId) -> Option<&Lanes> {
+    fn lanes_of(&self, id: &RunId) -> Option<&JobSlots> {
         self.lanes.get(&id.as_task()?.job)
     }
 
@@ -179,7 +179,7 @@ impl Waiting {
     /// Whether a task's sandbox is to be built for use by more, which costs more: if others wait, and unless the job spoils each.
     pub fn bets_on_reuse(&mut self, id: &RunId) -> bool {
         let lanes = id.as_task().and_then(|task| self.lanes.get_mut(&task.job));
-        let pays = |lanes: &&mut Lanes| {
+        let pays = |lanes: &&mut JobSlots| {
             !lanes.waiting.is_empty() && lanes.not_reused < lanes.width.saturating_mul(3)
         };
         lanes
@@ -261,7 +261,7 @@ impl Waiting {
     /// Those of these that wait for a lane, held or not.
     pub fn without_lane(&self, ids: &[RunId]) -> Vec<RunId> {
         let wanted: HashSet<&RunId> = ids.iter().collect();
-        let all = self.lanes.values().flat_map(Lanes::without_lane);
+        let all = self.lanes.values().flat_map(JobSlots::without_lane);
         all.filter(|id| wanted.contains(id)).cloned().collect()
     }
 
@@ -300,7 +300,7 @@ impl Waiting {
     /// Whether any may begin now.
     pub fn is_ready(&self) -> bool {
         !self.ready.is_empty()
-            || self.held < self.held_max && self.lanes.values().any(Lanes::may_hold)
+            || self.held < self.held_max && self.lanes.values().any(JobSlots::may_hold)
     }
 
     /// Whether none waits.
@@ -359,7 +359,7 @@ mod tests {
         }
     }
 
-    fn next(w: &mut Waiting) -> Launch {
+    fn next(w: &mut LaunchQueue) -> Launch {
         let (launch, held) = w.pop().unwrap();
         assert!(!held);
         launch
@@ -367,7 +367,7 @@ mod tests {
 
     #[test]
     fn what_is_held_goes_on_in_order_when_a_lane_is_free() {
-        let mut w = Waiting::new(2);
+        let mut w = LaunchQueue::new(2);
         (0..5).for_each(|i| w.push(task(i, 1)));
         let first = next(&mut w);
         let (second, held) = w.pop().unwrap();
@@ -395,7 +395,7 @@ mod tests {
 
     #[test]
     fn a_job_takes_no_more_than_its_lanes_and_the_next_follows_an_end() {
-        let mut w = Waiting::default();
+        let mut w = LaunchQueue::default();
         (0..4).for_each(|i| w.push(task(i, 2)));
         let (a, b) = (next(&mut w), next(&mut w));
         assert!(w.pop().is_none() && !w.is_ready() && w.len() == 2);
@@ -413,7 +413,7 @@ mod tests {
 
     #[test]
     fn what_is_taken_out_gives_its_lane_back() {
-        let mut w = Waiting::default();
+        let mut w = LaunchQueue::default();
         (0..4).for_each(|i| w.push(task(i, 1)));
         let out = w.take_out(&[task(0, 1).id, task(2, 1).id, task(9, 1).id]);
         assert_eq!(out.len(), 2);
@@ -426,7 +426,7 @@ mod tests {
 
     #[test]
     fn without_lanes_everything_is_ready() {
-        let mut w = Waiting::default();
+        let mut w = LaunchQueue::default();
         (0..3).for_each(|i| w.push(task(i, 0)));
         assert_eq!(std::iter::from_fn(|| w.pop()).count(), 3);
         w.over(&task(0, 0).id);
@@ -435,7 +435,7 @@ mod tests {
 
     #[test]
     fn the_width_given_last_holds() {
-        let mut w = Waiting::default();
+        let mut w = LaunchQueue::default();
         w.push(task(0, 1));
         w.push(task(1, 1));
         w.push(task(2, 3));

@@ -7,11 +7,11 @@ use std::time::Duration;
 use prism_types::{ExitStatus, RunReport, StopCause};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
-use super::disk::Account;
+use super::disk::DiskAccount;
 use super::limits::size;
-use super::run::{Kind, Run};
+use super::run::{Run, RunKind};
 use super::state::Supervisor;
-use crate::child::Each;
+use crate::child::ProcessLimits;
 
 /// Bytes and files up to which a sandbox is counted.
 pub(super) const COUNTED: (u64, u64) = (u64::MAX, 2 << 20);
@@ -24,7 +24,7 @@ const SLACK: (u64, u64) = (64 << 20, 100_000);
 
 /// How far it is with a full one.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Full {
+pub(super) enum DiskFullPhase {
     /// Writes were still going on while it was counted.
     Found,
     /// It had so many bytes and files when nothing could be written any more.
@@ -34,9 +34,9 @@ pub(super) enum Full {
 }
 
 impl Supervisor {
-    fn account_of(&mut self, sandbox: usize) -> Option<&mut Account> {
+    fn account_of(&mut self, sandbox: usize) -> Option<&mut DiskAccount> {
         self.run(sandbox)
-            .filter(|run| run.kind == Kind::Sandbox)?
+            .filter(|run| run.kind == RunKind::Sandbox)?
             .account
             .as_mut()
     }
@@ -47,9 +47,11 @@ impl Supervisor {
             return false;
         };
         account.full = Some(match account.full {
-            None | Some(Full::Freed) => Full::Found,
-            Some(Full::Found) => Full::At(bytes, files),
-            Some(Full::At(b, f)) if bytes > b + SLACK.0 || files > f + SLACK.1 => return false,
+            None | Some(DiskFullPhase::Freed) => DiskFullPhase::Found,
+            Some(DiskFullPhase::Found) => DiskFullPhase::At(bytes, files),
+            Some(DiskFullPhase::At(b, f)) if bytes > b + SLACK.0 || files > f + SLACK.1 => {
+                return false;
+            }
             Some(at) => at,
         });
         self.limit_files(index);
@@ -61,7 +63,7 @@ impl Supervisor {
         if let Some(account) = self.account_of(index)
             && let Some(was) = account.full
         {
-            account.full = (!matches!(was, Full::Freed)).then_some(Full::Freed);
+            account.full = (!matches!(was, DiskFullPhase::Freed)).then_some(DiskFullPhase::Freed);
             self.limit_files(index);
         }
     }
@@ -99,7 +101,7 @@ impl Supervisor {
 
     /// Programs only say "File too large".
     pub(super) fn name_full_disk(&self, command: &Run, report: &mut RunReport) {
-        let Kind::Exec(sandbox) = command.kind else {
+        let RunKind::Exec(sandbox) = command.kind else {
             return;
         };
         let Some(account) = self.runs[sandbox].as_ref().and_then(|s| s.account.as_ref()) else {
@@ -118,13 +120,16 @@ impl Supervisor {
     }
 }
 
-fn is_full(account: &Account) -> bool {
-    matches!(account.full, Some(Full::Found | Full::At(..)))
+fn is_full(account: &DiskAccount) -> bool {
+    matches!(
+        account.full,
+        Some(DiskFullPhase::Found | DiskFullPhase::At(..))
+    )
 }
 
 /// The limits of each process in a sandbox, as its disk is now.
-pub(super) fn limits_in(sandbox: &Run) -> Each {
-    let each = Each::of(&sandbox.limits);
+pub(super) fn limits_in(sandbox: &Run) -> ProcessLimits {
+    let each = ProcessLimits::of(&sandbox.limits);
     match &sandbox.account {
         Some(account) if is_full(account) => each.with_files_of(account.bytes()).writing(0),
         Some(account) => each.with_files_of(account.bytes()).writing(account.bytes()),

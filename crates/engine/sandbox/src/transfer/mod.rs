@@ -13,7 +13,7 @@ use std::path::Path;
 
 pub use pack::pack;
 pub(crate) use patterns::expand_all;
-pub(crate) use steady::Steady;
+pub(crate) use steady::FixedSizeReader;
 pub use unpack::{Target, unpack};
 
 /// Comment: more than one thing follows, so the target is a folder.
@@ -27,7 +27,7 @@ const TORN: &str = "torn: ";
 
 /// What a copy came to.
 #[derive(Debug, Default)]
-pub struct Copied {
+pub struct CopySummary {
     /// Files and links.
     pub files: u64,
     /// Bytes in them.

@@ -9,17 +9,17 @@ use std::path::{Path, PathBuf};
 
 use tar::{Builder, EntryType, Header};
 
-use super::{Copied, FAILED, LEFT_OUT, SEVERAL, Steady, TORN, about};
+use super::{CopySummary, FAILED, FixedSizeReader, LEFT_OUT, SEVERAL, TORN, about};
 
 /// Writes an archive that has each source under its last name; for `folder/.`, what is in the folder. A source that is a link is
 /// followed, links beneath it are not. What cannot be read is named in the answer, and the rest is still sent.
 ///
 /// # Errors
 /// When `to` takes no more.
-pub fn pack(sources: &[PathBuf], to: impl Write) -> io::Result<Copied> {
+pub fn pack(sources: &[PathBuf], to: impl Write) -> io::Result<CopySummary> {
     let mut packer = Packer {
         archive: Builder::new(BufWriter::with_capacity(256 << 10, to)),
-        copied: Copied::default(),
+        copied: CopySummary::default(),
         linked: BTreeMap::new(),
     };
     if sources.len() > 1 {
@@ -44,7 +44,7 @@ pub fn pack(sources: &[PathBuf], to: impl Write) -> io::Result<Copied> {
 
 struct Packer<W: Write> {
     archive: Builder<W>,
-    copied: Copied,
+    copied: CopySummary,
     /// The first name of each file that has several.
     linked: BTreeMap<(u64, u64), PathBuf>,
 }
@@ -103,7 +103,7 @@ impl<W: Write> Packer<W> {
     }
 
     fn file(&mut self, path: &Path, name: &Path) -> io::Result<()> {
-        let mut file = match Steady::open(path, 0) {
+        let mut file = match FixedSizeReader::open(path, 0) {
             Ok(file) => file,
             Err(e) => return self.unreadable(path, e),
         };

@@ -15,7 +15,7 @@ const FOLDER: OFlags = OFlags::DIRECTORY
     .union(OFlags::CLOEXEC);
 
 /// A name, and what is being made beside it. That is removed unless it was put in its place.
-pub(super) struct Place {
+pub(super) struct StagedPath {
     pub(super) dir: OwnedFd,
     pub(super) name: OsString,
     beside: Option<String>,
@@ -27,7 +27,7 @@ pub(super) fn descend(mut dir: OwnedFd, path: &Path, inherits_owner: bool) -> io
         let open = |dir: &OwnedFd| at::openat(dir, name, FOLDER | OFlags::PATH, Mode::empty());
         dir = match open(&dir) {
             Err(Errno::NOENT) => {
-                let new = Place {
+                let new = StagedPath {
                     dir,
                     name: name.to_owned(),
                     beside: None,
@@ -46,7 +46,7 @@ pub(super) fn descend(mut dir: OwnedFd, path: &Path, inherits_owner: bool) -> io
     Ok(dir)
 }
 
-impl Place {
+impl StagedPath {
     /// That of a path of plain names beneath `top`; folders on the way are made.
     pub(super) fn of(top: &OwnedFd, path: &Path, inherits_owner: bool) -> io::Result<Self> {
         let dir = descend(
@@ -72,7 +72,7 @@ impl Place {
         Ok(at::openat(&self.dir, &self.name, FOLDER, Mode::empty())?.into())
     }
 
-    /// Makes something under a name of its own, which [`Place::commit`] puts in place.
+    /// Makes something under a name of its own, which [`StagedPath::commit`] puts in place.
     pub(super) fn make<T>(
         &mut self,
         make: impl FnOnce(&OwnedFd, &str) -> Result<T, Errno>,
@@ -126,7 +126,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for StagedPath {
     fn drop(&mut self) {
         if let Some(name) = &self.beside {
             let _gone_if_committed = at::unlinkat(&self.dir, name, AtFlags::empty());

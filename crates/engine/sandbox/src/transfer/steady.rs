@@ -15,7 +15,7 @@ const AT_ONCE: u64 = 8 << 10;
 const WRITTEN_OUT: Duration = Duration::from_secs(120);
 
 /// Reads exactly as many bytes as the file had when it was opened, zeroes for those that it has lost since.
-pub(crate) struct Steady {
+pub(crate) struct FixedSizeReader {
     file: File,
     pub(crate) meta: Metadata,
     from: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Steady {
     shrunk: bool,
 }
 
-impl Steady {
+impl FixedSizeReader {
     pub(crate) fn open(path: &Path, from: u64) -> io::Result<Self> {
         let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
         let mut file = File::options().read(true).custom_flags(flags).open(path)?;
@@ -67,7 +67,7 @@ impl Steady {
     }
 }
 
-impl Read for Steady {
+impl Read for FixedSizeReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let most = buffer
             .len()

@@ -13,9 +13,9 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{self as at, AtFlags, FileType, Mode, OFlags, Timespec};
 use tar::{Archive, Entry, EntryType};
 
-use super::place::{Place, descend};
+use super::place::{StagedPath, descend};
 use super::times;
-use super::{Copied, FAILED, LEFT_OUT, SEVERAL, TORN, about};
+use super::{CopySummary, FAILED, LEFT_OUT, SEVERAL, TORN, about};
 
 /// Where an archive goes.
 #[derive(Debug)]
@@ -32,8 +32,8 @@ pub struct Target {
 ///
 /// # Errors
 /// When it breaks off or something cannot be written; the files before stay.
-pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
-    let mut archive = Archive::new(BufReader::with_capacity(256 << 10, Unended(from)));
+pub fn unpack(from: impl Read, target: Target) -> io::Result<CopySummary> {
+    let mut archive = Archive::new(BufReader::with_capacity(256 << 10, NoEofReader(from)));
     let into = target.path.is_dir() || target.path.as_os_str().as_bytes().ends_with(b"/");
     let mut to = Unpacker {
         target,
@@ -43,7 +43,7 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
         last: None,
         folders: Vec::new(),
         refused: BTreeSet::new(),
-        copied: Copied::default(),
+        copied: CopySummary::default(),
     };
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -78,9 +78,9 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<Copied> {
 }
 
 /// A stream whose end is an error: an archive has its own mark before that.
-struct Unended<R>(R);
+struct NoEofReader<R>(R);
 
-impl<R: Read> Read for Unended<R> {
+impl<R: Read> Read for NoEofReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.0.read(buffer)? {
             0 => Err(io::Error::new(
@@ -99,12 +99,12 @@ struct Unpacker {
     /// What the one thing is called in the archive, if it gets a new name.
     first: Option<OsString>,
     /// The file before, with its path and size: the sender may still take it back.
-    last: Option<(Place, PathBuf, u64)>,
+    last: Option<(StagedPath, PathBuf, u64)>,
     /// New and read-only ones, which get their modes and times when they are full.
     folders: Vec<(PathBuf, u32, Timespec)>,
     /// What did not arrive: a second name for it would be one of nothing, or of its old version.
     refused: BTreeSet<PathBuf>,
-    copied: Copied,
+    copied: CopySummary,
 }
 
 impl Unpacker {
@@ -137,7 +137,7 @@ impl Unpacker {
     /// Makes room for a folder, and opens one that is read-only until it is full. Answers whether it is there already.
     fn prepare_folder(
         &mut self,
-        place: &Place,
+        place: &StagedPath,
         path: &Path,
         (wanted, time): (u32, Timespec),
     ) -> io::Result<bool> {
@@ -221,7 +221,7 @@ impl Unpacker {
         Ok(names.iter().collect())
     }
 
-    fn place(&mut self, path: &Path) -> io::Result<Place> {
+    fn place(&mut self, path: &Path) -> io::Result<StagedPath> {
         let top = match self.top.take() {
             Some(top) => top,
             None => {
@@ -242,7 +242,7 @@ impl Unpacker {
                 )?
             }
         };
-        Place::of(self.top.insert(top), path, self.target.inherits_owner)
+        StagedPath::of(self.top.insert(top), path, self.target.inherits_owner)
     }
 
     /// Counts a file of this size in place of what was there.

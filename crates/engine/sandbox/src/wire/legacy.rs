@@ -10,7 +10,7 @@ use prism_runtime::{
 use prism_types::{RunId, RunReport};
 use serde::Serialize;
 
-use super::{Answer, Reply, Request, frame};
+use super::{QueryResponse, Reply, Request, frame};
 
 /// The first variant of [`Request`]. The others have the same layout in version 4.
 #[derive(Serialize)]
@@ -111,7 +111,7 @@ pub(super) fn decode_reply(body: &[u8]) -> io::Result<Reply> {
             }
         }
         Reply::Answer {
-            answer: Ok(Answer::Runs(runs)),
+            answer: Ok(QueryResponse::Runs(runs)),
             ..
         } => {
             let reports = runs.iter_mut().filter_map(|run| run.exited.as_mut());

@@ -72,7 +72,7 @@ const LEGACY_LAUNCH: &[u8] = b"\x00\x01\x01r\x00\x01\x01\x02/i\
     \x01\x02\x03\x04\x05\x01\x06\x07\
     \x01h\x02/o\x08\x01\x09";
 
-fn ask(question: Question) -> Request {
+fn ask(question: SupervisorQuery) -> Request {
     Request::Ask {
         number: 9,
         question,
@@ -80,7 +80,7 @@ fn ask(question: Question) -> Request {
 }
 
 fn input() -> Request {
-    ask(Question::Input {
+    ask(SupervisorQuery::Input {
         id: id(),
         bytes: vec![0xff, 0xfe],
         eof: true,
@@ -121,7 +121,7 @@ fn requests() -> Vec<(Request, &'static [u8])> {
             b"\x05\x01\x01r\x05",
         ),
         pair(input(), b"\x06\x09\x00\x01r\x02\xff\xfe\x01"),
-        pair(ask(Question::Capabilities), b"\x06\x09\x06"),
+        pair(ask(SupervisorQuery::Capabilities), b"\x06\x09\x06"),
     ]
 }
 
@@ -133,7 +133,7 @@ fn replies() -> Vec<(Reply, &'static [u8])> {
         exit: ExitStatus::Code(3),
         ..RunReport::not_started(TimeMs(7), "x")
     };
-    let run = Observed {
+    let run = RunObservation {
         id: id(),
         started: TimeMs(7),
         pid: 8,
@@ -141,9 +141,9 @@ fn replies() -> Vec<(Reply, &'static [u8])> {
         exited: None,
     };
     vec![
-        pair(reply(Ok(Answer::Done)), b"\x01\x09\x00\x00"),
+        pair(reply(Ok(QueryResponse::Done)), b"\x01\x09\x00\x00"),
         pair(
-            reply(Ok(Answer::Runs(vec![run]))),
+            reply(Ok(QueryResponse::Runs(vec![run]))),
             b"\x01\x09\x00\x01\x01\x01r\x07\x08\x02/o\x00",
         ),
         pair(

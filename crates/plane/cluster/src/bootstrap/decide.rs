@@ -7,7 +7,7 @@ use prism_pki::ClusterId;
 use prism_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{Belongs, Waits};
+use super::{JoinedServer, WaitingServer};
 
 /// To which set of servers one is promised, and in which epoch of its founder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ impl Promise {
 
 /// What a server keeps on disk, before it tells anybody.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct BootstrapState {
     /// Grows when a promise is given up, or made to a set that another founds.
     pub epoch: u64,
     /// What it is promised to.
@@ -40,11 +40,11 @@ pub struct Kept {
 
 /// What came of asking everybody once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Round {
+pub struct PollRound {
     /// Others that belong to no cluster.
-    pub waits: BTreeMap<NodeId, Waits>,
+    pub waits: BTreeMap<NodeId, WaitingServer>,
     /// Servers of a cluster that have the common token.
-    pub belongs: Vec<Belongs>,
+    pub belongs: Vec<JoinedServer>,
     /// Servers of a cluster that do not, and where.
     pub strangers: Vec<(String, ClusterId)>,
     /// Who did not answer, and why.
@@ -55,9 +55,9 @@ pub struct Round {
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum BootstrapStep {
     /// Ask again.
-    Wait(Wait),
+    Wait(WaitReason),
     /// Keep this promise.
     Promise(Promise),
     /// Give the promise up.
@@ -65,14 +65,14 @@ pub enum Step {
     /// Found the cluster.
     Found,
     /// Join this one.
-    Join(Belongs),
+    Join(JoinedServer),
     /// There is a cluster that this server can't join by itself.
-    Stop(Wait),
+    Stop(WaitReason),
 }
 
 /// Why it has to wait, or can't go on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub enum WaitReason {
     /// Somebody whom it was told of does not answer: there may be a cluster.
     Silent(String, String),
     /// Too few.
@@ -97,7 +97,7 @@ pub enum Wait {
     Clusters(ClusterId, ClusterId),
 }
 
-impl fmt::Display for Wait {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Silent(at, why) => write!(
@@ -146,24 +146,24 @@ impl fmt::Display for Wait {
     }
 }
 
-impl Kept {
+impl BootstrapState {
     /// What is kept after a step of this server, which followed from this round.
-    pub fn after(&self, me: NodeId, step: &Step, round: &Round) -> Self {
+    pub fn after(&self, me: NodeId, step: &BootstrapStep, round: &PollRound) -> Self {
         let mut next = self.clone();
         match step {
-            Step::Promise(promise) => {
+            BootstrapStep::Promise(promise) => {
                 if promise.founder() != Some(me) {
                     next.epoch += 1;
                 }
                 next.promise = Some(promise.clone());
                 next.peers = round.waits.values().map(|w| w.address.clone()).collect();
             }
-            Step::Release => {
+            BootstrapStep::Release => {
                 next.epoch += 1;
                 next.promise = None;
             }
-            Step::Found => next.founds = true,
-            Step::Wait(_) | Step::Join(_) | Step::Stop(_) => {}
+            BootstrapStep::Found => next.founds = true,
+            BootstrapStep::Wait(_) | BootstrapStep::Join(_) | BootstrapStep::Stop(_) => {}
         }
         next
     }
@@ -171,33 +171,38 @@ impl Kept {
 
 /// What to do next. `me` is what this server says of itself, with what it has kept; `stalled` says that its promise is old and has not
 /// come about.
-pub fn decide(me: &Waits, kept: &Kept, round: &Round, stalled: bool) -> Step {
+pub fn decide(
+    me: &WaitingServer,
+    kept: &BootstrapState,
+    round: &PollRound,
+    stalled: bool,
+) -> BootstrapStep {
     if kept.founds {
-        return Step::Found;
+        return BootstrapStep::Found;
     }
     if let Some(first) = round.belongs.first() {
         let other = round.belongs.iter().find(|b| b.cluster != first.cluster);
         return match other {
-            None => Step::Join(first.clone()),
-            Some(other) => Step::Stop(Wait::Clusters(first.cluster, other.cluster)),
+            None => BootstrapStep::Join(first.clone()),
+            Some(other) => BootstrapStep::Stop(WaitReason::Clusters(first.cluster, other.cluster)),
         };
     }
     if let Some((at, cluster)) = round.strangers.first() {
-        return Step::Stop(Wait::Stranger(at.clone(), *cluster));
+        return BootstrapStep::Stop(WaitReason::Stranger(at.clone(), *cluster));
     }
     let Some(promise) = &kept.promise else {
         return match agreed(me, round) {
             Ok(set) => promised(me, kept, round, set),
-            Err(why) => Step::Wait(why),
+            Err(why) => BootstrapStep::Wait(why),
         };
     };
     let Some(founder) = promise.founder() else {
-        return Step::Release;
+        return BootstrapStep::Release;
     };
     if founder != me.id {
         return match round.waits.get(&founder) {
-            Some(founder) if founder.epoch > promise.epoch => Step::Release,
-            heard => Step::Wait(Wait::Founder(founder, heard.is_some())),
+            Some(founder) if founder.epoch > promise.epoch => BootstrapStep::Release,
+            heard => BootstrapStep::Wait(WaitReason::Founder(founder, heard.is_some())),
         };
     }
     let lacks = |id: &NodeId| {
@@ -207,61 +212,68 @@ pub fn decide(me: &Waits, kept: &Kept, round: &Round, stalled: bool) -> Step {
     let lacking: Vec<NodeId> = promise.set.iter().copied().filter(lacks).collect();
     match agreed(me, round) {
         Ok(set) if set == promise.set && promise.epoch == kept.epoch && lacking.is_empty() => {
-            Step::Found
+            BootstrapStep::Found
         }
-        _ if stalled => Step::Release,
+        _ if stalled => BootstrapStep::Release,
         Ok(set) if set == promise.set => {
             let names = lacking.iter().filter_map(|id| round.waits.get(id));
-            Step::Wait(Wait::Promises(names.map(|w| w.name.clone()).collect()))
+            BootstrapStep::Wait(WaitReason::Promises(
+                names.map(|w| w.name.clone()).collect(),
+            ))
         }
-        Ok(_) => Step::Wait(Wait::Promises(Vec::new())),
-        Err(why) => Step::Wait(why),
+        Ok(_) => BootstrapStep::Wait(WaitReason::Promises(Vec::new())),
+        Err(why) => BootstrapStep::Wait(why),
     }
 }
 
 /// The promise to a set on which all agree, unless its founder is promised elsewhere.
-fn promised(me: &Waits, kept: &Kept, round: &Round, set: BTreeSet<NodeId>) -> Step {
+fn promised(
+    me: &WaitingServer,
+    kept: &BootstrapState,
+    round: &PollRound,
+    set: BTreeSet<NodeId>,
+) -> BootstrapStep {
     let Some(founder) = set.first().copied() else {
-        return Step::Wait(Wait::Few(0, usize::from(me.expect)));
+        return BootstrapStep::Wait(WaitReason::Few(0, usize::from(me.expect)));
     };
     let (epoch, elsewhere) = match round.waits.get(&founder) {
         _ if founder == me.id => (kept.epoch, false),
         Some(w) => (w.epoch, w.promise.as_ref().is_some_and(|p| p.set != set)),
-        None => return Step::Wait(Wait::Founder(founder, false)),
+        None => return BootstrapStep::Wait(WaitReason::Founder(founder, false)),
     };
     if elsewhere {
-        return Step::Wait(Wait::Founder(founder, true));
+        return BootstrapStep::Wait(WaitReason::Founder(founder, true));
     }
-    Step::Promise(Promise { set, epoch })
+    BootstrapStep::Promise(Promise { set, epoch })
 }
 
 /// The servers, if all that are expected see each other and nobody else, and everybody who was named answered.
-fn agreed(me: &Waits, round: &Round) -> Result<BTreeSet<NodeId>, Wait> {
+fn agreed(me: &WaitingServer, round: &PollRound) -> Result<BTreeSet<NodeId>, WaitReason> {
     if let Some(id) = round.twice {
-        return Err(Wait::Twice(id));
+        return Err(WaitReason::Twice(id));
     }
     let expected = usize::from(me.expect);
     let others = || round.waits.values();
     let mut set: BTreeSet<NodeId> = others().map(|w| w.id).collect();
     set.insert(me.id);
     if let Some(other) = others().find(|w| w.expect != me.expect) {
-        return Err(Wait::Expects(other.name.clone(), other.expect));
+        return Err(WaitReason::Expects(other.name.clone(), other.expect));
     }
     if set.len() > expected {
-        return Err(Wait::Many(set.len(), expected));
+        return Err(WaitReason::Many(set.len(), expected));
     }
     if let Some((at, why)) = round.silent.first() {
-        return Err(Wait::Silent(at.clone(), why.clone()));
+        return Err(WaitReason::Silent(at.clone(), why.clone()));
     }
     if set.len() < expected {
-        return Err(Wait::Few(set.len(), expected));
+        return Err(WaitReason::Few(set.len(), expected));
     }
     let mut names: BTreeSet<&Name> = BTreeSet::from([&me.name]);
     if let Some(same) = others().find(|w| !names.insert(&w.name)) {
-        return Err(Wait::SameName(same.name.clone()));
+        return Err(WaitReason::SameName(same.name.clone()));
     }
     match others().find(|w| !w.whole || w.view != set) {
-        Some(other) => Err(Wait::Differs(other.name.clone())),
+        Some(other) => Err(WaitReason::Differs(other.name.clone())),
         None => Ok(set),
     }
 }

@@ -14,8 +14,8 @@
 mod decide;
 mod talk;
 
-pub use decide::{Kept, Promise, Round, Step, Wait, decide};
-pub use talk::{Cohort, Heard};
+pub use decide::{BootstrapState, BootstrapStep, PollRound, Promise, WaitReason, decide};
+pub use talk::{BootstrapServer, PollReply};
 pub(crate) use talk::{answer, face};
 
 use std::collections::BTreeSet;
@@ -29,16 +29,16 @@ pub const MOST: usize = 7;
 
 /// What a server says of itself to others that have the common token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Said {
+pub enum BootstrapStatus {
     /// It belongs to no cluster.
-    Waits(Box<Waits>),
+    Waits(Box<WaitingServer>),
     /// It does.
-    Belongs(Belongs),
+    Belongs(JoinedServer),
 }
 
 /// A server that belongs to no cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Waits {
+pub struct WaitingServer {
     /// Which.
     pub id: NodeId,
     /// A number that is drawn at each start: two processes of one id show by it.
@@ -63,7 +63,7 @@ pub struct Waits {
 
 /// A server of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Belongs {
+pub struct JoinedServer {
     /// Its cluster.
     pub cluster: ClusterId,
     /// The digest of the key of the cluster's root.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_pki::{ClusterId, CommonToken, Holder, Peer, connect_unjudged};
+use prism_pki::{CertSubject, ClusterId, CommonToken, Peer, connect_unjudged};
 use prism_store::BoxFuture;
 use prism_types::NodeId;
 use rustls::{ClientConfig, ServerConfig};
@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::{Kept, Promise, Round, Said, Waits};
+use super::{BootstrapState, BootstrapStatus, PollRound, Promise, WaitingServer};
 use crate::{MemberError, alpn, dial, exchange};
 
 /// How long one connection may take.
@@ -37,20 +37,20 @@ struct Hello {
 
 /// What was heard at an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum PollReply {
     /// A server that has the common token.
-    Said(Said),
+    Said(BootstrapStatus),
     /// A server of a cluster that does not, as it seems.
     Stranger(ClusterId),
 }
 
 /// Who has called, and when last.
-type Callers = BTreeMap<String, Instant>;
+type RecentCallers = BTreeMap<String, Instant>;
 
 /// A server that waits for others.
-pub struct Cohort {
-    me: Mutex<Waits>,
-    callers: Mutex<Callers>,
+pub struct BootstrapServer {
+    me: Mutex<WaitingServer>,
+    callers: Mutex<RecentCallers>,
     /// Where those were that it is promised with.
     peers: Mutex<Vec<String>>,
     accept: TlsAcceptor,
@@ -58,9 +58,9 @@ pub struct Cohort {
     room: Arc<Semaphore>,
 }
 
-impl std::fmt::Debug for Cohort {
+impl std::fmt::Debug for BootstrapServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cohort").finish_non_exhaustive()
+        f.debug_struct("BootstrapServer").finish_non_exhaustive()
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn face(token: &CommonToken) -> Result<Arc<ServerConfig>, MemberError
 }
 
 /// Answers one who asks.
-pub(crate) async fn answer<S>(stream: &mut S, said: &Said) -> io::Result<String>
+pub(crate) async fn answer<S>(stream: &mut S, said: &BootstrapStatus) -> io::Result<String>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
@@ -82,12 +82,12 @@ where
     Ok(hello.address)
 }
 
-impl Cohort {
+impl BootstrapServer {
     /// One that says this of itself.
     ///
     /// # Errors
     /// When the library makes no certificate of the token, which it does.
-    pub fn new(token: &CommonToken, me: Waits) -> Result<Arc<Self>, MemberError> {
+    pub fn new(token: &CommonToken, me: WaitingServer) -> Result<Arc<Self>, MemberError> {
         let (_, mut connect) = token.tls()?;
         connect.alpn_protocols = vec![alpn::COHORT.to_vec()];
         Ok(Arc::new(Self {
@@ -100,11 +100,11 @@ impl Cohort {
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waits> {
+    fn lock(&self) -> MutexGuard<'_, WaitingServer> {
         self.me.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn callers(&self) -> MutexGuard<'_, Callers> {
+    fn callers(&self) -> MutexGuard<'_, RecentCallers> {
         self.callers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -116,12 +116,12 @@ impl Cohort {
     }
 
     /// What it says of itself now.
-    pub fn me(&self) -> Waits {
+    pub fn me(&self) -> WaitingServer {
         self.lock().clone()
     }
 
     /// Says from now on what was kept.
-    pub fn tell(&self, kept: &Kept) {
+    pub fn tell(&self, kept: &BootstrapState) {
         let mut me = self.lock();
         me.epoch = kept.epoch;
         me.promise.clone_from(&kept.promise);
@@ -161,7 +161,7 @@ impl Cohort {
         let mut me = self.me();
         // Those who were told of this server only find each other by it.
         me.told.extend(self.called());
-        let said = Said::Waits(Box::new(me));
+        let said = BootstrapStatus::Waits(Box::new(me));
         let address = answer(&mut stream, &said).await?;
         if address.len() <= ADDRESS_MAX {
             let mut callers = self.callers();
@@ -173,9 +173,9 @@ impl Cohort {
     }
 
     /// Asks everybody: whom it was told of, whom those were told of, and who has asked.
-    pub fn ask_all(&self) -> BoxFuture<'_, Round> {
+    pub fn ask_all(&self) -> BoxFuture<'_, PollRound> {
         Box::pin(async move {
-            let mut round = Round::default();
+            let mut round = PollRound::default();
             let me = self.me();
             let mut boots: BTreeMap<NodeId, u64> = BTreeMap::from([(me.id, me.boot)]);
             let mut asked: BTreeSet<String> = BTreeSet::from([me.address.clone()]);
@@ -229,11 +229,11 @@ impl Cohort {
 
 /// Takes what was heard under a name into the round.
 fn take(
-    round: &mut Round,
+    round: &mut PollRound,
     boots: &mut BTreeMap<NodeId, u64>,
     next: &mut BTreeSet<String>,
     name: String,
-    heard: Result<Vec<Heard>, String>,
+    heard: Result<Vec<PollReply>, String>,
 ) {
     let all = match heard {
         Ok(all) => all,
@@ -241,9 +241,9 @@ fn take(
     };
     for heard in all {
         match heard {
-            Heard::Stranger(cluster) => round.strangers.push((name.clone(), cluster)),
-            Heard::Said(Said::Belongs(belongs)) => round.belongs.push(belongs),
-            Heard::Said(Said::Waits(waits)) => {
+            PollReply::Stranger(cluster) => round.strangers.push((name.clone(), cluster)),
+            PollReply::Said(BootstrapStatus::Belongs(belongs)) => round.belongs.push(belongs),
+            PollReply::Said(BootstrapStatus::Waits(waits)) => {
                 if *boots.entry(waits.id).or_insert(waits.boot) != waits.boot {
                     round.twice = Some(waits.id);
                 }
@@ -256,7 +256,11 @@ fn take(
 }
 
 /// Asks at every address of a name: one has to answer.
-async fn ask_name(name: &str, connect: &ClientConfig, from: &str) -> Result<Vec<Heard>, String> {
+async fn ask_name(
+    name: &str,
+    connect: &ClientConfig,
+    from: &str,
+) -> Result<Vec<PollReply>, String> {
     let found = tokio::time::timeout(PATIENCE, tokio::net::lookup_host(name)).await;
     let found = found.map_err(|_| "the DNS lookup timed out".to_owned())?;
     let found: Vec<SocketAddr> = found.map_err(|e| e.to_string())?.take(8).collect();
@@ -273,9 +277,9 @@ async fn ask_name(name: &str, connect: &ClientConfig, from: &str) -> Result<Vec<
     if all.is_empty() { Err(last) } else { Ok(all) }
 }
 
-async fn ask(address: SocketAddr, connect: &ClientConfig, from: &str) -> Result<Heard, String> {
+async fn ask(address: SocketAddr, connect: &ClientConfig, from: &str) -> Result<PollReply, String> {
     let why = match said(address, connect, from).await {
-        Ok(said) => return Ok(Heard::Said(said)),
+        Ok(said) => return Ok(PollReply::Said(said)),
         Err(why) => why,
     };
     // A server of a cluster that has no common token says nothing; its certificate tells whose it is.
@@ -284,18 +288,22 @@ async fn ask(address: SocketAddr, connect: &ClientConfig, from: &str) -> Result<
     };
     // It may have founded in between, and then it answers now.
     Ok(match said(address, connect, from).await {
-        Ok(said) => Heard::Said(said),
-        Err(_) => Heard::Stranger(cluster),
+        Ok(said) => PollReply::Said(said),
+        Err(_) => PollReply::Stranger(cluster),
     })
 }
 
-async fn said(address: SocketAddr, connect: &ClientConfig, from: &str) -> Result<Said, String> {
+async fn said(
+    address: SocketAddr,
+    connect: &ClientConfig,
+    from: &str,
+) -> Result<BootstrapStatus, String> {
     let asked = tokio::time::timeout(PATIENCE, async {
         let mut stream = dial::reach(address, connect.clone(), alpn::COHORT).await?;
         let hello = Hello {
             address: from.to_owned(),
         };
-        dial::ask::<_, Said>(address, &mut stream, &hello).await
+        dial::ask::<_, BootstrapStatus>(address, &mut stream, &hello).await
     });
     match asked.await {
         Ok(Ok(said)) => Ok(said),
@@ -315,13 +323,13 @@ async fn whose(address: SocketAddr) -> Option<ClusterId> {
     let (_, session) = stream.get_ref();
     let (leaf, rest) = session.peer_certificates()?.split_first()?;
     let Peer {
-        holder: Holder { cluster, .. },
+        holder: CertSubject { cluster, .. },
         ..
     } = Peer::of(leaf, rest).ok()?;
     Some(cluster)
 }
 
-impl Waits {
+impl WaitingServer {
     /// What a server says of itself at its start.
     pub fn new(id: NodeId, name: prism_types::Name, address: String) -> Self {
         let mut boot = [0; 8];

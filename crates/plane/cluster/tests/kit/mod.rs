@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_cluster::{
-    ClusterListener, Dialled, Joining, Links, MemberError, Membership, dial_session, join, serve,
+    ClusterListener, DialedSession, JoiningNode, ListenerDeps, MemberError, Membership,
+    dial_session, join, serve,
 };
-use prism_control::{Control, Seats};
+use prism_control::{Control, LeaderWatch};
 use prism_pki::{ClusterId, JoinSecret, JoinToken, Key, Role};
 use prism_protocol::{Hello, NodeRpc, Readings, ToControl, WorkerEnd, pair};
 use prism_state::{Command, JoinTokenRecord, MemberRecord, MemberRole};
@@ -92,8 +93,8 @@ pub async fn cluster_of(
     let pin = me.root_pin().unwrap();
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
-    let links = Links {
-        seats: Seats::fixed(control.clone()),
+    let links = ListenerDeps {
+        seats: LeaderWatch::fixed(control.clone()),
         store,
         address: "127.0.0.1:1".to_owned(),
         raft: None,
@@ -175,7 +176,7 @@ impl Cluster {
         self.join(&token, n).await.unwrap()
     }
 
-    pub async fn dial(&self, me: &Membership) -> Result<Dialled, MemberError> {
+    pub async fn dial(&self, me: &Membership) -> Result<DialedSession, MemberError> {
         dial_session(self.address, me, me.trust().unwrap()).await
     }
 
@@ -228,8 +229,8 @@ impl Session {
     }
 }
 
-pub fn joining(n: u128) -> Joining {
-    Joining {
+pub fn joining(n: u128) -> JoiningNode {
+    JoiningNode {
         node: node(n),
         name: format!("w{n}").parse().unwrap(),
         server: None,

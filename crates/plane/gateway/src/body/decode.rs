@@ -10,20 +10,20 @@ use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use mime::Mime;
 use prism_api::{Payload, Route};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
-use crate::memory_budget::Taken;
+use crate::memory_budget::MemoryPermit;
 
 #[derive(Clone, Copy)]
-enum Coding {
+enum ContentCoding {
     Gzip,
     Deflate,
 }
 
 /// How a body is sent.
-pub(super) struct Wrapping {
+pub(super) struct BodyEncoding {
     route: &'static Route,
-    coding: Option<Coding>,
+    coding: Option<ContentCoding>,
     media: Option<Mime>,
 }
 
@@ -31,7 +31,7 @@ fn unsupported(why: String) -> ApiError {
     ApiError::invalid(format!("{why}; nothing was changed")).with_status(415)
 }
 
-pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> Answered<()> {
+pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> ApiResult<()> {
     match route.changes() && headers.contains_key(CONTENT_RANGE) {
         true => Err(ApiError::invalid(
             "partial uploads with Content-Range are not supported; nothing was changed: send the whole body, or stream a large file through a channel, as prismctl sandbox cp does",
@@ -40,8 +40,8 @@ pub(super) fn refuse_pieces(route: &Route, headers: &HeaderMap) -> Answered<()> 
     }
 }
 
-impl Wrapping {
-    pub(super) fn of(route: &'static Route, headers: &HeaderMap) -> Answered<Self> {
+impl BodyEncoding {
+    pub(super) fn of(route: &'static Route, headers: &HeaderMap) -> ApiResult<Self> {
         let lower = |value: &axum::http::HeaderValue| {
             String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase()
         };
@@ -62,8 +62,8 @@ impl Wrapping {
             .collect();
         let coding = match codings[..] {
             [] => None,
-            ["gzip" | "x-gzip"] => Some(Coding::Gzip),
-            ["deflate"] => Some(Coding::Deflate),
+            ["gzip" | "x-gzip"] => Some(ContentCoding::Gzip),
+            ["deflate"] => Some(ContentCoding::Deflate),
             _ => {
                 return Err(unsupported(format!(
                     "Content-Encoding {:.40} is not supported: use gzip, deflate or no compression",
@@ -81,8 +81,8 @@ impl Wrapping {
     pub(super) async fn undo(
         self,
         app: &App,
-        (mut body, mut room): (Bytes, Taken),
-    ) -> Answered<(Bytes, Taken)> {
+        (mut body, mut room): (Bytes, MemoryPermit),
+    ) -> ApiResult<(Bytes, MemoryPermit)> {
         if let Some(coding) = self.coding {
             // One at a time is in memory without room.
             let _turn = app.locks.turn("inflating".to_owned()).await;
@@ -107,7 +107,7 @@ impl Wrapping {
     }
 
     /// The type alone says little: curl calls everything a form, and Java's clients call UTF-8 Latin-1.
-    fn json_in_utf8(&self, body: Bytes) -> Answered<Bytes> {
+    fn json_in_utf8(&self, body: Bytes) -> ApiResult<Bytes> {
         let charset = self
             .media
             .as_ref()
@@ -159,10 +159,10 @@ impl Wrapping {
 }
 
 /// At most one byte more than `most`.
-fn inflate(coding: Coding, body: &[u8], most: usize) -> io::Result<Bytes> {
+fn inflate(coding: ContentCoding, body: &[u8], most: usize) -> io::Result<Bytes> {
     let decoder: Box<dyn Read> = match coding {
-        Coding::Gzip => Box::new(MultiGzDecoder::new(body)),
-        Coding::Deflate => Box::new(ZlibDecoder::new(body)),
+        ContentCoding::Gzip => Box::new(MultiGzDecoder::new(body)),
+        ContentCoding::Deflate => Box::new(ZlibDecoder::new(body)),
     };
     let mut all = Vec::new();
     decoder.take(most as u64 + 1).read_to_end(&mut all)?;

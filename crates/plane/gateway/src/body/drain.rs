@@ -17,7 +17,7 @@ use tokio::time::timeout;
 const SILENCE: Duration = Duration::from_secs(2);
 const LONGEST: Duration = Duration::from_secs(300);
 
-struct Drained {
+struct DrainingBody {
     body: Body,
     /// Who has said `Expect: 100-continue` sends nothing until the body is asked for.
     is_coming: bool,
@@ -42,10 +42,10 @@ pub(crate) async fn drained(mut request: Request<Body>) -> Request<Body> {
         is_coming = futures::poll!(request.body_mut().frame()).is_pending();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    request.map(|body| Body::new(Drained { body, is_coming }))
+    request.map(|body| Body::new(DrainingBody { body, is_coming }))
 }
 
-impl Drop for Drained {
+impl Drop for DrainingBody {
     fn drop(&mut self) {
         if self.is_coming
             && !self.body.is_end_stream()
@@ -61,7 +61,7 @@ impl Drop for Drained {
     }
 }
 
-impl HttpBody for Drained {
+impl HttpBody for DrainingBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -17,9 +17,9 @@ use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
-use crate::memory_budget::{MemoryBudget, Taken};
+use crate::memory_budget::{MemoryBudget, MemoryPermit};
 
 /// A body up to this many bytes is a small one.
 const SMALL: usize = 64 << 10;
@@ -42,12 +42,12 @@ pub(crate) async fn read(
     route: &'static Route,
     headers: &HeaderMap,
     body: Body,
-) -> Answered<(Bytes, Taken)> {
+) -> ApiResult<(Bytes, MemoryPermit)> {
     decode::refuse_pieces(route, headers)?;
     if body.is_end_stream() {
         return Ok(Default::default());
     }
-    let wrapping = decode::Wrapping::of(route, headers)?;
+    let wrapping = decode::BodyEncoding::of(route, headers)?;
     let upload = Upload {
         app,
         route,
@@ -65,7 +65,7 @@ struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    async fn whole(mut self) -> Answered<(Bytes, Taken)> {
+    async fn whole(mut self) -> ApiResult<(Bytes, MemoryPermit)> {
         let announced = self
             .body
             .size_hint()
@@ -93,7 +93,7 @@ impl Upload<'_> {
         self.by_disk(all.into()).await
     }
 
-    async fn by_disk(mut self, first: Bytes) -> Answered<(Bytes, Taken)> {
+    async fn by_disk(mut self, first: Bytes) -> ApiResult<(Bytes, MemoryPermit)> {
         let failed = |why| {
             ApiError::new(
                 Reason::Pressure,
@@ -106,7 +106,7 @@ impl Upload<'_> {
         let mut file =
             File::from_std(tempfile::tempfile_in(&self.app.config.spool).map_err(failed)?);
         file.set_max_buf_size(SMALL);
-        let (mut next, mut disk) = (Some(first), Taken::default());
+        let (mut next, mut disk) = (Some(first), MemoryPermit::default());
         while let Some(piece) = next {
             disk.add(self.app.spooled.take(piece.len()).await?);
             disk.shrink(self.size);
@@ -122,7 +122,7 @@ impl Upload<'_> {
         Ok((all.into(), room))
     }
 
-    async fn next(&mut self) -> Answered<Option<Bytes>> {
+    async fn next(&mut self) -> ApiResult<Option<Bytes>> {
         let limit = self.app.config.body_timeout;
         let frame = timeout(limit, self.body.frame()).await.map_err(|_| {
             let why = format!(

@@ -8,7 +8,7 @@ use prism_api::EventView;
 use prism_state::RemovedEvents;
 use prism_types::{Reason, TimeMs};
 
-use super::{RANGE_ITEMS, Wanted, named, read};
+use super::{EventSelector, RANGE_ITEMS, named, read};
 use crate::accept::{EVENTS, JSON};
 use crate::api_request::ApiRequest;
 use crate::app::App;
@@ -28,7 +28,7 @@ pub(crate) fn follows(request: &ApiRequest) -> bool {
 }
 
 /// What was removed, if any of it is from this number on.
-pub(crate) async fn gap(app: &App, wanted: &Wanted, from: u64) -> Option<RemovedEvents> {
+pub(crate) async fn gap(app: &App, wanted: &EventSelector, from: u64) -> Option<RemovedEvents> {
     let removed = app
         .control
         .read(|s| s.removed_events(&wanted.visibility))
@@ -55,7 +55,7 @@ pub(crate) fn removed_event(seq: u64, last: u64, at: TimeMs) -> EventView {
 pub(super) async fn answer(
     app: &Arc<App>,
     request: &ApiRequest,
-    wanted: Wanted,
+    wanted: EventSelector,
     from: u64,
 ) -> Response<Body> {
     let client = sse::Client::of(&request.headers);
@@ -67,7 +67,7 @@ pub(super) async fn answer(
         } else {
             "kind"
         });
-    let follower = Follower {
+    let follower = EventFollower {
         app: app.clone(),
         owes_position: wanted.name.is_some()
             && request.last_event_id().is_none()
@@ -89,9 +89,9 @@ pub(super) async fn answer(
     stream::answer(app, EVENTS, move |sink| follower.send(hello, from, sink))
 }
 
-struct Follower {
+struct EventFollower {
     app: Arc<App>,
-    wanted: Wanted,
+    wanted: EventSelector,
     client: sse::Client,
     has_positions: bool,
     /// `since` does not say what a name has meant; an id does.
@@ -100,7 +100,7 @@ struct Follower {
     unnamed: bool,
 }
 
-impl Follower {
+impl EventFollower {
     /// Released programs take all data for an event of the log.
     fn position(&self, seq: u64) -> bytes::Bytes {
         match self.client {

@@ -3,10 +3,10 @@
 use prism_api::ROUTES;
 use prism_types::{EVENT_KINDS, nearest};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 
 /// A kind or family as events have it; `job.*` is `job`.
-pub(crate) fn check_kind(said: &str) -> Answered<String> {
+pub(crate) fn check_kind(said: &str) -> ApiResult<String> {
     let kind = said.trim_end_matches(".*").to_ascii_lowercase();
     let audits = ROUTES
         .iter()

@@ -20,7 +20,7 @@ use prism_store::{Key, KeyRange};
 use prism_types::{Reason, TokenId};
 
 use crate::answer;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list;
@@ -76,7 +76,7 @@ fn view(record: EventRecord) -> EventView {
 }
 
 /// Which events are wanted, and there for whoever asks.
-pub(crate) struct Wanted {
+pub(crate) struct EventSelector {
     subject: Option<String>,
     /// What the subject was asked for by, unless by its id.
     name: Option<String>,
@@ -87,7 +87,7 @@ pub(crate) struct Wanted {
     token: Option<TokenId>,
 }
 
-impl Wanted {
+impl EventSelector {
     /// What a viewer of one namespace gets of these kinds.
     pub(crate) fn in_namespace(namespace: &prism_types::Name, kinds: Vec<String>) -> Self {
         let visibility = Visibility {
@@ -109,7 +109,7 @@ impl Wanted {
         }
     }
 
-    fn of(request: &ApiRequest) -> Answered<Self> {
+    fn of(request: &ApiRequest) -> ApiResult<Self> {
         let text = |name| request.query.text(name).map(str::to_owned);
         let caller = request.caller.as_ref();
         let wanted = Self {
@@ -119,7 +119,7 @@ impl Wanted {
                 .query
                 .words("kind")
                 .map(check_kind)
-                .collect::<Answered<_>>()?,
+                .collect::<ApiResult<_>>()?,
             period: list::Period::of(request, "created")?,
             visibility: request.visibility(),
             token: caller.map(|caller| caller.token),
@@ -160,7 +160,7 @@ fn within(text: &str, wanted: &str) -> bool {
 }
 
 /// What a read of stored events has found.
-pub(crate) struct Read {
+pub(crate) struct EventBatch {
     pub(crate) wanted: Vec<EventView>,
     /// Where the next one begins.
     pub(crate) next: u64,
@@ -168,7 +168,12 @@ pub(crate) struct Read {
 }
 
 /// Looks at `max` events from a number on, in order.
-pub(crate) async fn read(app: &App, wanted: &Wanted, from: u64, max: usize) -> Answered<Read> {
+pub(crate) async fn read(
+    app: &App,
+    wanted: &EventSelector,
+    from: u64,
+    max: usize,
+) -> ApiResult<EventBatch> {
     let mut range = KeyRange::prefix(Key::from(events_prefix().to_owned()));
     range.start = Key::from(event_key(from));
     let page = app.control.store().range(range, None, max).await?;
@@ -183,7 +188,7 @@ pub(crate) async fn read(app: &App, wanted: &Wanted, from: u64, max: usize) -> A
     app.control
         .read(|s| events.retain(|event| wanted.sees(s, event)))
         .await;
-    Ok(Read {
+    Ok(EventBatch {
         wanted: events
             .into_iter()
             .map(view)
@@ -195,7 +200,7 @@ pub(crate) async fn read(app: &App, wanted: &Wanted, from: u64, max: usize) -> A
 }
 
 /// Whoever goes on from a number that this log has not given out would miss events in silence.
-async fn has_happened(app: &App, number: u64) -> Answered<()> {
+async fn has_happened(app: &App, number: u64) -> ApiResult<()> {
     let next = app.control.read(|s| s.meta().events_next).await;
     let restored = next - next % State::RESTORE_STEP;
     let refusal = if number >= next.max(1) {
@@ -225,10 +230,10 @@ async fn has_happened(app: &App, number: u64) -> Answered<()> {
 /// More than `limit` of the events in a range if there are so many, oldest first.
 async fn forwards(
     app: &App,
-    wanted: &Wanted,
+    wanted: &EventSelector,
     mut range: Range<u64>,
     limit: usize,
-) -> Answered<Vec<EventView>> {
+) -> ApiResult<Vec<EventView>> {
     let mut items = Vec::new();
     while items.len() <= limit && !range.is_empty() {
         let some = read(app, wanted, range.start, RANGE_ITEMS).await?;
@@ -245,10 +250,10 @@ async fn forwards(
 /// The same newest first. The store reads forwards only, so this steps back, further each time that nothing is found.
 async fn backwards(
     app: &App,
-    wanted: &Wanted,
+    wanted: &EventSelector,
     mut range: Range<u64>,
     limit: usize,
-) -> Answered<Vec<EventView>> {
+) -> ApiResult<Vec<EventView>> {
     let (mut items, mut step) = (Vec::new(), RANGE_ITEMS as u64);
     while items.len() <= limit && !range.is_empty() {
         let start = range.end.saturating_sub(step).max(range.start);
@@ -265,13 +270,13 @@ async fn backwards(
 }
 
 /// The newest event of a kind, whoever asks.
-pub(crate) async fn last_of_kind(app: &App, kind: &str) -> Answered<Option<EventView>> {
-    let wanted = Wanted::of_kinds(Visibility::everything(), vec![kind.to_owned()]);
+pub(crate) async fn last_of_kind(app: &App, kind: &str) -> ApiResult<Option<EventView>> {
+    let wanted = EventSelector::of_kinds(Visibility::everything(), vec![kind.to_owned()]);
     let end = app.control.read(|s| s.meta().events_next).await;
     Ok(backwards(app, &wanted, 0..end, 0).await?.into_iter().next())
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let last = request
         .last_event_id()
         .map(|id| id.parse().map_err(|_| crate::sse::foreign_id()));
@@ -279,7 +284,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     let since = last.or(request.query.number("since"));
     let tag = list::tag(request, "v", "desc");
     let cursor: Option<u64> = list::cursor(request, &tag)?;
-    let mut wanted = Wanted::of(request)?;
+    let mut wanted = EventSelector::of(request)?;
     if let Some(name) = &wanted.name {
         // Not `since`: programs note a number, submit, and then ask by the name.
         wanted.subject = Some(named::resolve(app, &wanted, name, cursor.or(last)).await?);
@@ -324,7 +329,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
 }
 
 /// `GET /events/verify`: reads every stored event as of one moment, and follows the chain of the audit events.
-pub(crate) async fn verify(app: &Arc<App>) -> Answered<Response<Body>> {
+pub(crate) async fn verify(app: &Arc<App>) -> ApiResult<Response<Body>> {
     let store = app.control.store();
     let at = Some(store.status().revision);
     let meta = store.range(KeyRange::prefix(meta_key()), at, 1).await?;

@@ -4,13 +4,13 @@
 use prism_state::{EventRecord, State, Subject, Visibility, decode_event, event_key};
 use prism_types::{Id, Reason, Rejection, nearest};
 
-use super::{RANGE_ITEMS, Wanted, within};
-use crate::api_error::{Answered, ApiError};
+use super::{EventSelector, RANGE_ITEMS, within};
+use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 
 /// Why a thing may be meant, the best reason first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum MatchRank {
     /// The event that a client goes on from is about it.
     Last,
     /// It had the name at that event.
@@ -20,7 +20,7 @@ enum Rank {
 }
 
 /// The id is an error where several namespaces have the name.
-type Found = Option<(Rank, Result<String, Rejection>)>;
+type NameMatch = Option<(MatchRank, Result<String, Rejection>)>;
 
 struct Lookup<'a> {
     state: &'a State,
@@ -58,7 +58,7 @@ impl Lookup<'_> {
         (own?.as_str() == name && self.visibility.looks_in(namespace)).then_some(id)
     }
 
-    fn job(&self, text: &str) -> Found {
+    fn job(&self, text: &str) -> NameMatch {
         let (state, visibility) = (self.state, self.visibility);
         let (name, task) = match text.rsplit_once('.') {
             Some((name, index)) => (name, format!(".{}", index.parse::<u32>().ok()?)),
@@ -66,16 +66,16 @@ impl Lookup<'_> {
         };
         let (rank, id) = self
             .of_last("job", name)
-            .map(|id| (Rank::Last, Ok(id)))
+            .map(|id| (MatchRank::Last, Ok(id)))
             .or_else(|| {
                 Some((
-                    Rank::Then,
+                    MatchRank::Then,
                     Ok(state.job_as_of(name, visibility, self.last?.at)?),
                 ))
             })
             .or_else(|| {
                 Some((
-                    Rank::Now,
+                    MatchRank::Now,
                     state
                         .job_called(name, visibility)
                         .transpose()?
@@ -84,53 +84,58 @@ impl Lookup<'_> {
             })
             .or_else(|| {
                 Some((
-                    Rank::Gone,
+                    MatchRank::Gone,
                     Ok(state.find_removed("job", name, visibility)?.id),
                 ))
             })?;
         Some((rank, id.map(|id| format!("{id}{task}"))))
     }
 
-    fn sandbox(&self, name: &str) -> Found {
+    fn sandbox(&self, name: &str) -> NameMatch {
         let (state, visibility) = (self.state, self.visibility);
         let (rank, id) = self
             .of_last("sandbox", name)
-            .map(|id| (Rank::Last, Ok(id)))
+            .map(|id| (MatchRank::Last, Ok(id)))
             .or_else(|| {
                 Some((
-                    Rank::Then,
+                    MatchRank::Then,
                     Ok(state.sandbox_as_of(name, visibility, self.last?.at)?),
                 ))
             })
             .or_else(|| match state.find_kept_sandbox(name, visibility) {
-                Ok(it) => Some((Rank::Now, Ok(it.id.0))),
-                Err(why) => (why.reason == Reason::Conflict).then_some((Rank::Now, Err(why))),
+                Ok(it) => Some((MatchRank::Now, Ok(it.id.0))),
+                Err(why) => (why.reason == Reason::Conflict).then_some((MatchRank::Now, Err(why))),
             })
-            .or_else(|| Some((Rank::Gone, Ok(state.last_sandbox(name, visibility)?.id.0))))
             .or_else(|| {
                 Some((
-                    Rank::Gone,
+                    MatchRank::Gone,
+                    Ok(state.last_sandbox(name, visibility)?.id.0),
+                ))
+            })
+            .or_else(|| {
+                Some((
+                    MatchRank::Gone,
                     Ok(state.find_removed("sandbox", name, visibility)?.id),
                 ))
             })?;
         Some((rank, id.map(|id| id.to_string())))
     }
 
-    fn workload(&self, name: &str) -> Found {
+    fn workload(&self, name: &str) -> NameMatch {
         if let Some(id) = self.of_last("workload", name) {
-            return Some((Rank::Last, Ok(id.to_string())));
+            return Some((MatchRank::Last, Ok(id.to_string())));
         }
         let found = crate::workloads::search(self.state, name, self.visibility).transpose()?;
-        Some((Rank::Now, found.map(|id| id.to_string())))
+        Some((MatchRank::Now, found.map(|id| id.to_string())))
     }
 
     /// Each sort in the order in which it is preferred, with the families of its events.
-    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], Found); 6] {
+    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 6] {
         let lasting = |id: Option<String>| {
             let rank = match self.last {
-                Some(last) if Some(super::subject(&last.subject)) == id => Rank::Last,
-                Some(_) => Rank::Then,
-                None => Rank::Now,
+                Some(last) if Some(super::subject(&last.subject)) == id => MatchRank::Last,
+                Some(_) => MatchRank::Then,
+                None => MatchRank::Now,
             };
             Some((rank, Ok(id?)))
         };
@@ -162,7 +167,7 @@ impl Lookup<'_> {
         ]
     }
 
-    fn choose(&self, name: &str, kinds: &[String]) -> Answered<String> {
+    fn choose(&self, name: &str, kinds: &[String]) -> ApiResult<String> {
         let asks_for = |family: &&str| kinds.iter().any(|kind| within(kind, family));
         let any_fits = kinds.is_empty() || ["audit", "events"].iter().any(asks_for);
         let mut all: Vec<_> = self
@@ -181,8 +186,8 @@ impl Lookup<'_> {
                 families.join(", ")
             ),
             [
-                ((false, Rank::Now), one, ..),
-                ((false, Rank::Now), other, ..),
+                ((false, MatchRank::Now), one, ..),
+                ((false, MatchRank::Now), other, ..),
                 ..,
             ] => {
                 format!(
@@ -220,10 +225,10 @@ pub(super) fn is_id(text: &str) -> bool {
 /// The subject as events name it. Who goes on from the event `last` means what the name meant there.
 pub(super) async fn resolve(
     app: &App,
-    wanted: &Wanted,
+    wanted: &EventSelector,
     name: &str,
     last: Option<u64>,
-) -> Answered<String> {
+) -> ApiResult<String> {
     let item = match last {
         Some(seq) => {
             app.control
@@ -249,7 +254,7 @@ pub(super) async fn resolve(
 }
 
 /// Whether who goes on from this event stays with the same subject.
-pub(super) async fn holds_at(app: &App, wanted: &Wanted, seq: u64) -> bool {
+pub(super) async fn holds_at(app: &App, wanted: &EventSelector, seq: u64) -> bool {
     match &wanted.name {
         Some(name) => resolve(app, wanted, name, Some(seq)).await.ok() == wanted.subject,
         None => true,
@@ -257,7 +262,7 @@ pub(super) async fn holds_at(app: &App, wanted: &Wanted, seq: u64) -> bool {
 }
 
 /// The last such event up to `seq`. Each of the subject's own is one, so none of those comes twice.
-pub(super) async fn position(app: &App, wanted: &Wanted, seq: u64) -> u64 {
+pub(super) async fn position(app: &App, wanted: &EventSelector, seq: u64) -> u64 {
     for earlier in (0..=seq).rev().take(RANGE_ITEMS) {
         if holds_at(app, wanted, earlier).await {
             return earlier;

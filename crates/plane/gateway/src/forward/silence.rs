@@ -9,20 +9,20 @@ use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures::StreamExt;
 use hyper::body::{Frame, SizeHint};
-use prism_control::Seats;
+use prism_control::LeaderWatch;
 
 /// How long a leader that was replaced may be silent.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 pub(super) const REPLACED: &str = "the leader has changed";
 
 /// Comes back when the leader has been replaced, and had time to say its last: one that hangs closes no connection.
-pub(super) async fn given_up(seats: &Seats, leader: &str) {
+pub(super) async fn given_up(seats: &LeaderWatch, leader: &str) {
     seats.moved_from(leader).await;
     tokio::time::sleep(LAST_WORDS).await;
 }
 
 /// A body that breaks off when it is silent and its leader is replaced, so that its reader goes on with the next.
-pub(super) fn watched(body: Body, seats: Seats, leader: Arc<str>) -> Body {
+pub(super) fn watched(body: Body, seats: LeaderWatch, leader: Arc<str>) -> Body {
     let size = body.size_hint();
     if size.exact() == Some(0) {
         return body;
@@ -37,19 +37,19 @@ pub(super) fn watched(body: Body, seats: Seats, leader: Arc<str>) -> Body {
             }
         }
     });
-    Body::new(Measured {
+    Body::new(SizedBody {
         body: Body::from_stream(pieces),
         left: size.exact(),
     })
 }
 
 /// Keeps the length known that a stream forgets: a body without one gets signs of life.
-struct Measured {
+struct SizedBody {
     body: Body,
     left: Option<u64>,
 }
 
-impl HttpBody for Measured {
+impl HttpBody for SizedBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -6,11 +6,11 @@ use prism_protocol::{LogOf, Stream};
 use prism_state::State;
 use prism_types::{NodeId, NodeState, Reason, TaskRef};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 
 /// Who has output of an earlier attempt.
-pub(super) enum Holder {
+pub(super) enum LogHolder {
     First,
     MaybeOffline,
     NoMember,
@@ -22,10 +22,10 @@ pub(super) async fn earlier(
     app: &App,
     nodes: Vec<NodeId>,
     task: TaskRef,
-) -> Answered<(Vec<NodeId>, Holder)> {
+) -> ApiResult<(Vec<NodeId>, LogHolder)> {
     let (nodes, silent) = with_output_first(app, nodes, task).await;
     let Some(silent) = silent else {
-        return Ok((nodes, Holder::First));
+        return Ok((nodes, LogHolder::First));
     };
     let expected = |s: &State| {
         let mut silent = silent.iter().filter_map(|id| Some(s.node(*id)?.record()));
@@ -38,13 +38,13 @@ pub(super) async fn earlier(
     };
     match app.control.read(expected).await {
         Some(name) => Err(not_connected(task, "may be", &name)),
-        None if silent.is_empty() => Ok((nodes, Holder::NoMember)),
-        None => Ok((nodes, Holder::MaybeOffline)),
+        None if silent.is_empty() => Ok((nodes, LogHolder::NoMember)),
+        None => Ok((nodes, LogHolder::MaybeOffline)),
     }
 }
 
 /// Whether a node was removed since a job was made, as far as events are kept.
-pub(super) async fn was_node_removed(app: &App, task: TaskRef) -> Answered<bool> {
+pub(super) async fn was_node_removed(app: &App, task: TaskRef) -> ApiResult<bool> {
     // Numbers of nodes are not used again, which spares most clusters the search.
     let ever = app
         .control

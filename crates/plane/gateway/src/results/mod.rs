@@ -14,13 +14,13 @@ use prism_api::JobView;
 use prism_spec::JobSpec;
 use prism_state::{BLOCK, ResultRecord, State};
 use prism_types::TaskState;
-use told::Told;
+use told::ReportedTasks;
 
 use crate::accept::{EVENTS, JSON, LINES};
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::stream::{self, Cut, Sink};
+use crate::stream::{self, Sink, StreamAbort};
 use crate::{answer, jobs, sse, tasks};
 
 /// Shortest time between two looks at a job that is followed.
@@ -30,7 +30,7 @@ const LOOK_UP_MAX: Duration = Duration::from_secs(3);
 /// Bytes of lines that are sent in one piece.
 const PIECE: usize = 64 << 10;
 
-pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let follow = request.query.flag("follow");
     // Released programs read lines, whatever their session accepts. A generated client cannot, and who names both types has chosen.
     let says = |header, word| {
@@ -83,7 +83,7 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> Answered<Res
         spec,
         from: request.query.number("from").unwrap_or(0) as u32,
         wanted: TaskState::ALL.iter().copied().filter(is_named).collect(),
-        told: Told::default(),
+        told: ReportedTasks::default(),
         has_begun: false,
         goes_on: follow || resumed.is_some(),
         follow,
@@ -93,7 +93,7 @@ pub(crate) async fn stream(app: &Arc<App>, request: &ApiRequest) -> Answered<Res
 }
 
 /// The beginning of a pass over all that is recorded now. No commit is under way while the state is read.
-async fn look(app: &App, id: prism_types::JobId) -> Answered<(Position, Arc<JobSpec>, JobView)> {
+async fn look(app: &App, id: prism_types::JobId) -> ApiResult<(Position, Arc<JobSpec>, JobView)> {
     let look = |s: &State| {
         let job = jobs::by_id_in(s, id)?;
         let ended = job.record().finished.map_or(1, |at| at.0.max(1));
@@ -124,7 +124,7 @@ struct Reader {
     from: u32,
     /// Empty: all that are over.
     wanted: Vec<TaskState>,
-    told: Told,
+    told: ReportedTasks,
     has_begun: bool,
     follow: bool,
     /// Whether another pass may come after this one.
@@ -134,12 +134,12 @@ struct Reader {
 
 impl Reader {
     async fn run(mut self, sink: Sink) {
-        if let Err(Cut::Refused(refusal)) = self.all(&sink).await {
+        if let Err(StreamAbort::Refused(refusal)) = self.all(&sink).await {
             sink.break_off(&refusal.rejection.message).await;
         }
     }
 
-    async fn all(&mut self, sink: &Sink) -> Result<(), Cut> {
+    async fn all(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
         match self.kind {
             JSON => sink.send("[".into()).await?,
             EVENTS => sink.send(sse::position(&self.at.to_string())).await?,
@@ -182,7 +182,7 @@ impl Reader {
         }
     }
 
-    async fn end(&self, sink: &Sink) -> Result<(), Cut> {
+    async fn end(&self, sink: &Sink) -> Result<(), StreamAbort> {
         match self.kind {
             JSON => sink.send("]\n".into()).await?,
             EVENTS => {
@@ -199,7 +199,7 @@ impl Reader {
     }
 
     /// The blocks that may have something to tell: following costs what has begun, not what there is.
-    async fn blocks(&self) -> Answered<Vec<u32>> {
+    async fn blocks(&self) -> ApiResult<Vec<u32>> {
         let all = self.from.max(self.at.next) / BLOCK..self.spec.task_count().div_ceil(BLOCK);
         let blocks = |state: &State| {
             let touched = jobs::by_id_in(state, self.at.job)?.touched_blocks();
@@ -212,7 +212,7 @@ impl Reader {
     }
 
     /// Sends every task that is over and was not told yet.
-    async fn pass(&mut self, sink: &Sink) -> Result<(), Cut> {
+    async fn pass(&mut self, sink: &Sink) -> Result<(), StreamAbort> {
         for block in self.blocks().await? {
             if self.told.is_whole(block) {
                 continue;
@@ -242,7 +242,7 @@ impl Reader {
         Ok(())
     }
 
-    async fn block(&mut self, sink: &Sink, rows: &[tasks::TaskRow]) -> Result<(), Cut> {
+    async fn block(&mut self, sink: &Sink, rows: &[tasks::TaskRow]) -> Result<(), StreamAbort> {
         let (mut records, mut piece) = (tasks::Records::none(0), Vec::new());
         for row in rows {
             let (index, state) = (row.task.index, row.task.state);
@@ -292,7 +292,7 @@ impl Reader {
         &mut self,
         row: &tasks::TaskRow,
         record: Option<ResultRecord>,
-    ) -> Answered<Vec<u8>> {
+    ) -> ApiResult<Vec<u8>> {
         let result = record.as_ref().and_then(|record| record.result.clone());
         let mut view = tasks::view((self.at.job, &self.spec), row, record);
         if row.task.state == TaskState::Retrying

@@ -8,7 +8,7 @@ use prism_types::TaskState;
 
 /// Which tasks were told. One that did not complete may be retried, and is told again at its next end.
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct ReportedTasks {
     /// By block: the state and attempt that each task was told with.
     open: BTreeMap<u32, Vec<Option<(TaskState, u32)>>>,
     closed: BTreeSet<u32>,
@@ -16,7 +16,7 @@ pub(super) struct Told {
     pub(super) looked_up: Duration,
 }
 
-impl Told {
+impl ReportedTasks {
     pub(super) fn has(&self, task: &TaskView) -> bool {
         let (block, at) = (task.index / BLOCK, (task.index % BLOCK) as usize);
         let known = self.open.get(&block).and_then(|told| told[at]);

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use prism_spec::{ExtendError, JobSpec, Keep, SpecChange, WireKind};
-use prism_state::{Command, Incomplete, Submission};
+use prism_spec::{ExtendError, ExtendPolicy, JobSpec, SpecChange, WireKind};
+use prism_state::{Command, IncompleteBeams, Submission};
 use prism_types::{FailureCause, JobId, Reason};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::submit;
 
-pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> Answered<JobId> {
+pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<JobId> {
     let id = super::id_of(app, request).await?;
     let points = request
         .query
@@ -91,26 +91,26 @@ fn revised(
     file: Option<&JobSpec>,
     points: u32,
     retry: bool,
-) -> Result<(Incomplete, JobSpec), ExtendError> {
+) -> Result<(IncompleteBeams, JobSpec), ExtendError> {
     let Some(file) = file else {
         return Ok((
-            Incomplete {
+            IncompleteBeams {
                 retry,
-                ..Incomplete::default()
+                ..IncompleteBeams::default()
             },
             old.with_more(points)?,
         ));
     };
     let keep = if retry {
-        Keep::OnlyItsOwn
+        ExtendPolicy::OnlyItsOwn
     } else {
-        Keep::Others
+        ExtendPolicy::Others
     };
     let next = old.extended(file, keep)?;
     let (wanted, mut dropped) = (next.beams_of_file(), old.beams_of_file());
     dropped.retain(|beam| wanted.binary_search(beam).is_err());
     Ok((
-        Incomplete {
+        IncompleteBeams {
             retry,
             wanted,
             dropped,

@@ -14,9 +14,9 @@ use prism_state::{Job, State};
 use prism_types::{JobId, Reason, TaskState};
 use serde::Serialize;
 use serde_json::Value;
-use whole::Beams;
+use whole::BeamReader;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{limit, page};
@@ -135,7 +135,7 @@ fn status_of(row: &TaskRow) -> Option<BeamStatus> {
     }
 }
 
-async fn id_of(app: &App, request: &ApiRequest) -> Answered<JobId> {
+async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<JobId> {
     let text = request.param("id")?;
     let found = |s: &State| {
         jobs::find(s, text, &request.visibility(), true).map(|job| (job.id(), job.spec().clone()))
@@ -145,7 +145,7 @@ async fn id_of(app: &App, request: &ApiRequest) -> Answered<JobId> {
     Ok(id)
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
     let _kept_until_read = app.control.hold(id);
     if let Some(limit) = request.query.duration("wait") {
@@ -172,13 +172,13 @@ fn gone(id: JobId) -> ApiError {
 }
 
 /// A sweep with all its beams; also the answer about one that was just submitted or changed.
-pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>> {
+pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>> {
     let found = app
         .control
         .read(|s| {
             let job = jobs::by_id_in(s, id)?;
             let frame = frame(s, job).ok_or_else(|| gone(id))?;
-            Ok::<_, ApiError>((frame, Beams::of(app, job)))
+            Ok::<_, ApiError>((frame, BeamReader::of(app, job)))
         })
         .await;
     let (frame, beams) = found?;
@@ -187,7 +187,7 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> Answered<Response<Body>>
     }))
 }
 
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let is_sweep = |job: &Job| job.spec().sweep().is_some();
     let exact = |s: &State, job: &Job| {
         (
@@ -208,7 +208,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> Answered<Respo
     answer::page_of_texts(page.items.into_iter().map(|(_, json)| json), page.next)
 }
 
-pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let id = match request.route.op {
         Op::SweepExtend => extend::extend(app, &request).await?,
         _ => jobs::change(app, &request, true).await?,
@@ -217,11 +217,11 @@ pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> Answered<Respons
 }
 
 /// `GET /sweeps/{id}/results`
-pub(crate) async fn results(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn results(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
     let beams = app
         .control
-        .read(|s| s.job(id).map(|job| Beams::of(app, job)));
+        .read(|s| s.job(id).map(|job| BeamReader::of(app, job)));
     let beams = beams.await.ok_or_else(|| gone(id))?;
     if request.prefers(&["application/json", "text/csv"]) != "text/csv" {
         return Ok(stream::answer(app, "application/json", |sink| {

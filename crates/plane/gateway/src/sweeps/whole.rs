@@ -12,9 +12,9 @@ use prism_types::{JobId, Reason};
 use serde_json::{Map, Value};
 
 use super::{gone, status_of, with_texts};
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
-use crate::stream::{Cut, Gone, Sink};
+use crate::stream::{ReaderGone, Sink, StreamAbort};
 use crate::tasks::{self, TaskRow};
 
 /// Bytes that are sent in one piece.
@@ -24,7 +24,7 @@ const BATCH: usize = 1 << 20;
 
 /// Reads the tasks of a sweep from the first to the last.
 #[derive(Clone)]
-pub(super) struct Beams {
+pub(super) struct BeamReader {
     app: Arc<App>,
     id: JobId,
     _held: prism_control::JobHold,
@@ -32,19 +32,19 @@ pub(super) struct Beams {
     tasks: u32,
     withdrawn: Arc<BTreeSet<u32>>,
     next: u32,
-    read: VecDeque<Found>,
+    read: VecDeque<BeamEntry>,
 }
 
 /// One of them as it is now.
 #[derive(Clone)]
-struct Found {
+struct BeamEntry {
     row: TaskRow,
     record: Option<ResultRecord>,
     /// JSON.
     result: Option<Arc<str>>,
 }
 
-impl Beams {
+impl BeamReader {
     pub(super) fn of(app: &Arc<App>, job: &Job) -> Self {
         Self {
             app: Arc::clone(app),
@@ -58,7 +58,7 @@ impl Beams {
         }
     }
 
-    async fn next(&mut self) -> Answered<Option<Found>> {
+    async fn next(&mut self) -> ApiResult<Option<BeamEntry>> {
         while self.read.is_empty() && self.next < self.tasks {
             self.read_more().await?;
         }
@@ -66,7 +66,7 @@ impl Beams {
     }
 
     /// Reads on, to the end of a block of tasks at most.
-    async fn read_more(&mut self) -> Answered<()> {
+    async fn read_more(&mut self) -> ApiResult<()> {
         let end = ((self.next / BLOCK + 1) * BLOCK).min(self.tasks);
         let most = usize::try_from(end - self.next).unwrap_or(0);
         let rows = tasks::rows(&self.app, self.id, self.next, most).await;
@@ -83,7 +83,7 @@ impl Beams {
             let recorded = record.as_ref().and_then(|record| record.result.clone());
             let was_stopped = row.task.reason == Some(Reason::EarlyStopped);
             let result = recorded.or_else(|| row.line.clone().filter(|_| was_stopped));
-            self.read.push_back(Found {
+            self.read.push_back(BeamEntry {
                 // A node may send anything.
                 result: result.filter(|text| prism_spec::is_json(text)),
                 record,
@@ -94,7 +94,7 @@ impl Beams {
         Ok(())
     }
 
-    fn status(&self, found: &Found) -> Option<BeamStatus> {
+    fn status(&self, found: &BeamEntry) -> Option<BeamStatus> {
         match self.withdrawn.contains(&found.row.task.index) {
             true => Some(BeamStatus::Withdrawn),
             false => status_of(&found.row),
@@ -102,7 +102,7 @@ impl Beams {
     }
 
     /// A beam that is over, as clients see it.
-    fn completed(&self, found: &Found) -> Option<String> {
+    fn completed(&self, found: &BeamEntry) -> Option<String> {
         let BeamRow {
             index,
             point,
@@ -152,7 +152,7 @@ impl Beams {
     }
 
     /// One beam as runner, output and status.
-    fn output(&self, found: &Found) -> Option<String> {
+    fn output(&self, found: &BeamEntry) -> Option<String> {
         let runner = found.row.beam(&self.spec)?.runner;
         let status = status_of(&found.row).map(|status| status.to_string());
         let output = found.result.as_deref().filter(|_| status.is_some());
@@ -164,7 +164,7 @@ impl Beams {
         Some(with_texts(&view, &[("output", output.unwrap_or("null"))]))
     }
 
-    fn row(&self, found: &Found) -> Option<BeamRow> {
+    fn row(&self, found: &BeamEntry) -> Option<BeamRow> {
         Some(BeamRow {
             status: self.status(found)?.to_string(),
             reason: found.row.task.reason.map(|reason| reason.to_string()),
@@ -179,7 +179,7 @@ fn word(row: &TaskRow) -> String {
     row.task.state.as_str().to_ascii_lowercase()
 }
 
-fn aggregate(found: &Found) -> String {
+fn aggregate(found: &BeamEntry) -> String {
     let view = AggregateView {
         status: status_of(&found.row).map_or_else(|| word(&found.row), |s| s.to_string()),
         result: None,
@@ -203,7 +203,7 @@ impl<'a> Writer<'a> {
         Self { sink, text }
     }
 
-    async fn add(&mut self, text: &str) -> Result<(), Gone> {
+    async fn add(&mut self, text: &str) -> Result<(), ReaderGone> {
         self.text.push_str(text);
         match self.text.len() >= PIECE.min(self.sink.piece()) {
             true => self.flush().await,
@@ -211,7 +211,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn flush(&mut self) -> Result<(), Gone> {
+    async fn flush(&mut self) -> Result<(), ReaderGone> {
         let piece = std::mem::take(&mut self.text);
         match piece.is_empty() {
             true => Ok(()),
@@ -220,7 +220,7 @@ impl<'a> Writer<'a> {
     }
 
     /// An item of a list that has so many before it.
-    async fn item(&mut self, before: &mut usize, text: Option<String>) -> Result<(), Gone> {
+    async fn item(&mut self, before: &mut usize, text: Option<String>) -> Result<(), ReaderGone> {
         let Some(text) = text else { return Ok(()) };
         if *before > 0 {
             self.add(",").await?;
@@ -231,22 +231,22 @@ impl<'a> Writer<'a> {
 }
 
 /// What ends as it should is whole; a reader of anything else sees that it is not.
-async fn end(done: Result<(), Cut>, sink: &Sink) {
-    if let Err(Cut::Refused(refusal)) = done {
+async fn end(done: Result<(), StreamAbort>, sink: &Sink) {
+    if let Err(StreamAbort::Refused(refusal)) = done {
         sink.break_off(&refusal.rejection.message).await;
     }
 }
 
 /// `GET /sweeps/{id}`
-pub(super) async fn write(beams: Beams, frame: (SweepView, Option<String>), sink: Sink) {
+pub(super) async fn write(beams: BeamReader, frame: (SweepView, Option<String>), sink: Sink) {
     end(write_whole(beams, frame, &sink).await, &sink).await;
 }
 
 async fn write_whole(
-    mut beams: Beams,
+    mut beams: BeamReader,
     (frame, best): (SweepView, Option<String>),
     sink: &Sink,
-) -> Result<(), Cut> {
+) -> Result<(), StreamAbort> {
     let mut to = Writer::new(sink);
     let from_start = beams.clone();
     // Whoever was not over when its turn came is told as such, whatever has become of it since.
@@ -300,7 +300,7 @@ async fn write_whole(
 }
 
 /// The beams that are over, as a list.
-pub(super) async fn write_completed(mut beams: Beams, sink: Sink) {
+pub(super) async fn write_completed(mut beams: BeamReader, sink: Sink) {
     let done = async {
         let (mut to, mut count) = (Writer::new(&sink), 0);
         to.add("[").await?;
@@ -314,7 +314,7 @@ pub(super) async fn write_completed(mut beams: Beams, sink: Sink) {
 }
 
 /// The columns that they have as a table.
-pub(super) async fn columns(mut beams: Beams) -> Answered<Columns> {
+pub(super) async fn columns(mut beams: BeamReader) -> ApiResult<Columns> {
     let spec = Arc::clone(&beams.spec);
     let sweep = spec.sweep();
     let parameters = sweep.iter().flat_map(|sweep| sweep.parameters());
@@ -330,7 +330,7 @@ pub(super) async fn columns(mut beams: Beams) -> Answered<Columns> {
 }
 
 /// That table as CSV.
-pub(super) async fn write_rows(mut beams: Beams, columns: Columns, sink: Sink) {
+pub(super) async fn write_rows(mut beams: BeamReader, columns: Columns, sink: Sink) {
     let done = async {
         let mut to = Writer::new(&sink);
         to.add(&columns.header()).await?;

@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::message;
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::app::App;
-use crate::events::{self, Wanted};
-use crate::leader_router::{LeaderRouter, Place};
+use crate::events::{self, EventSelector};
+use crate::leader_router::{LeaderRouter, RouteTarget};
 
 /// Messages that are tried side by side; later ones wait in the log.
 const PENDING_MAX: usize = 100;
@@ -35,7 +35,7 @@ pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
     let mut seats = router.deps.seats.clone();
     loop {
         if matches!(seats.look(), prism_control::LeaderState::Here(_))
-            && let Ok(Place::Here(app)) = router.place().await
+            && let Ok(RouteTarget::Here(app)) = router.place().await
         {
             app.stop.run_until_cancelled(supervise(&app)).await;
         }
@@ -93,7 +93,7 @@ async fn serve(app: Arc<App>, id: Id) {
                 stored = Instant::now();
             }
             next = progress.next;
-            Answered::Ok(progress.pending.iter().map(|delivery| delivery.due).min())
+            ApiResult::Ok(progress.pending.iter().map(|delivery| delivery.due).min())
         };
         match step.await.map(|due| {
             due.map_or(STORE_EVERY, |at| {
@@ -137,8 +137,12 @@ fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView)
     has_all.or(event.kind.ends_with("removed").then_some(false))
 }
 
-async fn take_new(app: &App, hook: &WebhookRecord, progress: &mut WebhookProgress) -> Answered<()> {
-    let wanted = Wanted::in_namespace(&hook.namespace, hook.events.clone());
+async fn take_new(
+    app: &App,
+    hook: &WebhookRecord,
+    progress: &mut WebhookProgress,
+) -> ApiResult<()> {
+    let wanted = EventSelector::in_namespace(&hook.namespace, hook.events.clone());
     let due = app.control.now().max(progress.quiet_until);
     while let room @ 1.. = PENDING_MAX.saturating_sub(progress.pending.len()) {
         let read = events::read(app, &wanted, progress.next, room).await?;
@@ -185,7 +189,7 @@ async fn attempt(
     app: &App,
     hook: &WebhookRecord,
     progress: &mut WebhookProgress,
-) -> Answered<bool> {
+) -> ApiResult<bool> {
     let first = progress
         .pending
         .iter()
@@ -203,7 +207,7 @@ async fn attempt(
     };
     let found = events::read(
         app,
-        &Wanted::in_namespace(&hook.namespace, Vec::new()),
+        &EventSelector::in_namespace(&hook.namespace, Vec::new()),
         seq,
         1,
     )

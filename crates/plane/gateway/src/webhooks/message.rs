@@ -5,7 +5,7 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prism_api::{EventView, WebhookMessage};
-use prism_http::{Destination, Posted};
+use prism_http::{Destination, PostResponse};
 use prism_state::{State, WebhookRecord};
 use prism_types::{JobId, Millis, Name};
 use tokio::task::spawn_blocking;
@@ -85,7 +85,7 @@ pub(super) async fn send(app: &App, hook: &WebhookRecord, event: EventView) -> R
     std::thread::Builder::new()
         .spawn(move || tell.send(to.post(&headers, &body)))
         .map_err(|e| e.to_string())?;
-    let Posted {
+    let PostResponse {
         status,
         retry_after,
     } = posted.await.map_err(|e| e.to_string())??;

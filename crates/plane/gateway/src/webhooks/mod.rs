@@ -12,7 +12,7 @@ use prism_state::{Command, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
 pub(crate) use removed::RemovedViews;
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, events, list};
@@ -80,7 +80,7 @@ fn wrong(field: &str, why: impl std::fmt::Display) -> ApiError {
     ApiError::invalid(format!("{field}: {why}")).detail("field", field)
 }
 
-async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, Name)> {
+async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, Name)> {
     Ok((
         app.namespace(request).await?,
         request
@@ -90,7 +90,7 @@ async fn named(app: &App, request: &ApiRequest) -> Answered<(Name, Name)> {
     ))
 }
 
-async fn find(app: &App, request: &ApiRequest) -> Answered<WebhookRecord> {
+async fn find(app: &App, request: &ApiRequest) -> ApiResult<WebhookRecord> {
     let (namespace, name) = named(app, request).await?;
     let found = app
         .control
@@ -103,7 +103,7 @@ async fn find(app: &App, request: &ApiRequest) -> Answered<WebhookRecord> {
     })
 }
 
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let filter = list::Filter::of(request)?;
     let mut all: Vec<_> = app
         .control
@@ -119,16 +119,16 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<B
     answer::json(&list::slice(request, all, "w", key)?)
 }
 
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     answer::json(&view(&find(app, request).await?))
 }
 
-fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
+fn kinds(said: Option<Vec<String>>) -> ApiResult<Vec<String>> {
     let said = said.unwrap_or_else(|| USUAL_EVENTS.map(str::to_owned).into());
     let kinds: Vec<_> = said
         .iter()
         .map(|kind| events::check_kind(kind).map_err(|why| why.detail("field", "events")))
-        .collect::<Answered<_>>()?;
+        .collect::<ApiResult<_>>()?;
     if kinds == ["sweep"] {
         return Err(wrong(
             "events",
@@ -152,7 +152,7 @@ fn kinds(said: Option<Vec<String>>) -> Answered<Vec<String>> {
 }
 
 /// Checks that whoever asks may have the server call there; answers whether at private addresses too.
-async fn admit(app: &App, request: &ApiRequest, url: &str) -> Answered<bool> {
+async fn admit(app: &App, request: &ApiRequest, url: &str) -> ApiResult<bool> {
     let reads = |by: &&crate::auth::Caller| {
         [Noun::Events, Noun::Jobs]
             .iter()
@@ -182,7 +182,7 @@ async fn admit(app: &App, request: &ApiRequest, url: &str) -> Answered<bool> {
     Ok(allow_private)
 }
 
-pub(crate) async fn put(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     if request.body.len() > BODY_MAX {
         return Err(ApiError::invalid(format!(
             "a webhook definition must be at most {BODY_MAX} bytes"
@@ -255,14 +255,14 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> Answered<Response<Bo
     })
 }
 
-pub(crate) async fn remove(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = named(app, request).await?;
     app.propose(request, Command::RemoveWebhook(namespace, name))
         .await?;
     Ok(answer::nothing())
 }
 
-pub(crate) async fn test(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let hook = find(app, request).await?;
     // Each holds a thread.
     let _turn = app.locks.turn(format!("test {}", hook.id)).await;

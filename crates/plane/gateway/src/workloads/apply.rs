@@ -10,13 +10,13 @@ use prism_spec::{IsolationSpec, WorkloadSpec, parse_workload_request};
 use prism_state::{Command, Reply, State};
 use prism_types::{Noun, Reason, Verb, WorkloadId};
 
-use crate::admission::Work;
-use crate::api_error::{Answered, ApiError};
+use crate::admission::AdmissionRequest;
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, submit};
 
-pub(crate) async fn apply(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (ms, entropy) = app.control.mint();
     let new_id = WorkloadId::new(ms, entropy);
     let first =
@@ -62,7 +62,7 @@ fn offered_kinds(state: &State) -> BTreeSet<String> {
 }
 
 /// Parses the body, and resolves its namespace and disk size.
-async fn parse(app: &App, request: &ApiRequest) -> Answered<WorkloadSpec> {
+async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
     let kinds = app.control.read(offered_kinds).await;
     let mut spec = parse_workload_request(&request.body, &kinds)?;
     let name = request.param("name")?;
@@ -93,7 +93,7 @@ async fn parse(app: &App, request: &ApiRequest) -> Answered<WorkloadSpec> {
 }
 
 /// The route needs the verb `change`. A token that cannot create work must not get to do so here.
-async fn check_create_scope(app: &App, request: &ApiRequest, spec: &WorkloadSpec) -> Answered<()> {
+async fn check_create_scope(app: &App, request: &ApiRequest, spec: &WorkloadSpec) -> ApiResult<()> {
     let may_create = request
         .caller
         .as_ref()
@@ -118,10 +118,10 @@ async fn admit(
     request: &ApiRequest,
     id: WorkloadId,
     spec: &mut WorkloadSpec,
-) -> Answered<()> {
+) -> ApiResult<()> {
     let instance = &*spec.instance;
     let (mut image, mut attached) = (instance.image().clone(), instance.attached.clone());
-    let work = Work {
+    let work = AdmissionRequest {
         noun: "workload",
         id: id.0,
         namespace: &instance.namespace,

@@ -8,7 +8,7 @@ use prism_types::{Health, Millis, Reason, TimeMs, WorkloadId};
 use serde_json::json;
 
 use crate::answer;
-use crate::api_error::Answered;
+use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
@@ -28,12 +28,12 @@ pub(super) async fn add_placement(app: &App, view: &mut WorkloadView) -> Option<
     Some(found)
 }
 
-pub(crate) async fn explain(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn explain(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = super::id_of(app, request).await?;
     answer::json(&explanation(app, id).await?)
 }
 
-pub(crate) async fn explanation(app: &App, id: WorkloadId) -> Answered<ExplainView> {
+pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainView> {
     let found = app.control.read(|s| super::view(s, id)).await;
     let mut view = found.ok_or_else(|| super::removed(id))?;
     let placement = add_placement(app, &mut view).await;

@@ -12,7 +12,7 @@ use prism_types::{InstanceId, Reason, WorkloadId};
 use super::status::slot_instances;
 use super::view::instance_view;
 use crate::answer::X_INSTANCE;
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{sse, watch};
@@ -25,7 +25,7 @@ enum InstanceSelector {
 }
 
 impl InstanceSelector {
-    fn of(request: &ApiRequest) -> Answered<Self> {
+    fn of(request: &ApiRequest) -> ApiResult<Self> {
         let text = request.query.text("instance").unwrap_or("0");
         let parsed = text
             .parse()
@@ -38,7 +38,7 @@ impl InstanceSelector {
     }
 
     /// Searches only the workload's own instances. In a slot, prefers the newest one that has a node.
-    fn find(self, state: &State, id: WorkloadId) -> Answered<InstanceView> {
+    fn find(self, state: &State, id: WorkloadId) -> ApiResult<InstanceView> {
         let workload = state.workload(id).ok_or_else(|| super::removed(id))?;
         let found = slot_instances(state, id)
             .into_iter()
@@ -67,7 +67,7 @@ impl InstanceSelector {
 }
 
 /// The requested instance. Waits briefly while it starts and, with `follow`, while it is pending.
-async fn select(app: &Arc<App>, request: &ApiRequest) -> Answered<(WorkloadId, InstanceView)> {
+async fn select(app: &Arc<App>, request: &ApiRequest) -> ApiResult<(WorkloadId, InstanceView)> {
     let (id, selector) = (
         super::id_of(app, request).await?,
         InstanceSelector::of(request)?,
@@ -83,7 +83,7 @@ async fn select(app: &Arc<App>, request: &ApiRequest) -> Answered<(WorkloadId, I
 }
 
 /// Serves the output as bytes.
-pub(crate) async fn raw(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (_, instance) = select(app, request).await?;
     let (id, node) = (instance.id, node_of(&instance)?);
     app.await_node(node).await;
@@ -98,7 +98,7 @@ pub(crate) async fn raw(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     Ok(response)
 }
 
-fn node_of(instance: &InstanceView) -> Answered<prism_types::NodeId> {
+fn node_of(instance: &InstanceView) -> ApiResult<prism_types::NodeId> {
     instance.node_id.ok_or_else(|| {
         let (id, status) = (instance.id, instance.status);
         let message = format!("instance {id} is {status} and has not run, so there is no output");
@@ -115,7 +115,7 @@ pub(crate) async fn pin(
     app: &Arc<App>,
     request: &mut ApiRequest,
     resumed: Option<&str>,
-) -> Answered<InstanceId> {
+) -> ApiResult<InstanceId> {
     if let Some(resumed) = resumed {
         let resumed: InstanceId = resumed.parse().map_err(|_| sse::foreign_id())?;
         if matches!(InstanceSelector::of(request)?, InstanceSelector::Id(id) if id != resumed) {
@@ -139,7 +139,7 @@ pub(crate) async fn pin(
 pub(crate) async fn end_event(
     app: &App,
     request: &ApiRequest,
-) -> Answered<(bool, serde_json::Value)> {
+) -> ApiResult<(bool, serde_json::Value)> {
     let (id, selector) = (request.param("name")?, InstanceSelector::of(request)?);
     let find = |s: &State| Some(selector.find(s, id.parse().ok()?).ok()?.status);
     let status = app

@@ -15,7 +15,7 @@ use prism_spec::InstanceSpec;
 use prism_state::{Command, State, Visibility, WorkloadRecord};
 use prism_types::{Reason, Rejection, WorkloadId, nearest};
 
-use crate::api_error::{Answered, ApiError};
+use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{Filter, cursor, limit, page, tag};
@@ -50,7 +50,7 @@ pub(crate) fn search(
 }
 
 /// The workload in the request's path.
-async fn id_of(app: &App, request: &ApiRequest) -> Answered<WorkloadId> {
+async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
     let (text, visibility) = (request.param("name")?, request.visibility());
     if let Some(id) = app.control.read(|s| with_id(s, text, &visibility)).await {
         return Ok(id);
@@ -78,7 +78,7 @@ fn removed(id: WorkloadId) -> ApiError {
 }
 
 /// The view with the spec, if the caller may read it, and the scheduler's reason for a pending instance.
-async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> Answered<WorkloadView> {
+async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> ApiResult<WorkloadView> {
     let shows_spec = request
         .caller
         .as_ref()
@@ -95,7 +95,7 @@ async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> Answe
     Ok(found)
 }
 
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (filter, limit) = (Filter::of(request)?, limit(request)?);
     let tag = tag(request, "wl", "asc");
     let last: Option<WorkloadId> = cursor(request, &tag)?;
@@ -122,7 +122,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> Answered<Response<B
     answer::json(&page(items, limit, &tag, |w| w.id.to_string()))
 }
 
-pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
     if let Some(limit) = request.query.duration("wait") {
         let is_settled = |s: &State| {
@@ -134,7 +134,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> Answered<Respon
     answer::json(&detailed_view(app, request, id).await?)
 }
 
-pub(crate) async fn delete(app: &App, request: &ApiRequest) -> Answered<Response<Body>> {
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
     let mut last = app
         .control

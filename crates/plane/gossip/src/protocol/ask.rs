@@ -62,7 +62,7 @@ pub enum KeyRefusal {
 
 /// What one node answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum QueryOutcome {
     /// Done, or it was so already.
     Done,
     /// The keys it has, its primary first.
@@ -83,20 +83,20 @@ pub struct NodeAnswer {
     /// Its name, if known.
     pub name: Option<Name>,
     /// What it answered.
-    pub outcome: Outcome,
+    pub outcome: QueryOutcome,
 }
 
 /// A question under way.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingQuery {
     pub(crate) op: Op,
     pub(crate) waiting: BTreeSet<NodeId>,
-    pub(crate) answers: BTreeMap<NodeId, Outcome>,
+    pub(crate) answers: BTreeMap<NodeId, QueryOutcome>,
     pub(crate) again: Duration,
     pub(crate) deadline: Duration,
 }
 
-impl From<Reply> for Outcome {
+impl From<Reply> for QueryOutcome {
     fn from(reply: Reply) -> Self {
         match reply {
             Reply::Done => Self::Done,

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::protocol::ask::{self, NodeAnswer, Op, Outcome, Pending};
+use crate::protocol::ask::{self, NodeAnswer, Op, PendingQuery, QueryOutcome};
 use crate::protocol::engine::{Engine, Event};
 use crate::protocol::member::MemberState;
 use crate::protocol::peer::Peer;
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::DropReason;
 use crate::protocol::ring::RingError;
-use crate::protocol::wire::{Reply, Say};
+use crate::protocol::wire::{PeerMsg, Reply};
 
 impl Engine {
     /// Asks all that are not known to be down. `None` when too many questions are under way.
@@ -29,13 +29,13 @@ impl Engine {
         let mine = self.carry_out(&op)?;
         let request = self.next_ask;
         self.next_ask += 1;
-        let mut answers = BTreeMap::from([(self.me().id, Outcome::from(mine))]);
+        let mut answers = BTreeMap::from([(self.me().id, QueryOutcome::from(mine))]);
         let down = self
             .seen
             .iter()
             .filter(|(_, s)| s.state == MemberState::Down);
-        answers.extend(down.map(|(id, _)| (*id, Outcome::Away)));
-        let pending = Pending {
+        answers.extend(down.map(|(id, _)| (*id, QueryOutcome::Away)));
+        let pending = PendingQuery {
             op,
             waiting: self.active().iter().map(|p| p.id).collect(),
             answers,
@@ -83,7 +83,7 @@ impl Engine {
             letters.extend(peers.map(|s| (s.peer, request, op.clone())));
         }
         for (peer, request, op) in letters {
-            self.write_to(peer, Say::Ask { request, op });
+            self.write_to(peer, PeerMsg::Ask { request, op });
         }
     }
 
@@ -91,7 +91,10 @@ impl Engine {
         let Some(mut ask) = self.asks.remove(&request) else {
             return;
         };
-        let silent = ask.waiting.into_iter().map(|id| (id, Outcome::NoAnswer));
+        let silent = ask
+            .waiting
+            .into_iter()
+            .map(|id| (id, QueryOutcome::NoAnswer));
         ask.answers.extend(silent);
         let me = self.me().id;
         let mut answers: Vec<NodeAnswer> = ask
@@ -114,14 +117,14 @@ impl Engine {
     }
 
     /// A question of another node.
-    pub(crate) fn asked(&mut self, from: Peer, request: u64, op: Op) -> Result<(), Refusal> {
+    pub(crate) fn asked(&mut self, from: Peer, request: u64, op: Op) -> Result<(), DropReason> {
         let this = (from.incarnation, request);
         if self
             .asked
             .get(&from.id)
             .is_some_and(|newest| this < *newest)
         {
-            return Err(Refusal::Stale);
+            return Err(DropReason::Stale);
         }
         self.asked.insert(from.id, this);
         let reply = match op {
@@ -136,7 +139,7 @@ impl Engine {
                 RingError::Clash(_) => Reply::Clash,
             }),
         };
-        self.write_to(from, Say::Answer { request, reply });
+        self.write_to(from, PeerMsg::Answer { request, reply });
         Ok(())
     }
 
@@ -160,10 +163,10 @@ impl Engine {
         from: Peer,
         request: u64,
         reply: Reply,
-    ) -> Result<(), Refusal> {
-        let ask = self.asks.get_mut(&request).ok_or(Refusal::Stale)?;
+    ) -> Result<(), DropReason> {
+        let ask = self.asks.get_mut(&request).ok_or(DropReason::Stale)?;
         if !ask.waiting.remove(&from.id) {
-            return Err(Refusal::Stale);
+            return Err(DropReason::Stale);
         }
         ask.answers.insert(from.id, reply.into());
         if ask.waiting.is_empty() {

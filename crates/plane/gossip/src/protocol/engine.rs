@@ -9,17 +9,17 @@ use foca::{AccumulatingRuntime, Foca, NoCustomBroadcast, PostcardCodec};
 use prism_types::{Id, NodeId};
 use rand::rngs::SmallRng;
 
-use crate::protocol::ask::{NodeAnswer, Pending};
-use crate::protocol::noise::Noise;
+use crate::protocol::ask::{NodeAnswer, PendingQuery};
+use crate::protocol::noise::GossipRng;
 use crate::protocol::peer::{Peer, PeerError};
-use crate::protocol::profile::{Profile, Tags, Who};
-use crate::protocol::refusal::{Counts, Refusal};
+use crate::protocol::profile::{MemberIdentity, Profile, Tags};
+use crate::protocol::refusal::{Counts, DropReason};
 use crate::protocol::ring::KeyRing;
-use crate::protocol::seal::{Boot, Sealer, open};
+use crate::protocol::seal::{BootNonce, Sealer, open};
 use crate::protocol::swim::{self, MAX_PACKET};
 use crate::protocol::timers::{Job, Timers};
-use crate::protocol::view::Seen;
-use crate::protocol::window::Windows;
+use crate::protocol::view::ObservedPeer;
+use crate::protocol::window::ReplayWindows;
 use crate::protocol::wire::{Body, SWIM, read};
 
 /// Most addresses that are looked for until a member answers there.
@@ -93,7 +93,7 @@ pub struct Setup {
     /// The cluster.
     pub cluster: Id,
     /// Who this node is.
-    pub who: Who,
+    pub who: MemberIdentity,
     /// Higher than at any earlier start: Unix milliseconds will do. If it is not, the node finds out from others and goes beyond.
     pub incarnation: u64,
     /// Where others reach its gossip.
@@ -103,7 +103,7 @@ pub struct Setup {
     /// Its keys.
     pub ring: KeyRing,
     /// 16 random bytes, new at each start: no two starts may share them.
-    pub boot: Boot,
+    pub boot: BootNonce,
     /// For choices that are no secrets.
     pub seed: u64,
     /// Most members that are remembered, this one not counted.
@@ -139,12 +139,12 @@ pub struct Engine {
     pub(crate) max_members: usize,
     pub(crate) ring: KeyRing,
     pub(crate) sealer: Sealer,
-    pub(crate) windows: Windows,
+    pub(crate) windows: ReplayWindows,
     pub(crate) counts: Counts,
     pub(crate) detector: Detector,
     pub(crate) effects: AccumulatingRuntime<Peer>,
     pub(crate) timers: Timers,
-    pub(crate) noise: Noise,
+    pub(crate) noise: GossipRng,
     pub(crate) now: Duration,
     /// This node as it tells of itself.
     pub(crate) mine: Profile,
@@ -152,13 +152,13 @@ pub struct Engine {
     pub(crate) leaving: bool,
     pub(crate) gone: bool,
     /// All others, as last looked at.
-    pub(crate) seen: BTreeMap<NodeId, Seen>,
+    pub(crate) seen: BTreeMap<NodeId, ObservedPeer>,
     pub(crate) profiles: BTreeMap<NodeId, Profile>,
     /// Addresses to look at, and who answered there.
     pub(crate) seeds: Vec<(SocketAddr, Option<NodeId>)>,
     /// Hellos that may still be answered: echo, address.
     pub(crate) hellos: VecDeque<(u64, SocketAddr)>,
-    pub(crate) asks: BTreeMap<u64, Pending>,
+    pub(crate) asks: BTreeMap<u64, PendingQuery>,
     pub(crate) next_ask: u64,
     /// The newest question of each member: an older one comes too late.
     pub(crate) asked: BTreeMap<NodeId, (u64, u64)>,
@@ -189,7 +189,7 @@ impl Engine {
     /// When others could not send to its address, or the incarnation is out of range.
     pub fn new(setup: Setup, now: Duration) -> Result<Self, PeerError> {
         let me = Peer::new(setup.who.id, setup.incarnation, setup.address)?;
-        let mut noise = Noise::new(setup.seed);
+        let mut noise = GossipRng::new(setup.seed);
         let random = noise.split();
         let detector = Foca::new(me, setup.timing.detector(), random, PostcardCodec);
         let mut engine = Self {
@@ -198,7 +198,7 @@ impl Engine {
             max_members: setup.max_members,
             sealer: Sealer::new(setup.cluster, setup.boot, &setup.ring),
             ring: setup.ring,
-            windows: Windows::new(setup.max_members.saturating_mul(2).max(16)),
+            windows: ReplayWindows::new(setup.max_members.saturating_mul(2).max(16)),
             counts: Counts::default(),
             detector,
             effects: AccumulatingRuntime::new(),
@@ -289,7 +289,7 @@ impl Engine {
     ///
     /// # Errors
     /// Why it was refused; it is counted, and changed nothing.
-    pub fn receive(&mut self, now: Duration, datagram: &mut [u8]) -> Result<(), Refusal> {
+    pub fn receive(&mut self, now: Duration, datagram: &mut [u8]) -> Result<(), DropReason> {
         self.now = now;
         self.counts.received += 1;
         self.counts.received_bytes += datagram.len() as u64;
@@ -300,10 +300,10 @@ impl Engine {
         taken
     }
 
-    fn take_in(&mut self, datagram: &mut [u8]) -> Result<(), Refusal> {
+    fn take_in(&mut self, datagram: &mut [u8]) -> Result<(), DropReason> {
         let (boot, counter, body) = open(self.cluster, &self.ring, datagram)?;
         if boot == self.sealer.boot() {
-            return Err(Refusal::Ourselves);
+            return Err(DropReason::Ourselves);
         }
         self.windows.accept(boot, counter)?;
         match read(body)? {

@@ -9,9 +9,11 @@ use crate::protocol::engine::{Engine, MAX_SEEDS};
 use crate::protocol::member::MemberState;
 use crate::protocol::peer::{Peer, unfit};
 use crate::protocol::profile::Profile;
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::DropReason;
 use crate::protocol::seal::MAX_BODY;
-use crate::protocol::wire::{Have, Letter, MAX_HAVES, MAX_PROFILES, Say, To, letter_body};
+use crate::protocol::wire::{
+    GossipEnvelope, MAX_HAVES, MAX_PROFILES, MessageTarget, PeerMsg, ProfileVersion, letter_body,
+};
 
 /// Most hellos that are remembered until they are answered.
 const MAX_HELLOS: usize = 2 * MAX_SEEDS;
@@ -45,17 +47,17 @@ impl Engine {
             self.hellos.pop_front();
         }
         self.hellos.push_back((echo, to));
-        self.write(to, None, Say::Hello { echo });
+        self.write(to, None, PeerMsg::Hello { echo });
     }
 
-    fn write(&mut self, address: SocketAddr, to: Option<To>, say: Say) {
+    fn write(&mut self, address: SocketAddr, to: Option<MessageTarget>, say: PeerMsg) {
         let from = self.me();
-        let body = letter_body(&Letter { from, to, say });
+        let body = letter_body(&GossipEnvelope { from, to, say });
         self.send(address, &body);
     }
 
-    pub(crate) fn write_to(&mut self, peer: Peer, say: Say) {
-        let to = To {
+    pub(crate) fn write_to(&mut self, peer: Peer, say: PeerMsg) {
+        let to = MessageTarget {
             id: peer.id,
             incarnation: peer.incarnation,
         };
@@ -86,23 +88,23 @@ impl Engine {
     }
 
     /// A letter whose seal is good.
-    pub(crate) fn letter_in(&mut self, letter: Letter) -> Result<(), Refusal> {
-        let Letter { from, to, say } = letter;
+    pub(crate) fn letter_in(&mut self, letter: GossipEnvelope) -> Result<(), DropReason> {
+        let GossipEnvelope { from, to, say } = letter;
         let me = self.me();
         if from.id == me.id {
-            return Err(Refusal::Ourselves);
+            return Err(DropReason::Ourselves);
         }
-        let ours = |to: To| to.id == me.id && to.incarnation == me.incarnation;
+        let ours = |to: MessageTarget| to.id == me.id && to.incarnation == me.incarnation;
         if to.is_some_and(|to| !ours(to)) {
-            return Err(Refusal::NotForUs);
+            return Err(DropReason::NotForUs);
         }
-        if self.leaving && !matches!(say, Say::Answer { .. }) {
-            return Err(Refusal::Leaving);
+        if self.leaving && !matches!(say, PeerMsg::Answer { .. }) {
+            return Err(DropReason::Leaving);
         }
         match say {
-            Say::Hello { echo } => return self.welcome(from, echo),
-            Say::Welcome { echo, known, over } => return self.met(from, echo, (known, over)),
-            Say::Known(known) => {
+            PeerMsg::Hello { echo } => return self.welcome(from, echo),
+            PeerMsg::Welcome { echo, known, over } => return self.met(from, echo, (known, over)),
+            PeerMsg::Known(known) => {
                 self.known_as(known);
                 return Ok(());
             }
@@ -110,21 +112,21 @@ impl Engine {
         }
         let current = self.seen.get(&from.id).map(|s| s.peer.incarnation);
         if current.is_none_or(|current| from.incarnation < current) {
-            return Err(Refusal::Stale);
+            return Err(DropReason::Stale);
         }
         match say {
-            Say::Digest(haves) => self.compare(from, &haves),
-            Say::Profiles(profiles) => profiles.into_iter().for_each(|p| self.hear(p)),
-            Say::Ask { request, op } => return self.asked(from, request, op),
-            Say::Answer { request, reply } => return self.answered(from, request, reply),
-            Say::Known(_) | Say::Hello { .. } | Say::Welcome { .. } => {}
+            PeerMsg::Digest(haves) => self.compare(from, &haves),
+            PeerMsg::Profiles(profiles) => profiles.into_iter().for_each(|p| self.hear(p)),
+            PeerMsg::Ask { request, op } => return self.asked(from, request, op),
+            PeerMsg::Answer { request, reply } => return self.answered(from, request, reply),
+            PeerMsg::Known(_) | PeerMsg::Hello { .. } | PeerMsg::Welcome { .. } => {}
         }
         Ok(())
     }
 
-    fn welcome(&mut self, from: Peer, echo: u64) -> Result<(), Refusal> {
+    fn welcome(&mut self, from: Peer, echo: u64) -> Result<(), DropReason> {
         let known = self.seen.get(&from.id);
-        let say = Say::Welcome {
+        let say = PeerMsg::Welcome {
             echo,
             known: known.map_or(0, |s| s.peer.incarnation),
             over: known.is_some_and(|s| !s.is_active()),
@@ -134,11 +136,11 @@ impl Engine {
     }
 
     /// Somebody is there: the detector is told to ask it for the members it knows.
-    fn met(&mut self, from: Peer, echo: u64, known: (u64, bool)) -> Result<(), Refusal> {
+    fn met(&mut self, from: Peer, echo: u64, known: (u64, bool)) -> Result<(), DropReason> {
         let hello = self.hellos.iter().position(|(e, _)| *e == echo);
         let (_, at) = hello
             .and_then(|n| self.hellos.remove(n))
-            .ok_or(Refusal::Stale)?;
+            .ok_or(DropReason::Stale)?;
         for seed in self.seeds.iter_mut().filter(|(a, _)| *a == at) {
             seed.1 = Some(from.id);
         }
@@ -170,7 +172,7 @@ impl Engine {
         ids.extend(known.iter().cycle().skip(start).take(room.min(known.len())));
         ids.push(self.me().id);
         let haves = ids.into_iter().map(|id| self.have(id)).collect();
-        self.write_to(with, Say::Digest(haves));
+        self.write_to(with, PeerMsg::Digest(haves));
     }
 
     pub(crate) fn profile(&self, id: NodeId) -> Option<&Profile> {
@@ -181,17 +183,18 @@ impl Engine {
         }
     }
 
-    fn have(&self, id: NodeId) -> Have {
-        Have {
+    fn have(&self, id: NodeId) -> ProfileVersion {
+        ProfileVersion {
             id,
             age: self.profile(id).map_or((0, 0), Profile::age),
         }
     }
 
     /// Tells what is newer here, and asks for what is newer there.
-    fn compare(&mut self, with: Peer, haves: &[Have]) {
+    fn compare(&mut self, with: Peer, haves: &[ProfileVersion]) {
         let (mut tell, mut want) = (Vec::new(), Vec::new());
-        let stranger = |h: &Have| h.id != self.mine.who.id && !self.seen.contains_key(&h.id);
+        let stranger =
+            |h: &ProfileVersion| h.id != self.mine.who.id && !self.seen.contains_key(&h.id);
         if haves.iter().any(stranger) && self.seen.len() < self.max_members {
             // It knows somebody that this node does not: it is asked for the members it knows.
             let _ = self.detector.announce(with, &mut self.effects);
@@ -208,7 +211,7 @@ impl Engine {
         }
         self.tell(with, &tell);
         if !want.is_empty() {
-            self.write_to(with, Say::Digest(want));
+            self.write_to(with, PeerMsg::Digest(want));
         }
     }
 
@@ -227,7 +230,7 @@ impl Engine {
             if now.is_empty() {
                 return;
             }
-            self.write_to(to, Say::Profiles(now.to_vec()));
+            self.write_to(to, PeerMsg::Profiles(now.to_vec()));
             profiles = later;
         }
     }

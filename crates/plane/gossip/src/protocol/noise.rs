@@ -5,9 +5,9 @@ use rand::{RngExt, SeedableRng};
 
 /// A generator for the protocol library and for the engine's own choices.
 #[derive(Debug, Clone)]
-pub(crate) struct Noise(SmallRng);
+pub(crate) struct GossipRng(SmallRng);
 
-impl Noise {
+impl GossipRng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(SmallRng::seed_from_u64(seed))
     }

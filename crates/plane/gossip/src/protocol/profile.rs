@@ -22,10 +22,10 @@ pub enum ProfileError {
     #[error("the tag {0:?} has an empty name or contains a control character")]
     Tag(String),
     /// Too many addresses or one that nothing can be sent to.
-    #[error("at most {max} addresses are allowed, and each must be a valid unicast address", max = Who::MAX_ADDRESSES)]
+    #[error("at most {max} addresses are allowed, and each must be a valid unicast address", max = MemberIdentity::MAX_ADDRESSES)]
     Addresses,
     /// Too many roles, or too long ones.
-    #[error("at most {max} roles of up to {length} characters are allowed", max = Who::MAX_ROLES, length = Who::MAX_ROLE)]
+    #[error("at most {max} roles of up to {length} characters are allowed", max = MemberIdentity::MAX_ROLES, length = MemberIdentity::MAX_ROLE)]
     Roles,
     /// An incarnation or version out of range.
     #[error("an incarnation or version is out of range")]
@@ -94,7 +94,7 @@ impl<'de> Deserialize<'de> for Tags {
 
 /// Who a node is, as far as gossip tells. The Raft configuration and certificates are the truth.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Who {
+pub struct MemberIdentity {
     /// Its id, kept in its data directory for life.
     pub id: NodeId,
     /// Its name.
@@ -109,7 +109,7 @@ pub struct Who {
     pub roles: Vec<Name>,
 }
 
-impl Who {
+impl MemberIdentity {
     /// Most addresses.
     pub const MAX_ADDRESSES: usize = 4;
     /// Most roles.
@@ -138,7 +138,7 @@ impl Who {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
     /// Who.
-    pub who: Who,
+    pub who: MemberIdentity,
     /// The incarnation that says so.
     pub incarnation: u64,
     /// Grows with each change within an incarnation.
@@ -168,11 +168,11 @@ impl Profile {
 }
 
 fn addresses<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<SocketAddr>, D::Error> {
-    few::<_, _, { Who::MAX_ADDRESSES }>(d)
+    few::<_, _, { MemberIdentity::MAX_ADDRESSES }>(d)
 }
 
 fn roles<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Name>, D::Error> {
-    few::<_, _, { Who::MAX_ROLES }>(d)
+    few::<_, _, { MemberIdentity::MAX_ROLES }>(d)
 }
 
 /// A list of at most N: a count that promises more is refused before anything is allocated for it.
@@ -181,9 +181,9 @@ where
     T: Deserialize<'de>,
     D: Deserializer<'de>,
 {
-    struct Few<T, const N: usize>(std::marker::PhantomData<T>);
+    struct BoundedVisitor<T, const N: usize>(std::marker::PhantomData<T>);
 
-    impl<'de, T: Deserialize<'de>, const N: usize> Visitor<'de> for Few<T, N> {
+    impl<'de, T: Deserialize<'de>, const N: usize> Visitor<'de> for BoundedVisitor<T, N> {
         type Value = Vec<T>;
 
         fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -206,5 +206,5 @@ where
         }
     }
 
-    d.deserialize_seq(Few::<T, N>(std::marker::PhantomData))
+    d.deserialize_seq(BoundedVisitor::<T, N>(std::marker::PhantomData))
 }

@@ -4,7 +4,7 @@ use crate::protocol::key::KeyId;
 
 /// Why a datagram changed nothing. No answer is ever sent to one that is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum DropReason {
     /// Longer than any of ours.
     #[error("it is too long")]
     TooLong,
@@ -48,7 +48,7 @@ pub enum Refusal {
     Leaving,
 }
 
-impl Refusal {
+impl DropReason {
     /// How many kinds there are.
     pub const KINDS: usize = 13;
 
@@ -107,8 +107,8 @@ pub struct Counts {
     pub received: u64,
     /// Bytes of them.
     pub received_bytes: u64,
-    /// Refused ones, in the order of [`Refusal::NAMES`].
-    pub refused: [u64; Refusal::KINDS],
+    /// Refused ones, in the order of [`DropReason::NAMES`].
+    pub refused: [u64; DropReason::KINDS],
     /// Times that this node found that it had been held up (paused, starved), and so accused nobody.
     pub held_up: u64,
     /// Times that this node was said to be down or gone, and said that it is not.
@@ -117,7 +117,7 @@ pub struct Counts {
 
 impl Counts {
     /// How many were refused for one reason.
-    pub fn refused_as(&self, why: Refusal) -> u64 {
+    pub fn refused_as(&self, why: DropReason) -> u64 {
         self.refused[why.index()]
     }
 

@@ -16,7 +16,7 @@ use prism_types::Id;
 use sha2::{Digest, Sha256};
 
 use crate::protocol::key::{GossipKey, KeyId};
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::DropReason;
 use crate::protocol::ring::KeyRing;
 
 /// The only version of the format so far.
@@ -38,20 +38,20 @@ const COUNTER: usize = 25;
 
 /// Drawn at random at each start of a process; half of what tells a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Boot(pub [u8; 16]);
+pub struct BootNonce(pub [u8; 16]);
 
 /// Seals what this process sends.
 #[derive(Debug)]
 pub struct Sealer {
     cluster: Id,
-    boot: Boot,
+    boot: BootNonce,
     counter: u64,
     derived: (KeyId, LessSafeKey),
 }
 
 impl Sealer {
     /// For one start of a process. `boot` must be random and new.
-    pub fn new(cluster: Id, boot: Boot, ring: &KeyRing) -> Self {
+    pub fn new(cluster: Id, boot: BootNonce, ring: &KeyRing) -> Self {
         let key = ring.primary();
         Self {
             cluster,
@@ -62,7 +62,7 @@ impl Sealer {
     }
 
     /// Its boot id.
-    pub fn boot(&self) -> Boot {
+    pub fn boot(&self) -> BootNonce {
         self.boot
     }
 
@@ -105,30 +105,30 @@ pub fn open<'d>(
     cluster: Id,
     ring: &KeyRing,
     datagram: &'d mut [u8],
-) -> Result<(Boot, u64, &'d [u8]), Refusal> {
+) -> Result<(BootNonce, u64, &'d [u8]), DropReason> {
     if datagram.len() > MAX_DATAGRAM {
-        return Err(Refusal::TooLong);
+        return Err(DropReason::TooLong);
     }
-    let version = *datagram.first().ok_or(Refusal::TooShort)?;
+    let version = *datagram.first().ok_or(DropReason::TooShort)?;
     if version != VERSION {
-        return Err(Refusal::Version(version));
+        return Err(DropReason::Version(version));
     }
     // The shortest body has one byte.
     if datagram.len() <= HEAD + TAG {
-        return Err(Refusal::TooShort);
+        return Err(DropReason::TooShort);
     }
     if field::<4>(datagram, CLUSTER) != cluster_hint(cluster) {
-        return Err(Refusal::Cluster);
+        return Err(DropReason::Cluster);
     }
     let id = KeyId(field(datagram, KEY));
-    let key = ring.find(id).ok_or(Refusal::UnknownKey(id))?;
-    let boot = Boot(field(datagram, BOOT));
+    let key = ring.find(id).ok_or(DropReason::UnknownKey(id))?;
+    let boot = BootNonce(field(datagram, BOOT));
     let counter = u64::from_be_bytes(field(datagram, COUNTER));
     let (head, sealed) = datagram.split_at_mut(HEAD);
     let aad = additional(head, cluster);
     let body = derive(key, cluster, boot)
         .open_in_place(nonce(counter), Aad::from(aad), sealed)
-        .map_err(|_| Refusal::Seal)?;
+        .map_err(|_| DropReason::Seal)?;
     Ok((boot, counter, body))
 }
 
@@ -161,7 +161,7 @@ fn cluster_hint(cluster: Id) -> [u8; 4] {
 }
 
 /// One sender's own key.
-fn derive(key: &GossipKey, cluster: Id, boot: Boot) -> LessSafeKey {
+fn derive(key: &GossipKey, cluster: Id, boot: BootNonce) -> LessSafeKey {
     let mac = hmac::Key::new(hmac::HMAC_SHA256, key.expose_bytes());
     let mut context = hmac::Context::with_key(&mac);
     context.update(b"prism gossip seal 1");
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn what_is_sealed_is_opened_by_those_of_the_same_cluster_and_key() {
-        let mut sealer = Sealer::new(Id(5), Boot([1; 16]), &ring());
+        let mut sealer = Sealer::new(Id(5), BootNonce([1; 16]), &ring());
         for body in [&b"x"[..], &[7; MAX_BODY]] {
             let mut datagram = sealer.seal(&ring(), body);
             assert!(datagram.len() <= MAX_DATAGRAM);
@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn two_processes_and_two_datagrams_never_share_key_and_nonce() {
-        let mut one = Sealer::new(Id(5), Boot([1; 16]), &ring());
-        let mut two = Sealer::new(Id(5), Boot([2; 16]), &ring());
+        let mut one = Sealer::new(Id(5), BootNonce([1; 16]), &ring());
+        let mut two = Sealer::new(Id(5), BootNonce([2; 16]), &ring());
         let (a, b, c) = (
             one.seal(&ring(), &[0; 64]),
             one.seal(&ring(), &[0; 64]),
@@ -211,11 +211,11 @@ mod tests {
     #[test]
     fn the_whole_cluster_id_is_bound() {
         // Same head, same key: only the bound id differs.
-        let mut datagram = Sealer::new(Id(5), Boot([1; 16]), &ring()).seal(&ring(), b"x");
+        let mut datagram = Sealer::new(Id(5), BootNonce([1; 16]), &ring()).seal(&ring(), b"x");
         datagram[CLUSTER..CLUSTER + 4].copy_from_slice(&cluster_hint(Id(6)));
         assert_eq!(
             open(Id(6), &ring(), &mut datagram).unwrap_err(),
-            Refusal::Seal
+            DropReason::Seal
         );
     }
 }

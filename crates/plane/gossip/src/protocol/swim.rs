@@ -4,7 +4,7 @@
 use foca::{Codec, Header, Member, Message, PostcardCodec};
 
 use crate::protocol::peer::Peer;
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::DropReason;
 use crate::protocol::seal::MAX_BODY;
 
 /// Longest packet: a body less its byte of kind.
@@ -17,16 +17,16 @@ pub(crate) struct Packet {
 }
 
 /// Reads a whole packet; nothing may be left over.
-pub(crate) fn read(mut bytes: &[u8]) -> Result<Packet, Refusal> {
+pub(crate) fn read(mut bytes: &[u8]) -> Result<Packet, DropReason> {
     let header: Header<Peer> = PostcardCodec
         .decode_header(&mut bytes)
-        .map_err(|_| Refusal::Malformed)?;
+        .map_err(|_| DropReason::Malformed)?;
     let bare = header.message == Message::Announce;
     let mut updates = Vec::new();
     match *bytes {
         // We have letters of our own for profiles, and for telling a node that it is thought dead.
         _ if matches!(header.message, Message::Broadcast | Message::TurnUndead) => {
-            return Err(Refusal::Malformed);
+            return Err(DropReason::Malformed);
         }
         [] => {}
         [high, low, ref rest @ ..] if !bare => {
@@ -35,14 +35,14 @@ pub(crate) fn read(mut bytes: &[u8]) -> Result<Packet, Refusal> {
             for _ in 0..u16::from_be_bytes([high, low]) {
                 let member = PostcardCodec
                     .decode_member(&mut bytes)
-                    .map_err(|_| Refusal::Malformed)?;
+                    .map_err(|_| DropReason::Malformed)?;
                 updates.push(member);
             }
             if !bytes.is_empty() {
-                return Err(Refusal::Malformed);
+                return Err(DropReason::Malformed);
             }
         }
-        _ => return Err(Refusal::Malformed),
+        _ => return Err(DropReason::Malformed),
     }
     Ok(Packet { header, updates })
 }
@@ -60,17 +60,17 @@ pub(crate) fn is_probe(mut packet: &[u8]) -> bool {
 }
 
 /// The same packet without some of its updates.
-pub(crate) fn write(packet: &Packet) -> Result<Vec<u8>, Refusal> {
+pub(crate) fn write(packet: &Packet) -> Result<Vec<u8>, DropReason> {
     let mut bytes = Vec::new();
-    let count = u16::try_from(packet.updates.len()).map_err(|_| Refusal::Malformed)?;
+    let count = u16::try_from(packet.updates.len()).map_err(|_| DropReason::Malformed)?;
     PostcardCodec
         .encode_header(&packet.header, &mut bytes)
-        .map_err(|_| Refusal::Malformed)?;
+        .map_err(|_| DropReason::Malformed)?;
     bytes.extend_from_slice(&count.to_be_bytes());
     for update in &packet.updates {
         PostcardCodec
             .encode_member(update, &mut bytes)
-            .map_err(|_| Refusal::Malformed)?;
+            .map_err(|_| DropReason::Malformed)?;
     }
     Ok(bytes)
 }

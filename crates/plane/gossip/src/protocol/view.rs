@@ -9,19 +9,19 @@ use crate::protocol::engine::{Engine, Event};
 use crate::protocol::member::{Member, MemberState};
 use crate::protocol::peer::Peer;
 use crate::protocol::profile::{Profile, Tags};
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::DropReason;
 use crate::protocol::swim;
-use crate::protocol::wire::Say;
+use crate::protocol::wire::PeerMsg;
 
 /// Another node, as last looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct ObservedPeer {
     pub(crate) peer: Peer,
     pub(crate) state: MemberState,
     pub(crate) since: Duration,
 }
 
-impl Seen {
+impl ObservedPeer {
     /// Alive, or not known to be otherwise.
     pub(crate) fn is_active(&self) -> bool {
         matches!(self.state, MemberState::Alive | MemberState::Suspect)
@@ -36,7 +36,7 @@ impl Engine {
         } else {
             MemberState::Alive
         };
-        let me = Seen {
+        let me = ObservedPeer {
             peer: self.me(),
             state,
             since: self.since,
@@ -56,25 +56,25 @@ impl Engine {
     }
 
     /// A packet of the detector.
-    pub(crate) fn swim_in(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
+    pub(crate) fn swim_in(&mut self, bytes: &[u8]) -> Result<(), DropReason> {
         if self.leaving {
-            return Err(Refusal::Leaving);
+            return Err(DropReason::Leaving);
         }
         let mut packet = swim::read(bytes)?;
         let me = self.me();
         let header = &packet.header;
         if header.src.id == me.id {
-            return Err(Refusal::Ourselves);
+            return Err(DropReason::Ourselves);
         }
         // Only one who knew an earlier start of this node may ask by that name who is here.
         let announce = header.message == foca::Message::Announce;
         if header.dst.id == me.id && header.dst.incarnation > me.incarnation {
             // This node was known by a higher one before it started: its clock was set back.
             self.known_as(header.dst);
-            return Err(Refusal::NotForUs);
+            return Err(DropReason::NotForUs);
         }
         if header.dst.id != me.id || (header.dst != me && !announce) {
-            return Err(Refusal::NotForUs);
+            return Err(DropReason::NotForUs);
         }
         if matches!(header.message, foca::Message::Ack(_)) {
             self.probe_answered(header.src.id);
@@ -93,9 +93,9 @@ impl Engine {
         }
         match handed {
             Err(foca::Error::IndirectForOurselves | foca::Error::MalformedPacket) => {
-                Err(Refusal::Malformed)
+                Err(DropReason::Malformed)
             }
-            Err(foca::Error::DataFromOurselves) => Err(Refusal::Ourselves),
+            Err(foca::Error::DataFromOurselves) => Err(DropReason::Ourselves),
             // The rest is about this side: a round that is not whole is put right by the next.
             Ok(()) | Err(_) => Ok(()),
         }
@@ -118,7 +118,7 @@ impl Engine {
     }
 
     /// Takes updates about strangers out of a packet if there is no room for all: what is left of it then, if not all.
-    fn make_room(&mut self, packet: &mut swim::Packet) -> Result<Option<Vec<u8>>, Refusal> {
+    fn make_room(&mut self, packet: &mut swim::Packet) -> Result<Option<Vec<u8>>, DropReason> {
         let me = self.me().id;
         let seen = &self.seen;
         let stranger = |id: &NodeId| *id != me && !seen.contains_key(id);
@@ -146,7 +146,7 @@ impl Engine {
         let mut room = self.max_members.saturating_sub(self.seen.len());
         let src = packet.header.src.id;
         if !self.seen.contains_key(&src) {
-            room = room.checked_sub(1).ok_or(Refusal::Full)?;
+            room = room.checked_sub(1).ok_or(DropReason::Full)?;
         }
         let (seen, mut left) = (&self.seen, strangers);
         left.retain(|id| *id != src);
@@ -173,7 +173,7 @@ impl Engine {
                 State::Down if self.profiles.get(&peer.id).is_some_and(left) => MemberState::Left,
                 State::Down => MemberState::Down,
             };
-            let fresh = Seen {
+            let fresh = ObservedPeer {
                 peer,
                 state,
                 since: now,
@@ -185,7 +185,7 @@ impl Engine {
             if (seen.peer, seen.state) != (peer, state) {
                 self.members_changed = true;
                 let since = if seen.state == state { seen.since } else { now };
-                *seen = Seen { since, ..fresh };
+                *seen = ObservedPeer { since, ..fresh };
             }
         }
     }
@@ -218,7 +218,7 @@ impl Engine {
     /// Tells a node that it is down here, or known by a higher incarnation.
     pub(crate) fn correct(&mut self, peer: Peer) {
         if let Some(known) = self.seen.get(&peer.id).map(|s| s.peer) {
-            self.write_to(peer, Say::Known(known));
+            self.write_to(peer, PeerMsg::Known(known));
         }
     }
 
@@ -272,7 +272,7 @@ impl Engine {
     }
 }
 
-fn member(seen: &Seen, profile: Option<&Profile>, me: bool) -> Member {
+fn member(seen: &ObservedPeer, profile: Option<&Profile>, me: bool) -> Member {
     let who = profile.map(|p| &p.who);
     Member {
         id: seen.peer.id,

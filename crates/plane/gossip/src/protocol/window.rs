@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::protocol::refusal::Refusal;
-use crate::protocol::seal::Boot;
+use crate::protocol::refusal::DropReason;
+use crate::protocol::seal::BootNonce;
 
 /// How far a datagram may be behind the newest of its sender.
 pub const WINDOW: u64 = 1024;
@@ -13,21 +13,21 @@ const WORDS: usize = WINDOW as usize / 64;
 
 /// Of all senders, at most as many as it was made for.
 #[derive(Debug)]
-pub struct Windows {
-    senders: BTreeMap<Boot, Window>,
+pub struct ReplayWindows {
+    senders: BTreeMap<BootNonce, ReplayWindow>,
     most: usize,
     uses: u64,
 }
 
 #[derive(Debug)]
-struct Window {
+struct ReplayWindow {
     highest: u64,
     seen: [u64; WORDS],
     /// When it was used last, in datagrams.
     used: u64,
 }
 
-impl Windows {
+impl ReplayWindows {
     /// For at most so many senders; beyond, the one that was silent for longest is forgotten. A datagram of a forgotten one is judged
     /// by the start of the node that it names.
     pub fn new(most: usize) -> Self {
@@ -52,7 +52,7 @@ impl Windows {
     ///
     /// # Errors
     /// When it was seen before, or is too old to tell.
-    pub fn accept(&mut self, boot: Boot, counter: u64) -> Result<(), Refusal> {
+    pub fn accept(&mut self, boot: BootNonce, counter: u64) -> Result<(), DropReason> {
         self.uses += 1;
         if !self.senders.contains_key(&boot) && self.senders.len() >= self.most {
             let oldest = self.senders.iter().min_by_key(|(_, w)| w.used);
@@ -60,7 +60,7 @@ impl Windows {
                 self.senders.remove(&boot);
             }
         }
-        let window = self.senders.entry(boot).or_insert(Window {
+        let window = self.senders.entry(boot).or_insert(ReplayWindow {
             highest: 0,
             seen: [0; WORDS],
             used: 0,
@@ -70,11 +70,11 @@ impl Windows {
     }
 }
 
-impl Window {
-    fn accept(&mut self, counter: u64) -> Result<(), Refusal> {
+impl ReplayWindow {
+    fn accept(&mut self, counter: u64) -> Result<(), DropReason> {
         // Counters begin at 1.
         if counter == 0 || self.highest.saturating_sub(counter) >= WINDOW {
-            return Err(Refusal::Replayed);
+            return Err(DropReason::Replayed);
         }
         if counter > self.highest {
             let fresh = (counter - self.highest).min(WINDOW);
@@ -83,7 +83,7 @@ impl Window {
             }
             self.highest = counter;
         } else if self.get(counter) {
-            return Err(Refusal::Replayed);
+            return Err(DropReason::Replayed);
         }
         self.set(counter, true);
         Ok(())
@@ -123,11 +123,11 @@ mod tests {
         fn each_counter_is_taken_once_and_recent_ones_always(
             counters in proptest::collection::vec(1u64..4000, 1..400),
         ) {
-            let mut windows = Windows::new(4);
+            let mut windows = ReplayWindows::new(4);
             let mut seen = BTreeSet::new();
             let mut highest = 0;
             for counter in counters {
-                let taken = windows.accept(Boot([1; 16]), counter).is_ok();
+                let taken = windows.accept(BootNonce([1; 16]), counter).is_ok();
                 let recent = counter + WINDOW > highest;
                 prop_assert_eq!(taken, recent && !seen.contains(&counter));
                 if taken {
@@ -140,8 +140,8 @@ mod tests {
 
     #[test]
     fn the_ends_of_the_counters_do_no_harm() {
-        let mut windows = Windows::new(4);
-        let boot = Boot([1; 16]);
+        let mut windows = ReplayWindows::new(4);
+        let boot = BootNonce([1; 16]);
         assert!(windows.accept(boot, 0).is_err());
         assert!(windows.accept(boot, u64::MAX).is_ok());
         assert!(windows.accept(boot, u64::MAX).is_err());
@@ -152,14 +152,14 @@ mod tests {
 
     #[test]
     fn senders_have_a_bound_and_the_silent_one_goes_first() {
-        let mut windows = Windows::new(3);
+        let mut windows = ReplayWindows::new(3);
         for n in 0..3 {
-            windows.accept(Boot([n; 16]), 1).unwrap();
+            windows.accept(BootNonce([n; 16]), 1).unwrap();
         }
-        windows.accept(Boot([0; 16]), 2).unwrap();
-        windows.accept(Boot([9; 16]), 1).unwrap();
+        windows.accept(BootNonce([0; 16]), 2).unwrap();
+        windows.accept(BootNonce([9; 16]), 1).unwrap();
         assert_eq!(windows.len(), 3);
-        assert!(windows.accept(Boot([0; 16]), 2).is_err());
-        assert!(!windows.senders.contains_key(&Boot([1; 16])));
+        assert!(windows.accept(BootNonce([0; 16]), 2).is_err());
+        assert!(!windows.senders.contains_key(&BootNonce([1; 16])));
     }
 }

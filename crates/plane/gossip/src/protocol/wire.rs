@@ -7,7 +7,7 @@ use crate::protocol::ask::Op;
 use crate::protocol::key::KeyId;
 use crate::protocol::peer::Peer;
 use crate::protocol::profile::{Profile, few};
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::DropReason;
 use crate::protocol::ring::MAX_KEYS;
 use crate::protocol::seal::MAX_BODY;
 
@@ -22,7 +22,7 @@ pub(crate) const MAX_PROFILES: usize = 16;
 
 /// Whom a letter is for: bound to a start of that node, so that it says nothing to a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct To {
+pub struct MessageTarget {
     /// The node.
     pub id: NodeId,
     /// Its incarnation.
@@ -31,18 +31,18 @@ pub struct To {
 
 /// A message of ours.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Letter {
+pub struct GossipEnvelope {
     /// Who says it.
     pub from: Peer,
-    /// Whom it is for; only a [`Say::Hello`] is for whoever is there.
-    pub to: Option<To>,
+    /// Whom it is for; only a [`PeerMsg::Hello`] is for whoever is there.
+    pub to: Option<MessageTarget>,
     /// What.
-    pub say: Say,
+    pub say: PeerMsg,
 }
 
 /// What is said.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Say {
+pub enum PeerMsg {
     /// "I am here; who is at this address?"
     Hello {
         /// To be sent back.
@@ -60,7 +60,7 @@ pub enum Say {
     /// "This is how you are known here, and that one is down, or newer than you say."
     Known(Peer),
     /// "I have these profiles; tell me newer ones, and ask for those that you lack."
-    Digest(#[serde(deserialize_with = "haves")] Vec<Have>),
+    Digest(#[serde(deserialize_with = "haves")] Vec<ProfileVersion>),
     /// Profiles.
     Profiles(#[serde(deserialize_with = "profiles")] Vec<Profile>),
     /// Something to be done and answered.
@@ -81,7 +81,7 @@ pub enum Say {
 
 /// How new the profile is that a node has of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Have {
+pub struct ProfileVersion {
     /// Of whom.
     pub id: NodeId,
     /// See [`Profile::age`].
@@ -105,7 +105,7 @@ pub enum Reply {
     Clash,
 }
 
-fn haves<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Have>, D::Error> {
+fn haves<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ProfileVersion>, D::Error> {
     few::<_, _, MAX_HAVES>(d)
 }
 
@@ -121,7 +121,7 @@ fn keys<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<KeyId>, D::Error> {
 ///
 /// # Panics
 /// When the letter is longer than a datagram: the bounds of what a letter holds keep it shorter.
-pub fn letter_body(letter: &Letter) -> Vec<u8> {
+pub fn letter_body(letter: &GossipEnvelope) -> Vec<u8> {
     let body = postcard::to_extend(letter, vec![LETTER]).expect("plain data is encoded");
     assert!(body.len() <= MAX_BODY, "a letter of {} bytes", body.len());
     body
@@ -130,32 +130,32 @@ pub fn letter_body(letter: &Letter) -> Vec<u8> {
 /// What a body is.
 pub(crate) enum Body<'b> {
     Swim(&'b [u8]),
-    Letter(Box<Letter>),
+    Letter(Box<GossipEnvelope>),
 }
 
 /// Reads a body; nothing may be left over.
-pub(crate) fn read(body: &[u8]) -> Result<Body<'_>, Refusal> {
+pub(crate) fn read(body: &[u8]) -> Result<Body<'_>, DropReason> {
     match body.split_first() {
         Some((&SWIM, packet)) => Ok(Body::Swim(packet)),
         Some((&LETTER, text)) => {
-            let (letter, rest) =
-                postcard::take_from_bytes::<Letter>(text).map_err(|_| Refusal::Malformed)?;
+            let (letter, rest) = postcard::take_from_bytes::<GossipEnvelope>(text)
+                .map_err(|_| DropReason::Malformed)?;
             if !rest.is_empty() {
-                return Err(Refusal::Malformed);
+                return Err(DropReason::Malformed);
             }
             check(&letter)?;
             Ok(Body::Letter(Box::new(letter)))
         }
-        _ => Err(Refusal::Malformed),
+        _ => Err(DropReason::Malformed),
     }
 }
 
 /// What the types do not say.
-fn check(letter: &Letter) -> Result<(), Refusal> {
+fn check(letter: &GossipEnvelope) -> Result<(), DropReason> {
     let ok = match &letter.say {
-        Say::Profiles(list) => list.iter().all(|p| p.check().is_ok()),
+        PeerMsg::Profiles(list) => list.iter().all(|p| p.check().is_ok()),
         // Nobody speaks for others when it leaves.
-        Say::Ask {
+        PeerMsg::Ask {
             op: Op::Left(profile),
             ..
         } => {
@@ -164,14 +164,14 @@ fn check(letter: &Letter) -> Result<(), Refusal> {
                 && profile.who.id == letter.from.id
                 && profile.incarnation == letter.from.incarnation
         }
-        Say::Known(known) => letter.to.is_some_and(|to| to.id == known.id),
+        PeerMsg::Known(known) => letter.to.is_some_and(|to| to.id == known.id),
         _ => true,
     };
-    let hello = matches!(letter.say, Say::Hello { .. });
+    let hello = matches!(letter.say, PeerMsg::Hello { .. });
     if ok && hello == letter.to.is_none() {
         Ok(())
     } else {
-        Err(Refusal::Malformed)
+        Err(DropReason::Malformed)
     }
 }
 
@@ -183,7 +183,7 @@ mod tests {
     use prism_types::Id;
 
     use super::*;
-    use crate::protocol::profile::{Tags, Who};
+    use crate::protocol::profile::{MemberIdentity, Tags};
 
     /// The longest profile that there can be.
     fn longest() -> Profile {
@@ -194,12 +194,15 @@ mod tests {
             .parse()
             .unwrap();
         Profile {
-            who: Who {
+            who: MemberIdentity {
                 id: NodeId(Id(u128::MAX)),
                 name: "n".repeat(63).parse().unwrap(),
-                addresses: vec![far; Who::MAX_ADDRESSES],
+                addresses: vec![far; MemberIdentity::MAX_ADDRESSES],
                 raft: u64::MAX,
-                roles: vec!["r".repeat(Who::MAX_ROLE).parse().unwrap(); Who::MAX_ROLES],
+                roles: vec![
+                    "r".repeat(MemberIdentity::MAX_ROLE).parse().unwrap();
+                    MemberIdentity::MAX_ROLES
+                ],
             },
             incarnation: (1 << 60) - 1,
             version: (1 << 60) - 1,
@@ -218,27 +221,27 @@ mod tests {
             profile.who.addresses[0],
         )
         .unwrap();
-        let have = Have {
+        let have = ProfileVersion {
             id: profile.who.id,
             age: (u64::MAX, u64::MAX),
         };
         for say in [
-            Say::Profiles(vec![profile.clone()]),
-            Say::Digest(vec![have; MAX_HAVES]),
-            Say::Ask {
+            PeerMsg::Profiles(vec![profile.clone()]),
+            PeerMsg::Digest(vec![have; MAX_HAVES]),
+            PeerMsg::Ask {
                 request: u64::MAX,
                 op: Op::Left(Box::new(profile)),
             },
-            Say::Answer {
+            PeerMsg::Answer {
                 request: u64::MAX,
                 reply: Reply::Keys(vec![KeyId([255; 4]); MAX_KEYS]),
             },
         ] {
-            let to = Some(To {
+            let to = Some(MessageTarget {
                 id: from.id,
                 incarnation: u64::MAX,
             });
-            let letter = Letter { from, to, say };
+            let letter = GossipEnvelope { from, to, say };
             let body = letter_body(&letter);
             match read(&body) {
                 Ok(Body::Letter(read)) => assert_eq!(*read, letter),

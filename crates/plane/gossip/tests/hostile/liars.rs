@@ -7,7 +7,7 @@ fn a_flood_of_garbage_grows_nothing_and_is_answered_by_nothing() {
     let mut stage = Stage::new();
     let mut dice = Dice(11);
     let now = stage.world.now;
-    let mut good = stage.letter_of(1, Say::Digest(Vec::new()));
+    let mut good = stage.letter_of(1, PeerMsg::Digest(Vec::new()));
     good.resize(MAX_DATAGRAM, 0);
     let engine = stage.world.engine(0);
     engine.take_out();
@@ -27,7 +27,10 @@ fn a_flood_of_garbage_grows_nothing_and_is_answered_by_nothing() {
     assert_eq!(engine.kept(), kept);
     assert_eq!(engine.members(), members);
     assert_eq!(engine.take_out(), []);
-    assert_eq!(engine.counts().refused_as(Refusal::Seal), u64::from(count));
+    assert_eq!(
+        engine.counts().refused_as(DropReason::Seal),
+        u64::from(count)
+    );
 }
 
 #[test]
@@ -47,8 +50,8 @@ fn one_who_has_the_key_and_lies_is_outdone() {
     false_tags.tags = kit::tags(&[("rack", "false")]);
     let lies = [
         stage.packet(one, victim, Message::Gossip, &dead(two)),
-        stage.letter_of(1, Say::Profiles(vec![left])),
-        stage.letter_of(1, Say::Profiles(vec![false_tags])),
+        stage.letter_of(1, PeerMsg::Profiles(vec![left])),
+        stage.letter_of(1, PeerMsg::Profiles(vec![false_tags])),
         stage.packet(one, victim, Message::Gossip, &dead(victim)),
     ];
     for mut lie in lies {
@@ -74,7 +77,7 @@ fn one_who_has_the_key_and_lies_about_tags_alone_is_outdone() {
     let mut lie = leaving(&mut stage, 2);
     lie.left = false;
     lie.tags = kit::tags(&[("rack", "false")]);
-    let mut lie = stage.letter_of(1, Say::Profiles(vec![lie]));
+    let mut lie = stage.letter_of(1, PeerMsg::Profiles(vec![lie]));
     let taken = stage.world.with(0, |e, now| e.receive(now, &mut lie));
     assert_eq!(taken, Ok(()));
     let rack = |w: &mut World, n: usize| {
@@ -98,7 +101,7 @@ fn an_older_profile_changes_nothing() {
     older.version -= 1;
     older.tags = kit::tags(&[("rack", "old")]);
     for told in [newer, older] {
-        let mut told = stage.letter_of(1, Say::Profiles(vec![told]));
+        let mut told = stage.letter_of(1, PeerMsg::Profiles(vec![told]));
         let taken = stage.world.with(0, |e, now| e.receive(now, &mut told));
         assert_eq!(taken, Ok(()));
         let members = stage.world.members(0);

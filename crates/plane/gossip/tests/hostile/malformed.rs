@@ -21,7 +21,8 @@ fn beginning(stage: &mut Stage) -> Vec<u8> {
 
 /// All are malformed.
 fn malformed(stage: &mut Stage, bodies: Vec<(&str, Vec<u8>)>) -> usize {
-    let seal = |(what, body): (&str, Vec<u8>)| case(what, stage.sealed(&body), Refusal::Malformed);
+    let seal =
+        |(what, body): (&str, Vec<u8>)| case(what, stage.sealed(&body), DropReason::Malformed);
     let cases = bodies.into_iter().map(seal).collect();
     stage.all_refused(cases)
 }
@@ -107,7 +108,12 @@ fn profiles_that_make_no_sense_are_refused() {
         "[fe80::1]:7",
     ] {
         let bad: SocketAddr = bad.parse().unwrap();
-        let hello = ((one.id, one.incarnation, bad), None::<To>, 0u8, 1u8);
+        let hello = (
+            (one.id, one.incarnation, bad),
+            None::<MessageTarget>,
+            0u8,
+            1u8,
+        );
         let body = [vec![1], postcard::to_stdvec(&hello).unwrap()].concat();
         malformed(&mut stage, vec![("a sender at no address", body)]);
     }
@@ -138,7 +144,11 @@ fn packets_that_make_no_sense_are_refused() {
         ("that is an obituary", Message::TurnUndead, vec![]),
     ] {
         let packet = stage.packet(one, victim, message, &rest);
-        cases.push(case(format!("a packet {what}"), packet, Refusal::Malformed));
+        cases.push(case(
+            format!("a packet {what}"),
+            packet,
+            DropReason::Malformed,
+        ));
     }
     assert_eq!(stage.all_refused(cases), 9);
 }

@@ -15,18 +15,18 @@ use foca::{Codec, Message, PostcardCodec, State};
 use kit::stage::{Stage, case, ring, sealer};
 use kit::{CLUSTER, Dice, World, address, id, key, who};
 use prism_gossip::protocol::{
-    HEAD, Have, Letter, MAX_BODY, MAX_DATAGRAM, Op, Peer, Profile, Reply, Say, TAG, To, WINDOW,
-    letter_body,
+    GossipEnvelope, HEAD, MAX_BODY, MAX_DATAGRAM, MessageTarget, Op, Peer, PeerMsg, Profile,
+    ProfileVersion, Reply, TAG, WINDOW, letter_body,
 };
-use prism_gossip::{GossipKey, KeyId, KeyRing, Refusal, Tags};
+use prism_gossip::{DropReason, GossipKey, KeyId, KeyRing, Tags};
 use prism_types::Id;
 use proptest::prelude::*;
 
-fn ask(op: Op) -> Say {
-    Say::Ask { request: 1, op }
+fn ask(op: Op) -> PeerMsg {
+    PeerMsg::Ask { request: 1, op }
 }
 
-const NO_KEY: Refusal = Refusal::UnknownKey(KeyId([0; 4]));
+const NO_KEY: DropReason = DropReason::UnknownKey(KeyId([0; 4]));
 
 /// A last profile of a member, as it would write it itself.
 fn leaving(stage: &mut Stage, n: usize) -> Profile {

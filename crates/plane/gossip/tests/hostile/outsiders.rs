@@ -12,32 +12,32 @@ fn noise_and_pieces_of_datagrams_are_refused() {
             let mut noise: Vec<u8> = (0..length).map(|_| dice.roll().to_le_bytes()[0]).collect();
             noise[0] = first;
             let why = match first {
-                1 if length <= HEAD + TAG => Refusal::TooShort,
-                1 => Refusal::Cluster,
-                _ => Refusal::Version(first),
+                1 if length <= HEAD + TAG => DropReason::TooShort,
+                1 => DropReason::Cluster,
+                _ => DropReason::Version(first),
             };
             cases.push(case(format!("{length} of noise after {first}"), noise, why));
         }
     }
-    cases.push(case("nothing", Vec::new(), Refusal::TooShort));
+    cases.push(case("nothing", Vec::new(), DropReason::TooShort));
     for length in [MAX_DATAGRAM + 1, 9000, 65_507] {
         cases.push(case(
             format!("{length} bytes"),
             vec![1; length],
-            Refusal::TooLong,
+            DropReason::TooLong,
         ));
     }
-    let whole = stage.letter_of(1, Say::Digest(Vec::new()));
+    let whole = stage.letter_of(1, PeerMsg::Digest(Vec::new()));
     for at in [0, 1, 4, 5, 8, 9, 24, 25, 32, 33, 34, 48, 49] {
         let cut = whole[..at].to_vec();
-        cases.push(case(format!("cut at {at}"), cut, Refusal::TooShort));
+        cases.push(case(format!("cut at {at}"), cut, DropReason::TooShort));
     }
     for at in [50, whole.len() - 16, whole.len() - 1] {
         let cut = whole[..at].to_vec();
-        cases.push(case(format!("cut at {at}"), cut, Refusal::Seal));
+        cases.push(case(format!("cut at {at}"), cut, DropReason::Seal));
     }
     let longer = [&whole[..], &[0]].concat();
-    cases.push(case("a byte too many", longer, Refusal::Seal));
+    cases.push(case("a byte too many", longer, DropReason::Seal));
     assert!(stage.all_refused(cases) >= 60);
     // It was good all the time.
     let now = stage.world.now;
@@ -50,7 +50,7 @@ fn a_flipped_bit_anywhere_is_refused() {
     let mut stage = Stage::new();
     let whole = stage.letter_of(
         1,
-        Say::Ask {
+        PeerMsg::Ask {
             request: 1,
             op: Op::Install(key(9)),
         },
@@ -61,10 +61,10 @@ fn a_flipped_bit_anywhere_is_refused() {
             let mut flipped = whole.clone();
             flipped[at] ^= 1 << bit;
             let why = match at {
-                0 => Refusal::Version(0),
-                1..5 => Refusal::Cluster,
+                0 => DropReason::Version(0),
+                1..5 => DropReason::Cluster,
                 5..9 => NO_KEY,
-                _ => Refusal::Seal,
+                _ => DropReason::Seal,
             };
             cases.push(case(format!("bit {bit} of byte {at}"), flipped, why));
         }
@@ -84,19 +84,22 @@ fn what_was_received_is_refused_when_it_comes_again() {
         left: false,
         tags: Tags::default(),
     };
-    let first = stage.letter_of(1, Say::Digest(Vec::new()));
+    let first = stage.letter_of(1, PeerMsg::Digest(Vec::new()));
     let good = [
         (
             "a hello",
-            stage.letter(member, None, Say::Hello { echo: 7 }),
+            stage.letter(member, None, PeerMsg::Hello { echo: 7 }),
         ),
-        ("a digest", stage.letter_of(1, Say::Digest(Vec::new()))),
-        ("profiles", stage.letter_of(1, Say::Profiles(vec![told]))),
+        ("a digest", stage.letter_of(1, PeerMsg::Digest(Vec::new()))),
+        (
+            "profiles",
+            stage.letter_of(1, PeerMsg::Profiles(vec![told])),
+        ),
         (
             "a question",
             stage.letter_of(
                 1,
-                Say::Ask {
+                PeerMsg::Ask {
                     request: 1,
                     op: Op::Report,
                 },
@@ -106,7 +109,7 @@ fn what_was_received_is_refused_when_it_comes_again() {
             "an order",
             stage.letter_of(
                 1,
-                Say::Ask {
+                PeerMsg::Ask {
                     request: 2,
                     op: Op::Install(key(7)),
                 },
@@ -130,7 +133,7 @@ fn what_was_received_is_refused_when_it_comes_again() {
             cases.push(case(
                 format!("{what}, again {n}"),
                 datagram.clone(),
-                Refusal::Replayed,
+                DropReason::Replayed,
             ));
         }
     }
@@ -139,9 +142,9 @@ fn what_was_received_is_refused_when_it_comes_again() {
     for _ in 0..WINDOW {
         stage.sealed(&[1]);
     }
-    let mut newest = stage.letter_of(1, Say::Digest(Vec::new()));
+    let mut newest = stage.letter_of(1, PeerMsg::Digest(Vec::new()));
     assert_eq!(stage.world.engine(0).receive(now, &mut newest), Ok(()));
-    stage.refused(&case("late beyond the window", first, Refusal::Replayed));
+    stage.refused(&case("late beyond the window", first, DropReason::Replayed));
 }
 
 #[test]
@@ -151,13 +154,13 @@ fn keys_clusters_and_versions_of_others_are_refused() {
     let left = leaving(&mut stage, 1);
     let mut cases = Vec::new();
     for (what, say) in [
-        ("a digest", Say::Digest(Vec::new())),
+        ("a digest", PeerMsg::Digest(Vec::new())),
         ("a leave", ask(Op::Left(Box::new(left)))),
         ("an order", ask(Op::Use(key(1).id()))),
-        ("a death", Say::Known(stage.peer(0))),
+        ("a death", PeerMsg::Known(stage.peer(0))),
     ] {
         let (from, to) = (member, Some(to));
-        let body = letter_body(&Letter { from, to, say });
+        let body = letter_body(&GossipEnvelope { from, to, say });
         for other in [2, 77, 255] {
             let other = KeyRing::new(key(other));
             stage.boots += 1;
@@ -172,7 +175,7 @@ fn keys_clusters_and_versions_of_others_are_refused() {
             cases.push(case(
                 format!("{what} of a key by a false name"),
                 forged,
-                Refusal::Seal,
+                DropReason::Seal,
             ));
         }
         for cluster in [Id(0), Id(CLUSTER.0 + 1), Id(u128::MAX)] {
@@ -181,7 +184,7 @@ fn keys_clusters_and_versions_of_others_are_refused() {
             cases.push(case(
                 format!("{what} of another cluster"),
                 sealed.clone(),
-                Refusal::Cluster,
+                DropReason::Cluster,
             ));
             let mut forged = sealed;
             let ours = stage.sealed(&[1]);
@@ -189,7 +192,7 @@ fn keys_clusters_and_versions_of_others_are_refused() {
             cases.push(case(
                 format!("{what} of a cluster by a false name"),
                 forged,
-                Refusal::Seal,
+                DropReason::Seal,
             ));
         }
         for version in [0u8, 2, 3, 127, 255] {
@@ -198,7 +201,7 @@ fn keys_clusters_and_versions_of_others_are_refused() {
             cases.push(case(
                 format!("{what} of version {version}"),
                 sealed,
-                Refusal::Version(version),
+                DropReason::Version(version),
             ));
         }
     }
@@ -212,13 +215,13 @@ fn a_key_that_was_removed_opens_nothing() {
     let mut holder = sealer(999, CLUSTER, &old);
     let body = |stage: &mut Stage, n| {
         let (from, to) = (stage.peer(1), Some(stage.me()));
-        let say = Say::Ask {
+        let say = PeerMsg::Ask {
             request: n,
             op: Op::Report,
         };
-        letter_body(&Letter { from, to, say })
+        letter_body(&GossipEnvelope { from, to, say })
     };
-    let order = |stage: &mut Stage, n, op| stage.letter_of(1, Say::Ask { request: n, op });
+    let order = |stage: &mut Stage, n, op| stage.letter_of(1, PeerMsg::Ask { request: n, op });
     let now = stage.world.now;
     let mut install = order(&mut stage, 1, Op::Install(key(5)));
     assert_eq!(stage.world.engine(0).receive(now, &mut install), Ok(()));

@@ -14,11 +14,11 @@ proptest! {
         let mut stage = Stage::new();
         let one = stage.peer(1);
         let to = Some(stage.me());
-        let haves = vec![Have { id: id(1), age: (1, 1) }; 5];
+        let haves = vec![ProfileVersion { id: id(1), age: (1, 1) }; 5];
         let seeds = [
-            letter_body(&Letter { from: one, to, say: Say::Digest(haves) }),
-            letter_body(&Letter { from: one, to, say: Say::Profiles(vec![leaving(&mut stage, 2)]) }),
-            letter_body(&Letter { from: one, to, say: Say::Ask { request: 1, op: Op::Report } }),
+            letter_body(&GossipEnvelope { from: one, to, say: PeerMsg::Digest(haves) }),
+            letter_body(&GossipEnvelope { from: one, to, say: PeerMsg::Profiles(vec![leaving(&mut stage, 2)]) }),
+            letter_body(&GossipEnvelope { from: one, to, say: PeerMsg::Ask { request: 1, op: Op::Report } }),
         ];
         let random = bodies.into_iter().map(|(kind, rest)| [&[kind][..], &rest].concat());
         let changed = seeds.iter().cloned().map(|mut body| {

@@ -24,12 +24,12 @@ fn a_leave_is_believed_only_of_who_leaves() {
     alike.incarnation = one.incarnation;
     let mut cases = Vec::new();
     for (what, from, profile, why) in [
-        ("for another", one, of_two, Refusal::Malformed),
-        ("for another as new", one, alike, Refusal::Malformed),
-        ("that is none", one, none, Refusal::Malformed),
-        ("of a later start", one, later, Refusal::Malformed),
-        ("of an earlier start", earlier, past, Refusal::Stale),
-        ("of a stranger", stranger, unknown, Refusal::Stale),
+        ("for another", one, of_two, DropReason::Malformed),
+        ("for another as new", one, alike, DropReason::Malformed),
+        ("that is none", one, none, DropReason::Malformed),
+        ("of a later start", one, later, DropReason::Malformed),
+        ("of an earlier start", earlier, past, DropReason::Stale),
+        ("of a stranger", stranger, unknown, DropReason::Stale),
     ] {
         let letter = stage.letter(from, to, left(profile));
         cases.push(case(format!("a leave {what}"), letter, why));
@@ -48,40 +48,44 @@ fn letters_of_strangers_for_others_or_for_the_past_are_refused() {
     let (echo, known, over) = (1, 9999, true);
     let mut cases = Vec::new();
     for (what, say) in [
-        ("a digest", Say::Digest(Vec::new())),
-        ("profiles", Say::Profiles(Vec::new())),
+        ("a digest", PeerMsg::Digest(Vec::new())),
+        ("profiles", PeerMsg::Profiles(Vec::new())),
         ("a question", ask(Op::Report)),
         ("an order", ask(Op::Install(key(9)))),
-        ("an answer", Say::Answer { request, reply }),
-        ("a welcome", Say::Welcome { echo, known, over }),
+        ("an answer", PeerMsg::Answer { request, reply }),
+        ("a welcome", PeerMsg::Welcome { echo, known, over }),
     ] {
         let mut add = |what, letter, why| cases.push(case(what, letter, why));
         let letter = stage.letter(stranger, to, say.clone());
-        add(format!("{what} of a stranger"), letter, Refusal::Stale);
+        add(format!("{what} of a stranger"), letter, DropReason::Stale);
         let letter = stage.letter(one, None, say.clone());
-        add(format!("{what} for nobody"), letter, Refusal::Malformed);
+        add(format!("{what} for nobody"), letter, DropReason::Malformed);
         let letter = stage.letter(victim, to, say.clone());
-        add(format!("{what} of ourselves"), letter, Refusal::Ourselves);
+        add(
+            format!("{what} of ourselves"),
+            letter,
+            DropReason::Ourselves,
+        );
         let now = victim.incarnation;
         for (id, incarnation) in [
             (two.id, two.incarnation),
             (me.id, now - 1),
             (me.id, now + 1),
         ] {
-            let letter = stage.letter(one, Some(To { id, incarnation }), say.clone());
+            let letter = stage.letter(one, Some(MessageTarget { id, incarnation }), say.clone());
             let what = format!("{what} for {id} at {incarnation}");
-            add(what, letter, Refusal::NotForUs);
+            add(what, letter, DropReason::NotForUs);
         }
     }
     let (request, reply) = (77, Reply::Done);
-    let answer = stage.letter_of(1, Say::Answer { request, reply });
-    cases.push(case("an answer to nothing", answer, Refusal::Stale));
-    let welcome = stage.letter_of(1, Say::Welcome { echo, known, over });
-    cases.push(case("a welcome to no hello", welcome, Refusal::Stale));
-    let hello = stage.letter(one, to, Say::Hello { echo });
-    cases.push(case("a hello for somebody", hello, Refusal::Malformed));
-    let death = stage.letter_of(1, Say::Known(two));
-    cases.push(case("a death of another", death, Refusal::Malformed));
+    let answer = stage.letter_of(1, PeerMsg::Answer { request, reply });
+    cases.push(case("an answer to nothing", answer, DropReason::Stale));
+    let welcome = stage.letter_of(1, PeerMsg::Welcome { echo, known, over });
+    cases.push(case("a welcome to no hello", welcome, DropReason::Stale));
+    let hello = stage.letter(one, to, PeerMsg::Hello { echo });
+    cases.push(case("a hello for somebody", hello, DropReason::Malformed));
+    let death = stage.letter_of(1, PeerMsg::Known(two));
+    cases.push(case("a death of another", death, DropReason::Malformed));
     assert!(stage.all_refused(cases) >= 40);
 }
 
@@ -96,27 +100,33 @@ fn probes_for_others_or_for_the_past_are_refused() {
     };
     let mut cases = Vec::new();
     for (what, src, dst, message, why) in [
-        ("to another", one, two, Message::Ping(1), Refusal::NotForUs),
+        (
+            "to another",
+            one,
+            two,
+            Message::Ping(1),
+            DropReason::NotForUs,
+        ),
         (
             "to an earlier start",
             one,
             past,
             Message::Ping(1),
-            Refusal::NotForUs,
+            DropReason::NotForUs,
         ),
         (
             "of ourselves",
             victim,
             victim,
             Message::Ping(1),
-            Refusal::Ourselves,
+            DropReason::Ourselves,
         ),
         (
             "of ourselves through us",
             one,
             victim,
             through(victim),
-            Refusal::Malformed,
+            DropReason::Malformed,
         ),
     ] {
         let probe = stage.packet(src, dst, message, &[]);
@@ -131,19 +141,19 @@ fn a_question_that_comes_after_a_newer_one_is_not_carried_out() {
     let (newer, late) = (Op::Install(key(3)), Op::Remove(key(3).id()));
     let mut newer = stage.letter_of(
         1,
-        Say::Ask {
+        PeerMsg::Ask {
             request: 9,
             op: newer,
         },
     );
     let late = stage.letter_of(
         1,
-        Say::Ask {
+        PeerMsg::Ask {
             request: 8,
             op: late,
         },
     );
     let now = stage.world.now;
     assert_eq!(stage.world.engine(0).receive(now, &mut newer), Ok(()));
-    stage.refused(&case("a late order", late, Refusal::Stale));
+    stage.refused(&case("a late order", late, DropReason::Stale));
 }

@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use prism_gossip::protocol::{
-    Boot, Engine, Event, GossipKey, KeyRing, Member, MemberState, Setup, Tags, Timing, Who,
+    BootNonce, Engine, Event, GossipKey, KeyRing, Member, MemberIdentity, MemberState, Setup, Tags,
+    Timing,
 };
 use prism_types::{Id, NodeId};
 
@@ -59,8 +60,8 @@ pub fn address(n: usize) -> SocketAddr {
     }
 }
 
-pub fn who(n: usize) -> Who {
-    Who {
+pub fn who(n: usize) -> MemberIdentity {
+    MemberIdentity {
         id: id(n),
         name: format!("srv-{n}").parse().unwrap(),
         addresses: vec![SocketAddr::from(([10, 9, 0, 1], 7443))],
@@ -87,7 +88,7 @@ pub fn setup(n: usize, incarnation: u64, boot: u64) -> Setup {
         address: address(n),
         tags: tags(&[("rack", "r1")]),
         ring: KeyRing::new(key(1)),
-        boot: Boot(random),
+        boot: BootNonce(random),
         seed: boot.wrapping_mul(31) + n as u64,
         max_members: 1024,
         timing: Timing {

@@ -1,8 +1,10 @@
 //! Test fixture: a three-member cluster in which one member receives invalid datagrams.
 
 use foca::{Codec, Header, Message, PostcardCodec};
-use prism_gossip::protocol::{Boot, Letter, Peer, Say, Sealer, To, letter_body};
-use prism_gossip::{KeyRing, Refusal};
+use prism_gossip::protocol::{
+    BootNonce, GossipEnvelope, MessageTarget, Peer, PeerMsg, Sealer, letter_body,
+};
+use prism_gossip::{DropReason, KeyRing};
 use prism_types::Id;
 
 use super::{CLUSTER, World, key};
@@ -15,7 +17,7 @@ pub struct Stage {
 }
 
 /// A datagram that is refused: what it is, its bytes, why it is refused.
-pub type Case = (String, Vec<u8>, Refusal);
+pub type Case = (String, Vec<u8>, DropReason);
 
 pub fn ring() -> KeyRing {
     KeyRing::new(key(1))
@@ -24,7 +26,7 @@ pub fn ring() -> KeyRing {
 pub fn sealer(n: u64, cluster: Id, ring: &KeyRing) -> Sealer {
     let mut boot = [0xee; 16];
     boot[..8].copy_from_slice(&n.to_be_bytes());
-    Sealer::new(cluster, Boot(boot), ring)
+    Sealer::new(cluster, BootNonce(boot), ring)
 }
 
 impl Stage {
@@ -43,9 +45,9 @@ impl Stage {
         self.world.engine(n).me()
     }
 
-    pub fn me(&mut self) -> To {
+    pub fn me(&mut self) -> MessageTarget {
         let me = self.peer(0);
-        To {
+        MessageTarget {
             id: me.id,
             incarnation: me.incarnation,
         }
@@ -56,13 +58,13 @@ impl Stage {
         self.sealer.seal(&ring(), body)
     }
 
-    pub fn letter(&mut self, from: Peer, to: Option<To>, say: Say) -> Vec<u8> {
-        let body = letter_body(&Letter { from, to, say });
+    pub fn letter(&mut self, from: Peer, to: Option<MessageTarget>, say: PeerMsg) -> Vec<u8> {
+        let body = letter_body(&GossipEnvelope { from, to, say });
         self.sealed(&body)
     }
 
     /// A letter of a member to the victim.
-    pub fn letter_of(&mut self, member: usize, say: Say) -> Vec<u8> {
+    pub fn letter_of(&mut self, member: usize, say: PeerMsg) -> Vec<u8> {
         let (from, to) = (self.peer(member), self.me());
         self.letter(from, Some(to), say)
     }
@@ -92,7 +94,7 @@ impl Stage {
         let me = engine.me();
         let mut datagram = datagram.clone();
         let got = engine.receive(now, &mut datagram);
-        assert_eq!(got.map_err(Refusal::name), Err(why.name()), "{what}");
+        assert_eq!(got.map_err(DropReason::name), Err(why.name()), "{what}");
         let after = engine.counts();
         assert_eq!(
             after.refused_as(*why),
@@ -118,6 +120,6 @@ impl Stage {
     }
 }
 
-pub fn case(what: impl Into<String>, datagram: Vec<u8>, why: Refusal) -> Case {
+pub fn case(what: impl Into<String>, datagram: Vec<u8>, why: DropReason) -> Case {
     (what.into(), datagram, why)
 }

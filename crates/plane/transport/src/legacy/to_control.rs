@@ -1,10 +1,10 @@
 //! The frozen layout of messages from a worker.
 
-use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl as Current, Want};
+use prism_protocol::{DataRequest, Readings, TaskMetric, TaskOutcome, ToControl as Current};
 use prism_types::{Id, InstanceId, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use super::worker_state::{Difference, Hello, Resume, SandboxStatus};
+use super::worker_state::{Hello, LegacyDiff, Resume, SandboxStatus};
 use crate::versions::STAGING;
 
 #[derive(Serialize, Deserialize)]
@@ -26,9 +26,9 @@ pub(crate) enum ToControl {
         sent: u64,
     },
     Resume(Box<Resume>),
-    Held(Difference),
+    Held(LegacyDiff),
     LogsHeld(Vec<Id>),
-    Want(u64, Want),
+    Want(u64, DataRequest),
 }
 
 impl ToControl {
@@ -62,7 +62,7 @@ impl ToControl {
             },
             Current::Renew { sent } => Self::Renew { sent },
             Current::Resume(resume) => Self::Resume(Box::new(Resume::from_current(*resume))),
-            Current::Held(difference) => Self::Held(Difference::from_current(*difference)),
+            Current::Held(difference) => Self::Held(LegacyDiff::from_current(*difference)),
             Current::LogsHeld(ids) => Self::LogsHeld(ids),
             Current::Want(number, want) => Self::Want(number, want),
         })

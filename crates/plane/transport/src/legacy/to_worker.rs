@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_protocol::resume::Sum;
+use prism_protocol::resume::HashSum;
 use prism_protocol::{AssignedTask, DataAnswer, JobBundle, StopWhy, ToWorker as Current};
 use prism_spec::{Attachments, InstanceOrder, InstanceSpec, JobSpec, SandboxSpec};
 use prism_types::{DesiredState, Id, InstanceId, JobId, Keyed, Name, TaskRef};
@@ -38,7 +38,7 @@ pub(crate) enum ToWorker {
     Renewed {
         sent: u64,
     },
-    Compare(Vec<Sum>),
+    Compare(Vec<HashSum>),
     Unwanted {
         tasks: Vec<TaskRef>,
         sandboxes: Vec<InstanceId>,

@@ -1,7 +1,7 @@
 //! The frozen layout of the state that a worker reports when a session opens.
 
 use prism_protocol::resume::{self, Summary};
-use prism_protocol::{self as current, Holding, NodeFacts};
+use prism_protocol::{self as current, NodeFacts, TaskPhase};
 use prism_types::{
     InstanceId, InstancePhase, InstanceStatus, JobId, Labels, Name, NodeId, Resources, RunReport,
     StopCause, TaskRef, TimeMs,
@@ -16,7 +16,7 @@ pub(crate) struct Hello {
     labels: Labels,
     capacity: Resources,
     facts: NodeFacts,
-    tasks: Vec<(TaskRef, Holding)>,
+    tasks: Vec<(TaskRef, TaskPhase)>,
     sandboxes: Vec<(InstanceId, SandboxStatus)>,
 }
 
@@ -27,14 +27,14 @@ pub(crate) struct Resume {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Difference {
+pub(crate) struct LegacyDiff {
     buckets: Vec<u16>,
-    holdings: Holdings,
+    holdings: LegacyInventory,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Holdings {
-    tasks: Vec<(TaskRef, Holding)>,
+struct LegacyInventory {
+    tasks: Vec<(TaskRef, TaskPhase)>,
     sandboxes: Vec<(InstanceId, Option<SandboxStatus>)>,
     jobs: Vec<(JobId, u32)>,
 }
@@ -91,24 +91,24 @@ impl Resume {
     }
 }
 
-impl Difference {
-    pub(super) fn from_current(difference: resume::Difference) -> Self {
+impl LegacyDiff {
+    pub(super) fn from_current(difference: resume::InventoryDiff) -> Self {
         Self {
             buckets: difference.buckets,
-            holdings: Holdings::from_current(difference.holdings),
+            holdings: LegacyInventory::from_current(difference.holdings),
         }
     }
 
-    pub(super) fn into_current(self) -> resume::Difference {
-        resume::Difference {
+    pub(super) fn into_current(self) -> resume::InventoryDiff {
+        resume::InventoryDiff {
             buckets: self.buckets,
             holdings: self.holdings.into_current(),
         }
     }
 }
 
-impl Holdings {
-    fn from_current(holdings: resume::Holdings) -> Self {
+impl LegacyInventory {
+    fn from_current(holdings: resume::WorkerInventory) -> Self {
         let sandboxes = holdings.instances.into_iter();
         let sandboxes =
             sandboxes.map(|(id, status)| (id, status.and_then(SandboxStatus::from_current)));
@@ -119,10 +119,10 @@ impl Holdings {
         }
     }
 
-    fn into_current(self) -> resume::Holdings {
+    fn into_current(self) -> resume::WorkerInventory {
         let sandboxes = self.sandboxes.into_iter();
         let sandboxes = sandboxes.map(|(id, status)| (id, status.map(SandboxStatus::into_current)));
-        resume::Holdings {
+        resume::WorkerInventory {
             tasks: self.tasks,
             instances: sandboxes.collect(),
             jobs: self.jobs,

@@ -1,6 +1,6 @@
 //! Every session message with its bytes in version 9. The bytes never change.
 
-use prism_protocol::resume::{Difference, Holdings, Summary};
+use prism_protocol::resume::{InventoryDiff, Summary, WorkerInventory};
 use prism_protocol::*;
 use prism_types::{DesiredState, Id, InstancePhase, InstanceStatus, TimeMs};
 
@@ -36,15 +36,15 @@ pub fn to_control() -> Vec<(ToControl, Vec<u8>)> {
         hello: hello(),
         summary,
     }));
-    let held = M::Held(Box::new(Difference {
+    let held = M::Held(Box::new(InventoryDiff {
         buckets: vec![9],
-        holdings: Holdings {
-            tasks: vec![(TASK, Holding::Over)],
+        holdings: WorkerInventory {
+            tasks: vec![(TASK, TaskPhase::Over)],
             instances: vec![(SANDBOX, None)],
             jobs: vec![(JOB, 6)],
         },
     }));
-    let want = M::Want(4, Want::Secret(Id(7), "s".into()));
+    let want = M::Want(4, DataRequest::Secret(Id(7), "s".into()));
     vec![
         case(M::Hello(Box::new(hello())), &[&[0], HELLO_BYTES]),
         case(heartbeat, &[&[1], READINGS_BYTES, &[9]]),

@@ -74,7 +74,7 @@ pub fn hello() -> Hello {
             images: vec!["i".into()],
             ..NodeFacts::default()
         },
-        tasks: vec![(TASK, Holding::Running(TimeMs(5)))],
+        tasks: vec![(TASK, TaskPhase::Running(TimeMs(5)))],
         instances: vec![(
             SANDBOX,
             InstanceStatus::new(0, InstancePhase::Running { since: TimeMs(6) }),

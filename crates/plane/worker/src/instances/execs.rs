@@ -8,12 +8,12 @@ use prism_types::{InstanceId, RunReport};
 
 use super::handle::ExecutorInbox;
 use super::{log_target, probes};
-use crate::session::Shared;
+use crate::session::WorkerShared;
 use crate::staging::secrets;
 
 /// A command with the instance's image, secrets and GPUs. Blocking.
 pub(crate) fn base_command(
-    shared: &Shared,
+    shared: &WorkerShared,
     record: &SavedInstance,
     exec: String,
     argv: Vec<String>,
@@ -34,7 +34,7 @@ pub(crate) fn base_command(
 
 /// Records an exit, then removes surplus output and releases the command.
 pub(super) fn on_exit(
-    shared: &Arc<Shared>,
+    shared: &Arc<WorkerShared>,
     inbox: &ExecutorInbox,
     driver: Arc<dyn Driver>,
     (id, exec): (InstanceId, String),

@@ -20,13 +20,13 @@ use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::{execs, operations, probes, start, unknown};
 use crate::lease::boot_now;
-use crate::session::{Shared, now};
+use crate::session::{WorkerShared, now};
 use crate::staging::secrets;
 
 const MESSAGE_BATCH: usize = 64;
 
 pub(super) struct InstanceExecutor {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     inbox: ExecutorInbox,
     manager: InstanceManager,
     session: Option<mpsc::Sender<ToControl>>,
@@ -43,7 +43,7 @@ fn node_time() -> NodeTime {
     }
 }
 
-async fn watch_fingerprint(shared: Arc<Shared>, registered: Arc<RegisteredDriver>) {
+async fn watch_fingerprint(shared: Arc<WorkerShared>, registered: Arc<RegisteredDriver>) {
     loop {
         tokio::time::sleep(Duration::from_millis(shared.config.heartbeat.0)).await;
         if registered.refresh().await {
@@ -53,7 +53,10 @@ async fn watch_fingerprint(shared: Arc<Shared>, registered: Arc<RegisteredDriver
 }
 
 impl InstanceExecutor {
-    pub(super) async fn recover(shared: Arc<Shared>, inbox: ExecutorInbox) -> DriverResult<Self> {
+    pub(super) async fn recover(
+        shared: Arc<WorkerShared>,
+        inbox: ExecutorInbox,
+    ) -> DriverResult<Self> {
         let records = shared.table.select(|record| Some(record.clone()));
         let known: BTreeSet<InstanceId> = records.iter().map(|record| record.id).collect();
         let mut observed = BTreeMap::new();
@@ -265,8 +268,11 @@ impl InstanceExecutor {
     }
 
     /// Runs an operation and reports its completion, even after a panic.
-    fn begin<F>(&self, id: InstanceId, operation: impl FnOnce(Arc<Shared>, SavedInstance) -> F)
-    where
+    fn begin<F>(
+        &self,
+        id: InstanceId,
+        operation: impl FnOnce(Arc<WorkerShared>, SavedInstance) -> F,
+    ) where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
         let record = self.manager.record(id).expect("an operation has a record");

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::executor::InstanceExecutor;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 /// Senders cannot wait, so this is far above the few messages that each instance has outstanding.
 /// Unused capacity takes no memory.
@@ -88,7 +88,7 @@ fn start_failed(e: impl std::fmt::Display) -> DriverError {
 
 impl ExecutorHandle {
     /// Starts the executor and waits until it has recovered all instances.
-    pub(crate) fn start(shared: Arc<Shared>) -> DriverResult<Self> {
+    pub(crate) fn start(shared: Arc<WorkerShared>) -> DriverResult<Self> {
         let (sender, messages) = mpsc::channel(QUEUE_LIMIT);
         let (inbox, stop) = (ExecutorInbox(sender), CancellationToken::new());
         let (ready, recovered) = std::sync::mpsc::sync_channel(1);

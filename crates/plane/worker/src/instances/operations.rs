@@ -8,14 +8,14 @@ use prism_types::{InstanceId, Millis};
 
 use super::{MAIN_LOG, log_target};
 use crate::redact::Redactor;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 use crate::staging::{self, secrets};
 
 pub(super) const PANICKED: &str = "internal error: an operation on the instance panicked";
 
 pub(super) async fn blocking<T: Send + 'static>(
-    shared: &Arc<Shared>,
-    work: impl FnOnce(&Shared) -> T + Send + 'static,
+    shared: &Arc<WorkerShared>,
+    work: impl FnOnce(&WorkerShared) -> T + Send + 'static,
 ) -> Result<T, String> {
     let shared = Arc::clone(shared);
     let done = tokio::task::spawn_blocking(move || work(&shared)).await;
@@ -30,7 +30,7 @@ fn logged(instance: InstanceId, verb: &str, result: DriverResult<()>) -> Result<
 }
 
 pub(super) async fn stop(
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     record: SavedInstance,
     grace: Millis,
 ) -> Result<(), String> {
@@ -45,7 +45,10 @@ pub(super) async fn stop(
     )
 }
 
-pub(super) async fn release(shared: Arc<Shared>, record: SavedInstance) -> Result<(), String> {
+pub(super) async fn release(
+    shared: Arc<WorkerShared>,
+    record: SavedInstance,
+) -> Result<(), String> {
     let id = record.id;
     shared.channels.close_all(id);
     shared.gpus.release_instance(id);
@@ -66,7 +69,10 @@ pub(super) async fn release(shared: Arc<Shared>, record: SavedInstance) -> Resul
     }
 }
 
-pub(super) async fn destroy(shared: Arc<Shared>, record: SavedInstance) -> Result<(), String> {
+pub(super) async fn destroy(
+    shared: Arc<WorkerShared>,
+    record: SavedInstance,
+) -> Result<(), String> {
     let id = record.id;
     if let Some(snapshot) = record.spec.snapshot() {
         crate::service::use_snapshot(&shared.config.data_dir, snapshot);

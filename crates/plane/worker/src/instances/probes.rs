@@ -17,7 +17,7 @@ use super::operations::blocking;
 use super::{base_command, log_target};
 use crate::Config;
 use crate::redact::Redactor;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 /// Precedes the token in a probe's exec ID. No user's exec ID contains a dot.
 const EXEC_PREFIX: &str = "probe.";
@@ -31,7 +31,7 @@ pub(super) fn token_of(exec: &str) -> Option<u64> {
 
 /// Sends no result after a timeout, which the manager detects itself.
 pub(super) async fn run(
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     inbox: ExecutorInbox,
     record: SavedInstance,
     token: u64,
@@ -58,7 +58,7 @@ pub(super) async fn run(
             // The command's exit event carries the result.
             HealthProbe::Command(argv) => {
                 let record = record.clone();
-                let spawn = move |shared: &Shared| -> DriverResult<()> {
+                let spawn = move |shared: &WorkerShared| -> DriverResult<()> {
                     let exec = format!("{EXEC_PREFIX}{token}");
                     let mut command = base_command(shared, &record, exec, argv)?;
                     command.timeout = Some(timeout);
@@ -78,7 +78,11 @@ pub(super) async fn run(
     }
 }
 
-async fn connect(shared: &Shared, record: &SavedInstance, port: u16) -> Result<OwnedFd, String> {
+async fn connect(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+    port: u16,
+) -> Result<OwnedFd, String> {
     let registered = shared
         .drivers
         .find(&record.spec)

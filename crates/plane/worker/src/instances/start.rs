@@ -12,11 +12,11 @@ use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::blocking;
 use super::{MAIN_LOG, log_target};
 use crate::service::{snapshot_image, unpinned, use_snapshot};
-use crate::session::Shared;
+use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
 
 pub(super) async fn run(
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     inbox: ExecutorInbox,
     request: StartRequest,
     is_restart: bool,
@@ -64,7 +64,7 @@ pub(super) async fn run(
     started.map_err(|e| e.to_string())
 }
 
-fn without_attachments(shared: &Shared, request: &StartRequest) -> StagedInstance {
+fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedInstance {
     let disk = match request.fresh {
         true => DiskSource::Empty,
         false => DiskSource::Existing,
@@ -82,7 +82,7 @@ fn without_attachments(shared: &Shared, request: &StartRequest) -> StagedInstanc
 
 /// Blocking, for as long as a pull or the leader takes.
 fn stage(
-    shared: &Shared,
+    shared: &WorkerShared,
     request: &StartRequest,
     source: SecretSource,
 ) -> Result<StagedInstance, String> {

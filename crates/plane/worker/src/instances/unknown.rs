@@ -9,12 +9,12 @@ use std::{fs, io};
 
 use prism_types::InstanceId;
 
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// From now on these are the unknown ones. One that was so before keeps its age.
-pub(crate) fn mark(shared: &Shared, ids: &BTreeSet<InstanceId>) -> io::Result<()> {
+pub(crate) fn mark(shared: &WorkerShared, ids: &BTreeSet<InstanceId>) -> io::Result<()> {
     let data_dir = &shared.config.data_dir;
     for (id, _) in marked(data_dir).filter(|(id, _)| !ids.contains(id)) {
         unmark(data_dir, id)?;
@@ -34,7 +34,7 @@ pub(crate) fn mark(shared: &Shared, ids: &BTreeSet<InstanceId>) -> io::Result<()
 }
 
 /// The marker is an empty file if the driver cannot link to the disk.
-fn create_marker(shared: &Shared, id: InstanceId, path: &Path) -> io::Result<()> {
+fn create_marker(shared: &WorkerShared, id: InstanceId, path: &Path) -> io::Result<()> {
     let files = shared
         .table
         .get(id)

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::path::Path;
 
 use prism_protocol::Stream;
-use prism_spec::{Last, MetricScanner};
+use prism_spec::{MetricScanner, TrailingObject};
 use prism_types::{MessageMarker, RunNote, RunReport, StopCause};
 
 use super::{RESULT_MAX, in_ends};
 use crate::logs;
-use crate::metrics::Wanted;
+use crate::metrics::ExpectedMetrics;
 
 /// Adds a metric to a result without it, from the last object of the output that has it.
 pub(super) fn add_metric(
@@ -49,9 +49,9 @@ pub(super) fn small_fields(result: &str) -> Option<String> {
 
 /// Why the rule of its early stop had nothing to decide on before a beam was over.
 pub(super) fn never_compared(
-    wanted: &Wanted,
+    wanted: &ExpectedMetrics,
     report: &RunReport,
-    last: &Last,
+    last: &TrailingObject,
     read: impl Fn(usize) -> Vec<u8>,
 ) -> Option<String> {
     let first = wanted.first_rung?;
@@ -77,10 +77,10 @@ pub(super) fn never_compared(
     }
 }
 
-fn lacks(metric: &str, last: &Last) -> String {
+fn lacks(metric: &str, last: &TrailingObject) -> String {
     let result = match last {
-        Last::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
-        Last::Broken(_) | Last::None => serde_json::Value::Null,
+        TrailingObject::Object(found) => serde_json::from_str(&found.text).unwrap_or_default(),
+        TrailingObject::Broken(_) | TrailingObject::None => serde_json::Value::Null,
     };
     let near = prism_spec::nearest_metric(metric, &result);
     let near = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
@@ -91,10 +91,10 @@ fn lacks(metric: &str, last: &Last) -> String {
 pub(super) fn value_lost(
     metric: &str,
     report: &RunReport,
-    last: &Last,
+    last: &TrailingObject,
     dir: &Path,
 ) -> Option<String> {
-    let has_it = matches!(last, Last::Object(found) if prism_spec::last_with(found.text.as_bytes(), metric).is_some());
+    let has_it = matches!(last, TrailingObject::Object(found) if prism_spec::last_with(found.text.as_bytes(), metric).is_some());
     if has_it || report.failure().is_some() {
         return None;
     }

@@ -1,7 +1,7 @@
 //! Derives notes from the standard error of a task that succeeded or was stopped on request.
 
 use prism_diagnostics::error_summary::{find_ignored_error, summarize_error};
-use prism_spec::Last;
+use prism_spec::TrailingObject;
 use prism_types::{ExitStatus, MessageMarker, RunNote, RunNotes, RunReport, StopCause};
 
 /// Fields by which a line of a log is told from a result.
@@ -45,7 +45,7 @@ pub(super) fn note(
 
 fn has_result(words: &str) -> bool {
     match prism_spec::last_object_for(words.as_bytes(), None) {
-        Last::Object(found) => !OF_LOGS.iter().any(|field| found.text.contains(field)),
-        Last::Broken(_) | Last::None => false,
+        TrailingObject::Object(found) => !OF_LOGS.iter().any(|field| found.text.contains(field)),
+        TrailingObject::Broken(_) | TrailingObject::None => false,
     }
 }

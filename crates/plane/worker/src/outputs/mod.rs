@@ -10,12 +10,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use prism_content::{entries, private_dir, replace};
-use prism_spec::{JobSpec, Manifest, Outputs, Piece, limits};
+use prism_spec::{ContentRange, JobSpec, Manifest, Outputs, limits};
 use prism_types::{ExitStatus, JobId, MessageMarker, Name, Reason, RunNote, RunReport, TaskRef};
 use serde::{Deserialize, Serialize};
 
 use crate::Config;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 use crate::staging::{kept, store};
 
 /// In place of a manifest's name, of a job that ran while there was no bucket.
@@ -25,7 +25,7 @@ const BEHIND: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// For tasks that end before their job is known again.
 #[derive(Serialize, Deserialize)]
-struct Rule {
+struct OutputRule {
     namespace: Name,
     outputs: Outputs,
     aggregate: Option<u32>,
@@ -39,7 +39,7 @@ pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Resu
     if config.offers.bucket.is_none() {
         replace(&unsent(config, job, ALL), b"")?;
     }
-    let rule = Rule {
+    let rule = OutputRule {
         namespace: spec.namespace.clone(),
         outputs: spec.project.outputs.clone(),
         aggregate: spec.sweep().and_then(|sweep| sweep.aggregate_index()),
@@ -55,7 +55,7 @@ pub(crate) fn note_rule(config: &Config, job: JobId, spec: &JobSpec) -> io::Resu
     )
 }
 
-fn rule(config: &Config, job: JobId) -> Option<Rule> {
+fn rule(config: &Config, job: JobId) -> Option<OutputRule> {
     serde_json::from_slice(&fs::read(kept(config, job.0).join("rule.json")).ok()?).ok()
 }
 
@@ -64,7 +64,7 @@ fn manifest_name(task: TaskRef) -> String {
 }
 
 /// Keeps what a task has left, before its scratch directory goes. One whose files cannot be kept has not ended well.
-pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut RunReport) {
+pub(crate) fn keep(shared: &WorkerShared, task: TaskRef, scratch: &Path, report: &mut RunReport) {
     let Some(rule) = rule(&shared.config, task.job) else {
         return;
     };
@@ -120,7 +120,12 @@ pub(crate) fn keep(shared: &Shared, task: TaskRef, scratch: &Path, report: &mut 
     }
 }
 
-fn collect(shared: &Shared, task: TaskRef, scratch: &Path, rule: &Rule) -> io::Result<Manifest> {
+fn collect(
+    shared: &WorkerShared,
+    task: TaskRef,
+    scratch: &Path,
+    rule: &OutputRule,
+) -> io::Result<Manifest> {
     let (config, dir) = (&shared.config, kept(&shared.config, task.job.0));
     let (path, files, scope) = (
         dir.join(manifest_name(task)),
@@ -235,9 +240,9 @@ pub(crate) fn manifest(config: &Config, task: TaskRef) -> io::Result<Vec<u8>> {
     )
 }
 
-pub(crate) fn piece(config: &Config, job: JobId, piece: &Piece) -> io::Result<Vec<u8>> {
-    let length =
-        Piece::checked_length(std::slice::from_ref(piece)).ok_or(io::ErrorKind::InvalidData)?;
+pub(crate) fn piece(config: &Config, job: JobId, piece: &ContentRange) -> io::Result<Vec<u8>> {
+    let length = ContentRange::checked_length(std::slice::from_ref(piece))
+        .ok_or(io::ErrorKind::InvalidData)?;
     read(
         config,
         job,

@@ -17,7 +17,7 @@ const LINKS_MAX: u32 = 40;
 const REFUSALS_TOLD: usize = 3;
 
 /// Keeps a file; answers its digest and size.
-type Keep<'a> = &'a dyn Fn(&Path) -> io::Result<(String, u64)>;
+type StoreFileFn<'a> = &'a dyn Fn(&Path) -> io::Result<(String, u64)>;
 
 /// Where a path leads, as the task saw it; `None` if that is out of its directory, or nowhere.
 fn resolve(top: &Path, path: &Path, links: &mut u32) -> Option<PathBuf> {
@@ -96,7 +96,7 @@ pub(super) fn collect(
     top: &Path,
     wanted: &[String],
     bytes_max: u64,
-    keep: Keep<'_>,
+    keep: StoreFileFn<'_>,
 ) -> io::Result<Manifest> {
     let patterns: Vec<_> = wanted
         .iter()
@@ -173,7 +173,7 @@ pub(super) fn collect(
 fn with_entries(
     mut manifest: Manifest,
     mut found: Vec<(String, PathBuf, fs::Metadata)>,
-    keep: Keep<'_>,
+    keep: StoreFileFn<'_>,
 ) -> io::Result<Manifest> {
     found.sort_by(|a, b| a.0.cmp(&b.0));
     for (path, real, meta) in found {

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// One inotify instance for the node, made when it is first needed.
 #[derive(Default)]
-pub(super) struct Changes(OnceLock<Option<(Arc<Watches>, AbortOnDropHandle<()>)>>);
+pub(super) struct ChangeNotifier(OnceLock<Option<(Arc<Watches>, AbortOnDropHandle<()>)>>);
 
 struct Watches {
     inotify: AsyncFd<OwnedFd>,
@@ -29,7 +29,7 @@ pub(super) struct Watch {
     news: Option<watch::Receiver<()>>,
 }
 
-impl Changes {
+impl ChangeNotifier {
     /// Watches a directory of output; `None` where the kernel's limits allow no more.
     pub(super) fn watch(&self, dir: &Path) -> Option<Watch> {
         let (all, _) = self

@@ -7,10 +7,10 @@ use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
 use prism_types::{FailureCause, Reason, Rejection};
 
 use crate::outputs;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 use crate::staging::{self, images, volumes};
 
-pub(super) fn answer(shared: &Shared, call: DataCall) -> Result<DataAnswer, NodeError> {
+pub(super) fn answer(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer, NodeError> {
     let changes_offers = matches!(call, DataCall::RemoveImage(_) | DataCall::CreateVolume(..));
     let answer = carry_out(shared, call);
     if changes_offers {
@@ -31,7 +31,7 @@ pub(super) fn answer(shared: &Shared, call: DataCall) -> Result<DataAnswer, Node
     })
 }
 
-fn carry_out(shared: &Shared, call: DataCall) -> io::Result<DataAnswer> {
+fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
     let config = &shared.config;
     let scope = |name: &str| staging::store(config).scope(name);
     let key = |id: u64| config.data_dir.join(format!("keys/{id:016x}"));

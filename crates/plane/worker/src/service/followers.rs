@@ -19,18 +19,18 @@ const AGAIN: u64 = 10_000;
 
 /// All of them on this node.
 #[derive(Debug, Default)]
-pub(super) struct Followers(Mutex<HashMap<PathBuf, Followed>>);
+pub(super) struct LogFollowers(Mutex<HashMap<PathBuf, FollowedStream>>);
 
 /// Those of one stream.
 #[derive(Debug, Default)]
-struct Followed {
+struct FollowedStream {
     /// Where they are, and until when that counts. Two at the same place are one, until the second is heard of again.
     readers: BTreeMap<u64, BootMs>,
     /// The first of them in the file, and when that was written.
     written: Option<(u64, BootMs)>,
 }
 
-impl Followed {
+impl FollowedStream {
     fn moves(&mut self, from: u64, to: u64, now: BootMs) {
         self.readers.retain(|_, until| *until > now);
         self.readers.remove(&from);
@@ -59,7 +59,7 @@ impl Followed {
     }
 }
 
-impl Followers {
+impl LogFollowers {
     /// The reader at this offset has left.
     pub(super) fn leaves(
         &self,
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn the_file_says_where_the_slowest_is() {
         let dir = tempfile::tempdir().unwrap();
-        let followers = Followers::default();
+        let followers = LogFollowers::default();
         let moves = |way, now| {
             let stream = (dir.path(), "stdout");
             followers.moves(stream, way, (1600, BootMs(now))).unwrap();

@@ -10,7 +10,7 @@ use prism_types::{Id, Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::followers::Followers;
+use super::followers::LogFollowers;
 use super::{Service, disk_error, not_found};
 use crate::instances::{ExecRecord, MAIN_LOG};
 use crate::launch;
@@ -33,19 +33,19 @@ struct LogSource {
 
 /// How many readers look often: those that do not wait for long yet.
 #[derive(Debug, Default)]
-pub(super) struct Readers(AtomicU32);
+pub(super) struct FastPollers(AtomicU32);
 
-impl Readers {
+impl FastPollers {
     /// One more, until what is returned is dropped; how many did before it.
-    fn one_more(&self) -> (Hurries<'_>, u32) {
+    fn one_more(&self) -> (FastPollGuard<'_>, u32) {
         let before = self.0.fetch_add(1, Ordering::Relaxed);
-        (Hurries(self), before)
+        (FastPollGuard(self), before)
     }
 }
 
-struct Hurries<'a>(&'a Readers);
+struct FastPollGuard<'a>(&'a FastPollers);
 
-impl Drop for Hurries<'_> {
+impl Drop for FastPollGuard<'_> {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -219,7 +219,7 @@ fn read_at(
     stream: Stream,
     (offset, max): (u64, usize),
     over: Option<u64>,
-    follows: Option<(&Followers, u64)>,
+    follows: Option<(&LogFollowers, u64)>,
 ) -> std::io::Result<Chunk> {
     let moves = |to| {
         let noted = follows
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_reader_counts_until_it_waits_no_more() {
-        let readers = Readers::default();
+        let readers = FastPollers::default();
         let (one, before) = readers.one_more();
         assert_eq!(before, 0);
         let (two, before) = readers.one_more();

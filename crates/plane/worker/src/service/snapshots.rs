@@ -11,7 +11,7 @@ use prism_types::{Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use super::{disk_error, gone, rejection};
-use crate::session::{Shared, now};
+use crate::session::{WorkerShared, now};
 
 /// A record as JSON; earlier versions wrote, and read, `info` alone.
 #[derive(Serialize, Deserialize)]
@@ -75,7 +75,7 @@ pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<ImageRef> {
 }
 
 pub(super) fn take(
-    shared: &Shared,
+    shared: &WorkerShared,
     sandbox: InstanceId,
     name: Option<Name>,
 ) -> Result<Snapshot, NodeError> {
@@ -161,7 +161,7 @@ pub(crate) fn sweep_snapshots(data_dir: &Path) -> std::io::Result<u32> {
     crate::retention::keep_only(&dir, &keep, |dir| std::fs::remove_dir_all(dir))
 }
 
-pub(super) fn list(shared: &Shared) -> Result<Vec<Snapshot>, NodeError> {
+pub(super) fn list(shared: &WorkerShared) -> Result<Vec<Snapshot>, NodeError> {
     let dir = shared.config.data_dir.join("snapshots");
     let read = || -> std::io::Result<Vec<Snapshot>> {
         let mut found = Vec::new();
@@ -183,7 +183,7 @@ pub(super) fn list(shared: &Shared) -> Result<Vec<Snapshot>, NodeError> {
 }
 
 /// The time of change of an archive is that of its last use.
-pub(super) fn unused(shared: &Shared, age: Millis) -> Result<Vec<Snapshot>, NodeError> {
+pub(super) fn unused(shared: &WorkerShared, age: Millis) -> Result<Vec<Snapshot>, NodeError> {
     let idle = |snapshot: &Snapshot| {
         let archive = snapshot_file(&shared.config.data_dir, &snapshot.info.id)?;
         archive.metadata().ok()?.modified().ok()?.elapsed().ok()
@@ -194,7 +194,7 @@ pub(super) fn unused(shared: &Shared, age: Millis) -> Result<Vec<Snapshot>, Node
 }
 
 /// The record goes first: an archive without one is a leftover.
-pub(super) fn remove(shared: &Shared, id: &str) -> Result<Snapshot, NodeError> {
+pub(super) fn remove(shared: &WorkerShared, id: &str) -> Result<Snapshot, NodeError> {
     let archive = snapshot_file(&shared.config.data_dir, id)
         .ok_or_else(|| not_found(format!("there is no snapshot {id:?} on this node")))?;
     let remove = || {

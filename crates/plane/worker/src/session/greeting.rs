@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use prism_protocol::resume::{Holdings, Nonce, Sum, Told};
-use prism_protocol::{Hello, Holding, Resume, ToControl};
+use prism_protocol::resume::{HashSum, Nonce, ReportedInventory, WorkerInventory};
+use prism_protocol::{Hello, Resume, TaskPhase, ToControl};
 use prism_runtime::RuntimeError;
 use prism_types::{InstanceId, TaskRef};
 
@@ -48,19 +48,19 @@ impl Worker {
         let jobs = self.jobs.keys();
         let jobs = jobs.filter(|job| !self.unwritten.contains_key(job));
         let jobs = jobs.map(|job| (*job, self.queue.lanes(*job)));
-        let holdings = Holdings {
+        let holdings = WorkerInventory {
             tasks,
             instances,
             jobs: jobs.collect(),
         };
-        let told = Told::new(nonce(), holdings);
+        let told = ReportedInventory::new(nonce(), holdings);
         let summary = told.summary();
         self.told = Some(told);
         Ok(ToControl::Resume(Box::new(Resume { hello, summary })))
     }
 
     /// The control plane sees something else: it is told what is held where that differs.
-    pub(super) fn on_compare(&mut self, sums: &[Sum]) -> Result<(), String> {
+    pub(super) fn on_compare(&mut self, sums: &[HashSum]) -> Result<(), String> {
         let told = self.told.as_ref();
         let told = told.ok_or("received a comparison outside a session handshake")?;
         let answer = told.answer(sums).map_err(|why| why.to_string())?;
@@ -85,20 +85,20 @@ impl Worker {
     /// What is held, from the runtime's own account.
     fn hello(&mut self) -> Result<Hello, RuntimeError> {
         let observed = self.shared.runtime.observe()?;
-        let mut tasks: Vec<(TaskRef, Holding)> = self
+        let mut tasks: Vec<(TaskRef, TaskPhase)> = self
             .queue
             .waiting()
-            .map(|t| (t, Holding::Waiting))
+            .map(|t| (t, TaskPhase::Waiting))
             .collect();
         for o in observed {
             if let Some(task) = o.id.as_task() {
                 match o.exited {
                     Some(report) => {
-                        tasks.push((task, Holding::Over));
+                        tasks.push((task, TaskPhase::Over));
                         self.reports.task_over(task, report, None);
                     }
                     None => {
-                        tasks.push((task, Holding::Running(o.started)));
+                        tasks.push((task, TaskPhase::Running(o.started)));
                         self.queue.adopt(task);
                         self.live().insert(task);
                     }
@@ -114,7 +114,7 @@ impl Worker {
         self.reports.push(ToControl::Hello(Box::new(hello)));
     }
 
-    fn greeting(&mut self, tasks: Vec<(TaskRef, Holding)>) -> Hello {
+    fn greeting(&mut self, tasks: Vec<(TaskRef, TaskPhase)>) -> Hello {
         let config = &self.shared.config;
         let capabilities = self.shared.runtime.capabilities();
         let mut facts = facts::facts(&config.data_dir, &capabilities, config.allow_plain);

@@ -9,8 +9,8 @@ use prism_protocol::ToControl;
 use prism_types::{Bytes, Id, Name};
 use tokio::task::JoinHandle;
 
-use super::{Shared, Worker};
-use crate::log_budget::Sizes;
+use super::{Worker, WorkerShared};
+use crate::log_budget::LogSizes;
 
 /// How often the logs of the node are counted, unless that takes long.
 const COUNT: Duration = Duration::from_secs(60);
@@ -21,8 +21,8 @@ const ASKED: usize = 4_096;
 
 pub(super) struct KeptLogs {
     owners: Arc<BTreeMap<Id, Name>>,
-    sizes: Sizes,
-    counting: Option<JoinHandle<(Sizes, Duration)>>,
+    sizes: LogSizes,
+    counting: Option<JoinHandle<(LogSizes, Duration)>>,
     next: Instant,
     /// In this session.
     asked_all: Option<Instant>,
@@ -36,7 +36,7 @@ impl KeptLogs {
     pub(super) fn new() -> Self {
         Self {
             owners: Arc::default(),
-            sizes: Sizes::default(),
+            sizes: LogSizes::default(),
             counting: None,
             next: Instant::now() + COUNT,
             asked_all: None,
@@ -56,7 +56,7 @@ impl KeptLogs {
 }
 
 /// The jobs and sandboxes whose output may grow.
-fn live(shared: &Shared) -> BTreeSet<Id> {
+fn live(shared: &WorkerShared) -> BTreeSet<Id> {
     let tasks = shared.live.lock().expect("no holder of this lock panics");
     let mut live: BTreeSet<Id> = tasks.iter().map(|task| task.job.0).collect();
     drop(tasks);
@@ -68,7 +68,11 @@ fn live(shared: &Shared) -> BTreeSet<Id> {
     live
 }
 
-fn count_and_trim(shared: &Shared, sizes: &mut Sizes, owners: Option<&BTreeMap<Id, Name>>) {
+fn count_and_trim(
+    shared: &WorkerShared,
+    sizes: &mut LogSizes,
+    owners: Option<&BTreeMap<Id, Name>>,
+) {
     let (logs, live) = (shared.config.data_dir.join("logs"), live(shared));
     // On a large disk there is more room for them.
     let part = crate::facts::disk(&logs).map_or(0, |(_, all)| all / 10);

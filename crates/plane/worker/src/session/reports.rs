@@ -13,8 +13,8 @@ use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
-use super::Shared;
-use crate::metrics::{Wanted, Watcher};
+use super::WorkerShared;
+use crate::metrics::{ExpectedMetrics, Watcher};
 use crate::redact::Redactor;
 use crate::staging::{secrets, volumes};
 use crate::{PlainInstead, inputs, launch, outcome, replaced};
@@ -35,17 +35,17 @@ const COLLECT: Duration = Duration::from_millis(10);
 const LITTLE: u64 = 16 << 10;
 
 /// Collects the outcome of one task. Blocking.
-type Collect = Box<dyn FnOnce() -> TaskOutcome + Send + Sync>;
+type CollectFn = Box<dyn FnOnce() -> TaskOutcome + Send + Sync>;
 
 /// What a blocking thread found out.
-pub(super) enum Collected {
+pub(super) enum CollectedReport {
     Outcomes(Vec<TaskOutcome>),
     Metrics(Vec<TaskMetric>),
 }
 
 /// The reporting half of the loop.
 pub(super) struct Reports {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerShared>,
     /// What opens the session. Nothing else is said until it is open.
     first: VecDeque<ToControl>,
     open: bool,
@@ -63,15 +63,15 @@ pub(super) struct Reports {
     unacknowledged: BTreeMap<TaskRef, (TaskOutcome, Instant)>,
     collecting: BTreeSet<TaskRef>,
     /// Those of them that share one thread, as waking one takes longer than they do.
-    quick: Vec<Collect>,
+    quick: Vec<CollectFn>,
     watcher: Arc<Mutex<Watcher>>,
     watching: bool,
-    found: mpsc::Receiver<Collected>,
-    finder: mpsc::Sender<Collected>,
+    found: mpsc::Receiver<CollectedReport>,
+    finder: mpsc::Sender<CollectedReport>,
 }
 
 impl Reports {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<WorkerShared>) -> Self {
         let (finder, found) = mpsc::channel(1024);
         Self {
             shared,
@@ -247,7 +247,7 @@ impl Reports {
                 result: None,
                 tail: String::new(),
             };
-            self.on_collected(Collected::Outcomes(vec![outcome]));
+            self.on_collected(CollectedReport::Outcomes(vec![outcome]));
             return;
         }
         let (shared, finder, watcher) = (
@@ -256,7 +256,7 @@ impl Reports {
             self.watcher.clone(),
         );
         let is_quick = !has_disk && report.stdout_bytes + report.stderr_bytes <= LITTLE;
-        let collect: Collect = Box::new(move || {
+        let collect: CollectFn = Box::new(move || {
             if watched {
                 let mut watcher = watcher.lock().expect("no holder of this lock panics");
                 // The last lines count too, and before the outcome does.
@@ -264,13 +264,13 @@ impl Reports {
                 watcher.remove(task);
                 drop(watcher);
                 if !metrics.is_empty() {
-                    let _gone_at_shutdown = finder.blocking_send(Collected::Metrics(metrics));
+                    let _gone_at_shutdown = finder.blocking_send(CollectedReport::Metrics(metrics));
                 }
             }
             let data_dir = &shared.config.data_dir;
             // Of a task from before this program's start the job may not be known.
             let wanted = match &spec {
-                Some(spec) => spec.sweep().map(Wanted::of),
+                Some(spec) => spec.sweep().map(ExpectedMetrics::of),
                 None => inputs::wanted(data_dir, task.job),
             };
             let wanted = wanted.filter(|w| w.aggregate != Some(task.index));
@@ -290,11 +290,11 @@ impl Reports {
         }
     }
 
-    fn collect(&self, all: Vec<Collect>) {
+    fn collect(&self, all: Vec<CollectFn>) {
         let finder = self.finder.clone();
         tokio::task::spawn_blocking(move || {
             let outcomes = all.into_iter().map(|collect| collect()).collect();
-            let _gone_at_shutdown = finder.blocking_send(Collected::Outcomes(outcomes));
+            let _gone_at_shutdown = finder.blocking_send(CollectedReport::Outcomes(outcomes));
         });
     }
 
@@ -310,15 +310,15 @@ impl Reports {
         }
     }
 
-    pub(super) async fn collected(&mut self) -> Option<Collected> {
+    pub(super) async fn collected(&mut self) -> Option<CollectedReport> {
         self.found.recv().await
     }
 
-    pub(super) fn on_collected(&mut self, first: Collected) {
+    pub(super) fn on_collected(&mut self, first: CollectedReport) {
         let mut next = Some(first);
         while let Some(collected) = next {
             match collected {
-                Collected::Outcomes(outcomes) => {
+                CollectedReport::Outcomes(outcomes) => {
                     let mut live = self
                         .shared
                         .live
@@ -332,7 +332,7 @@ impl Reports {
                     self.shared.task_ended.notify_waiters();
                     self.finished.extend(outcomes);
                 }
-                Collected::Metrics(mut metrics) => {
+                CollectedReport::Metrics(mut metrics) => {
                     for of_job in metrics.chunk_by_mut(|a, b| a.task.job == b.task.job) {
                         let redactor = Redactor::of(&self.shared.config, of_job[0].task.job);
                         of_job
@@ -407,14 +407,14 @@ impl Reports {
                 .expect("no holder of this lock panics")
                 .round();
             if !metrics.is_empty() {
-                let _gone_at_shutdown = finder.blocking_send(Collected::Metrics(metrics));
+                let _gone_at_shutdown = finder.blocking_send(CollectedReport::Metrics(metrics));
             }
         });
     }
 }
 
 /// Keeps what is to stay of a task's files, and adds to its report what only the node has seen. Blocking.
-fn clean_up(shared: &Shared, task: TaskRef, spec: Option<&JobSpec>, report: &mut RunReport) {
+fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report: &mut RunReport) {
     let (config, run) = (&shared.config, RunId::task(task));
     let scratch = launch::scratch(&config.data_dir, &run);
     replaced::keep(&scratch, report);

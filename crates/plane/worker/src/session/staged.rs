@@ -11,39 +11,39 @@ use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, StopCause, TaskRe
 use tokio::sync::mpsc;
 
 use super::Worker;
-use crate::staging::wants::{Asked, Wants};
-use crate::staging::{self, Staged, volumes};
+use crate::staging::wants::{DataRequester, PendingRequest};
+use crate::staging::{self, StagedInputs, volumes};
 
 const AT_ONCE: usize = 8;
 /// For so long tasks fail by what has failed, before it is tried again.
 const FAILURE_HOLDS: Duration = Duration::from_millis(500);
 
-enum Stage {
+enum StagingPhase {
     Begun,
-    Ready(Staged),
+    Ready(StagedInputs),
     Failed(String, Instant),
 }
 
 /// The tasks and instances that may write to one volume.
 type VolumeWriters = (Vec<RunId>, Vec<InstanceId>);
 
-pub(super) enum News {
-    Asked(Asked),
+pub(super) enum StagingEvent {
+    Asked(PendingRequest),
     Looked,
-    Staged(JobId, Result<Staged, String>),
+    Staged(JobId, Result<StagedInputs, String>),
     /// The volumes that hold too much, and how long counting took.
     Counted(BTreeMap<String, (u64, String)>, Duration),
 }
 
 pub(super) struct Staging {
-    jobs: BTreeMap<JobId, Stage>,
+    jobs: BTreeMap<JobId, StagingPhase>,
     /// Jobs that need it and are not ready.
     unready: BTreeSet<JobId>,
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, PendingRequest>,
     last_asked: u64,
     is_looking: bool,
-    wants: mpsc::Receiver<Asked>,
-    news: (mpsc::Sender<News>, mpsc::Receiver<News>),
+    wants: mpsc::Receiver<PendingRequest>,
+    news: (mpsc::Sender<StagingEvent>, mpsc::Receiver<StagingEvent>),
     /// `None` while volumes are being counted.
     next_count: Option<Instant>,
     overfull: BTreeMap<String, u64>,
@@ -52,7 +52,7 @@ pub(super) struct Staging {
 }
 
 impl Staging {
-    pub(super) fn new() -> (Self, Wants) {
+    pub(super) fn new() -> (Self, DataRequester) {
         let (ask, wants) = mpsc::channel(64);
         let staging = Self {
             jobs: BTreeMap::new(),
@@ -66,12 +66,12 @@ impl Staging {
             overfull: BTreeMap::new(),
             ended: BTreeMap::new(),
         };
-        (staging, Wants(ask))
+        (staging, DataRequester(ask))
     }
 
-    pub(super) async fn next(&mut self) -> Option<News> {
+    pub(super) async fn next(&mut self) -> Option<StagingEvent> {
         tokio::select! {
-            Some(asked) = self.wants.recv(), if self.asked.len() < AT_ONCE => Some(News::Asked(asked)),
+            Some(asked) = self.wants.recv(), if self.asked.len() < AT_ONCE => Some(StagingEvent::Asked(asked)),
             news = self.news.1.recv() => news,
         }
     }
@@ -87,7 +87,7 @@ impl Staging {
     }
 
     pub(super) fn holds_back(&self, job: &JobId) -> bool {
-        self.unready.contains(job) && !matches!(self.jobs.get(job), Some(Stage::Failed(..)))
+        self.unready.contains(job) && !matches!(self.jobs.get(job), Some(StagingPhase::Failed(..)))
     }
 
     pub(super) fn on_given(&mut self, number: u64, answer: Result<DataAnswer, String>) {
@@ -102,7 +102,7 @@ impl Staging {
     }
 
     /// On a thread that the daemon's end does not wait for.
-    fn spawn(&self, work: impl FnOnce() -> News + Send + 'static) -> bool {
+    fn spawn(&self, work: impl FnOnce() -> StagingEvent + Send + 'static) -> bool {
         let tell = self.news.0.clone();
         std::thread::Builder::new()
             .spawn(move || tell.blocking_send(work()).is_ok())
@@ -111,27 +111,29 @@ impl Staging {
 }
 
 impl Worker {
-    pub(super) fn on_staging(&mut self, news: News) {
+    pub(super) fn on_staging(&mut self, news: StagingEvent) {
         let staging = &mut self.staging;
         match news {
-            News::Looked => staging.is_looking = false,
-            News::Asked(asked) => {
+            StagingEvent::Looked => staging.is_looking = false,
+            StagingEvent::Asked(asked) => {
                 staging.last_asked += 1;
                 self.reports
                     .push(ToControl::Want(staging.last_asked, asked.0.clone()));
                 staging.asked.insert(staging.last_asked, asked);
             }
-            News::Staged(job, _) if !self.jobs.contains_key(&job) => {
+            StagingEvent::Staged(job, _) if !self.jobs.contains_key(&job) => {
                 staging::release(&self.shared.config, job)
             }
-            News::Staged(job, Ok(staged)) => {
+            StagingEvent::Staged(job, Ok(staged)) => {
                 staging.unready.remove(&job);
-                staging.jobs.insert(job, Stage::Ready(staged));
+                staging.jobs.insert(job, StagingPhase::Ready(staged));
             }
-            News::Staged(job, Err(why)) => {
-                drop(staging.jobs.insert(job, Stage::Failed(why, Instant::now())))
-            }
-            News::Counted(overfull, took) => {
+            StagingEvent::Staged(job, Err(why)) => drop(
+                staging
+                    .jobs
+                    .insert(job, StagingPhase::Failed(why, Instant::now())),
+            ),
+            StagingEvent::Counted(overfull, took) => {
                 staging.next_count = Some(Instant::now() + took * 20);
                 self.end_writers(overfull);
             }
@@ -148,8 +150,8 @@ impl Worker {
             .filter(|job| self.queue.holds(*job))
         {
             match self.staging.jobs.get(&job) {
-                Some(Stage::Begun) => continue,
-                Some(Stage::Failed(_, at)) if at.elapsed() < FAILURE_HOLDS => continue,
+                Some(StagingPhase::Begun) => continue,
+                Some(StagingPhase::Failed(_, at)) if at.elapsed() < FAILURE_HOLDS => continue,
                 _ => {}
             }
             let (shared, Some(spec)) = (self.shared.clone(), self.jobs.get(&job).cloned()) else {
@@ -157,9 +159,9 @@ impl Worker {
             };
             if self
                 .staging
-                .spawn(move || News::Staged(job, staging::stage_job(&shared, job, &spec)))
+                .spawn(move || StagingEvent::Staged(job, staging::stage_job(&shared, job, &spec)))
             {
-                self.staging.jobs.insert(job, Stage::Begun);
+                self.staging.jobs.insert(job, StagingPhase::Begun);
             }
         }
     }
@@ -172,7 +174,7 @@ impl Worker {
         mut launch: Launch,
     ) -> Result<Launch, RuntimeError> {
         match self.staging.jobs.get(&task.job) {
-            Some(Stage::Ready(staged)) => staged.add_to(&mut launch),
+            Some(StagingPhase::Ready(staged)) => staged.add_to(&mut launch),
             _ => return Ok(launch),
         }
         if launch.isolation == Isolation::Plain
@@ -201,7 +203,7 @@ impl Worker {
 
     pub(super) fn staging_failure(&self, job: JobId) -> Result<(), RuntimeError> {
         match self.staging.jobs.get(&job) {
-            Some(Stage::Failed(why, _)) => Err(RuntimeError::Invalid(why.clone())),
+            Some(StagingPhase::Failed(why, _)) => Err(RuntimeError::Invalid(why.clone())),
             _ => Ok(()),
         }
     }
@@ -241,7 +243,7 @@ impl Worker {
             let shared = self.shared.clone();
             self.staging.is_looking = self.staging.spawn(move || {
                 crate::offers::look(&shared);
-                News::Looked
+                StagingEvent::Looked
             });
         }
     }
@@ -258,7 +260,7 @@ impl Worker {
             Instant::now(),
         );
         let count = move || {
-            News::Counted(
+            StagingEvent::Counted(
                 keys.filter_map(|key| volumes::overfull(&shared, &key).map(|found| (key, found)))
                     .collect(),
                 began.elapsed(),

@@ -11,12 +11,12 @@ use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
 use prism_runtime::{ImageInfo, PULLED};
 use prism_spec::ImageRef;
 
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 /// Those that are under way, by name.
 pub(crate) type Pulls = Mutex<BTreeMap<String, Arc<Progress>>>;
 
-fn cache(shared: &Shared) -> ImageCache {
+fn cache(shared: &WorkerShared) -> ImageCache {
     ImageCache::new(
         &super::store(&shared.config),
         shared.config.offers.registries.clone(),
@@ -24,7 +24,7 @@ fn cache(shared: &Shared) -> ImageCache {
 }
 
 /// The name with its digest.
-pub(crate) fn resolve(shared: &Shared, name: &str, anew: bool) -> io::Result<String> {
+pub(crate) fn resolve(shared: &WorkerShared, name: &str, anew: bool) -> io::Result<String> {
     let digest = match shared.files.image(name) {
         Ok(here) if !anew => hex(&here),
         _ => cache(shared).resolve(&Reference::parse(name)?, anew)?,
@@ -36,7 +36,7 @@ pub(crate) fn resolve(shared: &Shared, name: &str, anew: bool) -> io::Result<Str
 }
 
 /// Gets an image by such a name. It stays while there is a file `holder`.
-pub(crate) fn pull(shared: &Shared, name: &str, holder: Option<&Path>) -> io::Result<()> {
+pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> io::Result<()> {
     if shared
         .files
         .image(name)
@@ -72,14 +72,14 @@ pub(crate) fn pull(shared: &Shared, name: &str, holder: Option<&Path>) -> io::Re
     Ok(())
 }
 
-fn remove_unpacked(shared: &Shared, digest: &str) -> io::Result<()> {
+fn remove_unpacked(shared: &WorkerShared, digest: &str) -> io::Result<()> {
     shared
         .files
         .image_remove(&format!("{PULLED}{digest}"))
         .map_err(io::Error::other)
 }
 
-pub(crate) fn progress(shared: &Shared) -> Vec<(String, u64, u64)> {
+pub(crate) fn progress(shared: &WorkerShared) -> Vec<(String, u64, u64)> {
     let pulls = shared.pulls.lock().unwrap_or_else(PoisonError::into_inner);
     pulls
         .iter()
@@ -94,7 +94,7 @@ pub(crate) fn progress(shared: &Shared) -> Vec<(String, u64, u64)> {
 }
 
 /// Each as `NAME@sha256:DIGEST`.
-pub(crate) fn pulled(shared: &Shared) -> impl Iterator<Item = String> {
+pub(crate) fn pulled(shared: &WorkerShared) -> impl Iterator<Item = String> {
     cache(shared)
         .list()
         .into_iter()
@@ -102,7 +102,7 @@ pub(crate) fn pulled(shared: &Shared) -> impl Iterator<Item = String> {
 }
 
 /// The digests of the images that sandboxes and snapshots lie on.
-fn beneath_sandboxes(shared: &Shared) -> Vec<String> {
+fn beneath_sandboxes(shared: &WorkerShared) -> Vec<String> {
     let data_dir = &shared.config.data_dir;
     let sandboxes = shared
         .table
@@ -117,7 +117,7 @@ fn beneath_sandboxes(shared: &Shared) -> Vec<String> {
         .collect()
 }
 
-fn found(shared: &Shared, image: &ImageRef) -> Option<ImageInfo> {
+fn found(shared: &WorkerShared, image: &ImageRef) -> Option<ImageInfo> {
     match image {
         ImageRef::Named(name) => shared.files.image(name).ok(),
         ImageRef::Host => None,
@@ -125,7 +125,7 @@ fn found(shared: &Shared, image: &ImageRef) -> Option<ImageInfo> {
 }
 
 /// A small file of an image, unless the way to it has a link: that would be followed on the host.
-pub(super) fn read(shared: &Shared, image: &ImageRef, path: &str) -> Option<Vec<u8>> {
+pub(super) fn read(shared: &WorkerShared, image: &ImageRef, path: &str) -> Option<Vec<u8>> {
     let mut files = found(shared, image)?
         .layers
         .into_iter()
@@ -142,12 +142,12 @@ fn hex(image: &ImageInfo) -> String {
     image.digest.trim_start_matches("sha256:").to_owned()
 }
 
-pub(crate) fn is_pulled(shared: &Shared, image: &ImageRef) -> bool {
+pub(crate) fn is_pulled(shared: &WorkerShared, image: &ImageRef) -> bool {
     found(shared, image).is_some_and(|found| found.name.starts_with(PULLED))
 }
 
 /// Removes the image that was loaded under a name, or else those that were pulled under it.
-pub(crate) fn remove(shared: &Shared, name: &str) -> io::Result<()> {
+pub(crate) fn remove(shared: &WorkerShared, name: &str) -> io::Result<()> {
     let (cache, used) = (cache(shared), beneath_sandboxes(shared));
     let busy = |who| {
         Err(io::Error::new(

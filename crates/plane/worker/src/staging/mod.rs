@@ -17,12 +17,12 @@ use prism_spec::{Attachments, ImageRef, JobSpec, TASK_DIR};
 use prism_types::{Env, Id, JobId};
 
 use crate::Config;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 use secrets::SecretSource;
 
 /// What each launch of it gets.
 #[derive(Debug, Default)]
-pub(crate) struct Staged {
+pub(crate) struct StagedInputs {
     pub layers: Vec<PathBuf>,
     pub volumes: Vec<Volume>,
     pub devices: Vec<PathBuf>,
@@ -30,7 +30,7 @@ pub(crate) struct Staged {
     pub env: Env,
 }
 
-impl Staged {
+impl StagedInputs {
     fn show(&mut self, path: impl Into<PathBuf>, at: impl Into<PathBuf>, read_only: bool) {
         self.volumes.push(Volume {
             path: path.into(),
@@ -67,13 +67,13 @@ fn of(field: &str) -> impl Fn(io::Error) -> String {
 
 /// For any kind of work.
 pub(crate) fn stage(
-    shared: &Shared,
+    shared: &WorkerShared,
     owner: Id,
     image: &ImageRef,
     attached: &Attachments,
     source: SecretSource,
-) -> Result<Staged, String> {
-    let (config, mut staged) = (&shared.config, Staged::default());
+) -> Result<StagedInputs, String> {
+    let (config, mut staged) = (&shared.config, StagedInputs::default());
     if let (ImageRef::Named(name), Some(_)) = (image, image.digest()) {
         let pull = || images::pull(shared, name, Some(&kept(config, owner).join("image")));
         // Another node may have the login, or a way to the registry.
@@ -81,7 +81,7 @@ pub(crate) fn stage(
             .or_else(|e| {
                 shared
                     .wants
-                    .ask(prism_protocol::Want::Image(owner))
+                    .ask(prism_protocol::DataRequest::Image(owner))
                     .map_or(Err(e), |_| pull())
             })
             .map_err(of(&format!("image {name}")))?;
@@ -99,7 +99,11 @@ pub(crate) fn stage(
     Ok(staged)
 }
 
-pub(crate) fn stage_job(shared: &Shared, job: JobId, spec: &JobSpec) -> Result<Staged, String> {
+pub(crate) fn stage_job(
+    shared: &WorkerShared,
+    job: JobId,
+    spec: &JobSpec,
+) -> Result<StagedInputs, String> {
     let mut staged = stage(
         shared,
         job.0,
@@ -122,7 +126,7 @@ pub(crate) fn stage_job(shared: &Shared, job: JobId, spec: &JobSpec) -> Result<S
 
 /// Gets a tree, and keeps it for a job.
 pub(crate) fn hold(
-    shared: &Shared,
+    shared: &WorkerShared,
     scope: &str,
     sha256: &str,
     job: Option<JobId>,
@@ -143,7 +147,7 @@ pub(crate) fn release(config: &Config, job: JobId) {
 }
 
 /// The work is removed. What stays of it is asked about again.
-pub(crate) fn forget(shared: &Shared, owner: Id) {
+pub(crate) fn forget(shared: &WorkerShared, owner: Id) {
     let dir = kept(&shared.config, owner);
     if !dir.exists() {
         return;
@@ -170,7 +174,7 @@ pub(crate) fn is_older(path: &std::path::Path, than: Duration) -> bool {
 }
 
 /// The leader was asked about some work. One that was put back to an earlier state knows none of the newest, so what that has made stays for a week.
-pub(crate) fn on_answer(shared: &Shared, owner: Id, is_known: bool) {
+pub(crate) fn on_answer(shared: &WorkerShared, owner: Id, is_known: bool) {
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
     let dir = kept(&shared.config, owner);
     let since = dir.join("unknown");

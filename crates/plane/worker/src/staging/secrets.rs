@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 use prism_content::{entries, private_dir, replace};
 use prism_network::{Credential, Settings};
-use prism_protocol::Want;
+use prism_protocol::DataRequest;
 use prism_spec::{Attachments, SecretUse};
 use prism_types::{Env, Id, InstanceId, MessageMarker, NodeId, RunId, RunNote, RunReport};
 
-use super::Staged;
+use super::StagedInputs;
 use crate::Config;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 /// The value of the variable of a secret that stays outside; clients refuse to ask without one.
 const PLACEHOLDER: &str = "added-by-prism";
@@ -159,11 +159,11 @@ fn file_mode(at: &str, value: &[u8]) -> u32 {
 }
 
 pub(super) fn stage(
-    shared: &Shared,
+    shared: &WorkerShared,
     owner: Id,
     (image, attached): (&prism_spec::ImageRef, &Attachments),
     source: SecretSource,
-    staged: &mut Staged,
+    staged: &mut StagedInputs,
 ) -> io::Result<()> {
     if attached.secrets.is_empty() && !attached.has_network() {
         return Ok(());
@@ -180,7 +180,7 @@ pub(super) fn stage(
         let value: Vec<u8> = match source {
             SecretSource::Staged => fs::read(dir.join("values").join(&secret.name))?,
             SecretSource::Leader => {
-                let want = Want::Secret(owner, secret.name.clone());
+                let want = DataRequest::Secret(owner, secret.name.clone());
                 shared.wants.ask(want)?.into_bytes().into()
             }
         };

@@ -10,9 +10,9 @@ use prism_content::{entries, private_dir, replace};
 use prism_spec::Attachments;
 use prism_types::{Bytes, Id};
 
-use super::Staged;
+use super::StagedInputs;
 use crate::Config;
-use crate::session::Shared;
+use crate::session::WorkerShared;
 
 fn owner_of(key: &str) -> Option<Id> {
     key.split('.').nth(2)?.parse().ok()
@@ -46,7 +46,7 @@ pub(crate) fn list(config: &Config) -> std::collections::BTreeMap<String, Bytes>
 }
 
 /// Makes one, or gives it another size.
-pub(crate) fn create(shared: &Shared, key: &str, size: Bytes) -> io::Result<()> {
+pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Result<()> {
     let dir = dir(&shared.config, key)?;
     owner_of(key).map_or(Ok(()), |owner| {
         private_dir(&super::kept(&shared.config, owner))
@@ -60,14 +60,14 @@ pub(crate) fn create(shared: &Shared, key: &str, size: Bytes) -> io::Result<()> 
     replace(&dir.join("size"), size.0.to_string().as_bytes())
 }
 
-pub(crate) fn remove(shared: &Shared, key: &str) -> io::Result<()> {
+pub(crate) fn remove(shared: &WorkerShared, key: &str) -> io::Result<()> {
     let dir = dir(&shared.config, key)?;
     fs::remove_file(dir.join("size"))?;
     shared.offers_changed.notify_one();
     shared.files.discard(&dir).map_err(io::Error::other)
 }
 
-pub(super) fn remove_owned(shared: &Shared, owner: Id) -> io::Result<()> {
+pub(super) fn remove_owned(shared: &WorkerShared, owner: Id) -> io::Result<()> {
     list(&shared.config)
         .keys()
         .filter(|key| owner_of(key) == Some(owner))
@@ -82,7 +82,7 @@ pub(super) fn has_written(config: &Config, owner: Id) -> bool {
     })
 }
 
-pub(crate) fn taken(shared: &Shared, key: &str) -> u64 {
+pub(crate) fn taken(shared: &WorkerShared, key: &str) -> u64 {
     dir(&shared.config, key)
         .ok()
         .and_then(|dir| shared.files.taken(&dir.join("data")).ok())
@@ -99,7 +99,7 @@ pub(crate) fn written(attached: &Attachments) -> impl Iterator<Item = &str> {
 }
 
 /// What one holds and a sentence about it, if that is more than its size.
-pub(crate) fn overfull(shared: &Shared, key: &str) -> Option<(u64, String)> {
+pub(crate) fn overfull(shared: &WorkerShared, key: &str) -> Option<(u64, String)> {
     let (taken, size, name) = (
         taken(shared, key),
         size(&shared.config, key)?,
@@ -111,7 +111,7 @@ pub(crate) fn overfull(shared: &Shared, key: &str) -> Option<(u64, String)> {
 pub(super) fn stage(
     config: &Config,
     attached: &Attachments,
-    staged: &mut Staged,
+    staged: &mut StagedInputs,
 ) -> io::Result<()> {
     if !attached.paths.is_empty() && !config.allow_plain {
         return Err(io::Error::other(

@@ -4,20 +4,20 @@ use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use prism_protocol::{ContentQuery, DataAnswer, Want};
-use prism_spec::Piece;
+use prism_protocol::{ContentQuery, DataAnswer, DataRequest};
+use prism_spec::ContentRange;
 use tokio::sync::mpsc;
 
 const PATIENCE: Duration = Duration::from_secs(300);
 
 /// A question, and where its answer goes.
-pub(crate) type Asked = (Want, SyncSender<Result<DataAnswer, String>>);
+pub(crate) type PendingRequest = (DataRequest, SyncSender<Result<DataAnswer, String>>);
 
 /// The way to the session's loop.
-pub(crate) struct Wants(pub mpsc::Sender<Asked>);
+pub(crate) struct DataRequester(pub mpsc::Sender<PendingRequest>);
 
-impl Wants {
-    pub(crate) fn ask(&self, want: Want) -> io::Result<DataAnswer> {
+impl DataRequester {
+    pub(crate) fn ask(&self, want: DataRequest) -> io::Result<DataAnswer> {
         let (answer, answered) = sync_channel(1);
         let _then_nobody_answers = self.0.blocking_send((want, answer)).is_ok();
         answered
@@ -32,7 +32,7 @@ impl Wants {
         image: Option<&'a str>,
     ) -> impl prism_content::Peers {
         Peers(move |query| {
-            self.ask(Want::Content(
+            self.ask(DataRequest::Content(
                 scope.to_owned(),
                 image.map(str::to_owned),
                 query,
@@ -51,7 +51,7 @@ impl<F: Fn(ContentQuery) -> io::Result<DataAnswer> + Sync> prism_content::Peers 
         }
     }
 
-    fn read(&self, batch: &[Piece]) -> io::Result<Vec<u8>> {
+    fn read(&self, batch: &[ContentRange]) -> io::Result<Vec<u8>> {
         Ok(self.0(ContentQuery::Read(batch.to_vec()))?
             .into_bytes()
             .into())

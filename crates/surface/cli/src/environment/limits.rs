@@ -4,7 +4,7 @@ use prism_spec::JobSpec;
 use prism_types::{RunNote, RunNotes};
 
 use super::error_patterns::{NO_MEMORY, NO_PROCESS, NO_SHADOW, NO_THREAD, says};
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 
 /// Names the limit that its last words speak of. Those of this shell count only if it `ran_here`, without a server.
 pub(super) fn note_of_limits(
@@ -12,7 +12,7 @@ pub(super) fn note_of_limits(
     message: Option<&str>,
     notes: RunNotes,
     ran_here: bool,
-    out: &Out,
+    out: &CliOutput,
 ) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_MEMORY) && ran_here && crate::ulimits::allow_less_than(spec.resources.memory.0) {

@@ -9,14 +9,14 @@ mod shell;
 mod unsandboxed;
 
 use prism_api::{Op, TaskView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_client::ViewNotes;
 use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{RunNote, RunNotes, TaskState};
 
 use crate::listing::pages;
 use crate::missing_files::{NO_FILE, Origin};
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::{Server, typed};
 use error_patterns::{IN_PROJECT, NO_MODULE, says};
 pub use installed::editable_sources;
@@ -24,8 +24,14 @@ use sandbox::note_of_sandbox;
 use shell::{note_of_shell, own_packages, own_variable};
 
 /// Says what a job lacked, going by the last words of the first task that failed.
-pub async fn note_missing(server: &Server, job: &str, spec: &JobSpec, origin: &Origin, out: &Out) {
-    let failed = Ask::new(Op::JobTasks)
+pub async fn note_missing(
+    server: &Server,
+    job: &str,
+    spec: &JobSpec,
+    origin: &Origin,
+    out: &CliOutput,
+) {
+    let failed = RawRequest::new(Op::JobTasks)
         .at(job)
         .query("state", TaskState::Failed);
     let Ok(list) = pages(server, &failed, 1).await else {
@@ -53,7 +59,7 @@ fn note_missing_of(
     message: Option<&str>,
     notes: RunNotes,
     origin: &Origin,
-    out: &Out,
+    out: &CliOutput,
 ) {
     let said = |list| message.is_some_and(|message| says(message, list));
     let paths = spec.volumes.iter().map(|volume| &volume.path);

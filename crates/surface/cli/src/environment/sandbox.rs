@@ -11,12 +11,12 @@ use super::error_patterns::{MISSING, NO_MODULE, NO_NETWORK, NO_OWNERS, not_found
 use super::installed::{editable_sources, library_folder, shown_to_tasks};
 use super::shell::of_shell;
 use crate::missing_files::{NO_FILE, ends_path};
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::output::text::quoted;
 use crate::volumes;
 
 /// What only a sandbox lacks.
-pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
+pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if said(NO_OWNERS) && !rustix::process::geteuid().is_root() {
         out.note("tasks cannot change file owners because this account can map only one user ID: use tar --no-same-owner, cp --no-preserve=ownership or rsync --no-o --no-g, or follow the advice on users in `prismctl doctor`");
@@ -58,7 +58,7 @@ pub fn note_of_sandbox(spec: &JobSpec, message: Option<&str>, out: &Out) {
 }
 
 /// What the machine has, and a task on its `/usr` does not.
-fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &Out) {
+fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
     let said = |list| message.is_some_and(|message| says(message, list));
     if let Some(python) = spec
         .env

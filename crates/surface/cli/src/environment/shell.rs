@@ -7,11 +7,11 @@ use prism_spec::{IsolationSpec, JobSpec};
 
 use super::error_patterns::{NO_VARIABLE, not_found, says};
 use crate::missing_files::{NO_FILE, ends_path};
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::output::text::quoted;
 
 /// What this shell has by its home and its variables.
-pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &Out) {
+pub fn note_of_shell(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
     let said = |list| message.is_some_and(|message| says(message, list));
     let libraries = "LD_LIBRARY_PATH";
     if said(&["cannot open shared object file"])

@@ -5,10 +5,10 @@ use rustix::process::Signal;
 
 use super::error_patterns::{NO_SOCKET, says};
 use crate::dirs;
-use crate::output::Out;
+use crate::output::CliOutput;
 
 /// Goes by how it ended. `ran_here`: without a server, so that its files were in this account's state.
-pub(super) fn note_of_plain(task: &TaskView, ran_here: bool, out: &Out) {
+pub(super) fn note_of_plain(task: &TaskView, ran_here: bool, out: &CliOutput) {
     let said = |list| {
         task.message
             .as_deref()

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use sha2::{Digest, Sha256};
 
 use crate::dirs;
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 
 /// From this size on people are told where it goes: it may have no end.
 const TOLD_AT: u64 = 1 << 30;
@@ -19,7 +19,7 @@ const PIECE: u64 = 1 << 20;
 static HELD: OnceLock<File> = OnceLock::new();
 
 /// Copies it, and answers where to: a path that tells its content from any other. The error follows the words "standard input".
-pub(super) fn spooled(input: impl Read, out: &Out) -> Result<String, String> {
+pub(super) fn spooled(input: impl Read, out: &CliOutput) -> Result<String, String> {
     let folder = folder().ok_or("cannot be stored: set XDG_STATE_HOME")?;
     remove_spooled();
     spool(input, &folder, out).map_err(|e| format!("cannot be stored in {}: {e}", folder.display()))
@@ -35,7 +35,7 @@ fn lock(folder: &Path) -> io::Result<File> {
     lock.lock().map(|()| lock)
 }
 
-fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<String> {
+fn spool(input: impl Read, folder: &Path, out: &CliOutput) -> io::Result<String> {
     dirs::make_private(folder)?;
     let part = folder.join(format!(
         "part-{}-{}",
@@ -62,7 +62,12 @@ fn spool(input: impl Read, folder: &Path, out: &Out) -> io::Result<String> {
 }
 
 /// Answers the digest.
-fn copy(mut input: impl Read, file: &mut File, folder: &Path, out: &Out) -> io::Result<String> {
+fn copy(
+    mut input: impl Read,
+    file: &mut File,
+    folder: &Path,
+    out: &CliOutput,
+) -> io::Result<String> {
     let most = prism_daemon::Disk::of(folder).map_or(0, |disk| disk.bytes.free / 2);
     let (mut hash, mut piece, mut size) = (Sha256::new(), Vec::new(), 0);
     while input.by_ref().take(PIECE).read_to_end(&mut piece)? > 0 {

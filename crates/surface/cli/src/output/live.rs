@@ -31,7 +31,7 @@ const PLAIN_EVERY: Duration = Duration::from_secs(2);
 
 /// Draws progress on standard error.
 #[derive(Debug)]
-pub struct Live {
+pub struct LiveProgress {
     terminal: bool,
     started: Instant,
     first_done: Option<u64>,
@@ -39,8 +39,8 @@ pub struct Live {
     lines: usize,
 }
 
-impl Live {
-    /// Nothing is drawn before the first [`Live::show`].
+impl LiveProgress {
+    /// Nothing is drawn before the first [`LiveProgress::show`].
     pub fn new(terminal: bool) -> Self {
         Self {
             terminal,
@@ -102,7 +102,7 @@ impl Live {
     }
 }
 
-impl Drop for Live {
+impl Drop for LiveProgress {
     fn drop(&mut self) {
         self.clear();
     }

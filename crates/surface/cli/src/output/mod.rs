@@ -14,7 +14,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use clap::ValueEnum;
-use screen::Screen;
+use screen::TerminalFilter;
 use serde_json::Value;
 
 use crate::exit::Failure;
@@ -38,7 +38,7 @@ pub enum Format {
 
 /// What standard output and standard error are, and how data is printed on them.
 #[derive(Clone, Debug)]
-pub struct Out {
+pub struct CliOutput {
     /// How data is printed.
     pub format: Format,
     /// Whether standard output is a terminal.
@@ -63,7 +63,7 @@ fn write_out(bytes: &[u8]) -> Result<(), Failure> {
     Ok(stdout.flush()?)
 }
 
-impl Out {
+impl CliOutput {
     /// The process's own output.
     pub fn stdio(format: Format, verbose: bool) -> Self {
         let terminal = std::io::stdout().is_terminal();
@@ -128,7 +128,7 @@ impl Out {
     /// Prints bytes on standard output, at once.
     ///
     /// # Errors
-    /// As [`Out::print`].
+    /// As [`CliOutput::print`].
     pub fn bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
         match write_out(bytes) {
             Err(gone) if gone.is_quiet() && self.outlives_reader => Ok(()),
@@ -139,7 +139,7 @@ impl Out {
     /// Prints output of a program that ran elsewhere: as it is when piped, made safe on a terminal.
     ///
     /// # Errors
-    /// As [`Out::print`].
+    /// As [`CliOutput::print`].
     pub fn foreign(&self, bytes: &[u8]) -> Result<(), Failure> {
         if self.terminal {
             self.print(&text::escape_lines(&String::from_utf8_lossy(bytes)))
@@ -151,11 +151,11 @@ impl Out {
     /// Prints output of one's own program, to standard error if that is where it goes. Signals are heard while its reader pauses.
     ///
     /// # Errors
-    /// As [`Out::print`].
+    /// As [`CliOutput::print`].
     pub async fn own(
         &self,
         is_error: bool,
-        screen: &mut Screen,
+        screen: &mut TerminalFilter,
         piece: &[u8],
     ) -> Result<(), Failure> {
         let to_terminal = match is_error {
@@ -187,12 +187,12 @@ impl Out {
     /// Prints a table, fitted to the terminal.
     ///
     /// # Errors
-    /// As [`Out::print`].
+    /// As [`CliOutput::print`].
     pub fn table(&self, table: &Table) -> Result<(), Failure> {
         self.print(&self.rendered(table))
     }
 
-    /// A table as [`Out::table`] prints it.
+    /// A table as [`CliOutput::table`] prints it.
     pub fn rendered(&self, table: &Table) -> String {
         let shown = table.render(self.width, |cell| self.colour.then(|| paint(cell))?);
         if utf8() {
@@ -205,7 +205,7 @@ impl Out {
     /// Prints a document in the chosen format; the table is made only when it is wanted.
     ///
     /// # Errors
-    /// As [`Out::print`].
+    /// As [`CliOutput::print`].
     pub fn doc(&self, value: &Value, table: impl FnOnce() -> Table) -> Result<(), Failure> {
         if let Some(gathered) = self.gathered().as_mut() {
             match value["items"].as_array() {
@@ -230,7 +230,7 @@ impl Out {
     /// Does work that prints several documents. In such a format they become one list.
     ///
     /// # Errors
-    /// Those of the work, else as [`Out::print`].
+    /// Those of the work, else as [`CliOutput::print`].
     pub async fn as_one(
         &self,
         work: impl Future<Output = Result<(), Failure>>,
@@ -254,7 +254,7 @@ impl Out {
         self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A document as [`Out::doc`] prints it.
+    /// A document as [`CliOutput::doc`] prints it.
     pub fn shown(&self, value: &Value, table: impl FnOnce() -> Table) -> String {
         match self.format {
             Format::Json => doc::json(value),
@@ -282,7 +282,7 @@ impl Out {
         let _ = crate::stdio::stderr().write_all(format!("{}\n", text::escape_lines(s)).as_bytes());
     }
 
-    /// As [`Out::note`], only with `-v`.
+    /// As [`CliOutput::note`], only with `-v`.
     pub fn detail(&self, s: &str) {
         if self.verbose {
             self.note(s);

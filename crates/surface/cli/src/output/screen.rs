@@ -10,11 +10,11 @@ const SEQUENCE_MAX: usize = 24;
 
 /// Text on its way, which comes in pieces of any size.
 #[derive(Debug, Default)]
-pub struct Screen {
+pub struct TerminalFilter {
     held: Vec<u8>,
 }
 
-impl Screen {
+impl TerminalFilter {
     /// Takes a piece, and gives what can be shown by now.
     pub fn feed(&mut self, piece: &[u8]) -> String {
         self.held.extend_from_slice(piece);
@@ -77,14 +77,14 @@ fn sequence(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::Screen;
+    use super::TerminalFilter;
 
     #[test]
     fn a_bar_moves_in_colours_and_nothing_else_does() {
         let said = "\r 20%|##é|\r\x1b[K\x1b[1;32mOK\x1b[0m\x1b]0;title\x07\x1b[2J\n";
         let wanted = "\r 20%|##é|\r\x1b[K\x1b[1;32mOK\x1b[0m\\x1b]0;title\\x07\\x1b[2J\n";
         for size in 1..said.len() {
-            let mut screen = Screen::default();
+            let mut screen = TerminalFilter::default();
             let pieces = said.as_bytes().chunks(size);
             let mut shown: String = pieces.map(|piece| screen.feed(piece)).collect();
             shown.push_str(&screen.finish());

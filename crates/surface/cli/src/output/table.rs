@@ -1,4 +1,4 @@
-//! Table layout: fitted to the width of a terminal, complete when piped. [`super::Out`] does the printing.
+//! Table layout: fitted to the width of a terminal, complete when piped. [`super::CliOutput`] does the printing.
 
 use std::collections::BTreeSet;
 

@@ -297,7 +297,7 @@ fn bring_editable(
     folders: &mut Vec<PathBuf>,
 ) -> Result<Vec<PathBuf>, String> {
     let (all, mut searched) = (packages::editable(prefix), Vec::new());
-    for packages::Editable { folder, package } in &all {
+    for packages::EditablePackage { folder, package } in &all {
         let n = submission.spec.project.trees.len();
         let spec = &submission.spec;
         if let Some(within) = project

@@ -47,14 +47,14 @@ pub(super) fn digest(folders: &[PathBuf]) -> String {
 
 /// Source code that an environment imports from elsewhere.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Editable {
+pub(super) struct EditablePackage {
     pub folder: PathBuf,
     /// The package that the folder itself is, as a path; empty where it is one that packages are looked for in.
     pub package: String,
 }
 
 /// By path files, and by the finders that setuptools writes.
-pub(super) fn editable(prefix: &Path) -> BTreeSet<Editable> {
+pub(super) fn editable(prefix: &Path) -> BTreeSet<EditablePackage> {
     let texts = |name: &str| {
         matching(prefix, &format!("lib/*/site-packages/{name}")).flat_map(fs::read_to_string)
     };
@@ -83,7 +83,7 @@ pub(super) fn editable(prefix: &Path) -> BTreeSet<Editable> {
         }
     }
     let all = found.into_iter().filter_map(|(folder, package)| {
-        Some(Editable {
+        Some(EditablePackage {
             folder: folder.canonicalize().ok()?,
             package,
         })

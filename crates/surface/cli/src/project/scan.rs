@@ -25,14 +25,14 @@ const LEFT_OUT: &[&str] = &[
 /// Less is read again sooner than it is looked up.
 const REMEMBERED_FROM: u64 = 32 << 20;
 
-type Found = BTreeMap<String, Metadata>;
+type ScannedFiles = BTreeMap<String, Metadata>;
 
 fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |e| io::Error::other(format!("{}: {e}", path.display()))
 }
 
-fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<Found> {
-    let mut found = Found::new();
+fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<ScannedFiles> {
+    let mut found = ScannedFiles::new();
     for entry in walker.build() {
         let entry = entry.map_err(io::Error::other)?;
         let path = entry
@@ -55,7 +55,7 @@ fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<Found> {
     Ok(found)
 }
 
-fn manifest(root: &Path, found: Found) -> io::Result<Manifest> {
+fn manifest(root: &Path, found: ScannedFiles) -> io::Result<Manifest> {
     let (mut done, total) = (0, found.values().map(Metadata::len).sum());
     let name = sha256_of(root.canonicalize()?.as_os_str().as_encoded_bytes())?.0;
     let memory = prism_local::cache::cache_dir()
@@ -215,7 +215,7 @@ pub(super) fn project(
     Ok(manifest)
 }
 
-fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
+fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<ScannedFiles> {
     // What this very command writes would make each start another run.
     skipped.extend(
         [
@@ -286,7 +286,7 @@ fn unignored(root: &Path, mut skipped: Vec<PathBuf>) -> io::Result<Found> {
 }
 
 /// `.gitignore` does not count for what git has: `data/` there is not meant for `src/data/load.py`.
-fn tracked_though_ignored(root: &Path) -> Option<Found> {
+fn tracked_though_ignored(root: &Path) -> Option<ScannedFiles> {
     let mut git = std::process::Command::new("git");
     git.args([
         "-c",
@@ -321,7 +321,7 @@ fn is_module(name: &str) -> bool {
 }
 
 /// Adds the ignored modules that lie in folders which are not, if they are wanted.
-fn add_built(root: &Path, found: &mut Found, is_wanted: impl Fn(&str) -> bool) {
+fn add_built(root: &Path, found: &mut ScannedFiles, is_wanted: impl Fn(&str) -> bool) {
     let (own_rules, _) = ignore::gitignore::Gitignore::new(root.join(".prismignore"));
     let folders = Vec::from_iter(
         found

@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use prism_api::{ContentsOffer, MissingContent, Op, Page};
-use prism_client::Ask;
-use prism_spec::{IsolationSpec, Manifest, Piece, Submission, VolumeSpec};
+use prism_client::RawRequest;
+use prism_spec::{ContentRange, IsolationSpec, Manifest, Submission, VolumeSpec};
 use prism_types::FailureCause;
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub async fn shows_own_folders(server: &Server) -> Option<bool> {
         return Some(true);
     }
     let nodes = server
-        .ask(Ask::new(Op::NodeList).query("limit", 2))
+        .ask(RawRequest::new(Op::NodeList).query("limit", 2))
         .await
         .ok()?;
     let facts = &nodes["items"][0]["facts"];
@@ -37,7 +37,7 @@ pub async fn shows_own_folders(server: &Server) -> Option<bool> {
     if !is_here || !nodes["items"][1].is_null() {
         return None;
     }
-    let cluster = server.ask(Ask::new(Op::ClusterGet)).await.ok()?;
+    let cluster = server.ask(RawRequest::new(Op::ClusterGet)).await.ok()?;
     Some(facts["allow_plain"] == true && cluster["allow_plain"] != false)
 }
 
@@ -78,7 +78,7 @@ async fn missing(
 ) -> Result<Vec<MissingContent>, Failure> {
     let mut all = Vec::new();
     for some in digests.chunks(ASKED) {
-        let ask = Ask::new(Op::ContentMissing)
+        let ask = RawRequest::new(Op::ContentMissing)
             .query("namespace", namespace)
             .json(&ContentsOffer {
                 sha256: some.to_vec(),
@@ -106,14 +106,14 @@ async fn send(
     let missing = Vec::from_iter(
         missing
             .iter()
-            .map(|it| Piece::rest(&it.sha256, size(&it.sha256), it.offset)),
+            .map(|it| ContentRange::rest(&it.sha256, size(&it.sha256), it.offset)),
     );
     let (mut done, total, mut progress) = (
         0,
         missing.iter().map(|piece| piece.length).sum(),
         Progress::new(),
     );
-    for batch in Piece::batches(missing) {
+    for batch in ContentRange::batches(missing) {
         let mut body = format!("{}\n", serde_json::json!(batch)).into_bytes();
         for piece in &batch {
             let (offset, length) = (piece.offset, piece.length);
@@ -129,7 +129,7 @@ async fn send(
         }
         let sent = server
             .ask(
-                Ask::new(Op::ContentWrite)
+                RawRequest::new(Op::ContentWrite)
                     .query("namespace", namespace)
                     .bytes(body)
                     .patient(PATIENCE),
@@ -145,7 +145,12 @@ async fn send(
 }
 
 /// Names the file that caused a digest mismatch in `batch`, or says how to resume the upload.
-fn upload_failure(failure: Failure, root: &str, manifest: &Manifest, batch: &[Piece]) -> Failure {
+fn upload_failure(
+    failure: Failure,
+    root: &str,
+    manifest: &Manifest,
+    batch: &[ContentRange],
+) -> Failure {
     if failure.has_cause(FailureCause::DigestMismatch) {
         let files: BTreeMap<_, _> = manifest.files().collect();
         let changed = batch.iter().find_map(|piece| {

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use clap::Args;
 use prism_api::RestoreView;
-use prism_backup::{BackupError, Opener, Reader, Sealer, Summary};
+use prism_backup::{BackupError, DecryptingReader, EncryptingWriter, Reader, Summary};
 use prism_types::{Fault, TimeMs};
 use serde_json::{Value, json};
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Format, Out, Table, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Format, Table, human};
 use crate::server::Server;
 
 /// Bytes of a backup that are sent at once.
@@ -83,7 +83,7 @@ fn passphrase(path: Option<&Path>) -> Result<Option<String>, Failure> {
 fn content(file: File, passphrase: Option<&str>) -> Result<Box<dyn Read>, BackupError> {
     let file = BufReader::new(file);
     Ok(match passphrase {
-        Some(passphrase) => Box::new(Opener::new(file, passphrase)?),
+        Some(passphrase) => Box::new(DecryptingReader::new(file, passphrase)?),
         None => Box::new(file),
     })
 }
@@ -113,7 +113,7 @@ fn document(path: &Path, sealed: bool, s: &Summary) -> Value {
     })
 }
 
-fn tell(path: &Path, sealed: bool, s: &Summary, out: &Out) -> Result<(), Failure> {
+fn tell(path: &Path, sealed: bool, s: &Summary, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
         return out.doc(&document(path, sealed, s), Table::fields);
     }
@@ -134,7 +134,7 @@ fn tell(path: &Path, sealed: bool, s: &Summary, out: &Out) -> Result<(), Failure
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn check(args: &BackupArgs, out: &Out) -> Done {
+pub fn check(args: &BackupArgs, out: &CliOutput) -> CliResult {
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     let summary = opened(&args.file, passphrase.as_deref())?;
     tell(&args.file, passphrase.is_some(), &summary, out)?;
@@ -142,12 +142,12 @@ pub fn check(args: &BackupArgs, out: &Out) -> Done {
 }
 
 /// A file beside the one that is to be, which goes unless it is kept.
-struct Draft {
+struct PartialFile {
     path: PathBuf,
     kept: bool,
 }
 
-impl Drop for Draft {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.kept {
             // It is of no use to anybody.
@@ -158,7 +158,7 @@ impl Drop for Draft {
 
 enum Sink {
     Plain(BufWriter<File>),
-    Sealed(Box<Sealer<BufWriter<File>>>),
+    Sealed(Box<EncryptingWriter<BufWriter<File>>>),
 }
 
 impl Sink {
@@ -173,7 +173,7 @@ impl Sink {
                 if drawn != Ok(salt.len()) {
                     return Err(io::Error::other("cannot get random bytes from the system").into());
                 }
-                Self::Sealed(Box::new(Sealer::new(file, passphrase, salt)?))
+                Self::Sealed(Box::new(EncryptingWriter::new(file, passphrase, salt)?))
             }
         })
     }
@@ -199,7 +199,7 @@ impl Sink {
 ///
 /// # Errors
 /// What the server says, or when the file cannot be written; there is no file then.
-pub async fn backup(args: &BackupArgs, server: &Server, out: &Out) -> Done {
+pub async fn backup(args: &BackupArgs, server: &Server, out: &CliOutput) -> CliResult {
     let path = &args.file;
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     if path == Path::new("-") {
@@ -215,7 +215,7 @@ pub async fn backup(args: &BackupArgs, server: &Server, out: &Out) -> Done {
             .next("choose another name, or move the existing file"));
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let mut draft = Draft {
+    let mut draft = PartialFile {
         path: path.with_file_name(format!(".{name}.{}.tmp", std::process::id())),
         kept: false,
     };
@@ -263,7 +263,7 @@ fn give_name(draft: &Path, path: &Path) -> std::io::Result<()> {
 ///
 /// # Errors
 /// What is wrong with it, or what the server says.
-pub async fn restore(args: &RestoreArgs, server: &Server, out: &Out) -> Done {
+pub async fn restore(args: &RestoreArgs, server: &Server, out: &CliOutput) -> CliResult {
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     if args.file.as_os_str() == "-" || fs::metadata(&args.file).is_ok_and(|meta| !meta.is_file()) {
         let why = "the backup must be a regular file so that it can be verified before the upload";
@@ -291,7 +291,7 @@ pub async fn restore(args: &RestoreArgs, server: &Server, out: &Out) -> Done {
     Ok(Exit::Ok)
 }
 
-fn told(done: &RestoreView, out: &Out) -> Result<(), Failure> {
+fn told(done: &RestoreView, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
         let value = serde_json::to_value(done);
         let value = value.map_err(|e| Failure::defect(e.to_string()))?;

@@ -2,11 +2,11 @@
 
 use clap::{Args, Subcommand};
 use prism_api::{CaAllow, CaDeny, CaRotate, CaView, Op, RotationView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Format, Out, Table, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed};
 use crate::verb::issue::{self, IssueArgs};
 
@@ -84,7 +84,7 @@ impl CaCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: CaCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         CaCommand::Issue(args) => issue::run(args, server, out).await?,
         CaCommand::Rotate { finish, again } => {
@@ -93,7 +93,9 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 finish: said(finish),
                 again: said(again),
             };
-            let answer = server.ask(Ask::new(Op::CaRotate).json(&body)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::CaRotate).json(&body))
+                .await?;
             status(&answer, out)?;
             let ca: CaView = typed(&answer)?;
             let by_vault = ca.issuer.is_some();
@@ -111,7 +113,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 }
             });
         }
-        CaCommand::Status => status(&server.ask(Ask::new(Op::CaGet)).await?, out)?,
+        CaCommand::Status => status(&server.ask(RawRequest::new(Op::CaGet)).await?, out)?,
         CaCommand::Deny { whom, why } => {
             let said = whom.text().to_owned();
             let body = CaDeny {
@@ -119,10 +121,13 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 certificate: whom.certificate,
                 why,
             };
-            let peers = server.ask(Ask::new(Op::PeerList)).await.unwrap_or_default();
+            let peers = server
+                .ask(RawRequest::new(Op::PeerList))
+                .await
+                .unwrap_or_default();
             let mut peers = peers["items"].as_array().into_iter().flatten();
             let is_server = peers.any(|peer| peer["name"] == *said || peer["id"] == *said);
-            server.ask(Ask::new(Op::CaDeny).json(&body)).await?;
+            server.ask(RawRequest::new(Op::CaDeny).json(&body)).await?;
             if is_server {
                 out.note("all certificates signed by this server are blocked too: workers that go OFFLINE now stop their work, and must be restarted with a new join token (--token-file)");
             }
@@ -134,7 +139,7 @@ pub async fn run(command: CaCommand, server: &Server, out: &Out) -> Done {
                 node: whom.node,
                 certificate: whom.certificate,
             };
-            server.ask(Ask::new(Op::CaAllow).json(&body)).await?;
+            server.ask(RawRequest::new(Op::CaAllow).json(&body)).await?;
             out.note(&format!("{said} is unblocked"));
         }
     }
@@ -173,7 +178,7 @@ fn told(rotation: &RotationView, by_vault: bool, now: prism_types::TimeMs) -> St
     )
 }
 
-fn status(answer: &Value, out: &Out) -> Result<(), Failure> {
+fn status(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
         return out.doc(answer, Table::fields);
     }

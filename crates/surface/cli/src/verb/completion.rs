@@ -4,8 +4,8 @@ use clap::{Args, CommandFactory};
 use clap_complete::Shell;
 
 use crate::cli::Cli;
-use crate::exit::{Done, Exit};
-use crate::output::Out;
+use crate::exit::{CliResult, Exit};
+use crate::output::CliOutput;
 
 /// Print a shell completion script.
 #[derive(Args, Debug)]
@@ -23,7 +23,7 @@ pub struct CompletionArgs {
 ///
 /// # Errors
 /// When it cannot be written.
-pub fn run(args: &CompletionArgs, out: &Out) -> Done {
+pub fn run(args: &CompletionArgs, out: &CliOutput) -> CliResult {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "prismctl", &mut script);
     out.bytes(&script)?;

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use prism_client::{Client, Security};
+use prism_client::{Client, TlsOptions};
 use prism_types::{Name, nearest};
 use serde_json::{Value, json};
 
 use crate::context::{self, Context, ContextError, Contexts};
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Out, Table};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Table};
 use crate::settings::Globals;
 
 /// Manage saved cluster connections and select the current one.
@@ -80,7 +80,7 @@ fn pin(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// When the contexts file is unreadable, or the name or address is wrong; then nothing is changed.
-pub fn run(command: ContextCommand, globals: &Globals, out: &Out) -> Done {
+pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliResult {
     match command {
         ContextCommand::Ls => {
             let all = context::load(&context::path().map_err(usage)?).map_err(usage)?;
@@ -119,7 +119,7 @@ fn add(
     name: &Name,
     (shown, keep_current): (ShownArgs, bool),
     globals: &Globals,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let api = globals.api.clone().ok_or_else(|| {
         Failure::usage("the address of the cluster is missing").next(format!(
@@ -192,7 +192,7 @@ fn checked(text: &str) -> Result<Option<String>, Failure> {
 }
 
 /// Refuses what cannot be an address before it is kept.
-fn check_address(api: &str, token: Option<&str>, security: &Security) -> Result<(), Failure> {
+fn check_address(api: &str, token: Option<&str>, security: &TlsOptions) -> Result<(), Failure> {
     Client::secured(api, token, Duration::from_secs(1), security).map_err(Failure::from)?;
     Ok(())
 }
@@ -264,7 +264,7 @@ mod tests {
     fn addresses_are_checked_before_they_are_kept() {
         for good in ["http://127.0.0.1:8008", "http://[::1]:8008", "http://host/"] {
             assert!(
-                check_address(good, Some("t"), &Security::default()).is_ok(),
+                check_address(good, Some("t"), &TlsOptions::default()).is_ok(),
                 "{good}"
             );
         }
@@ -280,7 +280,7 @@ mod tests {
             "https://h:8008",
         ] {
             assert_eq!(
-                check_address(bad, Some("t"), &Security::default())
+                check_address(bad, Some("t"), &TlsOptions::default())
                     .unwrap_err()
                     .exit(),
                 Exit::Usage,

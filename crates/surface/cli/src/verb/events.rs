@@ -5,11 +5,11 @@ use prism_api::{AuditCheck, EventView, Op, RemovedEvents};
 use prism_types::TimeMs;
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::output::csv::Columns;
-use crate::output::{Format, Out, Table, doc, human, text};
+use crate::output::{CliOutput, Format, Table, doc, human, text};
 use crate::server::{Server, now, typed};
-use prism_client::{Ask, EventsQuery};
+use prism_client::{EventsQuery, RawRequest};
 
 /// Print or follow the event log.
 #[derive(Args, Debug)]
@@ -42,7 +42,7 @@ pub struct EventsArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: &EventsArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: &EventsArgs, server: &Server, out: &CliOutput) -> CliResult {
     if args.verify {
         return verify(server, out).await;
     }
@@ -69,8 +69,8 @@ pub async fn run(args: &EventsArgs, server: &Server, out: &Out) -> Done {
 }
 
 /// Says whether the chain of audit events holds; it failed if not.
-async fn verify(server: &Server, out: &Out) -> Done {
-    let answer = server.ask(Ask::new(Op::EventVerify)).await?;
+async fn verify(server: &Server, out: &CliOutput) -> CliResult {
+    let answer = server.ask(RawRequest::new(Op::EventVerify)).await?;
     let check: AuditCheck = typed(&answer)?;
     out.doc(&answer, || {
         let mut t = Table::fields();
@@ -98,14 +98,18 @@ async fn verify(server: &Server, out: &Out) -> Done {
 const FIELDS: &[&str] = &["seq", "at", "kind", "subject", "message"];
 
 /// Prints all that is known; answers the last number, and whether some were removed after the one that was asked for.
-async fn known(args: &EventsArgs, server: &Server, out: &Out) -> Result<(u64, bool), Failure> {
+async fn known(
+    args: &EventsArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(u64, bool), Failure> {
     let (mut since, mut has_gap) = (args.since, false);
     let mut cursor: Option<String> = None;
     if out.format == Format::Csv {
         out.print(&format!("{}\n", FIELDS.join(",")))?;
     }
     loop {
-        let ask = Ask::new(Op::EventList)
+        let ask = RawRequest::new(Op::EventList)
             .query("since", args.since)
             .maybe("subject", args.subject.as_ref())
             .maybe("kind", args.kind.as_ref())
@@ -149,7 +153,7 @@ fn clock(at: TimeMs, now: TimeMs) -> String {
     }
 }
 
-fn print(out: &Out, event: &Value) -> Result<(), Failure> {
+fn print(out: &CliOutput, event: &Value) -> Result<(), Failure> {
     match out.format {
         Format::Table => {
             let e: EventView = typed(event)?;

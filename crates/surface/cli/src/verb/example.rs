@@ -10,8 +10,8 @@ use prism_types::nearest;
 use serde_json::{Value, json};
 
 use crate::examples::{ALL, Example, is_program};
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Format, Out, Table};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Format, Table};
 
 /// Create an example project, or list the examples.
 #[derive(Args, Debug)]
@@ -32,7 +32,7 @@ pub struct ExampleArgs {
 ///
 /// # Errors
 /// When there is no such example, or it cannot be written; then nothing of it is left.
-pub fn run(args: &ExampleArgs, out: &Out) -> Done {
+pub fn run(args: &ExampleArgs, out: &CliOutput) -> CliResult {
     let Some(name) = &args.name else {
         let all: Value = ALL.iter().map(listed).collect();
         out.doc(&all, table)?;

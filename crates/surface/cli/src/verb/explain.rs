@@ -8,11 +8,11 @@ use serde_json::json;
 
 use crate::environment::note_missing;
 use crate::error_pages;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
-use crate::output::{Column, Format, Out, Table, human, text};
+use crate::output::{CliOutput, Column, Format, Table, human, text};
 use crate::server::{Server, typed};
-use prism_client::{Ask, with_candidate_causes};
+use prism_client::{RawRequest, with_candidate_causes};
 
 /// Explain the state of a job, task, sandbox, workload or node, or an error code.
 #[derive(Args, Debug)]
@@ -35,7 +35,7 @@ impl ExplainArgs {
     }
 
     /// Prints the page of a code; `None` when the subject is something that a server knows.
-    pub fn page(&self, out: &Out) -> Option<Done> {
+    pub fn page(&self, out: &CliOutput) -> Option<CliResult> {
         if let Some((code, page)) = error_pages::find(&self.subject) {
             let printed = match out.format {
                 Format::Table => match out.width() {
@@ -91,7 +91,7 @@ pub fn sandbox_failure(node: &prism_api::NodeView) -> Option<String> {
 }
 
 /// What the first nodes that cannot take it say of themselves: the scheduler knows only that they cannot.
-async fn note_causes(e: &ExplainView, server: &Server, out: &Out) {
+async fn note_causes(e: &ExplainView, server: &Server, out: &CliOutput) {
     const NODES: usize = 3;
     if e.candidates.iter().any(|c| c.fits) {
         return;
@@ -121,8 +121,8 @@ async fn note_causes(e: &ExplainView, server: &Server, out: &Out) {
 }
 
 /// What a failed job did not find of what is here.
-async fn note_missing_to(job: &str, server: &Server, out: &Out) {
-    let Ok(answer) = server.ask(Ask::new(Op::JobGet).at(job)).await else {
+async fn note_missing_to(job: &str, server: &Server, out: &CliOutput) {
+    let Ok(answer) = server.ask(RawRequest::new(Op::JobGet).at(job)).await else {
         return;
     };
     if let Ok(spec) = serde_json::from_value(answer["spec"].clone()) {
@@ -134,7 +134,7 @@ async fn note_missing_to(job: &str, server: &Server, out: &Out) {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: &ExplainArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: &ExplainArgs, server: &Server, out: &CliOutput) -> CliResult {
     let answer = server.explain(&args.subject).await?;
     if out.format != Format::Table {
         out.doc(&answer, Table::fields)?;

@@ -6,11 +6,11 @@ use clap::Subcommand;
 use prism_api::{ImageLoad, ImageView, Op};
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Out, Table};
+use crate::output::{CliOutput, Column, Table};
 use crate::server::{Server, typed, typed_all};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
 /// Pull, load, list and remove container images.
 #[derive(Subcommand, Debug)]
@@ -56,7 +56,7 @@ pub enum ImageCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         ImageCommand::Load { path, name, node } => {
             let body = ImageLoad {
@@ -64,12 +64,14 @@ pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
                 name,
                 node,
             };
-            let answer = server.ask(Ask::new(Op::ImageLoad).json(&body)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::ImageLoad).json(&body))
+                .await?;
             let image: ImageView = typed(&answer)?;
             out.doc(&answer, || table(std::slice::from_ref(&image)))?;
         }
         ImageCommand::Pull { name, node } => {
-            let ask = Ask::new(Op::ImagePull)
+            let ask = RawRequest::new(Op::ImagePull)
                 .json(&prism_api::ImagePull {
                     name: name.clone(),
                     node,
@@ -82,7 +84,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
         ImageCommand::Rm { name } => {
             server
                 .ask(
-                    Ask::new(Op::ImageRemove)
+                    RawRequest::new(Op::ImageRemove)
                         .at(&name)
                         .patient(crate::project::upload::PATIENCE),
                 )
@@ -91,7 +93,15 @@ pub async fn run(command: ImageCommand, server: &Server, out: &Out) -> Done {
         }
         ImageCommand::Ls(watch) => {
             let rows = |items: &[Value]| Ok(table(&typed_all(items)?));
-            show(server, out, Ask::new(Op::ImageList), 1_000_000, watch, rows).await?;
+            show(
+                server,
+                out,
+                RawRequest::new(Op::ImageList),
+                1_000_000,
+                watch,
+                rows,
+            )
+            .await?;
         }
     }
     Ok(Exit::Ok)
@@ -112,7 +122,7 @@ pub async fn with_progress<T>(
         loop {
             tokio::time::sleep(std::time::Duration::from_secs(pause)).await;
             let all = server
-                .ask(Ask::new(Op::PullList))
+                .ask(RawRequest::new(Op::PullList))
                 .await
                 .and_then(|page| typed::<Vec<prism_api::PullView>>(&page["items"]))
                 .unwrap_or_default();

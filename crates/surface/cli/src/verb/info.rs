@@ -4,11 +4,11 @@ use clap::Args;
 use prism_api::{ClusterInfo, Op};
 use prism_types::Resources;
 
-use crate::exit::{Done, Exit};
+use crate::exit::{CliResult, Exit};
 use crate::listing::{WatchArgs, repeat};
-use crate::output::{Out, Table, human};
+use crate::output::{CliOutput, Table, human};
 use crate::server::{Server, typed};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
 /// Nodes that do not answer and are named here.
 const MISSING: usize = 8;
@@ -29,9 +29,9 @@ pub struct InfoArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: &InfoArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: &InfoArgs, server: &Server, out: &CliOutput) -> CliResult {
     repeat(out, args.watch, async || {
-        let answer = server.ask(Ask::new(Op::ClusterGet)).await?;
+        let answer = server.ask(RawRequest::new(Op::ClusterGet)).await?;
         let info: ClusterInfo = typed(&answer)?;
         Ok(out.shown(&answer, || fields(&info, server.address())))
     })

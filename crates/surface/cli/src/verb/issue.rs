@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prism_api::{CaIssue, CaIssued, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_pki::Key;
 use prism_types::{Fault, Name, Noun, Verb};
 
 use crate::exit::Failure;
-use crate::output::{Format, Out, Table, human};
+use crate::output::{CliOutput, Format, Table, human};
 use crate::server::{Server, typed};
 use crate::verb::token::{RoleArg, duration_text, some, words};
 
@@ -69,7 +69,7 @@ fn no_key(why: &prism_pki::IdentityError) -> Failure {
 ///
 /// # Errors
 /// What the server says, or when a file is there already or cannot be written.
-pub async fn run(args: IssueArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub async fn run(args: IssueArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let file = |end: &str| args.out.join(format!("{}{end}", args.name));
     let (certificate, key, authority) = (file(".pem"), file(".key"), file("-ca.pem"));
     for path in [&certificate, &authority] {
@@ -90,7 +90,7 @@ pub async fn run(args: IssueArgs, server: &Server, out: &Out) -> Result<(), Fail
         allow_plain: args.allow_plain.then_some(true),
         request: made.request_pem().map_err(|e| no_key(&e))?,
     };
-    let answer = match server.ask(Ask::new(Op::CaIssue).json(&body)).await {
+    let answer = match server.ask(RawRequest::new(Op::CaIssue).json(&body)).await {
         Ok(answer) => answer,
         Err(failure) => {
             // Nothing stands for it; if the answer was lost, an administrator sees it in `token ls`.

@@ -2,13 +2,13 @@
 
 use clap::{Args, Subcommand};
 use prism_api::{NamespaceView, Op, Quota, RetentionChange, RetentionView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{Bytes, FailureCause, MilliCpu, Name};
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Out, Table, human};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
 /// Manage namespaces, their quotas and retention.
@@ -102,7 +102,7 @@ fn kept<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<Stri
 
 impl KeepArgs {
     /// Sends what was said, if anything was, and shows the namespace.
-    async fn set(self, mut answer: Value, server: &Server, out: &Out) -> Result<(), Failure> {
+    async fn set(self, mut answer: Value, server: &Server, out: &CliOutput) -> Result<(), Failure> {
         let Self {
             keep,
             keep_jobs,
@@ -110,7 +110,7 @@ impl KeepArgs {
         } = self;
         let view: NamespaceView = typed(&answer)?;
         if keep.is_some() || keep_jobs.is_some() || keep_size.is_some() {
-            let ask = Ask::new(Op::NamespaceRetention).at(view.name.as_str());
+            let ask = RawRequest::new(Op::NamespaceRetention).at(view.name.as_str());
             answer = server
                 .ask(ask.json(&RetentionChange {
                     keep,
@@ -201,7 +201,7 @@ impl NamespaceCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: NamespaceCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         NamespaceCommand::Create { name, quota, keep } => {
             let answer = put(server, &name, &quota.over(UNLIMITED), true).await?;
@@ -212,11 +212,11 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &Out) -> Done 
             keep.set(answer, server, out).await?;
         }
         NamespaceCommand::Ls(watch) => {
-            let ask = Ask::new(Op::NamespaceList);
+            let ask = RawRequest::new(Op::NamespaceList);
             show(server, out, ask, 1_000_000, watch, listing).await?;
         }
         NamespaceCommand::Rm { name } => {
-            let ask = Ask::new(Op::NamespaceRemove).at(name.as_str());
+            let ask = RawRequest::new(Op::NamespaceRemove).at(name.as_str());
             server.ask(ask).await?;
             out.note(&format!(
                 "removed namespace {name}, with its finished jobs and its snapshots"
@@ -236,9 +236,9 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
         ("sandboxes", quota.sandboxes.is_some()),
     ];
     let known = server
-        .ask(Ask::new(Op::NamespaceGet).at(name.as_str()))
+        .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
         .await?;
-    let ask = Ask::new(Op::NamespacePut)
+    let ask = RawRequest::new(Op::NamespacePut)
         .at(name.as_str())
         .query("new", false)
         .query("merge", true);
@@ -257,7 +257,7 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
 }
 
 async fn put(server: &Server, name: &Name, quota: &Quota, new: bool) -> Result<Value, Failure> {
-    let ask = Ask::new(Op::NamespacePut).at(name.as_str());
+    let ask = RawRequest::new(Op::NamespacePut).at(name.as_str());
     server.ask(ask.query("new", new).json(quota)).await
 }
 

@@ -8,11 +8,11 @@ use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
 use super::sandbox::node_storage::note_kept_on;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, WatchArgs, show};
-use crate::output::{Column, Format, Out, Table, human};
+use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed, typed_all};
-use prism_client::{Ask, with_candidate_causes};
+use prism_client::{RawRequest, with_candidate_causes};
 
 /// How often it is looked whether a node is empty.
 const LOOK: Duration = Duration::from_secs(1);
@@ -107,17 +107,25 @@ impl NodeCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         NodeCommand::Ls(list) => {
-            let ask = list.narrow(Ask::new(Op::NodeList));
+            let ask = list.narrow(RawRequest::new(Op::NodeList));
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         NodeCommand::Top(watch) => {
-            show(server, out, Ask::new(Op::NodeList), 1_000_000, watch, top).await?;
+            show(
+                server,
+                out,
+                RawRequest::new(Op::NodeList),
+                1_000_000,
+                watch,
+                top,
+            )
+            .await?;
         }
         NodeCommand::Info { node } => {
-            let answer = server.ask(Ask::new(Op::NodeGet).at(node)).await?;
+            let answer = server.ask(RawRequest::new(Op::NodeGet).at(node)).await?;
             one(&answer, out)?;
             note_lately(&answer, server, out).await;
         }
@@ -127,14 +135,18 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
             detach,
         } => drain(server, out, &node, deadline, detach).await?,
         NodeCommand::Cordon { node } => {
-            let answer = server.ask(Ask::new(Op::NodeCordon).at(&*node)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::NodeCordon).at(&*node))
+                .await?;
             changed(&answer, out)?;
             out.note(&format!(
                 "node {node} is cordoned; running work continues. Undo with: prismctl node uncordon {node}"
             ));
         }
         NodeCommand::Uncordon { node } => {
-            let answer = server.ask(Ask::new(Op::NodeUncordon).at(&*node)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::NodeUncordon).at(&*node))
+                .await?;
             changed(&answer, out)?;
             out.note(&format!("node {node} accepts new work"));
         }
@@ -150,14 +162,16 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
                 }
             }
             let answer = server
-                .ask(Ask::new(Op::NodeLabel).at(&*node).json(&body))
+                .ask(RawRequest::new(Op::NodeLabel).at(&*node).json(&body))
                 .await?;
             changed(&answer, out)?;
             out.note(&format!("updated the labels of node {node}"));
         }
         NodeCommand::Rm { node } => {
             note_kept_on(&node, server, out).await;
-            server.ask(Ask::new(Op::NodeRemove).at(&*node)).await?;
+            server
+                .ask(RawRequest::new(Op::NodeRemove).at(&*node))
+                .await?;
             out.note(&format!("removed node {node}"));
         }
     }
@@ -167,7 +181,7 @@ pub async fn run(command: NodeCommand, server: &Server, out: &Out) -> Done {
 /// Asks for it, and says how it goes until the node is empty.
 async fn drain(
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
     node: &str,
     deadline: String,
     detach: bool,
@@ -175,7 +189,7 @@ async fn drain(
     let body = DrainBody {
         deadline: Some(deadline),
     };
-    let ask = Ask::new(Op::NodeDrain).at(node).json(&body);
+    let ask = RawRequest::new(Op::NodeDrain).at(node).json(&body);
     let mut answer = server.ask(ask).await?;
     let mut said = String::new();
     loop {
@@ -206,7 +220,7 @@ async fn drain(
             said = left;
         }
         tokio::time::sleep(LOOK).await;
-        answer = server.ask(Ask::new(Op::NodeGet).at(node)).await?;
+        answer = server.ask(RawRequest::new(Op::NodeGet).at(node)).await?;
     }
 }
 
@@ -334,14 +348,14 @@ fn share(used: Option<u64>, total: Option<u64>) -> String {
 }
 
 /// People are told in a sentence; programs get the node.
-fn changed(answer: &Value, out: &Out) -> Result<(), Failure> {
+fn changed(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     match out.format {
         Format::Table => Ok(()),
         _ => one(answer, out),
     }
 }
 
-fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
+fn one(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     let n: NodeView = typed(answer)?;
     out.doc(answer, || fields(&n, now()))
 }
@@ -420,7 +434,7 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
 }
 
 /// Says what went wrong on a node in the last hour, which its state does not show.
-async fn note_lately(node: &serde_json::Value, server: &Server, out: &Out) -> Option<()> {
+async fn note_lately(node: &serde_json::Value, server: &Server, out: &CliOutput) -> Option<()> {
     let id = node["id"]
         .as_str()
         .filter(|_| out.format == crate::output::Format::Table)?;

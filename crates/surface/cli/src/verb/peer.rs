@@ -2,12 +2,12 @@
 
 use clap::Subcommand;
 use prism_api::{Op, PeerView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, show};
-use crate::output::{Column, Out, Table};
+use crate::output::{CliOutput, Column, Table};
 use crate::server::{Server, typed_all};
 
 /// List and remove the servers that replicate the cluster's state.
@@ -45,10 +45,10 @@ impl PeerCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: PeerCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         PeerCommand::Ls(list) => {
-            let ask = list.narrow(Ask::new(Op::PeerList));
+            let ask = list.narrow(RawRequest::new(Op::PeerList));
             let is_first = std::cell::Cell::new(true);
             let listing = |items: &[Value]| {
                 if !items.is_empty() && is_first.replace(false) {
@@ -59,7 +59,9 @@ pub async fn run(command: PeerCommand, server: &Server, out: &Out) -> Done {
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         PeerCommand::Rm { peer } => {
-            server.ask(Ask::new(Op::PeerRemove).at(&*peer)).await?;
+            server
+                .ask(RawRequest::new(Op::PeerRemove).at(&*peer))
+                .await?;
             out.note(&format!("server {peer} is removed from the cluster"));
             out.note(
                 "its clients must switch to another server: prismctl context use, or context add",
@@ -71,7 +73,7 @@ pub async fn run(command: PeerCommand, server: &Server, out: &Out) -> Done {
 }
 
 /// New servers that the leader has never heard.
-fn note_unreached(peers: &[PeerView], out: &Out) {
+fn note_unreached(peers: &[PeerView], out: &CliOutput) {
     let is_unheard = |p: &&PeerView| !p.leader && !p.voter && p.heard_ms.is_none();
     for peer in peers.iter().filter(is_unheard) {
         if let Some(name) = &peer.name {

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use prism_api::{GossipKeyInstall, GossipKeysView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Format, Out, Table};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Format, Table};
 use crate::server::{Server, typed};
 
 /// List and rotate gossip encryption keys.
@@ -51,10 +51,10 @@ impl KeyCommand {
 ///
 /// # Errors
 /// What the server says, or when a file cannot be read or the output not written.
-pub async fn run(command: KeyCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         KeyCommand::Ls => {
-            let answer = server.ask(Ask::new(Op::KeyList)).await?;
+            let answer = server.ask(RawRequest::new(Op::KeyList)).await?;
             show(&answer, out)?;
         }
         KeyCommand::Install { key_file } => {
@@ -67,7 +67,9 @@ pub async fn run(command: KeyCommand, server: &Server, out: &Out) -> Done {
             let body = GossipKeyInstall {
                 key: key.transpose()?,
             };
-            let answer = server.ask(Ask::new(Op::KeyInstall).json(&body)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::KeyInstall).json(&body))
+                .await?;
             let view: GossipKeysView = typed(&answer)?;
             followed(&view, out);
             match view.keys.last() {
@@ -76,12 +78,12 @@ pub async fn run(command: KeyCommand, server: &Server, out: &Out) -> Done {
             }
         }
         KeyCommand::Use { key } => {
-            let answer = server.ask(Ask::new(Op::KeyUse).at(&*key)).await?;
+            let answer = server.ask(RawRequest::new(Op::KeyUse).at(&*key)).await?;
             followed(&typed(&answer)?, out);
             show(&answer, out)?;
         }
         KeyCommand::Remove { key } => {
-            server.ask(Ask::new(Op::KeyRemove).at(&*key)).await?;
+            server.ask(RawRequest::new(Op::KeyRemove).at(&*key)).await?;
             out.note(&format!("removed gossip key {key} from all servers"));
         }
     }
@@ -89,7 +91,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &Out) -> Done {
 }
 
 /// Says who has not followed yet.
-fn followed(view: &GossipKeysView, out: &Out) {
+fn followed(view: &GossipKeysView, out: &CliOutput) {
     let wanted: Vec<&String> = view.keys.iter().map(|k| &k.id).collect();
     let behind = view.servers.iter().filter(|s| {
         let keys = s.keys.as_deref().unwrap_or_default();
@@ -112,7 +114,7 @@ fn followed(view: &GossipKeysView, out: &Out) {
     }
 }
 
-fn show(answer: &Value, out: &Out) -> Result<(), Failure> {
+fn show(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     if out.format != Format::Table {
         return out.doc(answer, Table::fields);
     }

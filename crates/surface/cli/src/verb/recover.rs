@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use prism_daemon::{NodeError, Survey};
+use prism_daemon::{NodeError, RecoverySurvey};
 use prism_types::TimeMs;
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Out, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, human};
 
 /// Recover a cluster from one surviving server after a permanent loss of quorum; works offline.
 #[derive(Args, Debug)]
@@ -35,7 +35,7 @@ pub struct RecoverArgs {
 ///
 /// # Errors
 /// When the directory cannot be used for it, or the output cannot be written.
-pub async fn run(args: &RecoverArgs, out: &Out) -> Done {
+pub async fn run(args: &RecoverArgs, out: &CliOutput) -> CliResult {
     recover(&args.data_dir, args.yes, out).await
 }
 
@@ -43,7 +43,7 @@ pub async fn run(args: &RecoverArgs, out: &Out) -> Done {
 ///
 /// # Errors
 /// As of [`run`].
-pub async fn recover(data: &Path, yes: bool, out: &Out) -> Done {
+pub async fn recover(data: &Path, yes: bool, out: &CliOutput) -> CliResult {
     let survivor = prism_daemon::survey(data).await.map_err(failure)?;
     let survey = survivor.survey.clone();
     let told = out.print(&shown(&survey, SystemTime::now()));
@@ -88,7 +88,7 @@ fn when(at: Option<SystemTime>, now: SystemTime) -> String {
     })
 }
 
-fn shown(s: &Survey, now: SystemTime) -> String {
+fn shown(s: &RecoverySurvey, now: SystemTime) -> String {
     let many = |n: usize, noun| human::plural(n as u64, noun);
     let mut text = format!(
         "server {} (number {}) of cluster {}\n",
@@ -152,7 +152,7 @@ mod tests {
     fn what_is_kept_and_left_is_shown_before_anything_is_done() {
         let id = prism_types::Id::new(1_700_000_000_000, 7);
         let text = shown(
-            &Survey {
+            &RecoverySurvey {
                 data_dir: "/data".into(),
                 cluster: prism_daemon::ClusterId(id),
                 name: "s3".parse().unwrap(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use prism_api::RotationView;
 
 use crate::context;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// How long a server may take to show the new root, and how often it is tried.
@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Gives the new pin to every context that has the old one, once this server shows it.
-pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &Out) {
+pub(super) async fn follow(rotation: &RotationView, server: &Server, out: &CliOutput) {
     let (mut target, new) = (server.target().clone(), &rotation.root);
     let old = prism_client::pin(&rotation.old_root).ok();
     let is_old = |pin: &Option<String>| {

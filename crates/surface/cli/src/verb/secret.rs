@@ -5,13 +5,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use prism_api::{Op, SecretView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_local::secrets::Secrets;
 use prism_spec::{SecretUse, limits};
 use serde_json::{Value, json};
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Out, Table, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed_all};
 
 /// Store passwords and keys for jobs and sandboxes.
@@ -79,14 +79,15 @@ fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// What the server or the disk says.
-pub async fn run(args: SecretArgs, server: Option<&Server>, out: &Out) -> Done {
+pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
     let (name, file) = match args.command {
         SecretCommand::Set { name, file } => (name, Some(file)),
         SecretCommand::Rm { name } => (name, None),
         SecretCommand::Ls => {
             let list = match server {
                 Some(server) => {
-                    crate::listing::pages(server, &Ask::new(Op::SecretList), u32::MAX).await?
+                    crate::listing::pages(server, &RawRequest::new(Op::SecretList), u32::MAX)
+                        .await?
                 }
                 None => {
                     json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
@@ -104,10 +105,14 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &Out) -> Done {
     match (server, value) {
         (Some(server), Some(value)) => drop(
             server
-                .ask(Ask::new(Op::SecretSet).at(&name).bytes(value))
+                .ask(RawRequest::new(Op::SecretSet).at(&name).bytes(value))
                 .await?,
         ),
-        (Some(server), None) => drop(server.ask(Ask::new(Op::SecretRemove).at(&name)).await?),
+        (Some(server), None) => drop(
+            server
+                .ask(RawRequest::new(Op::SecretRemove).at(&name))
+                .await?,
+        ),
         (None, Some(value)) => Secrets::here()
             .and_then(|all| all.set(&name, &value))
             .map_err(failed)?,

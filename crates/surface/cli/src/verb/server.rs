@@ -2,16 +2,16 @@
 
 use clap::{Args, Subcommand};
 use prism_api::{JoinTokenCreate, JoinTokenCreated, JoinTokenView, MemberRole, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_daemon::CommonToken;
 use prism_types::{Labels, Name};
 use serde_json::Value;
 
 use super::recover::RecoverArgs;
 use super::token::duration_text;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Format, Out, Table, human};
+use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
 /// Create join tokens, or recover from a loss of quorum.
@@ -100,20 +100,22 @@ impl ServerCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: ServerCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> CliResult {
     let args = match command {
         ServerCommand::JoinToken(args) => args,
         ServerCommand::BootstrapToken => return bootstrap_token(out),
         ServerCommand::Recover(args) => return super::recover::run(&args, out).await,
     };
     if args.ls {
-        let ask = Ask::new(Op::JoinTokenList);
+        let ask = RawRequest::new(Op::JoinTokenList);
         let once = WatchArgs { watch: false };
         show(server, out, ask, 1_000_000, once, listing).await?;
         return Ok(Exit::Ok);
     }
     if let Some(id) = args.revoke {
-        server.ask(Ask::new(Op::JoinTokenRevoke).at(&*id)).await?;
+        server
+            .ask(RawRequest::new(Op::JoinTokenRevoke).at(&*id))
+            .await?;
         out.note(&format!(
             "join token {id} is revoked; nodes that already joined are unaffected"
         ));
@@ -131,7 +133,7 @@ pub async fn run(command: ServerCommand, server: &Server, out: &Out) -> Done {
         from: (!args.from.is_empty()).then_some(args.from),
     };
     let answer = server
-        .ask(Ask::new(Op::JoinTokenCreate).json(&body))
+        .ask(RawRequest::new(Op::JoinTokenCreate).json(&body))
         .await?;
     created(&answer, out)?;
     Ok(Exit::Ok)
@@ -141,7 +143,7 @@ pub async fn run(command: ServerCommand, server: &Server, out: &Out) -> Done {
 ///
 /// # Errors
 /// When the system gives no random numbers, or the output cannot be written.
-pub fn bootstrap_token(out: &Out) -> Done {
+pub fn bootstrap_token(out: &CliOutput) -> CliResult {
     let token = CommonToken::generate();
     let token = token
         .map_err(|why| Failure::defect(why.to_string()))?
@@ -160,7 +162,7 @@ pub fn bootstrap_token(out: &Out) -> Done {
 }
 
 /// The token alone on standard output, so that it can go straight into a file.
-fn created(answer: &Value, out: &Out) -> Result<(), Failure> {
+fn created(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     let t: JoinTokenCreated = typed(answer)?;
     out.close_to_others();
     if out.format != Format::Table {

@@ -2,13 +2,13 @@
 
 use clap::Subcommand;
 use prism_api::{Op, VolumeCreate, VolumeView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{Bytes, Name};
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Out, Table, human};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed_all};
 
 /// Create, list and remove named volumes.
@@ -44,12 +44,12 @@ pub enum VolumeCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: VolumeCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         VolumeCommand::Create { name, size, node } => {
             let answer = server
                 .ask(
-                    Ask::new(Op::VolumePut)
+                    RawRequest::new(Op::VolumePut)
                         .at(name.as_str())
                         .json(&VolumeCreate { size, node }),
                 )
@@ -61,7 +61,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &Out) -> Done {
             show(
                 server,
                 out,
-                Ask::new(Op::VolumeList),
+                RawRequest::new(Op::VolumeList),
                 1_000_000,
                 watch,
                 table,
@@ -71,7 +71,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &Out) -> Done {
         VolumeCommand::Rm { name } => {
             server
                 .ask(
-                    Ask::new(Op::VolumeRemove)
+                    RawRequest::new(Op::VolumeRemove)
                         .at(name.as_str())
                         .patient(crate::project::upload::PATIENCE),
                 )

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use prism_api::{Op, WebhookBody, WebhookTested, WebhookView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing;
-use crate::output::{Column, Format, Out, Table};
+use crate::output::{CliOutput, Column, Format, Table};
 use crate::server::{Server, typed, typed_all};
 
 /// Notify a URL when work finishes or fails.
@@ -68,7 +68,7 @@ fn secret(path: PathBuf) -> Result<String, Failure> {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         WebhookCommand::Set {
             name,
@@ -92,7 +92,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
                 secret: secret_file.map(secret).transpose()?,
             };
             let answer = server
-                .ask(Ask::new(Op::WebhookPut).at(&name).json(&body))
+                .ask(RawRequest::new(Op::WebhookPut).at(&name).json(&body))
                 .await?;
             let view: WebhookView = typed(&answer)?;
             out.note(&format!(
@@ -108,11 +108,11 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
             }
         }
         WebhookCommand::Ls => {
-            let list = listing::pages(server, &Ask::new(Op::WebhookList), u32::MAX).await?;
+            let list = listing::pages(server, &RawRequest::new(Op::WebhookList), u32::MAX).await?;
             out.print(&listing::rendered(out, &list, table)?)?;
         }
         WebhookCommand::Test { name } => {
-            let ask = Ask::new(Op::WebhookTest)
+            let ask = RawRequest::new(Op::WebhookTest)
                 .at(name)
                 .patient(std::time::Duration::from_secs(30));
             let answer = server.ask(ask).await?;
@@ -130,7 +130,9 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &Out) -> Done {
             return Ok(if delivered { Exit::Ok } else { Exit::Failure });
         }
         WebhookCommand::Rm { name } => {
-            server.ask(Ask::new(Op::WebhookRemove).at(&name)).await?;
+            server
+                .ask(RawRequest::new(Op::WebhookRemove).at(&name))
+                .await?;
             out.note(&format!("removed webhook {name}"));
         }
     }

@@ -12,13 +12,13 @@ use prism_types::Outcome;
 
 use super::{Call, Client, in_clear_text};
 use crate::ClientError;
-use crate::tls::{Verdict, verdict};
+use crate::tls::{TlsFailure, verdict};
 
 /// How one try ended without an answer.
-struct Broken {
+struct AttemptError {
     sent: bool,
     why: String,
-    verdict: Option<Verdict>,
+    verdict: Option<TlsFailure>,
 }
 
 impl Client {
@@ -49,7 +49,7 @@ impl Client {
                 *pause = exact.map_or(asked, Duration::from_millis).max(*pause);
                 Err((error, again))
             }
-            Err(Broken {
+            Err(AttemptError {
                 verdict: Some(verdict),
                 ..
             }) => Err((self.mistrust(verdict), false)),
@@ -63,7 +63,7 @@ impl Client {
         }
     }
 
-    async fn attempt(&self, call: &Call) -> std::result::Result<Response<Incoming>, Broken> {
+    async fn attempt(&self, call: &Call) -> std::result::Result<Response<Incoming>, AttemptError> {
         let uri = format!("{}{}", self.inner.base, call.target.as_str());
         let mut request = Request::builder().method(&call.method).uri(uri);
         if let Some(authorization) = &self.inner.authorization {
@@ -80,7 +80,7 @@ impl Client {
         }
         let request = request
             .body(Full::new(call.body.clone()))
-            .map_err(|e| Broken {
+            .map_err(|e| AttemptError {
                 sent: false,
                 why: e.to_string(),
                 verdict: None,
@@ -90,7 +90,7 @@ impl Client {
                 self.inner.met.store(true, Ordering::Relaxed);
                 Ok(response)
             }
-            Err(e) => Err(Broken {
+            Err(e) => Err(AttemptError {
                 sent: !e.is_connect(),
                 why: root_cause(&e),
                 verdict: verdict(&e),
@@ -160,12 +160,12 @@ impl Client {
         }
     }
 
-    fn mistrust(&self, verdict: Verdict) -> ClientError {
+    fn mistrust(&self, verdict: TlsFailure) -> ClientError {
         let address = self.inner.base.clone();
         match verdict {
-            Verdict::NotTheServer(why) => ClientError::NotTheServer { address, why },
-            Verdict::NotTheClient(why) => ClientError::NotTheClient { address, why },
-            Verdict::ClearText => in_clear_text(address),
+            TlsFailure::NotTheServer(why) => ClientError::NotTheServer { address, why },
+            TlsFailure::NotTheClient(why) => ClientError::NotTheClient { address, why },
+            TlsFailure::ClearText => in_clear_text(address),
         }
     }
 

@@ -36,7 +36,7 @@ struct Status {
 }
 
 /// An entry of the upper layer, seen through the overlay.
-struct Written {
+struct UpperEntry {
     path: PathBuf,
     /// Open, it keeps its inode and that one's number.
     file: File,
@@ -51,7 +51,7 @@ struct Written {
 /// The files before the first task.
 pub struct Baseline {
     root: File,
-    written: Vec<Written>,
+    written: Vec<UpperEntry>,
     terminals: Vec<Status>,
     /// Blocks and inodes.
     free: (u64, u64),
@@ -91,7 +91,7 @@ impl Baseline {
             match open_beneath_same_mount(&root, name.as_os_str(), way) {
                 // Covered by a mount it cannot change; and what is seen there, as a volume's files, is not ours to touch.
                 Err(e) if e.kind() == io::ErrorKind::CrossesDevices => {}
-                file => seen.push(Written::of(path, file?, &here)?),
+                file => seen.push(UpperEntry::of(path, file?, &here)?),
             }
         }
         Ok(Self {
@@ -121,14 +121,14 @@ impl Baseline {
         }
         let mut now = free(&self.root)?;
         if now != self.free && self.free.1.saturating_sub(now.1) <= ADDED_MAX {
-            self.written.iter().try_for_each(Written::remove_added)?;
+            self.written.iter().try_for_each(UpperEntry::remove_added)?;
             now = free(&self.root)?;
         }
         Ok(now == self.free && terminals()? == self.terminals)
     }
 }
 
-impl Written {
+impl UpperEntry {
     fn of(path: PathBuf, file: OwnedFd, here: &Path) -> io::Result<Self> {
         let is_usual = [here, Path::new("/tmp"), Path::new("/work")].contains(&&*path);
         let names = is_usual.then(|| list(&file)).transpose()?;

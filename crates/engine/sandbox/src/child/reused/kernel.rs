@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use prism_sys::processors;
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags};
 
-use crate::child::network::Sockets;
+use crate::child::network::SocketCounter;
 use crate::child::pids;
 
 /// Each reads the same as long as nothing was left, and is shorter than [`TEXT`] then.
@@ -27,7 +27,7 @@ pub struct Baseline {
     lists: Vec<(File, Vec<u8>)>,
     /// The directory of message queues, and its size, which grows with each.
     queues: (OwnedFd, i64),
-    sockets: Sockets,
+    sockets: SocketCounter,
     scheduling: ([u64; 7], libc::c_long),
     /// Tells the last process number that was given; and those of the sandbox's own from there on.
     numbers: (File, Range<u32>),
@@ -57,7 +57,7 @@ impl Baseline {
         Ok(Self {
             lists: LISTS.iter().map(list).collect::<io::Result<_>>()?,
             queues: (queues, size),
-            sockets: Sockets::here()?,
+            sockets: SocketCounter::here()?,
             scheduling: processors::scheduling()?,
             numbers: (last, given..given + pids::BLOCK),
         })

@@ -13,8 +13,8 @@ use prism_runtime::Launch;
 use prism_sys::table::Entry;
 use prism_sys::{creds, process, stdio};
 
-use super::harden::{self, Who};
-use super::{Context, Named, Place, Stdio, Step, WAKE, pids, program, root};
+use super::harden::{self, ProcessRole};
+use super::{Context, SetupResult, SlotHandles, Stdio, StepContext, WAKE, pids, program, root};
 use crate::spawner;
 
 /// What the sandbox was like before its first task.
@@ -26,7 +26,7 @@ struct Baseline {
 /// Its life, forked. Tasks come by `socket`, the one that it is built for too, and tell of themselves in `table`.
 pub fn init(
     ctx: &Context<'_>,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     (socket, table): (OwnedFd, &'static [Entry]),
 ) -> ! {
@@ -76,10 +76,10 @@ pub fn init(
 /// Builds the sandbox and locks this process in. Answers `/dev/null`, and no baseline where not all can be seen that a task may leave.
 fn build(
     ctx: &Context<'_>,
-    place: &Place<'_>,
+    place: &SlotHandles<'_>,
     launch: &Launch,
     socket: BorrowedFd<'_>,
-) -> Step<(File, Option<Baseline>)> {
+) -> SetupResult<(File, Option<Baseline>)> {
     super::arrive(ctx, place)?;
     let has_numbers = launch.id.as_task().is_some_and(pids::begin_block);
     super::enter(ctx, place, launch)?;
@@ -97,7 +97,7 @@ fn build(
     place_streams([null.as_fd(); 3])?;
     let _only_for_ps = rustix::thread::set_name(c"prism-init");
     each.set_open_files()?;
-    harden::lock(ctx, Who::task(ctx, launch))?;
+    harden::lock(ctx, ProcessRole::task(ctx, launch))?;
     let baseline = || {
         told?;
         io::Result::Ok(Baseline {
@@ -109,7 +109,12 @@ fn build(
 }
 
 /// Starts a task's program, whose number it answers.
-fn start(ctx: &Context<'_>, launch: &Launch, streams: Stdio, null: BorrowedFd<'_>) -> Step<u32> {
+fn start(
+    ctx: &Context<'_>,
+    launch: &Launch,
+    streams: Stdio,
+    null: BorrowedFd<'_>,
+) -> SetupResult<u32> {
     let program = launch.program.as_ref().ok_or("the task has no program")?;
     let (output, error) = streams
         .output
@@ -134,19 +139,19 @@ fn start(ctx: &Context<'_>, launch: &Launch, streams: Stdio, null: BorrowedFd<'_
 }
 
 /// The numbers of the streams and of [`WAKE`] stay taken too.
-fn close_all_but<'a>(kept: impl Iterator<Item = BorrowedFd<'a>>) -> Step<()> {
+fn close_all_but<'a>(kept: impl Iterator<Item = BorrowedFd<'a>>) -> SetupResult<()> {
     let numbers = kept.map(|fd| fd.as_raw_fd()).chain(0..=WAKE);
     let mut numbers: Vec<u32> = numbers.map(i32::unsigned_abs).collect();
     numbers.sort_unstable();
     stdio::close_all_but(&numbers).step("close inherited descriptors")
 }
 
-fn open_null() -> Step<File> {
+fn open_null() -> SetupResult<File> {
     let null = File::options().read(true).write(true).open("/dev/null");
     null.step("open /dev/null")
 }
 
-fn place_streams(streams: [BorrowedFd<'_>; 3]) -> Step<()> {
+fn place_streams(streams: [BorrowedFd<'_>; 3]) -> SetupResult<()> {
     (0..)
         .zip(streams)
         .try_for_each(|(number, fd)| stdio::place(fd, number).step("redirect a standard stream"))

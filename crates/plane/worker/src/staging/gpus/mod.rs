@@ -15,7 +15,7 @@ use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{Env, InstanceId, MilliGpu, RunId};
 use serde::{Deserialize, Serialize};
 
-use super::Staged;
+use super::StagedInputs;
 use crate::Config;
 
 /// Where NVIDIA's own images look for the driver.
@@ -24,7 +24,7 @@ const DRIVER: &str = "/usr/local/nvidia";
 const SEARCH_PATHS: [(&str, &str); 2] = [("LD_LIBRARY_PATH", "lib64"), ("PATH", "bin")];
 
 #[derive(Serialize, Deserialize)]
-struct Claim {
+struct GpuClaim {
     files: Vec<PathBuf>,
     /// Of each, in thousandths.
     share: u32,
@@ -59,7 +59,7 @@ impl Gpus {
         }
     }
 
-    fn claims(&self) -> impl Iterator<Item = (String, Claim)> {
+    fn claims(&self) -> impl Iterator<Item = (String, GpuClaim)> {
         let is_own = !self.all.is_empty() && super::secrets::make_own(&self.dir).is_ok();
         entries(&self.dir)
             .filter(move |_| is_own)
@@ -84,8 +84,8 @@ impl Gpus {
         }
     }
 
-    fn live_claims(&self) -> Vec<Claim> {
-        let lives = |claim: &Claim| {
+    fn live_claims(&self) -> Vec<GpuClaim> {
+        let lives = |claim: &GpuClaim| {
             claim.node == self.node
                 || File::open(&claim.node).is_ok_and(|dir| dir.try_lock().is_err())
                 || (self.may_have_runs)(&claim.node)
@@ -167,9 +167,9 @@ impl Gpus {
         id: InstanceId,
         wanted: MilliGpu,
         has_image: bool,
-    ) -> io::Result<Option<Staged>> {
+    ) -> io::Result<Option<StagedInputs>> {
         match wanted.is_none() {
-            true => Ok(Some(Staged::default())),
+            true => Ok(Some(StagedInputs::default())),
             false => self.reserve(&RunId::sandbox(id), wanted, has_image),
         }
     }
@@ -212,21 +212,21 @@ impl Gpus {
         run: &RunId,
         wanted: MilliGpu,
         has_image: bool,
-    ) -> io::Result<Option<Staged>> {
+    ) -> io::Result<Option<StagedInputs>> {
         super::secrets::make_own(&self.dir)?;
         let lock = File::open(&self.dir)?;
         lock.lock()?;
         let Some(given) = self.free_for(wanted) else {
             return Ok(None);
         };
-        let claim = Claim {
+        let claim = GpuClaim {
             files: given.iter().map(|gpu| gpu.file.clone()).collect(),
             share: wanted.min(MilliGpu::ONE).0,
             is_of_sandbox: run.as_task().is_none(),
             node: self.node.clone(),
         };
         fs::write(self.dir.join(run.as_str()), serde_json::to_vec(&claim)?)?;
-        let (is_nvidia, mut staged) = (given[0].is_nvidia, Staged::default());
+        let (is_nvidia, mut staged) = (given[0].is_nvidia, StagedInputs::default());
         let common: &[&str] = if is_nvidia {
             &["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"]
         } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prism_api::{NodeView, Op};
-use prism_client::{Ask, Client};
+use prism_client::{Client, RawRequest};
 use prism_runtime::Capability;
 
 use super::server_data;
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const ROOM: &str = "room";
 
 /// Whether a known cluster answers.
-pub struct Reach {
+pub struct ClusterCheck {
     pub name: String,
     pub api: String,
     pub works: bool,
@@ -50,7 +50,7 @@ impl FailedCheck {
 }
 
 /// Every known cluster, and what is wrong with the file if something is.
-pub async fn contexts(globals: &Globals) -> (Vec<Reach>, Option<String>) {
+pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) {
     let mut all: Vec<(String, Context)> = Vec::new();
     let mut trouble = None;
     match context::path().and_then(|p| context::load(&p)) {
@@ -90,7 +90,7 @@ pub async fn contexts(globals: &Globals) -> (Vec<Reach>, Option<String>) {
     (found, trouble)
 }
 
-async fn reach(name: String, context: Context) -> Reach {
+async fn reach(name: String, context: Context) -> ClusterCheck {
     let token = context.token.as_deref();
     let client = match context.trusted().read() {
         Ok(security) => {
@@ -123,7 +123,7 @@ async fn reach(name: String, context: Context) -> Reach {
             },
         },
     };
-    Reach {
+    ClusterCheck {
         name,
         api: context.api,
         lacks,
@@ -144,7 +144,10 @@ fn is_former_server(context: &Context) -> bool {
 
 /// The failed checks of a cluster's nodes on this machine.
 pub async fn lacks_here(client: &Client) -> Vec<FailedCheck> {
-    let nodes = client.ask(Ask::new(Op::NodeList)).await.unwrap_or_default();
+    let nodes = client
+        .ask(RawRequest::new(Op::NodeList))
+        .await
+        .unwrap_or_default();
     let nodes: Vec<NodeView> = typed(&nodes["items"]).unwrap_or_default();
     let host = rustix::system::uname()
         .nodename()
@@ -191,7 +194,7 @@ pub fn lost_session() -> Option<Capability> {
 }
 
 /// What a server or worker of this machine lacks and this shell does not.
-pub fn only_of_servers(all: &[Capability], contexts: &[Reach]) -> Vec<Capability> {
+pub fn only_of_servers(all: &[Capability], contexts: &[ClusterCheck]) -> Vec<Capability> {
     let mut lacks = Vec::new();
     let mut add = |role: &str, found: String, name: &str, lost: &str| {
         if !all.iter().any(|c| c.name == name && !c.works) {

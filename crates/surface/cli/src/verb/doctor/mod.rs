@@ -11,8 +11,8 @@ use clap::Args;
 use prism_runtime::{Capability, ON_DISK};
 
 use crate::dirs;
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Format, Out, Table, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Format, Table, human};
 use crate::settings::Globals;
 pub use clusters::lacks_here;
 use clusters::{contexts, lost_session, only_of_servers};
@@ -92,7 +92,7 @@ fn look(dir: &Path) -> Vec<Capability> {
 ///
 /// # Errors
 /// When the output cannot be written. What is missing on the machine is no error but the exit code 1.
-pub async fn run(_: &DoctorArgs, globals: &Globals, out: &Out) -> Done {
+pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResult {
     // A server that is about to be ready is no trouble. What is wrong with the contexts is told below.
     let _waited = crate::server_startup::target(globals);
     let host = host();

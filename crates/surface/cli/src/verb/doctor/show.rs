@@ -3,7 +3,7 @@
 use prism_runtime::Capability;
 use serde_json::{Value, json};
 
-use super::clusters::Reach;
+use super::clusters::ClusterCheck;
 use crate::output::{Column, Table, human, text};
 
 fn status(c: &Capability) -> &'static str {
@@ -36,7 +36,7 @@ pub fn capability_table(all: &[Capability]) -> Table {
     t
 }
 
-pub fn context_table(all: &[Reach]) -> Table {
+pub fn context_table(all: &[ClusterCheck]) -> Table {
     let mut t = Table::new([
         ("context", Column::Cut),
         ("status", Column::Whole),
@@ -55,7 +55,7 @@ pub fn context_table(all: &[Reach]) -> Table {
 }
 
 /// A paragraph for each thing that a careful administrator would change.
-pub fn cautions(all: &[Reach], columns: Option<usize>) -> String {
+pub fn cautions(all: &[ClusterCheck], columns: Option<usize>) -> String {
     let each = all.iter().flat_map(|r| {
         r.cautions
             .iter()
@@ -93,7 +93,7 @@ pub fn verdict(all: &[Capability]) -> String {
     }
 }
 
-pub fn document(host: &[(&str, String)], all: &[Capability], contexts: &[Reach]) -> Value {
+pub fn document(host: &[(&str, String)], all: &[Capability], contexts: &[ClusterCheck]) -> Value {
     let host: serde_json::Map<String, Value> = host
         .iter()
         .map(|(n, v)| ((*n).to_owned(), json!(v)))

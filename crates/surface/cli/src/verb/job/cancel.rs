@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use prism_api::{JobView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{JobId, JobState, Reason};
 use serde_json::{Value, json};
 
 use super::{OnlyTasks, listing, local_runs, one, some};
 use crate::bulk;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{pages, rendered};
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 use crate::server::{Server, typed, typed_all};
-use crate::verb::run::Visit;
+use crate::verb::run::RunAccess;
 
 /// More than any server keeps.
 const MOST: u32 = 10_000_000;
@@ -40,10 +40,10 @@ pub struct CancelArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn cancel(args: &CancelArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub async fn cancel(args: &CancelArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let cancel = async |job: &str| {
         if args.all {
-            let named: JobView = typed(&server.ask(Ask::new(Op::JobGet).at(job)).await?)?;
+            let named: JobView = typed(&server.ask(RawRequest::new(Op::JobGet).at(job)).await?)?;
             let jobs = find("name", &named.name, server, true).await?;
             return end(&jobs, &format!("the name {}", named.name), server, out).await;
         }
@@ -90,7 +90,7 @@ async fn cancel_one(
     job: &str,
     args: &CancelArgs,
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let answer = server
         .ask(some(Op::JobCancel, job, &args.only.tasks))
@@ -109,7 +109,7 @@ impl CancelArgs {
 }
 
 /// Ends runs of this machine, each through its own node.
-pub(super) async fn cancel_here(args: &CancelArgs, out: &Out) -> Done {
+pub(super) async fn cancel_here(args: &CancelArgs, out: &CliOutput) -> CliResult {
     let (mut named, mut found) = (args.jobs.clone(), Vec::new());
     if args.all {
         for job in std::mem::take(&mut named) {
@@ -128,7 +128,7 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &Out) -> Done {
     let cancel = async |job: &str| {
         let work = async |on: &Server| cancel_one(job, args, on, out).await.map(|()| Exit::Ok);
         let name = job.rsplit_once('.').map_or(job, |(name, _task)| name);
-        local_runs::visit(name, Visit::End, out, work)
+        local_runs::visit(name, RunAccess::End, out, work)
             .await
             .map(drop)
     };
@@ -137,12 +137,17 @@ pub(super) async fn cancel_here(args: &CancelArgs, out: &Out) -> Done {
 }
 
 /// Ends jobs, the newest first, so that none begins because an earlier one is over.
-async fn end(jobs: &[JobView], whose: &str, server: &Server, out: &Out) -> Result<(), Failure> {
+async fn end(
+    jobs: &[JobView],
+    whose: &str,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     // They are ended by their ids, so the server cannot tell that no namespace was said.
     if let Some(job) = jobs.first().filter(|job| job.namespace != DEFAULT)
         && server.target().namespace.is_none()
         && server
-            .ask(Ask::new(Op::NamespaceGet).at(DEFAULT))
+            .ask(RawRequest::new(Op::NamespaceGet).at(DEFAULT))
             .await
             .is_ok()
     {
@@ -150,7 +155,7 @@ async fn end(jobs: &[JobView], whose: &str, server: &Server, out: &Out) -> Resul
     }
     let mut ended: Vec<Value> = Vec::new();
     for job in jobs {
-        let ask = Ask::new(Op::JobCancel).at(job.id.to_string());
+        let ask = RawRequest::new(Op::JobCancel).at(job.id.to_string());
         match server.ask(ask).await {
             Ok(answer) => ended.push(answer),
             // It was over in the meantime.
@@ -203,7 +208,7 @@ async fn find(
     };
     let mut found: BTreeMap<JobId, JobView> = BTreeMap::new();
     for state in states {
-        let ask = Ask::new(Op::JobList)
+        let ask = RawRequest::new(Op::JobList)
             .query(field, value)
             .maybe("state", *state);
         let list = pages(server, &ask, MOST).await?;
@@ -236,7 +241,7 @@ fn say_which(name: &str, namespaces: &str) -> Failure {
 }
 
 /// Says so where others of the name go on.
-async fn note_others(name: &str, ended: &JobView, server: &Server, out: &Out) {
+async fn note_others(name: &str, ended: &JobView, server: &Server, out: &CliOutput) {
     let mut others = find("name", name, server, true).await.unwrap_or_default();
     others.retain(|job| job.id != ended.id);
     if let Some(other) = others.iter().find(|job| job.owner != ended.owner) {
@@ -254,7 +259,7 @@ async fn note_others(name: &str, ended: &JobView, server: &Server, out: &Out) {
 }
 
 /// Says so where a name was waited for, and other jobs of it go on.
-pub(super) async fn note_not_awaited(name: &str, server: &Server, out: &Out) {
+pub(super) async fn note_not_awaited(name: &str, server: &Server, out: &CliOutput) {
     if name.parse::<JobId>().is_ok() {
         return;
     }

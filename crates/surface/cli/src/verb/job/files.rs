@@ -6,11 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use prism_api::{JobView, Op, OutputFile, TaskFiles};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_content::sha256_of;
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Out, Table, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::project::Progress;
 use crate::server::{Server, typed};
 
@@ -40,7 +40,7 @@ pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<Ta
         let page: prism_api::Page<TaskFiles> = typed(
             &server
                 .ask(
-                    Ask::new(Op::JobFiles)
+                    RawRequest::new(Op::JobFiles)
                         .at(id)
                         .maybe("task", task)
                         .maybe("cursor", cursor),
@@ -56,8 +56,8 @@ pub async fn list(server: &Server, id: &str, task: Option<u32>) -> Result<Vec<Ta
 }
 
 /// The question for one file.
-pub fn ask(id: &str, task: u32, file: &OutputFile) -> Ask {
-    Ask::new(Op::JobFile)
+pub fn ask(id: &str, task: u32, file: &OutputFile) -> RawRequest {
+    RawRequest::new(Op::JobFile)
         .at(id)
         .query("task", task)
         .query("path", &file.path)
@@ -67,8 +67,12 @@ pub fn ask(id: &str, task: u32, file: &OutputFile) -> Ask {
 ///
 /// # Errors
 /// What the server or the disk says; and when there are none.
-pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
-    let job: JobView = typed(&server.ask(Ask::new(Op::JobGet).at(&args.job)).await?)?;
+pub async fn run(args: &FilesArgs, server: &Server, out: &CliOutput) -> CliResult {
+    let job: JobView = typed(
+        &server
+            .ask(RawRequest::new(Op::JobGet).at(&args.job))
+            .await?,
+    )?;
     let (id, mut task, mut exit) = (job.id.to_string(), None, Exit::Ok);
     if let Some(text) = &args.task {
         task = Some(super::logs::index_of(server, &id, text).await?);
@@ -80,7 +84,7 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
     };
     if args.best {
         let sweep = server
-            .ask(Ask::new(Op::SweepGet).at(&id).query("summary", true))
+            .ask(RawRequest::new(Op::SweepGet).at(&id).query("summary", true))
             .await?;
         task = Some(typed(&sweep["best"]["index"]).map_err(|_| absent("no best beam"))?);
     }
@@ -134,7 +138,7 @@ pub async fn run(args: &FilesArgs, server: &Server, out: &Out) -> Done {
         .map(|()| exit)
 }
 
-fn show(files: &[(u32, &OutputFile)], out: &Out) -> Result<(), Failure> {
+fn show(files: &[(u32, &OutputFile)], out: &CliOutput) -> Result<(), Failure> {
     let mut table = Table::new([
         ("task", Column::Right),
         ("size", Column::Right),
@@ -155,7 +159,7 @@ async fn fetch_all(
     (job, task): (&JobView, Option<u32>),
     files: &[(u32, &OutputFile)],
     dir: &Path,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let id = job.id.to_string();
     if prism_content::entries(dir).next().is_none() {
@@ -217,7 +221,7 @@ fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
 /// It has its name only when it is whole and checked; what has come stays for the next try.
 async fn fetch(
     server: &Server,
-    ask: Ask,
+    ask: RawRequest,
     file: &OutputFile,
     top: &Path,
     mut tell: impl FnMut(u64),
@@ -266,7 +270,7 @@ pub async fn of_run(
     spec: &prism_spec::JobSpec,
     id: &str,
     exit: Exit,
-    out: &Out,
+    out: &CliOutput,
 ) -> Exit {
     let (dir, best) = (
         format!("prism-outputs/{}-{id}", spec.name),
@@ -275,7 +279,7 @@ pub async fn of_run(
     // The best may be another once the sweep is extended.
     let sweep = match best {
         true => server
-            .ask(Ask::new(Op::SweepGet).at(id).query("summary", true))
+            .ask(RawRequest::new(Op::SweepGet).at(id).query("summary", true))
             .await
             .ok(),
         false => None,

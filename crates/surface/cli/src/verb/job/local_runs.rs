@@ -4,11 +4,11 @@ use prism_api::JobView;
 use serde_json::{Value, json};
 
 use super::{JobCommand, WhichArgs, cancel, listing, wait_all};
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, rendered, repeat};
-use crate::output::{Out, Table};
+use crate::output::{CliOutput, Table};
 use crate::server::{Server, typed, typed_all};
-use crate::verb::run::{self, Visit};
+use crate::verb::run::{self, RunAccess};
 
 impl WhichArgs {
     fn takes(&self, job: &Value) -> bool {
@@ -30,7 +30,7 @@ fn has(job: &Value, label: &str) -> bool {
 ///
 /// # Errors
 /// When the output cannot be written.
-pub async fn jobs(list: &ListArgs, which: &WhichArgs, out: &Out) -> Option<Done> {
+pub async fn jobs(list: &ListArgs, which: &WhichArgs, out: &CliOutput) -> Option<CliResult> {
     show(list, which, out, |_| true, listing).await
 }
 
@@ -41,19 +41,19 @@ pub async fn jobs(list: &ListArgs, which: &WhichArgs, out: &Out) -> Option<Done>
 pub async fn sweeps(
     list: &ListArgs,
     which: &WhichArgs,
-    out: &Out,
+    out: &CliOutput,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
-) -> Option<Done> {
+) -> Option<CliResult> {
     show(list, which, out, |job| job["kind"] == "sweep", table).await
 }
 
 async fn show(
     list: &ListArgs,
     which: &WhichArgs,
-    out: &Out,
+    out: &CliOutput,
     is_meant: impl Fn(&Value) -> bool,
     table: impl Fn(&[Value]) -> Result<Table, Failure>,
-) -> Option<Done> {
+) -> Option<CliResult> {
     if !run::all(out).await.iter().any(&is_meant) {
         return None;
     }
@@ -72,7 +72,7 @@ async fn show(
 }
 
 /// Does a command that no single node can answer: about several jobs that ran here, or one that was refused.
-pub async fn several(command: &JobCommand, out: &Out) -> Option<Done> {
+pub async fn several(command: &JobCommand, out: &CliOutput) -> Option<CliResult> {
     match command {
         JobCommand::Wait(args)
             if (args.jobs.len() > 1 || args.group.is_some()) && run::has_any() =>
@@ -102,14 +102,18 @@ pub(super) fn job(name: &str) -> Result<JobView, Failure> {
 }
 
 /// Jobs by one of their fields, the newest first.
-pub(super) async fn find(field: &str, value: &str, out: &Out) -> Result<Vec<JobView>, Failure> {
+pub(super) async fn find(
+    field: &str,
+    value: &str,
+    out: &CliOutput,
+) -> Result<Vec<JobView>, Failure> {
     let mut jobs = run::all(out).await;
     jobs.retain(|job| job[field] == value);
     typed_all(&jobs)
 }
 
 /// The jobs of a group, which has some.
-pub(super) async fn of_group(group: &str, out: &Out) -> Result<Vec<JobView>, Failure> {
+pub(super) async fn of_group(group: &str, out: &CliOutput) -> Result<Vec<JobView>, Failure> {
     let jobs = find("group", group, out).await?;
     match jobs.is_empty() {
         true => Err(not_here(&format!("in group {group}"))),
@@ -120,10 +124,10 @@ pub(super) async fn of_group(group: &str, out: &Out) -> Result<Vec<JobView>, Fai
 /// Does something through the node of a job.
 pub(super) async fn visit(
     job: &str,
-    visit: Visit,
-    out: &Out,
-    work: impl AsyncFnOnce(&Server) -> Done,
-) -> Done {
+    visit: RunAccess,
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> CliResult {
     let done = Box::pin(run::of_last(job, visit, out, work)).await;
     done.unwrap_or_else(|| Err(not_here(job)))
 }

@@ -13,8 +13,8 @@ use prism_client::{ByteStream, ListQuery, LogsQuery};
 use prism_types::{Reason, TaskState};
 
 use super::id_of;
-use crate::exit::{Done, Exit, Failure};
-use crate::output::Out;
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// Print the output of one task or of all tasks.
@@ -58,7 +58,7 @@ const TRIES: u32 = 5;
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     if args.all || args.out.is_some() {
         return all::run(args, server, out).await;
     }
@@ -80,7 +80,7 @@ async fn note_end(
     args: &LogsArgs,
     (job, task): (&str, u32),
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let found = server.client().jobs().task(job, task).await?;
     let waits = |it: &&TaskView| matches!(it.status, TaskState::Queued | TaskState::Retrying);
@@ -124,10 +124,10 @@ pub async fn follow_output(
     server: &Server,
     (job, task): (&str, u32),
     stream: Stream,
-    out: &Out,
+    out: &CliOutput,
     query: &mut LogsQuery,
     mut write: impl AsyncFnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<Copied, Failure> {
+) -> Result<PrintedLog, Failure> {
     *query = LogsQuery {
         task: Some(task),
         stream: Some(stream),
@@ -135,7 +135,7 @@ pub async fn follow_output(
         follow: true,
         ..LogsQuery::default()
     };
-    let mut all = Copied::default();
+    let mut all = PrintedLog::default();
     loop {
         let begun = Cell::new(false);
         let open = async |q: &LogsQuery| {
@@ -175,10 +175,10 @@ pub async fn follow_output(
 async fn one(
     args: &LogsArgs,
     task: u32,
-    out: &Out,
+    out: &CliOutput,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
     open: impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
-) -> Result<Copied, Failure> {
+) -> Result<PrintedLog, Failure> {
     let mut query = args.query(task);
     let mut is_empty = true;
     let mut first = async |bytes: &[u8]| {
@@ -267,7 +267,7 @@ async fn named(server: &Server, job: &str, name: &str) -> Result<u32, Failure> {
 async fn hint(
     (args, job): (&LogsArgs, &str),
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
     (task, bytes): (u32, u64),
 ) -> Result<(), Failure> {
     let jobs = server.client().jobs();
@@ -305,7 +305,7 @@ async fn hint(
 
 /// What was printed of a stream.
 #[derive(Debug, Default)]
-pub struct Copied {
+pub struct PrintedLog {
     bytes: u64,
     dropped: u64,
     attempt: Option<u32>,
@@ -313,7 +313,7 @@ pub struct Copied {
     is_not_one_attempt: bool,
 }
 
-impl Copied {
+impl PrintedLog {
     /// How whoever printed it ends: what is not all of it is no success.
     pub fn exit(&self) -> Exit {
         match self.dropped {
@@ -333,10 +333,10 @@ impl Copied {
 /// # Errors
 /// What the server says, or when the output cannot be written.
 pub async fn copy(
-    out: &Out,
+    out: &CliOutput,
     query: &mut LogsQuery,
     open: impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
-) -> Result<Copied, Failure> {
+) -> Result<PrintedLog, Failure> {
     copy_to(
         out,
         &mut async |data: &[u8]| out.foreign(data),
@@ -351,13 +351,13 @@ pub async fn copy(
 /// # Errors
 /// If the request or `write` fails.
 pub async fn copy_to(
-    out: &Out,
+    out: &CliOutput,
     write: &mut impl AsyncFnMut(&[u8]) -> Result<(), Failure>,
     query: &mut LogsQuery,
     open: &impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
-) -> Result<Copied, Failure> {
+) -> Result<PrintedLog, Failure> {
     let mut tries = 0;
-    let mut copied = Copied::default();
+    let mut copied = PrintedLog::default();
     loop {
         let mut bytes = match open(query).await {
             Ok(bytes) => bytes,
@@ -411,7 +411,7 @@ pub async fn copy_to(
 }
 
 async fn has_later_attempt(
-    copied: &Copied,
+    copied: &PrintedLog,
     query: &LogsQuery,
     open: &impl AsyncFn(&LogsQuery) -> Result<ByteStream, Failure>,
 ) -> bool {
@@ -441,7 +441,7 @@ impl MixedAttempts {
     }
 
     /// Says so, and answers whether it happened. A terminal shows all attempts anyway.
-    pub fn tell(&self, task: u32, out: &Out) -> bool {
+    pub fn tell(&self, task: u32, out: &CliOutput) -> bool {
         let is_wrong = self.is_mixed && !out.terminal;
         if is_wrong {
             out.note(&format!("task {task} was restarted, so the output mixes both attempts; `prismctl job logs` prints only the last"));

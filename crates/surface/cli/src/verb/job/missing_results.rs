@@ -2,20 +2,20 @@
 
 use serde_json::Value;
 
-use crate::output::{Format, Out, human};
+use crate::output::{CliOutput, Format, human};
 
 /// So many are named.
 const NAMED: usize = 5;
 
 /// Counts them while results pass by.
 #[derive(Debug, Default)]
-pub struct Gaps {
+pub struct MissingResults {
     with: u64,
     without: u64,
     first: Vec<String>,
 }
 
-impl Gaps {
+impl MissingResults {
     /// Takes a line of a job's results.
     pub fn see(&mut self, task: &Value) {
         if task["status"] != "COMPLETED" {
@@ -32,7 +32,7 @@ impl Gaps {
     }
 
     /// Says so, if there are any.
-    pub fn tell(&self, job: &str, out: &Out) {
+    pub fn tell(&self, job: &str, out: &CliOutput) {
         // A table has their last lines.
         if self.with == 0 && self.without > 0 && out.format != Format::Table {
             out.note(&format!("no task has a result (a JSON object on standard output); see their output with: prismctl job logs {job} --all"));

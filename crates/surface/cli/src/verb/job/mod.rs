@@ -16,24 +16,24 @@ mod wait_all;
 
 use clap::Subcommand;
 use prism_api::{JobView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{JobId, JobState, LEASE_KILL, LEASE_WAIT, Millis, TimeMs};
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, show};
-use crate::output::{Column, Out, Table, human};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
 pub(crate) use logs::{MixedAttempts, copy, copy_to, follow_output};
-pub use missing_results::Gaps;
+pub use missing_results::MissingResults;
 pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 pub use remove::{RemoveArgs, remove, remove_here};
 pub use results::{compact, csv, parsed, table as task_table};
 pub use submission_args::WhatArgs;
 pub use submit::{if_it_fits, never, send, warn};
 pub use wait::end_unknown;
-pub use wait::{Follow, LOOK_MIN, best, ended, exact, interruptible, scalar};
+pub use wait::{JobFollower, LOOK_MIN, best, ended, exact, interruptible, scalar};
 
 /// Told to who gives work a `--timeout`.
 pub const NO_TIME_LIMIT: &str =
@@ -110,7 +110,7 @@ impl JobCommand {
     }
 
     /// Takes `--timeout` for what people mean by it here.
-    pub fn limit(&mut self, limit: Millis, out: &Out) {
+    pub fn limit(&mut self, limit: Millis, out: &CliOutput) {
         match self {
             Self::Wait(args) => {
                 args.time_limit.get_or_insert(limit);
@@ -164,7 +164,7 @@ struct OnlyTasks {
 }
 
 /// Asks something of a job, or of some of its tasks.
-fn some(op: Op, job: &str, tasks: &[String]) -> Ask {
+fn some(op: Op, job: &str, tasks: &[String]) -> RawRequest {
     let (mut job, mut tasks) = (job.to_owned(), tasks.to_vec());
     if let Some((name, task)) = job.rsplit_once('.')
         && tasks.is_empty()
@@ -173,7 +173,7 @@ fn some(op: Op, job: &str, tasks: &[String]) -> Ask {
         job.truncate(name.len());
     }
     let tasks = (!tasks.is_empty()).then(|| tasks.join(","));
-    Ask::new(op).at(job).maybe("tasks", tasks)
+    RawRequest::new(op).at(job).maybe("tasks", tasks)
 }
 
 /// Narrows lists of jobs and sweeps.
@@ -195,7 +195,7 @@ pub struct WhichArgs {
 
 impl WhichArgs {
     /// Adds what is wanted to a question.
-    pub fn narrow(&self, ask: Ask) -> Ask {
+    pub fn narrow(&self, ask: RawRequest) -> RawRequest {
         ask.maybe("state", self.state)
             .maybe("name", self.name.as_ref())
             .maybe("group", self.group.as_ref())
@@ -217,7 +217,7 @@ fn state(s: &str) -> Result<JobState, String> {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: JobCommand, server: &Server, out: &CliOutput) -> CliResult {
     let is_of_whole = matches!(
         command,
         JobCommand::Get { .. } | JobCommand::Wait(_) | JobCommand::Results(_)
@@ -236,11 +236,11 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
     match command {
         JobCommand::Submit(args) => return submit::run(*args, server, out).await,
         JobCommand::Ls { list, which } => {
-            let ask = which.narrow(list.narrow(Ask::new(Op::JobList)));
+            let ask = which.narrow(list.narrow(RawRequest::new(Op::JobList)));
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         JobCommand::Get { job } => {
-            let answer = server.ask(Ask::new(Op::JobGet).at(job)).await?;
+            let answer = server.ask(RawRequest::new(Op::JobGet).at(job)).await?;
             one(&answer, out)?;
             note_waiting(&typed(&answer)?, server, out).await;
         }
@@ -251,14 +251,18 @@ pub async fn run(command: JobCommand, server: &Server, out: &Out) -> Done {
         JobCommand::Cancel(args) => cancel::cancel(&args, server, out).await?,
         JobCommand::Retry(args) => retry::run(&args, server, out).await?,
         JobCommand::Rm(args) => remove(&args, Op::JobRemove, server, out).await?,
-        JobCommand::Pause { job } => act(Ask::new(Op::JobPause).at(job), server, out).await?,
-        JobCommand::Resume { job } => act(Ask::new(Op::JobResume).at(job), server, out).await?,
+        JobCommand::Pause { job } => {
+            act(RawRequest::new(Op::JobPause).at(job), server, out).await?
+        }
+        JobCommand::Resume { job } => {
+            act(RawRequest::new(Op::JobResume).at(job), server, out).await?
+        }
     }
     Ok(Exit::Ok)
 }
 
 /// Says why nothing of a job runs.
-async fn note_waiting(job: &JobView, server: &Server, out: &Out) {
+async fn note_waiting(job: &JobView, server: &Server, out: &CliOutput) {
     if !job.status.is_final()
         && job.counts.running + job.counts.assigned == 0
         && job.message.is_none()
@@ -282,11 +286,11 @@ async fn id_of(job: &str, server: &Server) -> Result<String, Failure> {
     if job.parse::<JobId>().is_ok() {
         return Ok(job.to_owned());
     }
-    let job: JobView = typed(&server.ask(Ask::new(Op::JobGet).at(job)).await?)?;
+    let job: JobView = typed(&server.ask(RawRequest::new(Op::JobGet).at(job)).await?)?;
     Ok(job.id.to_string())
 }
 
-async fn act(ask: Ask, server: &Server, out: &Out) -> Result<(), Failure> {
+async fn act(ask: RawRequest, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let answer = server.ask(ask).await?;
     one(&answer, out)
 }
@@ -295,7 +299,7 @@ async fn act(ask: Ask, server: &Server, out: &Out) -> Result<(), Failure> {
 ///
 /// # Errors
 /// When the answer is none, or the output cannot be written.
-pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
+pub fn one(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     let job: JobView = typed(answer)?;
     out.doc(answer, || fields(&job, now()))
 }

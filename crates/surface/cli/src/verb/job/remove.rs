@@ -2,11 +2,11 @@
 
 use clap::Args;
 use prism_api::{JobView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
 use crate::bulk;
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Format, Out, Table};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Format, Table};
 use crate::server::{Server, typed};
 use crate::verb::run;
 
@@ -36,9 +36,14 @@ impl RemoveArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn remove(args: &RemoveArgs, op: Op, server: &Server, out: &Out) -> Result<(), Failure> {
+pub async fn remove(
+    args: &RemoveArgs,
+    op: Op,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     let one = async |name: &str| {
-        let answer = server.ask(Ask::new(op).at(name)).await?;
+        let answer = server.ask(RawRequest::new(op).at(name)).await?;
         let job: JobView = typed(&answer)?;
         if out.format != Format::Table {
             out.doc(&answer, Table::fields)?;
@@ -56,17 +61,17 @@ pub async fn remove(args: &RemoveArgs, op: Op, server: &Server, out: &Out) -> Re
 ///
 /// # Errors
 /// When there is no such run, or it goes on.
-pub async fn remove_here(args: &RemoveArgs, out: &Out) -> Done {
+pub async fn remove_here(args: &RemoveArgs, out: &CliOutput) -> CliResult {
     let one = async |name: &str| {
         let job = super::local_runs::job(name)?;
         let id = job.id.to_string();
         if run::shares_directory(&id) {
             let alone = async |server: &Server| {
-                server.ask(Ask::new(Op::JobRemove).at(&id)).await?;
+                server.ask(RawRequest::new(Op::JobRemove).at(&id)).await?;
                 run::forget(&id)?;
-                Done::Ok(Exit::Ok)
+                CliResult::Ok(Exit::Ok)
             };
-            super::local_runs::visit(&id, run::Visit::Peek, out, alone).await?;
+            super::local_runs::visit(&id, run::RunAccess::Peek, out, alone).await?;
         } else {
             run::remove(&id)?;
         }

@@ -10,9 +10,9 @@ use serde_json::Value;
 use super::id_of;
 use super::result_lines::ResultLines;
 use super::wait::scalar;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::output::csv::Columns;
-use crate::output::{Column, Format, Out, Table, doc, exact_numbers, human, text};
+use crate::output::{CliOutput, Column, Format, Table, doc, exact_numbers, human, text};
 use crate::server::Server;
 
 /// Print the recorded result of each task, by index.
@@ -45,7 +45,7 @@ const SHORT: usize = 10;
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: &ResultsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let state = args.state.as_ref().map(|s| s.to_uppercase());
     let had_none = !args.follow && note_rest(&args.job, server, out).await? == 0;
     if out.format == Format::Csv {
@@ -56,7 +56,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
     let mut first = true;
     let mut headed = false;
     let mut lacks_lines = false;
-    let mut gaps = super::Gaps::default();
+    let mut gaps = super::MissingResults::default();
     while let Some((line, value)) = lines.next().await? {
         gaps.see(&value);
         match out.format {
@@ -113,7 +113,7 @@ pub async fn run(args: &ResultsArgs, server: &Server, out: &Out) -> Done {
 }
 
 /// Says so where some tasks have results and others are still to come. Answers how many are over.
-async fn note_rest(job: &str, server: &Server, out: &Out) -> Result<u64, Failure> {
+async fn note_rest(job: &str, server: &Server, out: &CliOutput) -> Result<u64, Failure> {
     let view = server.client().jobs().get(job).await?;
     if view.status.is_final() {
         crate::verb::run::note_unseen(&serde_json::json!(view), false);
@@ -178,13 +178,19 @@ const OWN: &[&str] = &[
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn csv(job: &str, state: Option<&str>, follow: bool, server: &Server, out: &Out) -> Done {
+pub async fn csv(
+    job: &str,
+    state: Option<&str>,
+    follow: bool,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let jobs = server.client().jobs();
     let mut columns = Columns::with(OWN);
     let job = &*id_of(job, server).await?;
     let mut lines = ResultLines::open(server, job, state, follow).await?;
     let mut seen = std::collections::HashSet::new();
-    let mut gaps = super::Gaps::default();
+    let mut gaps = super::MissingResults::default();
     while let Some((_, value)) = lines.next().await? {
         gaps.see(&value);
         columns.see(&value);

@@ -1,7 +1,7 @@
 //! `job retry`: rerun failed and cancelled tasks, optionally with new limits.
 
 use prism_api::{JobView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{Bytes, JobState, MilliCpu, Reason};
 
 use super::cancel::oldest_first;
@@ -9,7 +9,7 @@ use super::{OnlyTasks, act, some};
 use crate::bulk;
 use crate::exit::Failure;
 use crate::listing::pages;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::{Server, typed};
 
 /// Retry failed and cancelled tasks.
@@ -43,7 +43,7 @@ pub struct RetryArgs {
     priority: Option<i32>,
 }
 
-pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub(super) async fn run(args: &RetryArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let retry = async |job: &str| {
         let ask = some(Op::JobRetry, job, &args.only.tasks)
             .maybe("cpu", args.cpu)
@@ -71,7 +71,7 @@ pub(super) async fn run(args: &RetryArgs, server: &Server, out: &Out) -> Result<
 }
 
 /// Names the recent jobs that were cancelled because one of these had failed.
-async fn note_followers(jobs: &[String], server: &Server, out: &Out) -> Result<(), Failure> {
+async fn note_followers(jobs: &[String], server: &Server, out: &CliOutput) -> Result<(), Failure> {
     const RECENT: u32 = 200;
     let mut before = Vec::new();
     for job in jobs {
@@ -83,7 +83,7 @@ async fn note_followers(jobs: &[String], server: &Server, out: &Out) -> Result<(
                 .await?,
         );
     }
-    let ask = Ask::new(Op::JobList).query("state", JobState::Cancelled);
+    let ask = RawRequest::new(Op::JobList).query("state", JobState::Cancelled);
     let cancelled: Vec<JobView> = typed(&pages(server, &ask, RECENT).await?["items"])?;
     for job in cancelled.into_iter().rev() {
         let follows = |first: &JobView| {

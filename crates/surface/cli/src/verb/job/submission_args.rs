@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use crate::exit::Failure;
 use crate::input;
 use crate::missing_files::Origin;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::script_file::{Script, beneath_here, note_unsent};
 use crate::spec_file;
 use crate::verb::sandbox::variable;
@@ -99,7 +99,7 @@ impl WhatArgs {
     pub fn submission(
         &self,
         runs_here: &dyn Fn() -> bool,
-        out: &Out,
+        out: &CliOutput,
     ) -> Result<Option<Submission>, Failure> {
         let read = self.read(runs_here, out);
         let names_stdin = self
@@ -140,7 +140,7 @@ impl WhatArgs {
         Origin::of(file, file.is_some_and(|file| Script::at(file).is_none()))
     }
 
-    fn read(&self, runs_here: &dyn Fn() -> bool, out: &Out) -> Result<Submission, Failure> {
+    fn read(&self, runs_here: &dyn Fn() -> bool, out: &CliOutput) -> Result<Submission, Failure> {
         let submission = match &self.file {
             None => {
                 let mut job = self.fields()?;
@@ -176,7 +176,7 @@ impl WhatArgs {
         &self,
         submission: Submission,
         runs_here: &dyn Fn() -> bool,
-        out: &Out,
+        out: &CliOutput,
     ) -> Result<Submission, Failure> {
         if self
             .map
@@ -321,7 +321,7 @@ impl WhatArgs {
     }
 
     /// Says how something was taken that others take in another way.
-    fn note_doubts(&self, spec: &JobSpec, out: &Out) {
+    fn note_doubts(&self, spec: &JobSpec, out: &CliOutput) {
         if let Some(limit) = &self.time_limit
             && limit != "0"
             && limit.bytes().all(|b| b.is_ascii_digit())
@@ -468,7 +468,7 @@ mod tests {
     fn a_command_is_the_same_as_a_file() {
         let flags = "--array 7 --cpu 250m --disk 1Gi --retries 1 --time-limit 5m -- echo {index}";
         let args = parse(&flags.split(' ').collect::<Vec<_>>()).unwrap();
-        let out = Out::stdio(Format::Table, false);
+        let out = CliOutput::stdio(Format::Table, false);
         let spec = args.submission(&|| false, &out).unwrap().unwrap().spec;
         assert_eq!(spec.task_count(), 7);
         assert_eq!(spec.resources.cpu, MilliCpu(250));

@@ -2,16 +2,16 @@
 
 use clap::Args;
 use prism_api::{CandidateView, ExplainView, JobView, Op};
-use prism_client::{Ask, with_candidate_causes};
+use prism_client::{RawRequest, with_candidate_causes};
 use prism_spec::Submission;
 use prism_types::{FailureCause, Name};
 use serde_json::Value;
 
 use super::submission_args::WhatArgs;
 use super::wait;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
-use crate::output::{Format, Out, human};
+use crate::output::{CliOutput, Format, human};
 use crate::server::{Server, typed};
 use crate::spec_file;
 
@@ -55,7 +55,7 @@ pub struct SubmitArgs {
 ///
 /// # Errors
 /// When the file is wrong, or what the server says.
-pub async fn run(args: SubmitArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResult {
     let Some(mut submission) = args.what.submission(&|| false, out)? else {
         return Ok(Exit::Ok);
     };
@@ -74,7 +74,7 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &Out) -> Done {
 }
 
 /// Says so where a submission runs nothing.
-fn note_over(job: &JobView, has_key: bool, out: &Out) {
+fn note_over(job: &JobView, has_key: bool, out: &CliOutput) {
     let why = match &job.message {
         _ if !job.status.is_final() => return,
         _ if has_key && job.started.is_some() => format!(
@@ -113,7 +113,8 @@ pub async fn send(
     } else {
         Op::JobSubmit
     };
-    let mut ask = Ask::new(op).json(&crate::project::upload::body(server, submission).await?);
+    let mut ask =
+        RawRequest::new(op).json(&crate::project::upload::body(server, submission).await?);
     if submission.spec.has_project() || !submission.local.environments.is_empty() {
         ask = ask.patient(crate::project::upload::PATIENCE);
     }
@@ -127,7 +128,7 @@ pub async fn send(
 ///
 /// # Errors
 /// What the server says.
-pub async fn if_it_fits(server: &Server, ask: Ask, queue: bool) -> Result<Value, Failure> {
+pub async fn if_it_fits(server: &Server, ask: RawRequest, queue: bool) -> Result<Value, Failure> {
     match server.ask(ask.clone().query("fit", !queue)).await {
         // A server of an earlier version.
         Err(e) if e.has_cause(FailureCause::UnknownParameter) => server.ask(ask).await,
@@ -150,7 +151,7 @@ fn fits_nowhere(e: &Failure) -> bool {
 }
 
 /// Warns if no current node can ever run the work.
-pub async fn warn(id: &str, server: &Server, out: &Out) {
+pub async fn warn(id: &str, server: &Server, out: &CliOutput) {
     if let Some(why) = never(id, server).await {
         out.note(&why);
     }
@@ -158,7 +159,7 @@ pub async fn warn(id: &str, server: &Server, out: &Out) {
 
 /// That sentence for a job or sandbox, if it is so.
 pub async fn never(id: &str, server: &Server) -> Option<String> {
-    let answer = server.ask(Ask::new(Op::Explain).at(id)).await.ok()?;
+    let answer = server.ask(RawRequest::new(Op::Explain).at(id)).await.ok()?;
     let explained = with_candidate_causes(typed::<ExplainView>(&answer).ok()?);
     let never = |node: &CandidateView| {
         let why = node.reason.as_deref().filter(|_| !node.fits)?;
@@ -194,7 +195,12 @@ pub async fn never(id: &str, server: &Server) -> Option<String> {
 }
 
 /// Prints the id; or waits and prints what came of it, knowing where it is from.
-async fn submitted(answer: &Value, wait: Option<&Origin>, server: &Server, out: &Out) -> Done {
+async fn submitted(
+    answer: &Value,
+    wait: Option<&Origin>,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let id = answer["id"].as_str().unwrap_or_default().to_owned();
     warn(&id, server, out).await;
     if let Some(origin) = wait {

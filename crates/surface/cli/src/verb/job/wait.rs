@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use prism_api::{BestBeam, ExplainView, JobView, ObjectiveView, Op, TaskCounts};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{JobState, Millis, Reason, parse_duration};
 use serde_json::Value;
 
 use super::one;
 use crate::environment::note_missing;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
-use crate::output::live::{Live, Progress};
-use crate::output::{Out, exact_numbers, human};
+use crate::output::live::{LiveProgress, Progress};
+use crate::output::{CliOutput, exact_numbers, human};
 use crate::server::{Server, typed};
 use crate::signals::is_hangup_ignored;
 
@@ -53,7 +53,7 @@ pub struct WaitArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(job: &str, origin: &Origin, server: &Server, out: &Out) -> Done {
+pub async fn run(job: &str, origin: &Origin, server: &Server, out: &CliOutput) -> CliResult {
     wait(job, origin, |answer| one(answer, out), server, out).await
 }
 
@@ -70,12 +70,12 @@ pub(super) async fn wait(
     origin: &Origin,
     show: impl FnOnce(&Value) -> Result<(), Failure>,
     server: &Server,
-    out: &Out,
-) -> Done {
-    let first = server.ask(Ask::new(Op::JobGet).at(job)).await?;
+    out: &CliOutput,
+) -> CliResult {
+    let first = server.ask(RawRequest::new(Op::JobGet).at(job)).await?;
     let view: JobView = typed(&first)?;
     let id = view.id.to_string();
-    let mut follow = Follow::new(out);
+    let mut follow = JobFollower::new(out);
     let stopped = interruptible(follow.until_over(server, &id, LOOK_MIN)).await?;
     drop(follow);
     if stopped.is_none() {
@@ -84,7 +84,7 @@ pub(super) async fn wait(
         ));
         return Ok(Exit::Interrupted);
     }
-    let answer = server.ask(Ask::new(Op::JobGet).at(&*id)).await?;
+    let answer = server.ask(RawRequest::new(Op::JobGet).at(&*id)).await?;
     show(&answer)?;
     let over: JobView = typed(&answer)?;
     if over.counts.failed > 0 {
@@ -96,7 +96,7 @@ pub(super) async fn wait(
         }
     }
     if answer["kind"] == "sweep" && ended(over.status) == Exit::Ok {
-        let sweep = server.ask(Ask::new(Op::SweepGet).at(&*id)).await?;
+        let sweep = server.ask(RawRequest::new(Op::SweepGet).at(&*id)).await?;
         let sweep = typed(&sweep)?;
         for doubt in crate::verb::sweep::doubts(&sweep) {
             out.note(&doubt);
@@ -147,15 +147,15 @@ pub fn ended(status: JobState) -> Exit {
 
 /// Looks at one job again and again, and draws how far it is.
 #[derive(Debug)]
-pub struct Follow {
+pub struct JobFollower {
     /// `None`: what is to be seen is the job's own output, and a reason to wait.
-    live: Option<Live>,
+    live: Option<LiveProgress>,
     why: Option<(Instant, Option<String>)>,
 }
 
 /// What one look tells.
 #[derive(serde::Deserialize)]
-struct Look {
+struct JobPoll {
     status: JobState,
     paused: bool,
     counts: TaskCounts,
@@ -167,11 +167,11 @@ struct Look {
     message: Option<String>,
 }
 
-impl Follow {
+impl JobFollower {
     /// Nothing is drawn yet.
-    pub fn new(out: &Out) -> Self {
+    pub fn new(out: &CliOutput) -> Self {
         Self {
-            live: Some(Live::new(out.live)),
+            live: Some(LiveProgress::new(out.live)),
             why: None,
         }
     }
@@ -242,20 +242,20 @@ impl Follow {
         }
     }
 
-    async fn look(&self, server: &Server, id: &str, sweep: &mut bool) -> Result<Look, Failure> {
+    async fn look(&self, server: &Server, id: &str, sweep: &mut bool) -> Result<JobPoll, Failure> {
         if *sweep {
-            let ask = Ask::new(Op::SweepGet).at(id).query("summary", true);
+            let ask = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
             match server.ask(ask).await {
                 Ok(answer) => return typed(&answer),
                 Err(e) if e.reason().is_some() => *sweep = false,
                 Err(e) => return Err(e),
             }
         }
-        typed(&server.ask(Ask::new(Op::JobGet).at(id)).await?)
+        typed(&server.ask(RawRequest::new(Op::JobGet).at(id)).await?)
     }
 
     /// Why nothing runs, if nothing does.
-    async fn note(&mut self, server: &Server, id: &str, look: &Look) -> Option<String> {
+    async fn note(&mut self, server: &Server, id: &str, look: &JobPoll) -> Option<String> {
         if look.paused {
             return Some(format!("paused; resume with: prismctl job resume {id}"));
         }
@@ -285,13 +285,13 @@ impl Follow {
 }
 
 /// Lets so much time pass, or less if the job ends; answers how it is then, if the server tells. One of an earlier version does not.
-async fn pause_unless_over(server: &Server, id: &str, pause: Duration) -> Option<Look> {
+async fn pause_unless_over(server: &Server, id: &str, pause: Duration) -> Option<JobPoll> {
     let passed = tokio::time::sleep(pause);
-    let ask = Ask::new(Op::JobGet).at(id).patient(pause);
+    let ask = RawRequest::new(Op::JobGet).at(id).patient(pause);
     let ask = ask.query("wait", format!("{}ms", pause.as_millis()));
     // A server that is away or busy is the next look's to wait for.
     let answer = tokio::time::timeout(pause + LOOK_MIN, server.ask(ask)).await;
-    let look: Option<Look> = answer.ok().and_then(|answer| typed(&answer.ok()?).ok());
+    let look: Option<JobPoll> = answer.ok().and_then(|answer| typed(&answer.ok()?).ok());
     if !look.as_ref().is_some_and(|look| look.status.is_final()) {
         passed.await;
     }

@@ -5,23 +5,23 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use prism_api::{JobView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{Millis, Reason};
 use serde_json::Value;
 
 use super::wait::{WaitArgs, ended, wait};
 use super::{cancel, local_runs, one};
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
-use crate::output::{Format, Out, Table, human};
+use crate::output::{CliOutput, Format, Table, human};
 use crate::server::{Server, typed};
-use crate::verb::run::Visit;
+use crate::verb::run::RunAccess;
 
 /// As `timeout` of the shell ends.
 const TIMED_OUT: u8 = 124;
 
 /// A job that is waited for.
-struct Awaited {
+struct AwaitedJob {
     id: String,
     /// As it was seen last.
     view: Value,
@@ -31,12 +31,12 @@ struct Awaited {
     is_here: bool,
 }
 
-struct Waiting<'a> {
-    jobs: Vec<Awaited>,
+struct JobWaiter<'a> {
+    jobs: Vec<AwaitedJob>,
     group: Option<&'a str>,
     /// Without one they are runs of this machine.
     server: Option<&'a Server>,
-    out: &'a Out,
+    out: &'a CliOutput,
     /// Several are one document, where a form has no place for one after the other.
     is_list: bool,
 }
@@ -49,7 +49,7 @@ const ANSWERS: u32 = 20;
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn all(args: &WaitArgs, server: Option<&Server>, out: &Out) -> Done {
+pub async fn all(args: &WaitArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
     if let Some(server) = server {
         server.client().wait_from_the_start();
     }
@@ -58,9 +58,9 @@ pub async fn all(args: &WaitArgs, server: Option<&Server>, out: &Out) -> Done {
         .map_err(super::wait::end_unknown)
 }
 
-async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &Out) -> Done {
+async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
     let is_several = args.jobs.len() > 1 || args.group.is_some();
-    let mut waiting = Waiting {
+    let mut waiting = JobWaiter {
         jobs: Vec::new(),
         group: args.group.as_deref(),
         server,
@@ -95,13 +95,13 @@ async fn until_all_ended(args: &WaitArgs, server: Option<&Server>, out: &Out) ->
 
 async fn look(job: &str, server: Option<&Server>) -> Result<Value, Failure> {
     match server {
-        Some(server) => server.ask(Ask::new(Op::JobGet).at(job)).await,
+        Some(server) => server.ask(RawRequest::new(Op::JobGet).at(job)).await,
         None => Ok(serde_json::json!(local_runs::job(job)?)),
     }
 }
 
 /// Keeps the rule of a server that keeps little from removing some of these while others are waited for. Never returns.
-async fn hold(ids: Vec<String>, server: Option<&Server>) -> Done {
+async fn hold(ids: Vec<String>, server: Option<&Server>) -> CliResult {
     const PAUSE_LEAST: Duration = Duration::from_millis(50);
     const ROUND_LEAST: Duration = Duration::from_secs(2);
     if let Some(server) = server.filter(|_| ids.len() > 1) {
@@ -109,7 +109,7 @@ async fn hold(ids: Vec<String>, server: Option<&Server>) -> Done {
         let pause = (ROUND_LEAST / count).max(PAUSE_LEAST);
         let seconds = (pause * count * 5).as_secs().min(3_600);
         for id in ids.iter().cycle() {
-            let held = server.ask(Ask::new(Op::JobGet).at(id).query("hold", seconds));
+            let held = server.ask(RawRequest::new(Op::JobGet).at(id).query("hold", seconds));
             // A server of an earlier version does not know that, and removes nothing.
             if held
                 .await
@@ -123,7 +123,7 @@ async fn hold(ids: Vec<String>, server: Option<&Server>) -> Done {
     std::future::pending().await
 }
 
-impl Waiting<'_> {
+impl JobWaiter<'_> {
     /// Whether what the server does not have is looked for among the runs without it.
     fn may_be_here(&self, failure: &Failure) -> bool {
         failure.reason() == Some(Reason::NotFound)
@@ -145,7 +145,7 @@ impl Waiting<'_> {
 
     fn add(&mut self, view: Value, exit: Option<Exit>, is_here: bool) -> Result<(), Failure> {
         let id = typed(&view["id"])?;
-        self.jobs.push(Awaited {
+        self.jobs.push(AwaitedJob {
             id,
             view,
             exit,
@@ -195,7 +195,7 @@ impl Waiting<'_> {
         Ok(())
     }
 
-    async fn at_most(&mut self, limit: Millis, spent: Duration) -> Done {
+    async fn at_most(&mut self, limit: Millis, spent: Duration) -> CliResult {
         let done = tokio::time::timeout(
             Duration::from_millis(limit.0).saturating_sub(spent),
             self.until_over(),
@@ -214,7 +214,7 @@ impl Waiting<'_> {
         Ok(Exit::Program(TIMED_OUT))
     }
 
-    async fn until_over(&mut self) -> Done {
+    async fn until_over(&mut self) -> CliResult {
         let open = self.jobs.iter().filter(|job| job.exit.is_none());
         let held = hold(open.map(|job| job.id.clone()).collect(), self.server);
         tokio::select! {
@@ -223,10 +223,10 @@ impl Waiting<'_> {
         }
     }
 
-    async fn in_turn(&mut self) -> Done {
+    async fn in_turn(&mut self) -> CliResult {
         let (server, out, is_list) = (self.server, self.out, self.is_list);
         while self.jobs.iter().any(|job| job.exit.is_none()) {
-            for Awaited {
+            for AwaitedJob {
                 id,
                 view,
                 exit,
@@ -247,7 +247,7 @@ impl Waiting<'_> {
                 let wait = async |on: &Server| wait(id, &Origin::unknown(), show, on, out).await;
                 let how = match server.filter(|_| !*is_here) {
                     Some(server) => wait(server).await?,
-                    None => local_runs::visit(id, Visit::Look, out, wait).await?,
+                    None => local_runs::visit(id, RunAccess::Look, out, wait).await?,
                 };
                 if how == Exit::Interrupted {
                     return Ok(how);

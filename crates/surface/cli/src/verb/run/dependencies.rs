@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use prism_api::{JobView, Op};
-use prism_client::Ask;
-use prism_local::directory::Home;
+use prism_client::RawRequest;
+use prism_local::directory::RunDir;
 use prism_local::group::{Group, INTERRUPTED};
 use prism_local::{failed_dependency, limits};
 use prism_spec::{ANYHOW, BeamRow, JobSpec, Submission};
@@ -52,7 +52,7 @@ pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, F
     // What follows the last run of its own name does not follow the one that it goes on with.
     if !new
         && after.iter().any(is_own)
-        && Home::of_job(name.as_str())
+        && RunDir::of_job(name.as_str())
             .and_then(|home| home.view())
             .is_some_and(|last| is_to_mend(&last, file))
     {
@@ -104,7 +104,7 @@ pub fn settle_after(spec: &mut JobSpec) -> Result<Upstream, Failure> {
     let mut left = wanted
         .iter()
         .filter(|of| !values.contains_key(of) && spec.after.is_empty());
-    if let Some(of) = left.find(|of| has_after || Home::of_job(&of.sweep).is_some()) {
+    if let Some(of) = left.find(|of| has_after || RunDir::of_job(&of.sweep).is_some()) {
         return Err(Failure::invalid(format!(
             "{of} needs `after: [{}]`",
             of.sweep
@@ -138,7 +138,7 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             .into_iter()
             .filter(|_| name.parse::<JobId>().is_err())
         {
-            let ask = Ask::new(Op::JobList)
+            let ask = RawRequest::new(Op::JobList)
                 .query(field, name)
                 .query("namespace", &spec.namespace);
             let list = crate::listing::pages(server, &ask, NEWEST).await?;
@@ -159,19 +159,20 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
 }
 
 /// A job that ran here, and its directory.
-type Ran = (Value, Home);
+type LocalJob = (Value, RunDir);
 
 /// Takes from `after` what ran here, the oldest of a group first. The node refuses the rest.
-fn take_after(spec: &mut JobSpec) -> Result<(Vec<Ran>, Vec<Group>), Failure> {
+fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure> {
     let (mut before, mut groups) = (Vec::new(), Vec::new());
     let (mut open, mut failed) = (None, None);
     for text in std::mem::take(&mut spec.after) {
         let name = text.trim_start_matches(ANYHOW);
-        let job = Home::of_job(name)
+        let job = RunDir::of_job(name)
             .and_then(|home| Some((home.interrupted_as_cancelled(home.view_of(name)?), home)));
         // A word that is a group's name too means both.
         let group = Group::followed_by(spec, name);
-        let is_meant = |(view, _): &Ran| spec.waits_for_job_named(name, view["group"].as_str());
+        let is_meant =
+            |(view, _): &LocalJob| spec.waits_for_job_named(name, view["group"].as_str());
         let mut jobs = Vec::from_iter(job.filter(is_meant));
         if let Some(group) = group {
             jobs.extend(group.counted.clone());
@@ -247,7 +248,9 @@ pub async fn has_same_best(server: &Server, file: &JobSpec, run: &str) -> Result
     };
     let mut values = BTreeMap::new();
     for of in wanted {
-        let ask = Ask::new(Op::SweepGet).at(&*of.sweep).query("summary", true);
+        let ask = RawRequest::new(Op::SweepGet)
+            .at(&*of.sweep)
+            .query("summary", true);
         let view = match server.ask(ask.query("namespace", &file.namespace)).await {
             // These braces are the program's own.
             Err(e) if e.reason() == Some(Reason::NotFound) => continue,

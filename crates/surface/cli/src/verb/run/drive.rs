@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use prism_api::{JobView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_local::reuse::TRIED;
 use prism_local::{limits, superseded};
 use prism_spec::Submission;
@@ -14,9 +14,9 @@ use super::passthrough;
 use crate::exit::{Exit, Failure};
 use crate::listing::pages;
 use crate::missing_files::Origin;
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 use crate::server::{Server, typed, typed_all};
-use crate::verb::job::{self, Follow, RUN_LABEL as LABEL, WORK_LABEL};
+use crate::verb::job::{self, JobFollower, RUN_LABEL as LABEL, WORK_LABEL};
 
 /// Runs of one file that are looked at.
 const RUNS_MAX: u32 = 10_000;
@@ -25,7 +25,7 @@ const RUNS_MAX: u32 = 10_000;
 const LAST_RUNS: u32 = 10;
 
 /// A run on a server, which may be the embedded one.
-pub struct Drive<'a> {
+pub struct RunDriver<'a> {
     /// Whether it may wait for a machine that can run it.
     pub queue: bool,
     /// Where.
@@ -37,20 +37,20 @@ pub struct Drive<'a> {
     /// What it is recognised by.
     pub digest: &'a str,
     /// Where to say so.
-    pub out: &'a Out,
+    pub out: &'a CliOutput,
     /// Shortest time between two looks.
     pub often: Duration,
-    /// Whether [`Drive::start`] went on with one that was not over.
+    /// Whether [`RunDriver::start`] went on with one that was not over.
     pub is_resumed: Cell<bool>,
     /// Whether a run's result was not shown yet to whoever began it here.
     pub unseen: &'a dyn Fn(&str) -> bool,
     /// The jobs that it is to run after.
     pub upstream: super::dependencies::Upstream,
-    /// The digest that the name of its image means now; [`Drive::start`] asks for it.
+    /// The digest that the name of its image means now; [`RunDriver::start`] asks for it.
     pub image: std::cell::OnceCell<String>,
 }
 
-impl Drive<'_> {
+impl RunDriver<'_> {
     /// Goes on with the unfinished run of the same content, runs again what failed in the last one, takes one whose result was not shown,
     /// or starts one; answers its id. With `new` it always starts one; `alone` says that the older ones then are ended, because nobody
     /// else can want them.
@@ -64,11 +64,11 @@ impl Drive<'_> {
         let namespace = &self.submission.spec.namespace;
         if alone && namespace.as_str() != "default" {
             // A server of one's own has the namespaces that one names.
-            let make = Ask::new(Op::NamespacePut).at(namespace.as_str());
+            let make = RawRequest::new(Op::NamespacePut).at(namespace.as_str());
             self.server.ask(make).await?;
         }
         self.ask_for_image().await;
-        let ask = Ask::new(Op::JobList)
+        let ask = RawRequest::new(Op::JobList)
             .query("label", format!("{LABEL}={}", self.digest))
             .query("namespace", &self.submission.spec.namespace);
         let list = pages(self.server, &ask, LAST_RUNS).await?;
@@ -91,7 +91,7 @@ impl Drive<'_> {
                 self.is_resumed.set(true);
                 if alone && run.paused {
                     self.server
-                        .ask(Ask::new(Op::JobResume).at(run.id.to_string()))
+                        .ask(RawRequest::new(Op::JobResume).at(run.id.to_string()))
                         .await?;
                 }
                 let done = human::count(run.counts.done());
@@ -133,7 +133,10 @@ impl Drive<'_> {
     /// Where there is no answer, the submission tells why.
     async fn ask_for_image(&self) {
         if let prism_spec::ImageRef::Named(name) = &self.submission.spec.image
-            && let Ok(found) = self.server.ask(Ask::new(Op::ImageGet).at(name)).await
+            && let Ok(found) = self
+                .server
+                .ask(RawRequest::new(Op::ImageGet).at(name))
+                .await
             && let Some((_, digest)) = found["name"]
                 .as_str()
                 .and_then(|name| name.split_once("@sha256:"))
@@ -193,7 +196,7 @@ impl Drive<'_> {
         let Some(work) = limits::work_digest(self.submission) else {
             return Ok(None);
         };
-        let ask = Ask::new(Op::JobList)
+        let ask = RawRequest::new(Op::JobList)
             .query("label", format!("{WORK_LABEL}={work}"))
             .query("namespace", &self.submission.spec.namespace);
         let runs: Vec<JobView> = typed(&pages(self.server, &ask, 1).await?["items"])?;
@@ -282,7 +285,7 @@ impl Drive<'_> {
     async fn runs_of_name(&self, most: u32) -> Result<Vec<JobView>, Failure> {
         let spec = &self.submission.spec;
 
-        let ask = Ask::new(Op::JobList)
+        let ask = RawRequest::new(Op::JobList)
             .query("name", &spec.name)
             .query("namespace", &spec.namespace);
         typed(&pages(self.server, &ask, most).await?["items"])
@@ -295,7 +298,7 @@ impl Drive<'_> {
             // It was interrupted, and has just begun its beams again as the earlier file said.
             self.cancel(&id).await?;
         }
-        let ask = Ask::new(Op::SweepExtend).at(id).query("exact", true);
+        let ask = RawRequest::new(Op::SweepExtend).at(id).query("exact", true);
         let ask = ask.query("namespace", &self.submission.spec.namespace);
         let answer = self
             .server
@@ -317,7 +320,7 @@ impl Drive<'_> {
     /// What the node says.
     pub async fn cancel_others(&self, own: Option<&str>) -> Result<(), Failure> {
         for state in [JobState::Queued, JobState::Running] {
-            let ask = Ask::new(Op::JobList).query("state", state);
+            let ask = RawRequest::new(Op::JobList).query("state", state);
             let open: Vec<JobView> = typed(&pages(self.server, &ask, RUNS_MAX).await?["items"])?;
             for other in open.iter().map(|run| run.id.to_string()) {
                 if Some(&*other) != own {
@@ -333,7 +336,7 @@ impl Drive<'_> {
     /// # Errors
     /// What the server says.
     pub async fn cancel(&self, id: &str) -> Result<(), Failure> {
-        match self.server.ask(Ask::new(Op::JobCancel).at(id)).await {
+        match self.server.ask(RawRequest::new(Op::JobCancel).at(id)).await {
             Err(e) if e.reason() != Some(Reason::WrongState) => Err(e),
             _ => {
                 while !self.server.client().jobs().get(id).await?.status.is_final() {
@@ -453,7 +456,7 @@ impl Drive<'_> {
     pub async fn until_over(
         &self,
         id: &str,
-        rest: &mut passthrough::Unprinted,
+        rest: &mut passthrough::PrintPosition,
     ) -> Result<bool, Failure> {
         let image = match &self.submission.spec.image {
             prism_spec::ImageRef::Named(name) => Some(name.as_str()),
@@ -462,7 +465,11 @@ impl Drive<'_> {
         crate::verb::image::with_progress(self.server, image, self.watch(id, rest)).await
     }
 
-    async fn watch(&self, id: &str, rest: &mut passthrough::Unprinted) -> Result<bool, Failure> {
+    async fn watch(
+        &self,
+        id: &str,
+        rest: &mut passthrough::PrintPosition,
+    ) -> Result<bool, Failure> {
         if passthrough::is_so(&self.submission.spec.work, self.origin, self.out) {
             let over = passthrough::until_over(self, id, rest).await;
             if over.as_ref().is_err_and(Failure::is_quiet) {
@@ -474,7 +481,7 @@ impl Drive<'_> {
             }
             return over;
         }
-        Follow::new(self.out)
+        JobFollower::new(self.out)
             .until_over(self.server, id, self.often)
             .await
             .map(|_| true)

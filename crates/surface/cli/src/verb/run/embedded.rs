@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use prism_daemon::{Embedded, PlainInstead};
+use prism_daemon::{EmbeddedNode, PlainInstead};
 use prism_local::node::LocalNode;
 use prism_spec::{IsolationSpec, Submission, TASK_DIR};
 use prism_types::Resources;
 
 use crate::exit::Failure;
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 use crate::server::Server;
 use crate::settings::Target;
 
@@ -28,7 +28,7 @@ pub async fn start(
     (data, port): (PathBuf, u16),
     capacity: Resources,
     submission: Option<&Submission>,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<Node, Failure> {
     submission
         .map_or(Ok(()), |sent| crate::volumes::are_here(&sent.spec))
@@ -79,10 +79,10 @@ pub async fn start(
 ///
 /// # Errors
 /// When its address is none.
-pub fn server(api: String, token: String, out: &Out) -> Result<Server, Failure> {
+pub fn server(api: String, token: String, out: &CliOutput) -> Result<Server, Failure> {
     let target = Target {
         namespace_is_named: false,
-        trusted: crate::context::Trusted::default(),
+        trusted: crate::context::TlsSettings::default(),
         api,
         token: Some(token),
         context: None,
@@ -99,8 +99,8 @@ impl Node {
     ///
     /// # Errors
     /// When its address is none.
-    pub fn server(&self, out: &Out) -> Result<Server, Failure> {
-        let Embedded { api_url, token, .. } = &self.local.embedded;
+    pub fn server(&self, out: &CliOutput) -> Result<Server, Failure> {
+        let EmbeddedNode { api_url, token, .. } = &self.local.embedded;
         let mut server = server(api_url.clone(), token.clone(), out)?;
         server.runs_plain = self.runs_plain;
         Ok(server)
@@ -108,7 +108,7 @@ impl Node {
 }
 
 /// Lowers the memory that a task has when it says nothing to what a very small machine has.
-pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &Out) {
+pub fn fit_usual_memory(task: &mut Resources, has: &Resources, out: &CliOutput) {
     if task.memory == prism_spec::limits::MEMORY_USUAL && (1..task.memory.0).contains(&has.memory.0)
     {
         task.memory = has.memory;

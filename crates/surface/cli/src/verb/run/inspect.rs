@@ -3,15 +3,15 @@
 use std::time::{Duration, Instant};
 
 use prism_api::Op;
-use prism_client::Ask;
-use prism_local::directory::Home;
-use prism_local::endpoint::{Reading, elsewhere};
+use prism_client::RawRequest;
+use prism_local::directory::RunDir;
+use prism_local::endpoint::{ReaderLock, elsewhere};
 use prism_types::{Fault, Reason, Resources};
 use serde_json::Value;
 
 use super::embedded;
-use crate::exit::{Done, Exit, Failure};
-use crate::output::Out;
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// How long another's node is given to start or to end.
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What a command wants of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Visit {
+pub enum RunAccess {
     /// To read it, which may wait for its end.
     Look,
     /// To read it as it stands, also when it was interrupted.
@@ -33,22 +33,22 @@ pub enum Visit {
 }
 
 /// Whether a job of this name or id ran here without a server; or runs, as what changes it needs.
-pub fn has_run(job: &str, visit: Visit) -> bool {
-    Home::of_job(job).is_some_and(|home| match visit {
-        Visit::Change => home.is_locked(),
-        Visit::End => home.is_locked() || home.is_unfinished(),
-        Visit::Look | Visit::Peek | Visit::Run => true,
+pub fn has_run(job: &str, visit: RunAccess) -> bool {
+    RunDir::of_job(job).is_some_and(|home| match visit {
+        RunAccess::Change => home.is_locked(),
+        RunAccess::End => home.is_locked() || home.is_unfinished(),
+        RunAccess::Look | RunAccess::Peek | RunAccess::Run => true,
     })
 }
 
 /// How the last job of this name or id stood when it was last looked at.
 pub fn view_of(job: &str) -> Option<Value> {
-    Home::of_job(job)?.view_of(job)
+    RunDir::of_job(job)?.view_of(job)
 }
 
 /// Whether any job ran here without a server.
 pub fn has_any() -> bool {
-    Home::all().iter().any(|home| home.job().is_some())
+    RunDir::all().iter().any(|home| home.job().is_some())
 }
 
 /// Does something with a job that ran or runs here without a server: the last one of that name or id. `None` if there is none.
@@ -57,11 +57,11 @@ pub fn has_any() -> bool {
 /// When it was interrupted, or cannot be read.
 pub async fn of_last(
     job: &str,
-    visit: Visit,
-    out: &Out,
-    work: impl AsyncFnOnce(&Server) -> Done,
-) -> Option<Done> {
-    let Some(home) = Home::of_job(job) else {
+    visit: RunAccess,
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> Option<CliResult> {
+    let Some(home) = RunDir::of_job(job) else {
         return prism_local::retention::was_removed(job).then(|| {
             let text = format!("the run of {job} was removed to free disk space");
             Err(Failure::failed(Fault::File, text)
@@ -91,11 +91,11 @@ pub async fn of_last(
             return Some(through(&home, job, (&server, reading), out, work).await);
         }
         match home.try_lock() {
-            Ok(Some(_lock)) if visit == Visit::Run => {
+            Ok(Some(_lock)) if visit == RunAccess::Run => {
                 return Some(run_on(&home, job, out, work).await);
             }
             Ok(Some(_lock))
-                if (visit == Visit::Peek || visit == Visit::Look && is_earlier)
+                if (visit == RunAccess::Peek || visit == RunAccess::Look && is_earlier)
                     && home.is_unfinished()
                     && !prism_daemon::still_runs(&home.data()) =>
             {
@@ -105,11 +105,11 @@ pub async fn of_last(
                 // With no room, nothing of it begins.
                 return Some(afterwards(&home, Resources::default(), out, work).await);
             }
-            Ok(Some(_lock)) if visit == Visit::End && home.is_unfinished() => {
+            Ok(Some(_lock)) if visit == RunAccess::End && home.is_unfinished() => {
                 return Some(change(&home, Resources::default(), out, work).await);
             }
             Ok(Some(_lock)) if home.is_unfinished() => return Some(Err(interrupted(&home, job))),
-            Ok(Some(_lock)) if matches!(visit, Visit::Change | Visit::End) => {
+            Ok(Some(_lock)) if matches!(visit, RunAccess::Change | RunAccess::End) => {
                 let over = Failure::defect(format!(
                     "the local run {job} has already finished; nothing was changed"
                 ));
@@ -130,7 +130,7 @@ pub async fn of_last(
 }
 
 /// The node of a run that goes on, or of somebody who looks at it.
-fn of_others(home: &Home, out: &Out) -> Option<(Server, Reading)> {
+fn of_others(home: &RunDir, out: &CliOutput) -> Option<(Server, ReaderLock)> {
     // Whoever is gone left an address at which something else may listen.
     if !home.is_locked() {
         return None;
@@ -143,12 +143,12 @@ fn of_others(home: &Home, out: &Out) -> Option<(Server, Reading)> {
 
 /// Works through another's node. When that ends with its run, one of our own takes its place, and a slow reader goes on as after a restart.
 async fn through(
-    home: &Home,
+    home: &RunDir,
     job: &str,
-    (server, reading): (&Server, Reading),
-    out: &Out,
-    work: impl AsyncFnOnce(&Server) -> Done,
-) -> Done {
+    (server, reading): (&Server, ReaderLock),
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> CliResult {
     let api = server.address();
     let mut work = std::pin::pin!(work(server));
     let _lock = loop {
@@ -177,7 +177,7 @@ async fn through(
 }
 
 /// Returns when the process is gone whose node is at this address. A client would wait long for a server to come back.
-async fn gone(home: &Home, api: &str) {
+async fn gone(home: &RunDir, api: &str) {
     let is_other = || home.address().is_some_and(|(now, _)| now != api);
     while home.is_locked() && !is_other() {
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -188,11 +188,11 @@ async fn gone(home: &Home, api: &str) {
 
 /// Starts a node on the data of a run that is over. Only with its lock.
 async fn afterwards(
-    home: &Home,
+    home: &RunDir,
     machine: Resources,
-    out: &Out,
-    work: impl AsyncFnOnce(&Server) -> Done,
-) -> Done {
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> CliResult {
     let node = embedded::start((home.data(), 0), machine, None, out).await?;
     let offer = node.local.offer(home);
     let done = match node.server(out) {
@@ -209,11 +209,11 @@ async fn afterwards(
 
 /// Goes on with a sweep for a command that changes it. Only with its lock.
 async fn run_on(
-    home: &Home,
+    home: &RunDir,
     job: &str,
-    out: &Out,
-    work: impl AsyncFnOnce(&Server) -> Done,
-) -> Done {
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> CliResult {
     let is_last = home
         .job()
         .is_some_and(|(id, name)| job == id || job == name);
@@ -240,11 +240,11 @@ async fn run_on(
 
 /// Changes a run that is marked as unfinished, and keeps how it stands then.
 async fn change(
-    home: &Home,
+    home: &RunDir,
     share: Resources,
-    out: &Out,
-    work: impl AsyncFnOnce(&Server) -> Done,
-) -> Done {
+    out: &CliOutput,
+    work: impl AsyncFnOnce(&Server) -> CliResult,
+) -> CliResult {
     let done = afterwards(home, share, out, async |server| {
         let done = work(server).await;
         if matches!(done, Ok(Exit::Interrupted)) {
@@ -261,14 +261,14 @@ async fn change(
     done
 }
 
-fn note_interrupted(home: &Home, out: &Out) {
+fn note_interrupted(home: &RunDir, out: &CliOutput) {
     let file = home.unfinished().unwrap_or_default();
     out.note(&format!(
         "this local run is stopped; resume it with: prismctl run {file}"
     ));
 }
 
-fn interrupted(home: &Home, job: &str) -> Failure {
+fn interrupted(home: &RunDir, job: &str) -> Failure {
     let Some(file) = home.unfinished() else {
         let text = format!("the local run of {job} exited while it was being read");
         return Failure::failed(Fault::DataInUse, text).next("repeat the command");
@@ -282,7 +282,7 @@ fn interrupted(home: &Home, job: &str) -> Failure {
 }
 
 /// Keeps how the job of a run stands, for lists.
-pub async fn keep(home: &Home, server: &Server) {
+pub async fn keep(home: &RunDir, server: &Server) {
     // It may have been extended.
     if let Some(id) = keep_view(home, server).await
         && let Some((words, _)) = home.sweep()
@@ -294,21 +294,21 @@ pub async fn keep(home: &Home, server: &Server) {
 }
 
 /// Returns the id of the job whose view was kept.
-async fn keep_view(home: &Home, server: &Server) -> Option<String> {
+async fn keep_view(home: &RunDir, server: &Server) -> Option<String> {
     let (id, _) = home.job()?;
     home.keep_view(&view(server, &id).await?);
     Some(id)
 }
 
 /// Keeps how the job before has ended.
-pub async fn keep_earlier(home: &Home, server: &Server, id: &str) {
+pub async fn keep_earlier(home: &RunDir, server: &Server, id: &str) {
     if let Some(view) = view(server, id).await {
         home.keep_view(&view);
     }
 }
 
 /// Keeps the view current, for lists in other containers and after this process was killed. Never ends.
-pub async fn keep_current(home: &Home, server: &Server) {
+pub async fn keep_current(home: &RunDir, server: &Server) {
     let mut took = Duration::ZERO;
     loop {
         tokio::time::sleep(Duration::from_secs(1).max(took * 50)).await;
@@ -320,9 +320,9 @@ pub async fn keep_current(home: &Home, server: &Server) {
 
 /// A job as lists have it; a sweep with its best beam.
 async fn view(server: &Server, id: &str) -> Option<Value> {
-    let mut view = server.ask(Ask::new(Op::JobGet).at(id)).await.ok()?;
+    let mut view = server.ask(RawRequest::new(Op::JobGet).at(id)).await.ok()?;
     if view["kind"] == "sweep" {
-        let ask = Ask::new(Op::SweepGet).at(id).query("summary", true);
+        let ask = RawRequest::new(Op::SweepGet).at(id).query("summary", true);
         let sweep = server.ask(ask).await.ok()?;
         for field in ["best", "objective"] {
             view[field] = sweep[field].clone();
@@ -333,9 +333,9 @@ async fn view(server: &Server, id: &str) -> Option<Value> {
 }
 
 /// All jobs that ran or run here without a server, the newest first.
-pub async fn all(out: &Out) -> Vec<Value> {
+pub async fn all(out: &CliOutput) -> Vec<Value> {
     let mut views = Vec::new();
-    for home in Home::of_namespace() {
+    for home in RunDir::of_namespace() {
         let Some((id, _)) = home.job() else { continue };
         views.extend(home.earlier_views());
         if home.offered_elsewhere().is_some() || home.suspended_holder().is_some() {
@@ -348,7 +348,7 @@ pub async fn all(out: &Out) -> Vec<Value> {
         }
         if home.view().is_none() && !home.is_unfinished() {
             // An earlier version kept none.
-            let kept = of_last(&id, Visit::Look, out, async |server| {
+            let kept = of_last(&id, RunAccess::Look, out, async |server| {
                 keep(&home, server).await;
                 Ok(Exit::Ok)
             });

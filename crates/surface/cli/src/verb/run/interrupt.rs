@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use prism_api::{DrainBody, NodeView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
-use super::passthrough::Unprinted;
+use super::passthrough::PrintPosition;
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::{Server, typed};
 
 const LOOK: Duration = Duration::from_millis(20);
@@ -18,17 +18,17 @@ const PRINT: Duration = Duration::from_secs(2);
 const TOLD_AFTER: u32 = 50;
 
 async fn nodes(server: &Server) -> Result<Vec<NodeView>, Failure> {
-    typed(&server.ask(Ask::new(Op::NodeList)).await?["items"])
+    typed(&server.ask(RawRequest::new(Op::NodeList)).await?["items"])
 }
 
 /// Ends what runs, and waits until it is over, which its grace bounds. Where the node cannot do so, as on a full disk, they end with it.
-pub async fn end_tasks(server: &Server, out: &Out) -> Result<(), Failure> {
+pub async fn end_tasks(server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let drained = async {
         for node in nodes(server).await? {
             let body = DrainBody {
                 deadline: Some("0".to_owned()),
             };
-            let ask = Ask::new(Op::NodeDrain).at(node.name).json(&body);
+            let ask = RawRequest::new(Op::NodeDrain).at(node.name).json(&body);
             server.ask(ask.patient(Duration::from_secs(3))).await?;
         }
         let has_work = |node: &NodeView| {
@@ -53,7 +53,11 @@ pub async fn end_tasks(server: &Server, out: &Out) -> Result<(), Failure> {
 }
 
 /// The same, and prints what a command has said meanwhile.
-pub async fn end_and_print(server: &Server, rest: &Unprinted, out: &Out) -> Result<(), Failure> {
+pub async fn end_and_print(
+    server: &Server,
+    rest: &PrintPosition,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     end_tasks(server, out).await?;
     let _job_logs_has_it = tokio::time::timeout(PRINT, rest.print(server, out)).await;
     Ok(())
@@ -69,7 +73,9 @@ pub async fn take_work(server: &Server) -> Result<(), Failure> {
         .into_iter()
         .filter(|node| node.drain.is_some())
     {
-        server.ask(Ask::new(Op::NodeUncordon).at(node.name)).await?;
+        server
+            .ask(RawRequest::new(Op::NodeUncordon).at(node.name))
+            .await?;
     }
     Ok(())
 }

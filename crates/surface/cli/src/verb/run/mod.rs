@@ -17,26 +17,26 @@ use std::time::Duration;
 
 use clap::Args;
 use prism_local::admission::Admission;
-use prism_local::claim::Claim;
+use prism_local::claim::RunClaim;
 use prism_local::digest::digest;
-use prism_local::directory::Home;
+use prism_local::directory::RunDir;
 use prism_local::node::can_hold;
 use prism_local::superseded;
 use prism_spec::Submission;
 
 use super::job::{self, WhatArgs, interruptible};
 use crate::dirs;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::output::text::quoted;
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 use crate::server::Server;
 use crate::settings::Globals;
 use crate::spec_file;
 pub use dependencies::settle_after;
-use drive::Drive;
-pub use inspect::{Visit, all, has_any, has_run, of_last, view_of};
+use drive::RunDriver;
+pub use inspect::{RunAccess, all, has_any, has_run, of_last, view_of};
 pub use interrupt::take_work;
-use passthrough::Unprinted;
+use passthrough::PrintPosition;
 pub use prism_local::failed_dependency::refused_view;
 pub use prism_local::lookup::work_in;
 pub use prism_local::retention::{forget, remove, shares_directory};
@@ -82,7 +82,7 @@ pub struct RunArgs {
 ///
 /// # Errors
 /// When the file is wrong, the server or node cannot be used, or the output cannot be written.
-pub fn run(args: &RunArgs, globals: &Globals, out: &Out) -> Done {
+pub fn run(args: &RunArgs, globals: &Globals, out: &CliOutput) -> CliResult {
     // Only a node of its own needs threads. A short run on a server would wait for them to wake at each request.
     let alone = crate::started(tokio::runtime::Builder::new_current_thread())?;
     let done = crate::finish(alone, try_server(args, globals, out)).and_then(|tried| match tried {
@@ -101,7 +101,7 @@ pub fn is_gone(target: &crate::settings::Target) -> bool {
 async fn try_server(
     args: &RunArgs,
     globals: &Globals,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<ControlFlow<Exit, (Submission, String)>, Failure> {
     let runs_here = || {
         args.local
@@ -125,7 +125,7 @@ async fn try_server(
     spec_file::place(&mut submission, namespace.as_ref());
     work_in(&submission.spec.namespace);
     let digest = digest(&submission);
-    let home = Home::of(&digest)?;
+    let home = RunDir::of(&digest)?;
     let place = match target {
         Some(target) if !goes_on_here(&digest, &target, globals, out).await? => {
             reachability::reachable(target, globals, out).await?
@@ -145,8 +145,8 @@ async fn try_server(
 async fn without_server(
     (mut submission, digest): (Submission, String),
     args: &RunArgs,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     let is_settled = submission.spec.after.is_empty();
     let upstream = dependencies::settle_run(&mut submission, args.new)?;
     let digest = if is_settled {
@@ -154,7 +154,7 @@ async fn without_server(
     } else {
         self::digest(&submission)
     };
-    let home = Home::last_of(&digest)?;
+    let home = RunDir::last_of(&digest)?;
     let home = match args.new {
         true => home,
         false => home.inherit(&submission, out)?,
@@ -178,9 +178,9 @@ async fn goes_on_here(
     digest: &str,
     target: &crate::settings::Target,
     globals: &Globals,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<bool, Failure> {
-    let home = Home::last_of(digest)?;
+    let home = RunDir::last_of(digest)?;
     if target.named || !home.is_unfinished() {
         return Ok(false);
     }
@@ -203,7 +203,7 @@ pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
     let digest =
         digest.filter(|text| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit()));
     match (
-        digest.and_then(|digest| Home::of(digest).ok()),
+        digest.and_then(|digest| RunDir::of(digest).ok()),
         sweep["id"].as_str(),
     ) {
         (Some(home), Some(id)) if is_unseen => home.watch(id),
@@ -214,13 +214,13 @@ pub fn note_unseen(sweep: &serde_json::Value, is_unseen: bool) {
 
 async fn on_server(
     server: &Server,
-    (submission, home): (&Submission, &Home),
+    (submission, home): (&Submission, &RunDir),
     digest: &str,
     args: &RunArgs,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     let origin = args.what.origin();
-    let drive = Drive {
+    let drive = RunDriver {
         server,
         submission,
         origin: &origin,
@@ -235,7 +235,7 @@ async fn on_server(
     };
     let id = drive.start(args.new, false).await?;
     home.watch(&id);
-    let mut rest = Unprinted::default();
+    let mut rest = PrintPosition::default();
     let over = tokio::select! {
         over = interruptible(drive.until_over(&id, &mut rest)) => over,
         never = note_never(&drive, &id, home) => match never {},
@@ -261,7 +261,7 @@ async fn on_server(
 }
 
 /// Says so if no node could ever run it. What is over in a moment is not asked about.
-async fn note_never(drive: &Drive<'_>, id: &str, home: &Home) -> std::convert::Infallible {
+async fn note_never(drive: &RunDriver<'_>, id: &str, home: &RunDir) -> std::convert::Infallible {
     tokio::time::sleep(Duration::from_millis(50)).await;
     if let Some(why) = job::never(id, drive.server).await {
         let asked = drive.submission.spec.resources;
@@ -283,7 +283,12 @@ fn unless_lost(exit: Exit, had_all: bool) -> Exit {
 }
 
 /// Takes the place of a run, and says what a person would like to know of it before that begins.
-async fn take(home: &Home, new: bool, is_filter: bool, out: &Out) -> Result<Claim, Failure> {
+async fn take(
+    home: &RunDir,
+    new: bool,
+    is_filter: bool,
+    out: &CliOutput,
+) -> Result<RunClaim, Failure> {
     let removed = home.make_room();
     if removed > 0 {
         let runs = human::plural(removed, "earlier run");
@@ -319,9 +324,9 @@ async fn until_final(server: &Server, id: &str) -> Result<(), Failure> {
 }
 
 async fn start_node<'a>(
-    home: &'a Home,
+    home: &'a RunDir,
     submission: &'a Submission,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(embedded::Node, Admission<'a>), Failure> {
     let machine = prism_daemon::capacity(&home.dir);
     can_hold(&machine, &submission.spec.resources)?;
@@ -335,12 +340,12 @@ async fn start_node<'a>(
 }
 
 async fn here(
-    claim: Claim,
+    claim: RunClaim,
     submission: &Submission,
     (digest, upstream): (&str, dependencies::Upstream),
     args: &RunArgs,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     let home = &claim.home.clone();
     let Some((node, mut admission)) = interruptible(start_node(home, submission, out)).await?
     else {
@@ -351,13 +356,13 @@ async fn here(
     let unseen = |id: &str| was_unfinished && last.as_ref().is_none_or(|(last, _)| **last <= *id);
     let (offer, server) = (node.local.offer(home), node.server(out)?);
     let origin = args.what.origin();
-    let mut rest = Unprinted::default();
+    let mut rest = PrintPosition::default();
     let worked = interruptible(async {
         let words = own_words();
         home.mark_unfinished(&words)?;
         home.note_sweep(&words, &submission.spec);
 
-        let drive = Drive {
+        let drive = RunDriver {
             server: &server,
             submission,
             origin: &origin,
@@ -417,12 +422,12 @@ async fn here(
 
 /// Marks a run and says so as it ended; `in_order` is whether its node did.
 fn over(
-    home: &Home,
-    claim: Claim,
+    home: &RunDir,
+    claim: RunClaim,
     worked: Result<Option<Exit>, Failure>,
     in_order: bool,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     let survivors = prism_daemon::take_survivors(&home.data());
     survivors.lines().for_each(|line| out.note(line));
     match worked {
@@ -454,7 +459,7 @@ fn over(
     }
 }
 
-fn saved(submission: &Submission, home: &Home) -> String {
+fn saved(submission: &Submission, home: &RunDir) -> String {
     let input = match submission.has_stdin() {
         true => " the same standard input and",
         false if command_line().any(|word| word.contains("/dev/fd/")) => {

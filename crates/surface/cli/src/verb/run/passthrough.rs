@@ -8,18 +8,18 @@ use prism_client::ViewNotes;
 use prism_spec::Work;
 use prism_types::{Reason, RunNote, TaskState};
 
-use super::drive::Drive;
+use super::drive::RunDriver;
 use super::result;
 
 use crate::exit::{Exit, Failure};
 use crate::missing_files::Origin;
-use crate::output::screen::Screen;
-use crate::output::{Format, Out, spool};
+use crate::output::screen::TerminalFilter;
+use crate::output::{CliOutput, Format, spool};
 use crate::server::Server;
 use crate::verb::job;
 
 /// Whether that is what was asked for.
-pub fn is_so(work: &Work, origin: &Origin, out: &Out) -> bool {
+pub fn is_so(work: &Work, origin: &Origin, out: &CliOutput) -> bool {
     matches!(work, Work::Array { count: 1, .. })
         && !origin.is_job_file()
         && out.format == Format::Table
@@ -27,7 +27,7 @@ pub fn is_so(work: &Work, origin: &Origin, out: &Out) -> bool {
 
 /// Where printing stood when it was interrupted.
 #[derive(Debug, Default)]
-pub struct Unprinted {
+pub struct PrintPosition {
     job: String,
     output: LogsQuery,
     errors: LogsQuery,
@@ -35,12 +35,12 @@ pub struct Unprinted {
     is_held: bool,
 }
 
-impl Unprinted {
+impl PrintPosition {
     /// Prints what the task has said since, as when it saved its work.
     ///
     /// # Errors
     /// When that attempt has not begun, or its reader was interrupted too.
-    pub async fn print(&self, server: &Server, out: &Out) -> Result<(), Failure> {
+    pub async fn print(&self, server: &Server, out: &CliOutput) -> Result<(), Failure> {
         let output = (!self.is_held).then_some(&self.output);
         let followed = output
             .into_iter()
@@ -52,7 +52,7 @@ impl Unprinted {
                 ..*query
             };
             let mut bytes = server.client().jobs().logs(&self.job, &query).await?;
-            let mut screen = Screen::default();
+            let mut screen = TerminalFilter::default();
             while let Some(piece) = bytes.next().await? {
                 out.own(query.stream == Some(Stream::Stderr), &mut screen, &piece)
                     .await?;
@@ -68,12 +68,12 @@ impl Unprinted {
 /// # Errors
 /// What the server says, or when the output cannot be written.
 pub async fn until_over(
-    drive: &Drive<'_>,
+    drive: &RunDriver<'_>,
     id: &str,
-    rest: &mut Unprinted,
+    rest: &mut PrintPosition,
 ) -> Result<bool, Failure> {
     let (server, out) = (drive.server, drive.out);
-    let (mut screen, mut errors) = (Screen::default(), Screen::default());
+    let (mut screen, mut errors) = (TerminalFilter::default(), TerminalFilter::default());
     let may_repeat = drive.submission.spec.retries > 0 || drive.is_resumed.get();
     let mut kept = match may_repeat && !out.terminal {
         true => Some(spool::unnamed_file()?),
@@ -89,7 +89,7 @@ pub async fn until_over(
             out.own(false, &mut screen, piece).await
         }
     };
-    let mut follow = job::Follow::unseen();
+    let mut follow = job::JobFollower::unseen();
     let followed = tokio::try_join!(
         job::follow_output(
             server,
@@ -149,7 +149,7 @@ const OF_MACHINE: [RunNote; 4] = [
 ///
 /// # Errors
 /// What the server says.
-pub async fn tell(server: &Server, id: &str, out: &Out) -> Result<bool, Failure> {
+pub async fn tell(server: &Server, id: &str, out: &CliOutput) -> Result<bool, Failure> {
     let tasks = result::first_tasks(server, id, None).await?;
     let has_failed = tasks.iter().any(|task| task.status != TaskState::Completed);
     let table = out.rendered(&job::task_table(&tasks));

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use prism_api::Op;
-use prism_client::{Ask, ClientError};
+use prism_client::{ClientError, RawRequest};
 use prism_spec::{ANYHOW, ImageRef, IsolationSpec, JobSpec};
 use prism_types::Reason;
 
-use super::{Visit, has_run};
+use super::{RunAccess, has_run};
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 use crate::settings::{Globals, Target};
 
@@ -24,7 +24,7 @@ const PROBE: Duration = Duration::from_secs(3);
 pub async fn reachable(
     target: Target,
     globals: &Globals,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<Option<Server>, Failure> {
     let server = Server::new(&target, globals.patience(), out)?;
     let client = server.client().probe(PROBE);
@@ -56,7 +56,7 @@ pub async fn reachable(
 }
 
 /// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it. Says so where what it builds on ran without the server.
-pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
+pub async fn suits(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
     let target = server.target();
     let is_own = || !target.named && crate::context::answers_here(&target.api);
     // An image is of a server, and needs a sandbox here too.
@@ -81,7 +81,7 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
         .iter()
         .map(|name| name.trim_start_matches(ANYHOW));
     for name in before.chain(spec.sweep().map(|_| spec.name.as_str())) {
-        if has_run(name, Visit::Look) && !server.has_job(name).await {
+        if has_run(name, RunAccess::Look) && !server.has_job(name).await {
             out.note(&format!("{name} ran locally, and the server has no record of it; use --local to continue from that run"));
         }
     }
@@ -89,7 +89,9 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &Out) -> bool {
 }
 
 async fn is_alone(server: &Server) -> bool {
-    let nodes = server.ask(Ask::new(Op::NodeList).query("limit", 2)).await;
+    let nodes = server
+        .ask(RawRequest::new(Op::NodeList).query("limit", 2))
+        .await;
     nodes.is_ok_and(|nodes| nodes["items"][1].is_null())
 }
 

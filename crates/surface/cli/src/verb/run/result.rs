@@ -2,7 +2,7 @@
 
 use prism_api::{JobView, Op, SweepView, TaskView};
 use prism_client::ViewNotes;
-use prism_client::{Ask, LogsQuery};
+use prism_client::{LogsQuery, RawRequest};
 use prism_spec::{IsolationSpec, Submission};
 use prism_types::{RunNote, TaskState};
 use serde_json::Value;
@@ -10,9 +10,9 @@ use serde_json::Value;
 use super::passthrough;
 use crate::dirs;
 use crate::environment::note_missing;
-use crate::exit::{Done, Failure};
+use crate::exit::{CliResult, Failure};
 use crate::missing_files::Origin;
-use crate::output::{Format, Out, doc, human};
+use crate::output::{CliOutput, Format, doc, human};
 use crate::server::{Server, typed};
 use crate::verb::{job, sweep};
 
@@ -25,7 +25,12 @@ const OUTPUT_MAX: usize = 64 << 10;
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn show(server: &Server, sent: (&Submission, &Origin), id: &str, out: &Out) -> Done {
+pub async fn show(
+    server: &Server,
+    sent: (&Submission, &Origin),
+    id: &str,
+    out: &CliOutput,
+) -> CliResult {
     let exit = print(server, sent, id, out).await?;
     match sent.0.spec.has_outputs() {
         true => Ok(job::files::of_run(server, &sent.0.spec, id, exit, out).await),
@@ -37,10 +42,10 @@ async fn print(
     server: &Server,
     (submission, origin): (&Submission, &Origin),
     id: &str,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     if submission.spec.sweep().is_some() {
-        let answer = server.ask(Ask::new(Op::SweepGet).at(id)).await?;
+        let answer = server.ask(RawRequest::new(Op::SweepGet).at(id)).await?;
         match out.format {
             Format::Ndjson => each_result(server, id, out).await?,
             _ => sweep::one(&answer, out)?,
@@ -52,7 +57,7 @@ async fn print(
         }
         return Ok(sweep::ended(&view));
     }
-    let answer = server.ask(Ask::new(Op::JobGet).at(id)).await?;
+    let answer = server.ask(RawRequest::new(Op::JobGet).at(id)).await?;
     let view: JobView = typed(&answer)?;
     match out.format {
         // What it printed is there already.
@@ -77,7 +82,7 @@ async fn print(
     Ok(job::ended(view.status))
 }
 
-fn note_lost(lost: bool, submission: &Submission, out: &Out) {
+fn note_lost(lost: bool, submission: &Submission, out: &CliOutput) {
     let sees_folders =
         submission.spec.writable_volumes().next().is_some() || submission.spec.has_outputs();
     if lost && !sees_folders {
@@ -89,9 +94,9 @@ fn note_lost(lost: bool, submission: &Submission, out: &Out) {
     }
 }
 
-async fn each_result(server: &Server, id: &str, out: &Out) -> Result<(), Failure> {
+async fn each_result(server: &Server, id: &str, out: &CliOutput) -> Result<(), Failure> {
     let mut lines = server.client().jobs().results(id, None, false).await?;
-    let mut gaps = job::Gaps::default();
+    let mut gaps = job::MissingResults::default();
     while let Some(line) = lines.next_raw().await? {
         gaps.see(&job::parsed(&line)?);
         out.print(&doc::json_line_of(&String::from_utf8_lossy(&line)))?;
@@ -166,7 +171,7 @@ async fn add_lines_of_node(server: &Server, id: &str, mut tasks: Vec<&mut TaskVi
 }
 
 /// Shows them; answers whether their work seems to be lost.
-async fn tasks(server: &Server, id: &str, job: &JobView, out: &Out) -> Result<bool, Failure> {
+async fn tasks(server: &Server, id: &str, job: &JobView, out: &CliOutput) -> Result<bool, Failure> {
     let total = job.counts.total;
     let all = total <= u64::from(ROWS);
     let state = (!all).then_some(TaskState::Failed.as_str());

@@ -1,18 +1,18 @@
 //! Handles local runs when a server, which has no record of them, is also configured.
 
 use prism_api::Op;
-use prism_client::Ask;
-use prism_local::directory::Home;
+use prism_client::RawRequest;
+use prism_local::directory::RunDir;
 
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// Names those that a server's list lacks and that somebody may miss there: not over, or of the last day.
-pub fn note_beside_server(noun: &str, out: &Out) {
+pub fn note_beside_server(noun: &str, out: &CliOutput) {
     const LATELY: std::time::Duration = std::time::Duration::from_secs(24 * 3_600);
     const NAMED: usize = 5;
-    let used = |home: &Home| {
+    let used = |home: &RunDir| {
         std::fs::metadata(home.dir.join("lock"))
             .ok()?
             .modified()
@@ -20,14 +20,14 @@ pub fn note_beside_server(noun: &str, out: &Out) {
             .elapsed()
             .ok()
     };
-    let mut homes = Home::all();
+    let mut homes = RunDir::all();
     homes.retain(|home| home.is_unfinished() || used(home).is_some_and(|age| age < LATELY));
     homes.retain(|home| noun == "job" || home.sweep().is_some());
     homes.sort_by_cached_key(used);
     let mut seen = std::collections::BTreeSet::new();
     let mut names: Vec<String> = homes
         .iter()
-        .filter_map(Home::job)
+        .filter_map(RunDir::job)
         .map(|(_, name)| name)
         .filter(|name| seen.insert(name.clone()))
         .take(NAMED + 1)
@@ -45,11 +45,11 @@ pub fn note_beside_server(noun: &str, out: &Out) {
 }
 
 /// Says so where the server's job of a name is not the last of that name.
-pub async fn note_later_run(name: &str, server: &Server, out: &Out) {
-    let Some((here, _)) = Home::of_job(name).and_then(|home| home.job()) else {
+pub async fn note_later_run(name: &str, server: &Server, out: &CliOutput) {
+    let Some((here, _)) = RunDir::of_job(name).and_then(|home| home.job()) else {
         return;
     };
-    let there = server.ask(Ask::new(Op::JobGet).at(name)).await;
+    let there = server.ask(RawRequest::new(Op::JobGet).at(name)).await;
     // Ids are in the order of time.
     if there.is_ok_and(|job| job["id"].as_str().is_some_and(|id| *id < *here)) {
         out.note(&format!(
@@ -59,7 +59,7 @@ pub async fn note_later_run(name: &str, server: &Server, out: &Out) {
 }
 
 fn id_here(name: &str) -> Option<String> {
-    Some(Home::of_job(name)?.job()?.0)
+    Some(RunDir::of_job(name)?.job()?.0)
 }
 
 /// Adds how a run of this name is reached while the server is not. It is not taken unasked: the server's may be the later one.
@@ -79,7 +79,7 @@ pub fn offer_id(failure: Failure, name: Option<&str>) -> Failure {
 pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), Failure> {
     use prism_types::Reason;
     for name in names {
-        match server.ask(Ask::new(Op::JobGet).at(*name)).await {
+        match server.ask(RawRequest::new(Op::JobGet).at(*name)).await {
             Ok(job) if job["finished"].is_null() => {
                 let (here, there) = (
                     id_here(name).unwrap_or_default(),
@@ -100,10 +100,10 @@ pub async fn refuse_open_in_both(names: &[&str], server: &Server) -> Result<(), 
 }
 
 /// Whether the server has completed a run of this digest since the one in `home` was begun.
-pub(super) async fn has_done_since(home: &Home, digest: &str, server: &Server) -> bool {
+pub(super) async fn has_done_since(home: &RunDir, digest: &str, server: &Server) -> bool {
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(2);
     let label = format!("{}={digest}", crate::verb::job::RUN_LABEL);
-    let ask = Ask::new(Op::JobList)
+    let ask = RawRequest::new(Op::JobList)
         .query("label", label)
         .query("state", "COMPLETED")
         .query("limit", 1);

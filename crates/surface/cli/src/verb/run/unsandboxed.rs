@@ -6,12 +6,12 @@ use prism_sandbox::{is_in_machines_work, work_paths};
 use prism_spec::{JobSpec, Submission, TASK_DIR};
 use prism_types::JobId;
 
-use crate::output::Out;
+use crate::output::CliOutput;
 
 /// Larger files are data, and no scripts or settings.
 const SCRIPT_MAX: usize = 256 << 10;
 
-pub fn note_differences(submission: &Submission, out: &Out) {
+pub fn note_differences(submission: &Submission, out: &CliOutput) {
     if submission
         .spec
         .volumes
@@ -37,7 +37,7 @@ pub fn note_differences(submission: &Submission, out: &Out) {
 }
 
 /// Which `/work` the command means, on a machine that has one.
-fn note_which_work_is_meant(spec: &JobSpec, out: &Out) {
+fn note_which_work_is_meant(spec: &JobSpec, out: &CliOutput) {
     let Some(command) = spec.command_of(0, JobId::new(0, 0), 1) else {
         return;
     };

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, Bytes};
 use clap::Args;
 use prism_client::{Channel, ClientError};
-use prism_sandbox::transfer::{self, Copied, Target};
+use prism_sandbox::transfer::{self, CopySummary, Target};
 use prism_types::{Endpoint, Fault, Reason};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use crate::exit::{Exit, Failure};
-use crate::output::{Out, human, text};
+use crate::output::{CliOutput, human, text};
 use crate::server::Server;
 
 /// Copy files and directories into or out of a sandbox.
@@ -55,7 +55,7 @@ fn there(text: &Path) -> Option<(&str, String)> {
 ///
 /// # Errors
 /// When a path is wrong or cannot be read or written, or what the server says; what was copied before stays.
-pub async fn run(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub async fn run(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let failure = match copy(args, server, out).await {
         Err(failure) if failure.reason() == Some(Reason::NotFound) => failure,
         done => return done,
@@ -77,7 +77,7 @@ fn missing_path_advice(sandbox: &str, path: &str) -> String {
     format!("check the path: prismctl sandbox exec {sandbox} -- ls -la {parent}")
 }
 
-async fn copy(args: &CpArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let sandboxes = server.client().sandboxes();
     // Such as `run-10:30.log`.
     let is_here = |from: &Path| there(&args.to).is_some() && from.exists();
@@ -130,8 +130,8 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
     })?;
     // Opened anew, a file behind one of ours would have another position, and be written over.
     let mut to: Box<dyn Write> = match to.to_str() {
-        Some("-" | "/dev/stdout" | "/dev/fd/1") => Box::new(crate::stdio::Blocking(io::stdout())),
-        Some("/dev/stderr" | "/dev/fd/2") => Box::new(crate::stdio::Blocking(io::stderr())),
+        Some("-" | "/dev/stdout" | "/dev/fd/1") => Box::new(crate::stdio::BlockingIo(io::stdout())),
+        Some("/dev/stderr" | "/dev/fd/2") => Box::new(crate::stdio::BlockingIo(io::stderr())),
         _ => Box::new(
             std::fs::File::options()
                 .append(true)
@@ -157,7 +157,7 @@ async fn print(server: &Server, (sandbox, path): (&str, &str), to: &Path) -> Res
 }
 
 /// Says what was copied and what was not.
-fn tell(copied: &Copied, out: &Out) -> Result<(), Failure> {
+fn tell(copied: &CopySummary, out: &CliOutput) -> Result<(), Failure> {
     for path in &copied.left_out {
         out.note(&format!("skipped: {path}: a socket, pipe or device"));
     }
@@ -224,9 +224,9 @@ async fn unless_interrupted(
     }
 }
 
-async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<Copied, Failure> {
+async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<CopySummary, Failure> {
     let (to, mut pieces) = mpsc::channel(AHEAD);
-    let packed = spawn_blocking(move || transfer::pack(&sources, Sending(to)));
+    let packed = spawn_blocking(move || transfer::pack(&sources, ChannelWriter(to)));
     let sent = unless_interrupted(async move {
         let mut ready = Vec::new();
         while pieces.recv_many(&mut ready, AHEAD).await > 0 {
@@ -250,7 +250,7 @@ async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<Copied, Failure
     Ok(copied)
 }
 
-async fn get(channel: &Channel, path: PathBuf) -> Result<Copied, Failure> {
+async fn get(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failure> {
     let (to, pieces) = mpsc::channel(AHEAD);
     let target = Target {
         // A link that the command line names is written through.
@@ -259,7 +259,7 @@ async fn get(channel: &Channel, path: PathBuf) -> Result<Copied, Failure> {
         inherits_owner: false,
     };
     let unpacked =
-        spawn_blocking(move || transfer::unpack(Receiving(pieces, Bytes::new()), target));
+        spawn_blocking(move || transfer::unpack(ChannelReader(pieces, Bytes::new()), target));
     let received = unless_interrupted(async move {
         let mut bytes = channel.read().await?;
         while let Some(piece) = bytes.next().await?
@@ -281,9 +281,9 @@ async fn get(channel: &Channel, path: PathBuf) -> Result<Copied, Failure> {
     unpacked.map_err(stays)
 }
 
-struct Sending(mpsc::Sender<Vec<u8>>);
+struct ChannelWriter(mpsc::Sender<Vec<u8>>);
 
-impl Write for Sending {
+impl Write for ChannelWriter {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         self.0
             .blocking_send(data.to_vec())
@@ -296,9 +296,9 @@ impl Write for Sending {
     }
 }
 
-struct Receiving(mpsc::Receiver<Bytes>, Bytes);
+struct ChannelReader(mpsc::Receiver<Bytes>, Bytes);
 
-impl Read for Receiving {
+impl Read for ChannelReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.1.is_empty() {
             self.1 = self.0.blocking_recv().unwrap_or_default();

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use clap::Args;
 use prism_api::{Op, SandboxCreate, SandboxView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_spec::{Document, sandbox_to_wire};
 use prism_types::{Bytes, InstanceState, MilliCpu, Name};
 use serde_json::{Value, json};
 
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Format, Out, Table};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Format, Table};
 use crate::server::{Server, typed};
 use crate::spec_file;
 use crate::verb::token::duration_text;
@@ -81,7 +81,7 @@ pub fn pair(s: &str) -> Result<(String, String), String> {
 ///
 /// # Errors
 /// When the file is wrong, what the server says, or when it could not start.
-pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: CreateArgs, server: &Server, out: &CliOutput) -> CliResult {
     let wait = !args.no_wait;
     let queue = args.attached.queue;
     let body = body(
@@ -89,7 +89,7 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
         server.target().namespace.as_ref(),
         server.target().namespace_is_named,
     )?;
-    let ask = Ask::new(Op::SandboxCreate)
+    let ask = RawRequest::new(Op::SandboxCreate)
         .query("wait", wait)
         .json(&body)
         .patient(START_MAX);
@@ -106,13 +106,18 @@ pub async fn run(args: CreateArgs, server: &Server, out: &Out) -> Done {
 }
 
 /// Prints a sandbox that was to start, and fails unless it runs or nobody waits for that.
-pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out: &Out) -> Done {
+pub(super) async fn started(
+    mut answer: Value,
+    wait: bool,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let mut view: SandboxView = typed(&answer)?;
     let since = std::time::Instant::now();
     while wait && view.status == InstanceState::Starting && since.elapsed() < START_MAX {
         tokio::time::sleep(Duration::from_millis(200)).await;
         answer = server
-            .ask(Ask::new(Op::SandboxGet).at(view.id.to_string()))
+            .ask(RawRequest::new(Op::SandboxGet).at(view.id.to_string()))
             .await?;
         view = typed(&answer)?;
     }
@@ -137,8 +142,10 @@ pub(super) async fn started(mut answer: Value, wait: bool, server: &Server, out:
         let why = match crate::verb::job::never(&id, server).await {
             Some(why) => why,
             None => {
-                typed::<prism_api::ExplainView>(&server.ask(Ask::new(Op::Explain).at(&id)).await?)?
-                    .summary
+                typed::<prism_api::ExplainView>(
+                    &server.ask(RawRequest::new(Op::Explain).at(&id)).await?,
+                )?
+                .summary
             }
         };
         return Err(Failure::defect(format!(

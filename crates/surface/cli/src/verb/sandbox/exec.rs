@@ -9,12 +9,12 @@ use prism_client::ViewNotes;
 use prism_client::{ExecOutput, ExecStream};
 use prism_types::{Fault, MessageMarker, RunNote};
 
-use super::exec_input::Beside;
+use super::exec_input::InputForwarder;
 use super::full_disk;
-use super::screen::{PAUSE, Screen};
-use super::terminal::{Raw, size};
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Format, Out, Table};
+use super::screen::{OutputLimiter, PAUSE};
+use super::terminal::{RawMode, size};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 use crate::verb::token::duration_text;
 
@@ -60,7 +60,7 @@ pub struct ExecArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: ExecArgs, server: &Server, out: &CliOutput) -> CliResult {
     needs_terminal(args.tty && !args.detach, out)?;
     let mut env = environment(args.env.read()?, args.tty);
     if !args.tty && !args.detach && streams_meet() {
@@ -97,7 +97,7 @@ pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
         return Ok(Exit::Ok);
     }
     let stream = sandboxes.exec_stream(&args.sandbox, &body).await?;
-    let beside = Beside {
+    let beside = InputForwarder {
         server,
         sandbox: &args.sandbox,
         exec: stream.id().to_owned(),
@@ -109,7 +109,7 @@ pub async fn run(args: ExecArgs, server: &Server, out: &Out) -> Done {
     follow(stream, &beside, out).await
 }
 
-pub(super) fn needs_terminal(tty: bool, out: &Out) -> Result<(), Failure> {
+pub(super) fn needs_terminal(tty: bool, out: &CliOutput) -> Result<(), Failure> {
     if tty && !(std::io::stdin().is_terminal() && out.terminal) {
         return Err(Failure::usage(
             "-t needs a terminal on standard input and output; nothing was started",
@@ -129,18 +129,22 @@ fn streams_meet() -> bool {
 }
 
 /// Prints what a command prints, and ends as it does.
-pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Out) -> Done {
+pub(super) async fn follow(
+    mut stream: ExecStream,
+    beside: &InputForwarder<'_>,
+    out: &CliOutput,
+) -> CliResult {
     let raw = if beside.tty {
-        Some(Raw::enter()?)
+        Some(RawMode::enter()?)
     } else {
         None
     };
-    let mut missed = Missed::default();
+    let mut missed = MissedOutput::default();
     let (heard, input_is_lost) = (Cell::new(false), Cell::new(false));
     let interrupted = Cell::new(false);
     let mut screen = beside.tty.then(|| match beside.owns {
-        true => Screen::default(),
-        false => Screen::replaying(),
+        true => OutputLimiter::default(),
+        false => OutputLimiter::replaying(),
     });
     let output = async {
         while let Some(output) = next(&mut stream, screen.as_mut()).await? {
@@ -197,7 +201,7 @@ pub(super) async fn follow(mut stream: ExecStream, beside: &Beside<'_>, out: &Ou
 /// What comes next; meanwhile a screen is told that the output pauses.
 async fn next(
     stream: &mut ExecStream,
-    screen: Option<&mut Screen>,
+    screen: Option<&mut OutputLimiter>,
 ) -> Result<Option<ExecOutput>, Failure> {
     let mut next = std::pin::pin!(stream.next());
     if let Some(screen) = screen.filter(|screen| screen.awaits_pause()) {
@@ -211,7 +215,7 @@ async fn next(
 }
 
 /// How this ends when its output cannot be written. A reader that has left does not make a success of a command that is cut off or failed.
-async fn without_reader(unread: Failure, beside: &Beside<'_>) -> Failure {
+async fn without_reader(unread: Failure, beside: &InputForwarder<'_>) -> Failure {
     let sandboxes = beside.server.client().sandboxes();
     let view = sandboxes.exec_get(beside.sandbox, &beside.exec, None).await;
     let ended = view.ok().and_then(|view| view.exit);
@@ -223,7 +227,7 @@ async fn without_reader(unread: Failure, beside: &Beside<'_>) -> Failure {
 }
 
 /// How this ends, now that the command did.
-fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
+fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &CliOutput) -> CliResult {
     let notes = exit.run_notes();
     match (&exit.message, exit.reason) {
         (Some(why), Some(prism_types::Reason::StartFailed)) => {
@@ -270,14 +274,14 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &Out) -> Done {
 
 /// Output that the server did not keep until it was read: the connection was lost for too long.
 #[derive(Default)]
-struct Missed {
+struct MissedOutput {
     bytes: u64,
     /// Offset behind what came last, of standard output and standard error.
     next: [u64; 2],
 }
 
-impl Missed {
-    fn look(&mut self, out: &Out, stream: Stream, (offset, length): (u64, usize)) {
+impl MissedOutput {
+    fn look(&mut self, out: &CliOutput, stream: Stream, (offset, length): (u64, usize)) {
         let next = &mut self.next[usize::from(stream == Stream::Stderr)];
         if offset > *next {
             let missed = offset - *next;

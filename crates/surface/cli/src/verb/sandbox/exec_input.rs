@@ -28,7 +28,7 @@ const CTRL_C: u8 = 3;
 const FEED_AGAIN: Duration = Duration::from_millis(100);
 
 /// What goes on while the output comes. Each of these ends only with a failure.
-pub(super) struct Beside<'a> {
+pub(super) struct InputForwarder<'a> {
     pub server: &'a Server,
     pub sandbox: &'a str,
     pub exec: String,
@@ -40,7 +40,7 @@ pub(super) struct Beside<'a> {
     pub hung_up: tokio::sync::OnceCell<()>,
 }
 
-impl Beside<'_> {
+impl InputForwarder<'_> {
     /// Feeds our standard input. Once it has set `is_lost`, its failure follows; `interrupted` is set when Ctrl-C is typed.
     pub(super) async fn input(&self, is_lost: &Cell<bool>, interrupted: &Cell<bool>) -> Failure {
         if self.stdin {

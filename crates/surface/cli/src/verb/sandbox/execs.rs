@@ -2,26 +2,26 @@
 
 use clap::Args;
 use prism_api::{ExecView, LIMIT_MAX, Op, Page};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::Reason;
 
 use super::exec::{follow, needs_terminal};
-use super::exec_input::Beside;
-use crate::exit::{Done, Failure};
+use super::exec_input::InputForwarder;
+use crate::exit::{CliResult, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Out, Table, human};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
 /// A command of a sandbox.
 #[derive(Args, Debug)]
-pub struct Which {
+pub struct ExecSelector {
     /// Sandbox ID or name
     pub(super) sandbox: String,
     /// Command ID or ID prefix [default: the running command]
     exec: Option<String>,
 }
 
-impl Which {
+impl ExecSelector {
     /// The whole id of a command, of which people may give the beginning.
     pub(super) async fn whole_id(sandbox: &str, exec: &str, server: &Server) -> Option<String> {
         let (sandbox, exec) = (sandbox.to_owned(), Some(exec.to_owned()));
@@ -31,7 +31,7 @@ impl Which {
     async fn find(&self, server: &Server) -> Result<ExecView, Failure> {
         let (mut found, mut cursor) = (Vec::new(), None);
         loop {
-            let ask = Ask::new(Op::ExecList)
+            let ask = RawRequest::new(Op::ExecList)
                 .at(&self.sandbox)
                 .query("limit", LIMIT_MAX)
                 .maybe("cursor", cursor);
@@ -65,11 +65,11 @@ impl Which {
     }
 }
 
-pub(super) async fn list(sandbox: &str, server: &Server, out: &Out) -> Result<(), Failure> {
+pub(super) async fn list(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     show(
         server,
         out,
-        Ask::new(Op::ExecList).at(sandbox),
+        RawRequest::new(Op::ExecList).at(sandbox),
         1_000_000,
         WatchArgs { watch: false },
         |items| {
@@ -103,11 +103,11 @@ pub(super) async fn list(sandbox: &str, server: &Server, out: &Out) -> Result<()
 }
 
 pub(super) async fn attach(
-    which: &Which,
+    which: &ExecSelector,
     (stdin, tty): (bool, bool),
     server: &Server,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     needs_terminal(tty, out)?;
     let ExecView { id: exec, exit, .. } = which.find(server).await?;
     if exit.is_some() && (stdin || tty) {
@@ -125,7 +125,7 @@ pub(super) async fn attach(
         .sandboxes()
         .exec_attach(&which.sandbox, &exec)
         .await?;
-    let beside = Beside {
+    let beside = InputForwarder {
         server,
         sandbox: &which.sandbox,
         exec,
@@ -142,10 +142,10 @@ pub(super) async fn attach(
 
 /// Sends a signal; without one, ends the command: asks it to, and kills what is left of it after the grace.
 pub(super) async fn kill(
-    which: &Which,
+    which: &ExecSelector,
     signal: Option<&str>,
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let ExecView { id, exit, .. } = which.find(server).await?;
     if exit.is_some() {

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// Forward ports between this machine and a sandbox.
@@ -64,9 +64,9 @@ fn reverse_ports(text: &str) -> Result<(u16, u16), String> {
     }
 }
 
-struct Forward<'a> {
+struct PortForwarder<'a> {
     server: &'a Server,
-    out: &'a Out,
+    out: &'a CliOutput,
     sandbox: String,
 }
 
@@ -74,7 +74,7 @@ struct Forward<'a> {
 ///
 /// # Errors
 /// When a port cannot be had, or the sandbox ends.
-pub async fn run(args: &ForwardArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub async fn run(args: &ForwardArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let sandbox = server
         .client()
         .sandboxes()
@@ -82,7 +82,7 @@ pub async fn run(args: &ForwardArgs, server: &Server, out: &Out) -> Result<(), F
         .await?
         .id
         .to_string();
-    let forward = Forward {
+    let forward = PortForwarder {
         server,
         out,
         sandbox,
@@ -99,7 +99,7 @@ pub async fn run(args: &ForwardArgs, server: &Server, out: &Out) -> Result<(), F
     ended
 }
 
-impl Forward<'_> {
+impl PortForwarder<'_> {
     async fn open(&self, to: Endpoint) -> Result<Channel, ClientError> {
         self.server
             .client()

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// With less free than this, output may wait.
@@ -18,7 +18,7 @@ pub(super) async fn tell(
     server: &Server,
     sandbox: &str,
     heard: &Cell<bool>,
-    out: &Out,
+    out: &CliOutput,
 ) -> Infallible {
     let (mut pause, mut told) = (LOOK.0, false);
     loop {

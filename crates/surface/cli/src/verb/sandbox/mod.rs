@@ -18,15 +18,15 @@ pub use env::variable;
 
 use clap::Subcommand;
 use prism_api::{Op, SandboxView, Stream, TimeoutBody};
-use prism_client::{Ask, LogsQuery};
+use prism_client::{LogsQuery, RawRequest};
 use prism_types::{InstanceState, TimeMs};
 use serde_json::Value;
 
 use super::job::copy;
 use crate::bulk;
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, show};
-use crate::output::{Column, Out, Table, human};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
 /// Create sandboxes, run commands in them and copy files.
@@ -70,7 +70,7 @@ pub enum SandboxCommand {
     /// Attach to a command's output; Ctrl-C leaves the command running
     Attach {
         #[command(flatten)]
-        which: execs::Which,
+        which: execs::ExecSelector,
         /// Forward standard input, including end of file, if the command was started with -i
         #[arg(short = 'i', long)]
         stdin: bool,
@@ -81,7 +81,7 @@ pub enum SandboxCommand {
     /// Stop a command and its child processes, or send it a signal
     Kill {
         #[command(flatten)]
-        which: execs::Which,
+        which: execs::ExecSelector,
         /// Send only this signal, such as HUP [default: TERM, then KILL after 5s]
         #[arg(short, long)]
         signal: Option<String>,
@@ -135,7 +135,7 @@ pub enum SandboxCommand {
 
 impl SandboxCommand {
     /// Says where `--timeout` is not what people mean by it.
-    pub fn note_timeout(&self, out: &Out) {
+    pub fn note_timeout(&self, out: &CliOutput) {
         let meant = match self {
             Self::Create(_) => "use --lifetime to limit how long a sandbox runs",
             Self::Exec(_) => "use --time-limit to limit how long a command runs",
@@ -171,12 +171,12 @@ impl SandboxCommand {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         SandboxCommand::Create(args) => return create::run(args, server, out).await,
         SandboxCommand::Ls { list, all, owner } => {
             let ask = list
-                .narrow(Ask::new(Op::SandboxList))
+                .narrow(RawRequest::new(Op::SandboxList))
                 .maybe("owner", owner)
                 .maybe("all", all.then_some(true))
                 .maybe(
@@ -186,7 +186,9 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         SandboxCommand::Get { sandbox } => {
-            let answer = server.ask(Ask::new(Op::SandboxGet).at(sandbox)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::SandboxGet).at(sandbox))
+                .await?;
             let view: SandboxView = typed(&answer)?;
             out.doc(&answer, || fields(&view, now()))?;
         }
@@ -203,7 +205,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
         }
         SandboxCommand::Stop { sandboxes } => stop(&sandboxes, server, out).await?,
         SandboxCommand::Start { sandbox } => {
-            let ask = Ask::new(Op::SandboxStart)
+            let ask = RawRequest::new(Op::SandboxStart)
                 .at(sandbox)
                 .patient(create::START_MAX);
             return create::started(server.ask(ask).await?, true, server, out).await;
@@ -221,7 +223,9 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &Out) -> Done {
         }
         SandboxCommand::Rm { sandboxes } => {
             let remove = async |sandbox: &str| {
-                server.ask(Ask::new(Op::SandboxDelete).at(sandbox)).await?;
+                server
+                    .ask(RawRequest::new(Op::SandboxDelete).at(sandbox))
+                    .await?;
                 out.note(&format!("removed sandbox {sandbox}"));
                 Ok(())
             };
@@ -236,15 +240,15 @@ async fn logs(
     exec: Option<&str>,
     (stderr, follow): (bool, bool),
     server: &Server,
-    out: &Out,
-) -> Done {
+    out: &CliOutput,
+) -> CliResult {
     let stream = if stderr {
         Stream::Stderr
     } else {
         Stream::Stdout
     };
     let whole = match exec {
-        Some(exec) => execs::Which::whole_id(sandbox, exec, server).await,
+        Some(exec) => execs::ExecSelector::whole_id(sandbox, exec, server).await,
         None => None,
     };
     let exec = whole.as_deref().or(exec);
@@ -266,14 +270,14 @@ async fn extend(
     sandbox: &str,
     lifetime: String,
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let timeout = prism_types::parse_duration(&lifetime)
         .is_ok_and(|time| time.0 > 0)
         .then_some(lifetime);
     let answer = server
         .ask(
-            Ask::new(Op::SandboxTimeout)
+            RawRequest::new(Op::SandboxTimeout)
                 .at(sandbox)
                 .json(&TimeoutBody { timeout }),
         )
@@ -290,12 +294,12 @@ fn lifetime(text: &str) -> Result<String, String> {
     }
 }
 
-async fn stop(sandboxes: &[String], server: &Server, out: &Out) -> Result<(), Failure> {
+async fn stop(sandboxes: &[String], server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let stop = async |sandbox: &str| {
         let view: SandboxView = typed(
             &server
                 .ask(
-                    Ask::new(Op::SandboxStop)
+                    RawRequest::new(Op::SandboxStop)
                         .at(sandbox)
                         .patient(create::START_MAX),
                 )

@@ -2,18 +2,22 @@
 //! not report them.
 
 use prism_api::Op;
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::offer::legacy::{ALL_SENT, BUCKET};
 use serde_json::Value;
 
 use crate::listing::pages;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 
 /// So many are named in a note.
 const NAMED: usize = 8;
 
-async fn names(server: &Server, ask: Ask, is_meant: impl Fn(&Value) -> bool) -> Option<String> {
+async fn names(
+    server: &Server,
+    ask: RawRequest,
+    is_meant: impl Fn(&Value) -> bool,
+) -> Option<String> {
     let list = pages(server, &ask, 100_000).await.ok()?;
     let meant = list["items"]
         .as_array()?
@@ -34,30 +38,30 @@ async fn names(server: &Server, ask: Ask, is_meant: impl Fn(&Value) -> bool) -> 
 }
 
 /// Says what would go with a node.
-pub async fn note_kept_on(node: &str, server: &Server, out: &Out) {
-    let kept = Ask::new(Op::SandboxList).query("kept", true);
+pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
+    let kept = RawRequest::new(Op::SandboxList).query("kept", true);
     for (what, ask) in [
         ("the files of these sandboxes", kept),
-        ("these snapshots", Ask::new(Op::SnapshotListAll)),
+        ("these snapshots", RawRequest::new(Op::SnapshotListAll)),
     ] {
         if let Some(names) = names(server, ask, |item| item["node"] == node).await {
             out.note(&format!("only node {node} has {what}: {names}"));
         }
     }
     let is_managed = |item: &Value| item["node"] == node && !item["size"].is_null();
-    if let Some(names) = names(server, Ask::new(Op::VolumeList), is_managed).await {
+    if let Some(names) = names(server, RawRequest::new(Op::VolumeList), is_managed).await {
         out.note(&format!("only node {node} has these volumes: {names}"));
     }
-    let known = server.ask(Ask::new(Op::NodeGet).at(node)).await;
+    let known = server.ask(RawRequest::new(Op::NodeGet).at(node)).await;
     if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }
 }
 
 /// Says what follows from it if some nodes do not answer, and which.
-pub(super) async fn note_absent(what: &str, server: &Server, out: &Out) {
+pub(super) async fn note_absent(what: &str, server: &Server, out: &CliOutput) {
     let is_absent = |node: &Value| node["state"] != "HEALTHY";
-    if let Some(names) = names(server, Ask::new(Op::NodeList), is_absent).await {
+    if let Some(names) = names(server, RawRequest::new(Op::NodeList), is_absent).await {
         out.note(&format!("snapshots on unreachable nodes {what}: {names}"));
     }
 }

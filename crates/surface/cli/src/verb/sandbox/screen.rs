@@ -16,27 +16,27 @@ const ESC: u8 = 0x1b;
 const BELL: u8 = 0x07;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Late {
+enum LagCause {
     Replay,
     Flood,
 }
 
 /// Decides what of a command's output is shown.
 #[derive(Debug, Default)]
-pub(super) struct Screen {
+pub(super) struct OutputLimiter {
     /// Why output is held back, and since when.
-    late: Option<(Late, Instant)>,
+    late: Option<(LagCause, Instant)>,
     held: Vec<u8>,
     skipped: usize,
     /// Bytes since the last pause.
     burst: usize,
 }
 
-impl Screen {
+impl OutputLimiter {
     /// For a command that has printed before.
     pub(super) fn replaying() -> Self {
         Self {
-            late: Some((Late::Replay, Instant::now())),
+            late: Some((LagCause::Replay, Instant::now())),
             ..Self::default()
         }
     }
@@ -49,7 +49,7 @@ impl Screen {
     /// Ctrl-C was typed.
     pub(super) fn interrupt(&mut self) {
         if self.burst > FLOOD && self.late.is_none() {
-            self.late = Some((Late::Flood, Instant::now()));
+            self.late = Some((LagCause::Flood, Instant::now()));
         }
     }
 
@@ -58,13 +58,13 @@ impl Screen {
         self.burst += data.len();
         // A command that had printed nothing has no replay.
         self.late.take_if(|(late, since)| {
-            *late == Late::Replay && self.held.is_empty() && since.elapsed() > HOLD_MAX
+            *late == LagCause::Replay && self.held.is_empty() && since.elapsed() > HOLD_MAX
         });
         let Some((late, since)) = self.late else {
             return data.to_vec();
         };
         self.held.extend_from_slice(data);
-        if late == Late::Flood && self.held.len() > 2 * TAIL {
+        if late == LagCause::Flood && self.held.len() > 2 * TAIL {
             self.skipped += self.held.drain(..self.held.len() - TAIL).len();
         }
         match since.elapsed() < HOLD_MAX {
@@ -82,7 +82,7 @@ impl Screen {
     fn release(&mut self) -> Vec<u8> {
         let held = std::mem::take(&mut self.held);
         match (self.late.take(), std::mem::take(&mut self.skipped)) {
-            (Some((Late::Replay, _)), _) => without_queries(&held),
+            (Some((LagCause::Replay, _)), _) => without_queries(&held),
             (_, 0) => held,
             (_, skipped) => {
                 let line = held.iter().position(|b| *b == b'\n').map_or(0, |at| at + 1);
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_replay_asks_the_terminal_nothing_and_what_follows_may() {
-        let mut screen = Screen::replaying();
+        let mut screen = OutputLimiter::replaying();
         let mut shown = screen.take(b"a\x1b[6n\x1b[1mb\x1b[>c\x1b]11;?\x07\x1bP+q54\x1b\\c\x1b");
         shown.extend(screen.take(b"[?12$p\x1b]0;title\x07"));
         shown.extend(screen.pause());
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn ctrl_c_skips_a_flood_and_nothing_else() {
-        let mut screen = Screen::default();
+        let mut screen = OutputLimiter::default();
         screen.take(b"$ ");
         screen.interrupt();
         assert_eq!(screen.take(b"^C"), b"^C");

@@ -2,14 +2,14 @@
 
 use clap::Args;
 use prism_api::{Op, SnapshotView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{Fault, Name};
 
 use super::create;
 use crate::bulk;
 use crate::exit::{Exit, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Out, Table, human};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed, typed_all};
 
 /// Save a sandbox's file system as a snapshot for new sandboxes.
@@ -31,7 +31,11 @@ pub struct SnapshotArgs {
     rm: Vec<String>,
 }
 
-pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub(super) async fn run(
+    mut args: SnapshotArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     // Alone, `rm` is the name of a sandbox as it always was.
     if let Some(first) = args.after_rm.first() {
         if args.sandbox.take().as_deref() != Some("rm") {
@@ -46,8 +50,8 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
         }
         let ask = args
             .sandbox
-            .map_or(Ask::new(Op::SnapshotListAll), |sandbox| {
-                Ask::new(Op::SnapshotList).at(sandbox)
+            .map_or(RawRequest::new(Op::SnapshotListAll), |sandbox| {
+                RawRequest::new(Op::SnapshotList).at(sandbox)
             });
         return show(
             server,
@@ -62,7 +66,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
     let Some(sandbox) = args.sandbox else {
         let remove = async |snapshot: &str| {
             server
-                .ask(Ask::new(Op::SnapshotDelete).at(snapshot))
+                .ask(RawRequest::new(Op::SnapshotDelete).at(snapshot))
                 .await?;
             out.note(&format!("removed snapshot {snapshot}"));
             Ok(())
@@ -75,7 +79,7 @@ pub(super) async fn run(mut args: SnapshotArgs, server: &Server, out: &Out) -> R
         )
         .await;
     };
-    let ask = Ask::new(Op::SnapshotCreate)
+    let ask = RawRequest::new(Op::SnapshotCreate)
         .at(sandbox)
         .maybe("name", args.name)
         .patient(create::START_MAX);

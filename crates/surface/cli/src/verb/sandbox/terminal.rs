@@ -7,11 +7,11 @@ use crate::exit::Failure;
 
 /// The terminal in raw mode until this is dropped.
 #[derive(Debug)]
-pub struct Raw {
+pub struct RawMode {
     before: Termios,
 }
 
-impl Raw {
+impl RawMode {
     /// Enters raw mode.
     ///
     /// # Errors
@@ -32,7 +32,7 @@ impl Raw {
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawMode {
     fn drop(&mut self) {
         // Nothing is left to try when the terminal itself is gone.
         let _ = tcsetattr(std::io::stdin(), OptionalActions::Drain, &self.before);

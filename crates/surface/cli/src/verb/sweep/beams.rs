@@ -12,7 +12,7 @@ use prism_types::{Millis, Reason, RunNotes, nearest};
 use serde_json::{Map, Value};
 
 use crate::exit::Failure;
-use crate::output::{Column, Out, Table, exact_numbers, human};
+use crate::output::{CliOutput, Column, Table, exact_numbers, human};
 use crate::verb::job;
 
 /// Fields of results that a table has unless it is told which.
@@ -121,7 +121,7 @@ impl Row<'_> {
 }
 
 /// The rows and their columns.
-pub(super) struct Beams<'a> {
+pub(super) struct BeamTable<'a> {
     sweep: &'a SweepView,
     rows: Vec<Row<'a>>,
     /// Of all results, the objective's first.
@@ -129,7 +129,7 @@ pub(super) struct Beams<'a> {
     chosen: Vec<Source<'a>>,
 }
 
-impl<'a> Beams<'a> {
+impl<'a> BeamTable<'a> {
     pub fn of(sweep: &'a SweepView, shown: &'a ShownArgs) -> Result<Self, Failure> {
         let over = sweep.completed.iter().map(|b| Row {
             index: b.index,
@@ -335,7 +335,7 @@ impl<'a> Beams<'a> {
     }
 
     /// Prints all that have a point. Times are seconds.
-    pub fn csv(&self, out: &Out) -> Result<(), Failure> {
+    pub fn csv(&self, out: &CliOutput) -> Result<(), Failure> {
         let columns = match self.sweep.repeat {
             Some(_) => self.columns(
                 &self.fields,

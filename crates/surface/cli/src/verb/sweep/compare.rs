@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 
 use prism_api::{Op, SweepView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{Millis, Reason};
 use serde_json::{Value, json};
 
 use super::show::{aggregate, counted, flatten};
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Column, Out, Table, human};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed};
 use crate::settings;
 use crate::verb::job::{exact, shown_state};
-use crate::verb::run::{self, Visit};
+use crate::verb::run::{self, RunAccess};
 
 /// Shows them.
 ///
 /// # Errors
 /// When one is neither on the server nor ran here, or the output cannot be written.
-pub async fn compare(names: &[String], server: Option<&Server>, out: &Out) -> Done {
+pub async fn compare(names: &[String], server: Option<&Server>, out: &CliOutput) -> CliResult {
     let mut sweeps = Vec::new();
     for name in names {
         sweeps.push(typed::<SweepView>(&find(name, server, out).await?)?);
@@ -44,8 +44,8 @@ pub async fn compare(names: &[String], server: Option<&Server>, out: &Out) -> Do
     Ok(Exit::Ok)
 }
 
-async fn find(name: &str, server: Option<&Server>, out: &Out) -> Result<Value, Failure> {
-    let ask = || Ask::new(Op::SweepGet).at(name);
+async fn find(name: &str, server: Option<&Server>, out: &CliOutput) -> Result<Value, Failure> {
+    let ask = || RawRequest::new(Op::SweepGet).at(name);
     let missing = match server {
         Some(server) => match server.ask(ask()).await {
             Err(e) if e.reason() == Some(Reason::NotFound) && !server.target().named => e,
@@ -54,7 +54,7 @@ async fn find(name: &str, server: Option<&Server>, out: &Out) -> Result<Value, F
         None => settings::no_server(Some(name)),
     };
     let mut found = Value::Null;
-    let here = run::of_last(name, Visit::Peek, out, async |server| {
+    let here = run::of_last(name, RunAccess::Peek, out, async |server| {
         found = server.ask(ask()).await?;
         Ok(Exit::Ok)
     });

@@ -13,7 +13,7 @@ use beams::ShownArgs;
 use clap::{Args, Subcommand};
 pub use compare::compare;
 use prism_api::{Op, SweepView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_spec::Submission;
 use prism_types::FailureCause;
 use serde_json::Value;
@@ -21,9 +21,9 @@ pub use show::{ended, listing, one};
 pub use warnings::all as doubts;
 
 use super::job::{self, WhichArgs};
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{ListArgs, show};
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 use crate::server::{Server, typed};
 use crate::spec_file;
 
@@ -139,15 +139,15 @@ pub struct SweepRunArgs {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         SweepCommand::Run(args) => return submit(&args, server, out).await,
         SweepCommand::Ls { list, which } => {
-            let ask = which.narrow(list.narrow(Ask::new(Op::SweepList)));
+            let ask = which.narrow(list.narrow(RawRequest::new(Op::SweepList)));
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         SweepCommand::Get { sweep, shown } => {
-            let answer = server.ask(Ask::new(Op::SweepGet).at(sweep)).await?;
+            let answer = server.ask(RawRequest::new(Op::SweepGet).at(sweep)).await?;
             show::show_as(&answer, &shown, out)?;
         }
         SweepCommand::Files(args) => return job::files::run(&args, server, out).await,
@@ -155,7 +155,9 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             return report::run(&sweep, file, server, out).await;
         }
         SweepCommand::Finish { sweep } => {
-            let answer = server.ask(Ask::new(Op::SweepFinish).at(sweep)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::SweepFinish).at(sweep))
+                .await?;
             return until_over(&answer, false, server, out).await;
         }
         SweepCommand::Compare { sweeps } => return compare(&sweeps, Some(server), out).await,
@@ -165,7 +167,9 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
             points,
             detach,
         } => {
-            let ask = Ask::new(Op::SweepExtend).at(sweep).maybe("points", points);
+            let ask = RawRequest::new(Op::SweepExtend)
+                .at(sweep)
+                .maybe("points", points);
             let answer = match file {
                 Some(file) => extend_by(ask, &read(&file, server)?, server).await?,
                 None => server.ask(ask).await?,
@@ -183,11 +187,15 @@ pub async fn run(command: SweepCommand, server: &Server, out: &Out) -> Done {
         }
         SweepCommand::Rm(args) => job::remove(&args, Op::SweepRemove, server, out).await?,
         SweepCommand::Cancel { sweep } => {
-            let answer = server.ask(Ask::new(Op::SweepCancel).at(sweep)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::SweepCancel).at(sweep))
+                .await?;
             one(&answer, out)?;
         }
         SweepCommand::Resume { sweep } => {
-            let answer = server.ask(Ask::new(Op::SweepResume).at(sweep)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::SweepResume).at(sweep))
+                .await?;
             one(&answer, out)?;
         }
     }
@@ -209,7 +217,7 @@ pub fn extended(sweep: &SweepView) -> String {
 }
 
 async fn extend_by(
-    ask: Ask,
+    ask: RawRequest,
     file: &prism_spec::Submission,
     server: &Server,
 ) -> Result<serde_json::Value, Failure> {
@@ -236,7 +244,7 @@ fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
     Ok(submission)
 }
 
-async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
+async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliResult {
     let submission = read(&args.file, server)?;
     crate::lints::doubts(&submission)
         .iter()
@@ -252,7 +260,7 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &Out) -> Done {
 }
 
 /// Waits for a sweep and shows it; with `detach` only its id.
-async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> Done {
+async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &CliOutput) -> CliResult {
     let id = sweep["id"].as_str().unwrap_or_default().to_owned();
     if detach {
         out.print(&format!("{id}\n"))?;
@@ -261,7 +269,7 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> 
     if server.is_embedded {
         super::run::take_work(server).await?;
     }
-    let mut follow = job::Follow::new(out);
+    let mut follow = job::JobFollower::new(out);
     let over = job::interruptible(follow.until_over(server, &id, job::LOOK_MIN)).await?;
     drop(follow);
     if over.is_none() {
@@ -270,7 +278,7 @@ async fn until_over(sweep: &Value, detach: bool, server: &Server, out: &Out) -> 
         }
         return Ok(Exit::Interrupted);
     }
-    let answer = server.ask(Ask::new(Op::SweepGet).at(id)).await?;
+    let answer = server.ask(RawRequest::new(Op::SweepGet).at(id)).await?;
     one(&answer, out)?;
     let sweep: SweepView = typed(&answer)?;
     if sweep.counts.failed > 0 && server.is_embedded {

@@ -2,11 +2,11 @@
 
 use base64::Engine;
 use prism_api::{BeamStatus, Op, SweepView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
-use super::beams::{Beams, ShownArgs, number};
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Out, human};
+use super::beams::{BeamTable, ShownArgs, number};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, human};
 use crate::server::{Server, typed};
 use crate::verb::job::{self, files};
 
@@ -40,7 +40,7 @@ fn table(sweep: &SweepView) -> Result<String, Failure> {
     };
     Ok(format!(
         "<table>{}</table>\n",
-        Beams::of(sweep, &ShownArgs::default())?
+        BeamTable::of(sweep, &ShownArgs::default())?
             .cells()
             .iter()
             .enumerate()
@@ -207,9 +207,9 @@ pub(super) async fn run(
     name: &str,
     file: Option<std::path::PathBuf>,
     server: &Server,
-    out: &Out,
-) -> Done {
-    let mut sweep: SweepView = typed(&server.ask(Ask::new(Op::SweepGet).at(name)).await?)?;
+    out: &CliOutput,
+) -> CliResult {
+    let mut sweep: SweepView = typed(&server.ask(RawRequest::new(Op::SweepGet).at(name)).await?)?;
     let mut html = format!("{HEAD}<title>{0}</title><h1>{0}</h1>", text(&sweep.name));
     let best = sweep
         .best

@@ -4,10 +4,10 @@ use prism_api::{BeamStatus, BeamView, SweepSummary, SweepView};
 use prism_client::ViewNotes;
 use serde_json::Value;
 
-use super::beams::{Beams, ShownArgs};
+use super::beams::{BeamTable, ShownArgs};
 use super::warnings;
 use crate::exit::{Exit, Failure};
-use crate::output::{Column, Format, Out, Table, human};
+use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{now, typed, typed_all};
 use crate::verb::job::{self, compact, shown_state};
 
@@ -15,11 +15,11 @@ use crate::verb::job::{self, compact, shown_state};
 ///
 /// # Errors
 /// When the answer is none, or the output cannot be written.
-pub fn one(answer: &Value, out: &Out) -> Result<(), Failure> {
+pub fn one(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     show_as(answer, &ShownArgs::default(), out)
 }
 
-pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<(), Failure> {
+pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &CliOutput) -> Result<(), Failure> {
     let mut sweep: SweepView = typed(answer)?;
     for doubt in warnings::all(&sweep) {
         out.note(&doubt);
@@ -40,7 +40,7 @@ pub(super) fn show_as(answer: &Value, shown: &ShownArgs, out: &Out) -> Result<()
         flatten(result);
     }
     let points = super::seeds::by_point(&sweep).filter(|_| !shown.seeds);
-    let beams = Beams::of(points.as_ref().unwrap_or(&sweep), shown)?;
+    let beams = BeamTable::of(points.as_ref().unwrap_or(&sweep), shown)?;
     if out.format == Format::Csv {
         // What has no place among rows of beams.
         let left = sweep.pending.len() as u64;
@@ -300,7 +300,7 @@ mod tests {
                 beam(3, "done", json!("text"))
             ]),
         );
-        let (table, _) = Beams::of(&s, &ShownArgs::default())
+        let (table, _) = BeamTable::of(&s, &ShownArgs::default())
             .unwrap()
             .table(Some(80));
         let shown = table.render(Some(80), |_| None);
@@ -337,7 +337,7 @@ mod tests {
         wide["result"] = json!({"accuracy": 0.977_777_777_7, "notes": "x".repeat(70)});
         let sweep = sample("COMPLETED", json!([wide]));
         let args = ShownArgs::default();
-        let beams = Beams::of(&sweep, &args).unwrap();
+        let beams = BeamTable::of(&sweep, &args).unwrap();
         for (width, dropped) in [(80, 1), (20, 3)] {
             let (table, hidden) = beams.table(Some(width));
             let shown = table.render(Some(width), |_| None);

@@ -7,11 +7,11 @@ use prism_api::{Op, Role, TokenCreate, TokenCreated, TokenView};
 use prism_types::{Name, Noun, Verb, parse_duration};
 use serde_json::Value;
 
-use crate::exit::{Done, Exit, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::listing::{WatchArgs, show};
-use crate::output::{Column, Format, Out, Table, human};
+use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed, typed_all};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
 /// What a token may do; each role may do what the ones before it may.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -102,7 +102,7 @@ where
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(command: TokenCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: TokenCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         TokenCommand::Create {
             name,
@@ -122,14 +122,16 @@ pub async fn run(command: TokenCommand, server: &Server, out: &Out) -> Done {
                 expires_in,
                 allow_plain: allow_plain.then_some(true),
             };
-            let answer = server.ask(Ask::new(Op::TokenCreate).json(&body)).await?;
+            let answer = server
+                .ask(RawRequest::new(Op::TokenCreate).json(&body))
+                .await?;
             created(&answer, out)?;
         }
         TokenCommand::Ls(watch) => {
             show(
                 server,
                 out,
-                Ask::new(Op::TokenList),
+                RawRequest::new(Op::TokenList),
                 1_000_000,
                 watch,
                 listing,
@@ -142,7 +144,7 @@ pub async fn run(command: TokenCommand, server: &Server, out: &Out) -> Done {
 }
 
 /// The token alone on standard output, so that it can go straight into a file.
-fn created(answer: &Value, out: &Out) -> Result<(), Failure> {
+fn created(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
     let t: TokenCreated = typed(answer)?;
     out.close_to_others();
     if out.format != Format::Table {

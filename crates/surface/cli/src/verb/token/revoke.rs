@@ -2,12 +2,12 @@
 
 use clap::Args;
 use prism_api::{Op, Role, TokenView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::JobState;
 
 use crate::exit::Failure;
 use crate::listing::pages;
-use crate::output::{Out, human};
+use crate::output::{CliOutput, human};
 use crate::server::{Server, typed};
 
 /// Names in one sentence.
@@ -23,10 +23,14 @@ pub struct RevokeArgs {
     made: Option<String>,
 }
 
-pub(super) async fn run(args: &RevokeArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub(super) async fn run(
+    args: &RevokeArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     let id = prism_api::without_secret(&args.id);
     let before = tokens(server).await;
-    let ask = Ask::new(Op::TokenRevoke).at(id);
+    let ask = RawRequest::new(Op::TokenRevoke).at(id);
     server.ask(ask.maybe("made", args.made.as_ref())).await?;
     out.note(&format!("token {id} is revoked"));
     // A token that has revoked itself is told no more.
@@ -71,7 +75,7 @@ pub(super) async fn run(args: &RevokeArgs, server: &Server, out: &Out) -> Result
 }
 
 async fn tokens(server: &Server) -> Option<Vec<TokenView>> {
-    let list = pages(server, &Ask::new(Op::TokenList), u32::MAX).await;
+    let list = pages(server, &RawRequest::new(Op::TokenList), u32::MAX).await;
     typed(&list.ok()?["items"]).ok()
 }
 
@@ -82,8 +86,8 @@ fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
     (!all.is_empty()).then(|| format!("{first}{more}"))
 }
 
-async fn note_work(token: &TokenView, server: &Server, out: &Out) {
-    let count = async |ask: Ask| {
+async fn note_work(token: &TokenView, server: &Server, out: &CliOutput) {
+    let count = async |ask: RawRequest| {
         let ask = ask
             .query("owner", token.id)
             .query("limit", prism_api::LIMIT_MAX);
@@ -99,9 +103,9 @@ async fn note_work(token: &TokenView, server: &Server, out: &Out) {
     };
     let mut jobs = 0;
     for state in [JobState::Queued, JobState::Running] {
-        jobs += count(Ask::new(Op::JobList).query("state", state)).await;
+        jobs += count(RawRequest::new(Op::JobList).query("state", state)).await;
     }
-    let sandboxes = count(Ask::new(Op::SandboxList)).await;
+    let sandboxes = count(RawRequest::new(Op::SandboxList)).await;
     if jobs + sandboxes > 0 {
         let (name, id, jobs) = (&token.name, token.id, human::plural(jobs, "job"));
         let sandboxes = format!(

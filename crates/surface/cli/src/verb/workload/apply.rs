@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use prism_api::{Op, WorkloadApplied};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_spec::{WorkloadSpec, parse_workload_file};
 use prism_types::FailureCause;
 use serde_json::json;
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::rollout;
 use super::wait::WaitArgs;
 use crate::exit::Failure;
-use crate::output::{Format, Out, Table};
+use crate::output::{CliOutput, Format, Table};
 use crate::server::{Server, typed};
 use crate::settings::Target;
 use crate::{spec_file, volumes};
@@ -39,11 +39,11 @@ pub struct ApplyArgs {
     pub(super) wait: WaitArgs,
 }
 
-pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &Out) -> Result<(), Failure> {
+pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let spec = read(&args.file, server.target())?;
     let server = &server.in_namespace(&spec.instance.namespace);
     let name = spec.name.as_str();
-    let ask = Ask::new(Op::WorkloadApply)
+    let ask = RawRequest::new(Op::WorkloadApply)
         .at(name)
         .query("fit", !args.queue)
         .json(&spec.to_request());

@@ -8,14 +8,14 @@ use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use prism_api::{InstanceView, Op, ReplicaState, Stream, WorkloadView};
-use prism_client::{Ask, LogsQuery};
+use prism_client::{LogsQuery, RawRequest};
 use prism_types::{InstanceId, Reason, WorkloadId};
 
 use super::lines::LineBuffer;
 use super::wait::find;
-use crate::exit::{Done, Exit, Failure};
-use crate::output::Out;
-use crate::output::screen::Screen;
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::CliOutput;
+use crate::output::screen::TerminalFilter;
 use crate::server::{Server, typed};
 use crate::verb::job::copy_to;
 
@@ -49,10 +49,10 @@ pub struct LogsArgs {
     slot: Option<u32>,
 }
 
-pub(super) async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
+pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let view: WorkloadView = typed(
         &server
-            .ask(Ask::new(Op::WorkloadGet).at(&args.workload))
+            .ask(RawRequest::new(Op::WorkloadGet).at(&args.workload))
             .await?,
     )?;
     if let Some(slot) = args.slot.filter(|slot| *slot >= view.replicas) {
@@ -80,7 +80,7 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
 struct LogPrinter<'a> {
     args: &'a LogsArgs,
     server: &'a Server,
-    out: &'a Out,
+    out: &'a CliOutput,
     workload: WorkloadId,
     replicas: Cell<u32>,
 }
@@ -97,7 +97,7 @@ impl LogPrinter<'_> {
         }
     }
 
-    async fn print_once(&self, view: &WorkloadView) -> Done {
+    async fn print_once(&self, view: &WorkloadView) -> CliResult {
         let instances: Vec<_> = view.instances.iter().filter(|i| self.selects(i)).collect();
         let mut failed = 0;
         for instance in &instances {
@@ -117,7 +117,7 @@ impl LogPrinter<'_> {
         Ok(if failed == 0 { Exit::Ok } else { Exit::Partial })
     }
 
-    async fn follow(&self, first: WorkloadView) -> Done {
+    async fn follow(&self, first: WorkloadView) -> CliResult {
         let mut followed = BTreeSet::new();
         let mut streams = FuturesUnordered::new();
         let mut latest = Some(first);
@@ -158,7 +158,7 @@ impl LogPrinter<'_> {
             follow,
             ..LogsQuery::default()
         };
-        let (mut buffer, mut screen) = (LineBuffer::default(), Screen::default());
+        let (mut buffer, mut screen) = (LineBuffer::default(), TerminalFilter::default());
         let workloads = self.server.client().workloads();
         let open = async |query: &LogsQuery| {
             workloads
@@ -208,7 +208,7 @@ pub(super) async fn note_last_output(
     workload: WorkloadId,
     instance: InstanceId,
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) {
     let (workload, instance) = (workload.to_string(), instance.to_string());
     for stream in STREAMS {

@@ -10,13 +10,13 @@ mod wait;
 
 use clap::Subcommand;
 use prism_api::Op;
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::Millis;
 
 use crate::bulk;
-use crate::exit::{Done, Exit};
+use crate::exit::{CliResult, Exit};
 use crate::listing::{self, ListArgs, WatchArgs};
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::Server;
 use wait::WaitArgs;
 
@@ -85,18 +85,20 @@ impl WorkloadCommand {
 ///
 /// # Errors
 /// If a request or a rollout fails, or the output cannot be written.
-pub async fn run(command: WorkloadCommand, server: &Server, out: &Out) -> Done {
+pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         WorkloadCommand::Apply(args) => apply::run(&args, server, out).await?,
         WorkloadCommand::Ls { list, owner } => {
             let ask = list
-                .narrow(Ask::new(Op::WorkloadList))
+                .narrow(RawRequest::new(Op::WorkloadList))
                 .maybe("owner", owner);
             listing::show(server, out, ask, list.limit, list.watch, show::listing).await?;
         }
         WorkloadCommand::Get { workload, watch } => {
             let render = async || {
-                let answer = server.ask(Ask::new(Op::WorkloadGet).at(&workload)).await?;
+                let answer = server
+                    .ask(RawRequest::new(Op::WorkloadGet).at(&workload))
+                    .await?;
                 show::details(&answer, out)
             };
             listing::repeat(out, watch, render).await?;

@@ -3,20 +3,24 @@
 use std::time::Instant;
 
 use prism_api::{Op, WorkloadView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 
 use super::wait::{WaitArgs, find, pause};
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::{Server, typed};
 
 pub(super) async fn run(
     name: &str,
     wait: WaitArgs,
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
-    let view: WorkloadView = typed(&server.ask(Ask::new(Op::WorkloadDelete).at(name)).await?)?;
+    let view: WorkloadView = typed(
+        &server
+            .ask(RawRequest::new(Op::WorkloadDelete).at(name))
+            .await?,
+    )?;
     if wait.detach {
         out.note(&format!("workload {name} is being removed"));
         return Ok(());

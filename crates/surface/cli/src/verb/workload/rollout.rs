@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use prism_api::{EventView, InstanceView, Op, ReplicaState, WorkloadState, WorkloadView};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{InstanceId, Reason};
 
 use super::logs;
 use super::wait::{find, pause};
 use crate::exit::Failure;
-use crate::output::Out;
+use crate::output::CliOutput;
 use crate::server::{Server, typed};
 
 /// How long the instances must stay ready, so that a crash during startup is noticed.
@@ -23,7 +23,7 @@ pub(super) async fn wait(
     view: &mut WorkloadView,
     revision: u64,
     server: &Server,
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<(), Failure> {
     let restarts_before: BTreeMap<_, _> =
         view.instances.iter().map(|i| (i.id, i.restarts)).collect();
@@ -89,7 +89,7 @@ fn has_failed(instance: &InstanceView, workload: &WorkloadView) -> bool {
 
 /// An instance that is running again no longer shows why it exited, but the event log does.
 async fn last_restart(workload: &WorkloadView, server: &Server) -> Option<EventView> {
-    let ask = Ask::new(Op::EventList)
+    let ask = RawRequest::new(Op::EventList)
         .query("subject", workload.id)
         .query("kind", "instance.restarting");
     let events = crate::listing::pages(server, &ask, u32::MAX).await.ok()?;

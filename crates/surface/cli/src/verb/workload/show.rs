@@ -4,7 +4,7 @@ use prism_api::{InstanceView, WorkloadView};
 use serde_json::Value;
 
 use crate::exit::Failure;
-use crate::output::{Column, Format, Out, Table, human};
+use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{now, typed, typed_all};
 
 pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
@@ -37,7 +37,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
 }
 
 /// Renders one workload in the selected format.
-pub(super) fn details(answer: &Value, out: &Out) -> Result<String, Failure> {
+pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
         return Ok(out.shown(answer, Table::fields));
     }

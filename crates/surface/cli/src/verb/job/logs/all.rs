@@ -9,11 +9,11 @@ use prism_client::LogsQuery;
 use prism_client::ViewNotes;
 use prism_types::{Reason, RunNote};
 
-use super::in_order::{Held, Turn};
-use super::unavailable::Absent;
-use super::{Copied, LogsArgs, MixedAttempts, follow_output, one};
-use crate::exit::{Done, Exit, Failure};
-use crate::output::{Out, human, spool};
+use super::in_order::{BufferedOutput, PrintTurn};
+use super::unavailable::UnavailableLogs;
+use super::{LogsArgs, MixedAttempts, PrintedLog, follow_output, one};
+use crate::exit::{CliResult, Exit, Failure};
+use crate::output::{CliOutput, human, spool};
 use crate::server::Server;
 
 /// Tasks that are read at once.
@@ -23,15 +23,15 @@ const AHEAD: usize = 32;
 struct Reader<'a> {
     args: &'a LogsArgs,
     server: &'a Server,
-    out: &'a Out,
+    out: &'a CliOutput,
     id: String,
     digits: usize,
-    turn: Turn,
+    turn: PrintTurn,
 }
 
 impl Reader<'_> {
     /// Writes a task's output to its file, or prints as much as its turn allows.
-    async fn task(&self, task: u32, held: &mut Held) -> Result<Copied, Failure> {
+    async fn task(&self, task: u32, held: &mut BufferedOutput) -> Result<PrintedLog, Failure> {
         let Some(folder) = &self.args.out else {
             let mut mixed = MixedAttempts::default();
             let (ahead, notes) = self.out.holding_notes();
@@ -61,9 +61,9 @@ impl Reader<'_> {
     async fn read(
         &self,
         task: u32,
-        out: &Out,
+        out: &CliOutput,
         mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
-    ) -> Result<Copied, Failure> {
+    ) -> Result<PrintedLog, Failure> {
         let Self {
             args, server, id, ..
         } = self;
@@ -131,7 +131,7 @@ impl Reader<'_> {
 ///
 /// # Errors
 /// What the server says, or when the output cannot be written.
-pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
+pub async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
     let job = server.client().jobs().get(&args.job).await?;
     // The name may mean another one before all is read.
     let id = job.id.to_string();
@@ -139,7 +139,7 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
     if let Some(folder) = &args.out {
         std::fs::create_dir_all(folder).map_err(|e| cannot_write(folder, &e))?;
     }
-    let absent = &Absent::find(server, &job, args).await;
+    let absent = &UnavailableLogs::find(server, &job, args).await;
     // A file or pipe must not get the lines of an attempt that fails.
     let may_repeat = args.follow && job.spec.as_ref().is_some_and(|spec| spec["retries"] != 0);
     let is_live = out.terminal || !may_repeat;
@@ -149,10 +149,10 @@ pub async fn run(args: &LogsArgs, server: &Server, out: &Out) -> Done {
         out,
         id,
         digits: total.saturating_sub(1).to_string().len(),
-        turn: Turn::new(is_live.then_some(0)),
+        turn: PrintTurn::new(is_live.then_some(0)),
     };
     let each = futures::stream::iter(0..total).map(|task| async move {
-        let mut held = Held::default();
+        let mut held = BufferedOutput::default();
         let written = match absent.why(task, &reader.id) {
             Some(why) => Err(why),
             None => reader.task(task, &mut held).await,
@@ -209,7 +209,7 @@ async fn note_retried(
     server: &Server,
     id: &str,
     printed: &[u32],
-    out: &Out,
+    out: &CliOutput,
 ) -> Result<bool, Failure> {
     let mut results = server.client().jobs().results(id, None, false).await?;
     let mut retried = 0;
@@ -229,7 +229,7 @@ async fn note_retried(
 }
 
 /// What a task printed before it failed or was cancelled looks like all of it. Answers whether any was cancelled.
-async fn note_cut(server: &Server, id: &str, out: &Out) -> bool {
+async fn note_cut(server: &Server, id: &str, out: &CliOutput) -> bool {
     let Ok(job) = server.client().jobs().get(id).await else {
         return false;
     };
@@ -253,7 +253,7 @@ async fn note_cut(server: &Server, id: &str, out: &Out) -> bool {
 }
 
 /// Says so at its place, of the first ones.
-fn left_out(missing: &mut u64, why: String, out: &Out) {
+fn left_out(missing: &mut u64, why: String, out: &CliOutput) {
     *missing += 1;
     if *missing <= 20 {
         out.note(&why);
@@ -261,7 +261,7 @@ fn left_out(missing: &mut u64, why: String, out: &Out) {
 }
 
 /// A file that is there may be the only copy by now: it is replaced by a whole one only.
-async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<Copied, Failure> {
+async fn to_file(path: &Path, reader: &Reader<'_>, task: u32) -> Result<PrintedLog, Failure> {
     let fail = |e| cannot_write(path, &e);
     let new = if path.exists() {
         path.with_added_extension("part")

@@ -5,14 +5,14 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek};
 
 use crate::exit::Failure;
-use crate::output::{Out, spool};
+use crate::output::{CliOutput, spool};
 
 /// Whose output may be printed as it comes.
-pub(super) type Turn = Cell<Option<u32>>;
+pub(super) type PrintTurn = Cell<Option<u32>>;
 
 /// What a task printed before its turn.
 #[derive(Default)]
-pub(super) struct Held {
+pub(super) struct BufferedOutput {
     first: Vec<u8>,
     rest: Option<File>,
     bytes: u64,
@@ -23,14 +23,19 @@ pub(super) struct Held {
 /// So much of it needs no file.
 const IN_MEMORY: usize = 1 << 20;
 
-impl Held {
+impl BufferedOutput {
     /// Takes what is to be said at this place.
     pub(super) fn note(&mut self, notes: impl Iterator<Item = String>) {
         self.notes.extend(notes.map(|note| (self.bytes, note)));
     }
 
     /// Takes a piece; an empty one begins another attempt.
-    pub(super) fn write(&mut self, piece: &[u8], has_turn: bool, out: &Out) -> Result<(), Failure> {
+    pub(super) fn write(
+        &mut self,
+        piece: &[u8],
+        has_turn: bool,
+        out: &CliOutput,
+    ) -> Result<(), Failure> {
         if piece.is_empty() {
             let before = std::mem::take(self);
             self.note(before.notes.into_iter().map(|(_, note)| note));
@@ -52,7 +57,7 @@ impl Held {
         Ok(spool::write(file, piece)?)
     }
 
-    pub(super) fn print(&mut self, out: &Out) -> Result<(), Failure> {
+    pub(super) fn print(&mut self, out: &CliOutput) -> Result<(), Failure> {
         let Self {
             first, rest, notes, ..
         } = std::mem::take(self);
@@ -71,7 +76,7 @@ impl Held {
     }
 }
 
-fn print(mut part: impl BufRead, out: &Out) -> Result<(), Failure> {
+fn print(mut part: impl BufRead, out: &CliOutput) -> Result<(), Failure> {
     while let piece @ [_, ..] = part.fill_buf()? {
         out.foreign(piece)?;
         let length = piece.len();

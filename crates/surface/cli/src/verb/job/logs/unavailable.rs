@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_api::{JobView, NodeView, Op};
-use prism_client::Ask;
+use prism_client::RawRequest;
 use prism_types::{NodeState, Reason};
 
 use super::LogsArgs;
@@ -11,12 +11,12 @@ use crate::exit::Failure;
 use crate::listing::pages;
 use crate::server::{Server, typed};
 
-pub(super) struct Absent {
+pub(super) struct UnavailableLogs {
     away: BTreeMap<u32, String>,
     not_run: BTreeSet<u32>,
 }
 
-impl Absent {
+impl UnavailableLogs {
     /// What cannot be found out here is found when the task is asked for.
     pub(super) async fn find(server: &Server, job: &JobView, args: &LogsArgs) -> Self {
         Self {
@@ -64,7 +64,7 @@ async fn not_run(
 
 /// Tasks that are over and whose node is not there, with its name.
 async fn away(server: &Server, job: &str) -> Result<BTreeMap<u32, String>, Failure> {
-    let nodes = pages(server, &Ask::new(Op::NodeList), u32::MAX).await?;
+    let nodes = pages(server, &RawRequest::new(Op::NodeList), u32::MAX).await?;
     let nodes: Vec<NodeView> = typed(&nodes["items"])?;
     let gone: BTreeSet<String> = nodes
         .into_iter()

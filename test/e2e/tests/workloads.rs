@@ -125,3 +125,29 @@ soon says 'RUNNING .* s1 ' wl get web; soon says '^2$' pgrep -cxf "$nap"; new=$(
 start w1 --role=worker; soon lacks "^$old$" naps; same "$(naps)" "$new"; wl rm web"#,
     );
 }
+
+#[test]
+fn a_tcp_check_passes_only_on_an_open_port() {
+    on_one_node(
+        r#"listen() { apply "command: exec python3 -m http.server -b 127.0.0.1 8000, health: {$1}"; }
+listen 'tcp: 8000'; says 'RUNNING +healthy' wl get web
+ends 1 listen 'tcp: 8001, interval: 100ms'; wl rm web"#,
+    );
+}
+
+#[test]
+fn an_instance_that_prismd_end_stopped_returns_at_the_next_start() {
+    in_cluster(
+        r#"apply "command: exec $nap"; halt s1; prismd end --data-dir=s1/data; ends 1 naps
+serve s1; soon naps; soon wl rm web"#,
+    );
+}
+
+#[test]
+fn a_removed_node_does_not_restart_its_instances() {
+    in_cluster(
+        r#"worker s1 w1; prismctl node cordon s1; apply "command: exec $nap"
+crash w1; offline s1 w1; prismctl node rm w1
+start w1; soon ends 1 naps; sleep 1; ends 1 naps"#,
+    );
+}

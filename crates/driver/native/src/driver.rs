@@ -5,8 +5,8 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use prism_driver::{
-    Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet, Fingerprint,
-    ObservedRun, SnapshotFacet, StagedInstance, Usage,
+    DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet,
+    Fingerprint, ObservedRun, SnapshotFacet, StagedInstance, Usage,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
 use prism_types::{Endpoint, InstanceId, Millis, RunId};
@@ -65,8 +65,12 @@ impl Driver for NativeDriver {
         spec: &'a InstanceSpec,
         staged: &'a StagedInstance,
     ) -> DriverFuture<'a, Option<ImageRef>> {
+        let is_one_rename = staged.disk == DiskSource::Empty
+            && staged.image.is_none()
+            && *spec.image() == ImageRef::Host
+            && !self.host.scratch_dir(id).exists();
         let (spec, staged) = (spec.clone(), staged.clone());
-        self.blocking(move |host| {
+        let work = move |host: &NativeHost| -> DriverResult<Option<ImageRef>> {
             let disk = staged.disk.clone();
             let (launch, pinned_image) = host.build_launch(id, &spec, staged)?;
             if !host.router.has_run(id) {
@@ -74,7 +78,12 @@ impl Driver for NativeDriver {
                 host.router.set_prepared(id, launch);
             }
             Ok(pinned_image)
-        })
+        };
+        // The common start skips the round trip to a blocking thread.
+        if is_one_rename {
+            return Box::pin(async move { work(&self.host) });
+        }
+        self.blocking(work)
     }
 
     fn start(&self, id: InstanceId, _generation: u64) -> DriverFuture<'_, ()> {

@@ -325,6 +325,7 @@ async fn keep_session(
             Some(Err(why)) if is_out(&why) => {
                 if std::mem::replace(&mut told, "out".to_owned()) != told {
                     note_session(&dialer.data, Some(&why.to_string()));
+                    worker.suspend_instances();
                     let again = left_out(&why, &dialer, runtime.clone());
                     // The server that was asked may be one that is denied itself.
                     rejoins += 1;
@@ -358,7 +359,7 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
         let live = runtime
             .observe()?
             .into_iter()
-            .filter(|run| run.exited.is_none());
+            .filter(|run| run.exited.is_none() && run.id.as_task().is_some());
         let ids: Vec<_> = live.map(|run| run.id).collect();
         runtime.stop(&ids, GRACE).map(|()| ids.len())
     };

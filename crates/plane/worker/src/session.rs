@@ -289,6 +289,11 @@ impl Worker {
         staging::secrets::keep_only(node, |_| false);
     }
 
+    /// Stops all instances and holds back their restarts until a leader accepts this node again.
+    pub fn suspend_instances(&self) {
+        self.instances.suspend();
+    }
+
     /// What answers the gateway about this node.
     pub fn service(&self) -> Arc<dyn NodeRpc> {
         Arc::new(service::Service::new(self.shared.clone()))

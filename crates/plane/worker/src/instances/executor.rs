@@ -11,7 +11,7 @@ use prism_lifecycle::{
     Effect, Input, InstanceManager, NodeTime, ObservedRun, SavedInstance, StartRequest,
 };
 use prism_protocol::ToControl;
-use prism_types::{InstanceId, InstancePhase, Millis, StopCause};
+use prism_types::{DesiredState, InstanceId, InstancePhase, Millis, StopCause};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +34,8 @@ pub(super) struct InstanceExecutor {
     starts: BTreeMap<InstanceId, CancellationToken>,
     /// Runs that were killed for overfilling a volume, with the explanation.
     volume_kills: BTreeMap<InstanceId, String>,
+    /// The starts that wait for a handshake. `Some` while the node is out of its cluster.
+    suspended: Option<Vec<StartRequest>>,
 }
 
 fn node_time() -> NodeTime {
@@ -86,6 +88,7 @@ impl InstanceExecutor {
             session: None,
             starts: BTreeMap::new(),
             volume_kills: BTreeMap::new(),
+            suspended: None,
         };
         effects
             .into_iter()
@@ -121,6 +124,8 @@ impl InstanceExecutor {
     }
 
     fn on_upkeep(&mut self) {
+        // Keeps a pool thread alive. Without one, `spawn_blocking` panics at the process limit.
+        tokio::task::spawn_blocking(|| {});
         self.shared.table.maintain();
         if self.manager.has_unknown() {
             for id in unknown::take_expired(&self.shared.config.data_dir) {
@@ -131,6 +136,16 @@ impl InstanceExecutor {
 
     fn on_message(&mut self, message: ExecutorMessage) {
         match message {
+            ExecutorMessage::Suspend => {
+                self.suspended.get_or_insert_default();
+                for record in self.manager.active() {
+                    self.stop_if_suspended(record.id);
+                }
+            }
+            ExecutorMessage::Input(input @ Input::Wanted(_)) => {
+                self.step(input);
+                self.resume_starts();
+            }
             ExecutorMessage::Input(input) => {
                 if let Input::Completed { id, .. } = &input {
                     self.starts.remove(id);
@@ -174,6 +189,7 @@ impl InstanceExecutor {
                     report.replace_detail(why);
                 }
                 self.step(Input::Observed { id, run });
+                self.stop_if_suspended(id);
             }
             DriverEvent::Exec { id, exec, run } => match run {
                 ObservedRun::Running { since } => self.shared.table.exec_started(id, &exec, since),
@@ -181,6 +197,27 @@ impl InstanceExecutor {
                     execs::on_exit(&self.shared, &self.inbox, driver, (id, exec), report);
                 }
             },
+        }
+    }
+
+    fn stop_if_suspended(&self, id: InstanceId) {
+        if self.suspended.is_some()
+            && let Some(record) = self.manager.record(id).filter(|record| record.is_running())
+        {
+            let grace = record.spec.grace.unwrap_or(self.shared.config.grace);
+            tokio::spawn(operations::stop(self.shared.clone(), record.clone(), grace));
+        }
+    }
+
+    fn resume_starts(&mut self) {
+        for request in self.suspended.take().unwrap_or_default() {
+            let id = request.id;
+            if self.manager.record(id).map(|record| record.desired) == Some(DesiredState::Running) {
+                self.begin_start(request);
+            } else {
+                let result = Err("the instance was stopped before it started".to_owned());
+                self.step(Input::Completed { id, result });
+            }
         }
     }
 
@@ -194,7 +231,10 @@ impl InstanceExecutor {
         match effect {
             Effect::Save(record) => self.save(record),
             Effect::Forget(id) => self.shared.table.forget(id),
-            Effect::Start(request) => self.begin_start(request),
+            Effect::Start(request) => match &mut self.suspended {
+                Some(waiting) => waiting.push(request),
+                None => self.begin_start(request),
+            },
             Effect::CancelStart(id) => {
                 if let Some(start) = self.starts.get(&id) {
                     start.cancel();

@@ -38,6 +38,8 @@ pub(super) enum ExecutorMessage {
     OpenSession(mpsc::Sender<ToControl>, oneshot::Sender<InstanceHoldings>),
     /// Kill a run that overfills a volume, with this explanation.
     VolumeFull(InstanceId, String),
+    /// Stop all runs, and start none until the next handshake.
+    Suspend,
 }
 
 #[derive(Clone)]
@@ -93,9 +95,12 @@ impl ExecutorHandle {
         let (inbox, stop) = (ExecutorInbox(sender), CancellationToken::new());
         let (ready, recovered) = std::sync::mpsc::sync_channel(1);
         let (own_inbox, stopped) = (inbox.clone(), stop.clone());
+        // Outlasts the upkeep interval, so that the pool always has a thread.
+        let keep_alive = Duration::from_millis(shared.config.heartbeat.0) + Duration::from_secs(2);
         let work = move || {
             let runtime = match tokio::runtime::Builder::new_current_thread()
                 .enable_all()
+                .thread_keep_alive(keep_alive)
                 .build()
             {
                 Ok(runtime) => runtime,
@@ -126,6 +131,10 @@ impl ExecutorHandle {
 
     pub(crate) fn kill_for_volume(&self, id: InstanceId, why: String) {
         self.inbox.send(ExecutorMessage::VolumeFull(id, why));
+    }
+
+    pub(crate) fn suspend(&self) {
+        self.inbox.send(ExecutorMessage::Suspend);
     }
 
     /// Returns `None` if the executor has stopped.

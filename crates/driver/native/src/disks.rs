@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use prism_driver::{DiskSource, DriverError, DriverResult};
+use prism_faults::point;
 use prism_runtime::Scratch;
 use prism_spec::InstanceSpec;
 use prism_types::{Bytes, InstanceId, RunId};
@@ -73,7 +74,11 @@ impl NativeHost {
         for entry in entries.into_iter().flatten().flatten() {
             let id = entry.file_name().to_str().and_then(instance_of);
             if id.is_some_and(|id| !keep.contains(&id))
-                && let Err(e) = self.files.discard(&entry.path())
+                && let Err(e) = point!("worker.leftovers.before_discard").and_then(|()| {
+                    self.files
+                        .discard(&entry.path())
+                        .map_err(std::io::Error::other)
+                })
             {
                 tracing::warn!(path = %entry.path().display(), error = %e, "could not remove leftover files; trying again at the next start");
             }

@@ -103,6 +103,7 @@ pub const POINTS: &[Point] = &[
     d("worker.dirs.before_make", "the worker's directories are created"),
     d("worker.dirs.after_make", "the worker's directories are created"),
     d("worker.leftovers.before_remove", "files left by a previous run are removed"),
+    d("worker.leftovers.before_discard", "the disk of an instance without a record is removed"),
     d("worker.journal.before_open", "the journal of sandboxes is opened"),
     d("worker.journal.after_open", "the journal of sandboxes is opened"),
     d("worker.journal.before_append", "a record is added to the journal of sandboxes"),

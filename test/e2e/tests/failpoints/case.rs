@@ -143,6 +143,7 @@ impl Case {
         }
         fs::write(data.join("store/vote.tmp"), "half of it")?;
         fs::create_dir_all(data.join("worker/scratch/nobody"))?;
+        fs::create_dir_all(data.join("worker/scratch/s.00000000000000000000000001"))?;
         Ok(())
     }
 

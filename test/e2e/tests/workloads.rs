@@ -151,3 +151,11 @@ crash w1; offline s1 w1; prismctl node rm w1
 start w1; soon ends 1 naps; sleep 1; ends 1 naps"#,
     );
 }
+
+#[test]
+fn a_restarted_instance_shows_its_last_exit() {
+    on_one_node(
+        r#"apply "command: exec $nap"; kill -9 $(naps)
+soon says 'RUNNING +unchecked +1 .*last exit: ' wl get web; wl rm web"#,
+    );
+}

@@ -63,7 +63,9 @@ pub use sweep::{
 };
 pub use table::ROUTES;
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
-pub use workload::{InstanceView, ReplicaState, WorkloadApplied, WorkloadState, WorkloadView};
+pub use workload::{
+    InstanceView, LastExitView, ReplicaState, WorkloadApplied, WorkloadState, WorkloadView,
+};
 
 /// Path prefix of all versioned routes.
 pub const PREFIX: &str = "/api/v1";

@@ -131,6 +131,17 @@ wire! {
         pub reason: Option<Reason>,
         /// Human-readable explanation of `reason` or `health`.
         pub message: Option<String>,
+        /// The latest exit, which remains after a restart. `null` if there was none, or if the
+        /// instance restarted while its node was disconnected.
+        pub last_exit: Option<LastExitView>,
+    }
+
+    /// Why a run of an instance finished or failed to start.
+    pub struct LastExitView {
+        /// `null` if the program exited with code 0.
+        pub reason: Option<Reason>,
+        /// Human-readable cause.
+        pub message: String,
     }
 
     /// Result of creating or updating a workload.

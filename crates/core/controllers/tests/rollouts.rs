@@ -177,3 +177,35 @@ fn a_rollout_survives_a_new_leader_and_revision_at_any_point() {
         assert_eq!((cluster.min_ready, cluster.max_active), (3, 4));
     }
 }
+
+#[test]
+fn a_rollout_ignores_the_clock_of_the_node() {
+    for offset in [-600_000, 600_000] {
+        let mut cluster = TestCluster::running(&[8], spec("a", 1));
+        cluster.apply(spec("b", 1));
+        cluster.step();
+        let id = cluster.active().find(|i| !i.is_ready()).unwrap().id;
+        let since = cluster.now.stepped(offset);
+        cluster.report(id, InstancePhase::Running { since });
+        cluster.steps(4);
+        assert_eq!(cluster.serving(), [(0, "a"), (0, "b")]);
+        cluster.step();
+        assert_eq!(cluster.serving(), [(0, "b")]);
+    }
+}
+
+#[test]
+fn a_new_leader_whose_clock_is_behind_continues_the_rollout() {
+    // With one CPU, the wait counts from the new instance's creation instead of its start.
+    for cpus in [1, 8] {
+        let mut cluster = TestCluster::running(&[cpus], spec("a", 1));
+        cluster.apply(spec("b", 1));
+        cluster.steps(2);
+        cluster.now = cluster.now.stepped(-600_000);
+        cluster.queue = ReconcileQueue::default();
+        cluster.queue.visit_all(&cluster.state);
+        cluster.run(Command::TakeOver);
+        cluster.settle();
+        assert_eq!(cluster.serving(), [(0, "b")]);
+    }
+}

@@ -319,6 +319,7 @@ pub enum Command {
         message: String,
     },
     /// Removes a deleting workload whose instances have all finished, with their records and logs.
+    /// Instances on unreachable nodes keep their records until those expire.
     RemoveWorkload {
         /// The workload.
         id: WorkloadId,

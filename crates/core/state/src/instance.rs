@@ -48,6 +48,15 @@ impl Parent {
     }
 }
 
+/// Why a run of a workload instance finished or failed to start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastExit {
+    /// `None` if the program exited with code 0.
+    pub reason: Option<Reason>,
+    /// The cause in words.
+    pub message: String,
+}
+
 /// One long-lived thing on one node. `Spec` differs only in the stored form, which may omit it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
@@ -67,7 +76,7 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     pub node: Option<NodeId>,
     /// Creation time.
     pub created: TimeMs,
-    /// Start time of the latest run.
+    /// Start time of the latest run: by the node's clock for a sandbox, otherwise by the leader's.
     pub started: Option<TimeMs>,
     /// When the instance finished, or when it was deleted after that.
     pub finished: Option<TimeMs>,
@@ -83,6 +92,9 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     pub health: Health,
     /// When the worker starts the next run. Set only in backoff, when `state` is `Starting`.
     pub next_restart: Option<TimeMs>,
+    /// The latest exit of a workload instance. `None` if the leader missed its report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_exit: Option<Box<LastExit>>,
 }
 
 impl InstanceRecord {
@@ -101,6 +113,15 @@ impl InstanceRecord {
         self.desired == DesiredState::Running
             && self.state == InstanceState::Running
             && self.health.is_ready()
+    }
+
+    /// Whether the cluster stopped this workload instance, so that its controller replaces it.
+    pub fn is_evicted(&self) -> bool {
+        let by_cluster = matches!(
+            self.reason,
+            Some(Reason::Lost | Reason::NoPlacement | Reason::Cancelled)
+        );
+        self.desired == DesiredState::Stopped || (self.state.is_final() && by_cluster)
     }
 
     /// Whether the instance has finished and its node keeps its files.

@@ -65,7 +65,7 @@ impl State {
         if !needed.iter().eq(stored.clone()) {
             return Err(format!("revisions needed {needed:?}, stored {stored:?}"));
         }
-        match needed.iter().find(|(id, _)| self.workload(*id).is_none()) {
+        match self.orphaned_revision() {
             Some((id, _)) => Err(format!("{id}: an instance of an unknown workload")),
             None => Ok(()),
         }

@@ -66,7 +66,7 @@ pub use decide::{
 pub use failed_attempt::FailedAttempt;
 pub use fit::{NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached};
 pub use history::{HistoryRecord, RemovedEvents};
-pub use instance::{INSTANCES_MAX, InstanceRecord, Parent};
+pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, Parent};
 pub use job::Job;
 pub use job_stats::JobStats;
 pub use key::{

@@ -129,17 +129,13 @@ impl State {
             let key = crate::key::workload(workload.id);
             return Err(corrupt(key.as_bytes(), "its current revision is missing"));
         }
-        if let Some((id, revision)) = self
-            .revisions
-            .keys()
-            .find(|(id, _)| self.workload(*id).is_none())
-        {
-            let key = crate::key::revision(*id, *revision);
-            return Err(corrupt(key.as_bytes(), "it belongs to no workload"));
-        }
         for stored in instances {
             let record = instance::resolve(stored, self)?;
             self.put_instance(&record);
+        }
+        if let Some((id, revision)) = self.orphaned_revision() {
+            let key = crate::key::revision(id, revision);
+            return Err(corrupt(key.as_bytes(), "it belongs to no workload"));
         }
         Ok(())
     }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
-use prism_types::{Name, TimeMs, WorkloadId};
+use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId};
 use serde::{Deserialize, Serialize};
 
-use crate::State;
+use crate::{DataFormat, State};
 
 /// A workload and one of its revision numbers.
 pub(crate) type RevisionKey = (WorkloadId, u64);
@@ -35,6 +35,29 @@ pub struct WorkloadRecord {
 }
 
 impl State {
+    /// Checks that the cluster's data format can store workloads.
+    ///
+    /// # Errors
+    /// A retryable `wrong_state` until all servers are upgraded.
+    pub fn check_workload_support(&self) -> Result<(), Rejection> {
+        match self.data_format() {
+            DataFormat::Named => Ok(()),
+            DataFormat::Legacy => Err(Rejection::retryable(
+                Reason::WrongState,
+                "workloads need a newer data format than this cluster uses; upgrade all servers and try again",
+            )),
+        }
+    }
+
+    /// A revision whose workload is missing. Only deleted instances may outlive their workload.
+    pub(crate) fn orphaned_revision(&self) -> Option<RevisionKey> {
+        self.revisions.keys().copied().find(|key| {
+            self.workload(key.0).is_none()
+                && (!self.index.instances.by_revision.contains_key(key)
+                    || self.instances_of(key.0).any(|i| !i.is_deleted()))
+        })
+    }
+
     /// A workload by id.
     pub fn workload(&self, id: WorkloadId) -> Option<&WorkloadRecord> {
         self.workloads.get(&id)

@@ -324,3 +324,46 @@ fn at_the_instance_limit_a_deleted_record_makes_way() {
     w.add_instance(1, 0);
     assert_eq!(w.state.instances().count(), INSTANCES_MAX);
 }
+
+#[test]
+fn an_instance_on_an_offline_node_outlives_its_workload_for_an_hour() {
+    let (mut w, id) = running();
+    w.ok(Command::SetNodeState {
+        id: node_id(0),
+        state: NodeState::Offline,
+    });
+    w.ok(Command::DeleteWorkload { id: workload_id(1) });
+    w.ok(delete(id));
+    w.ok(Command::RemoveWorkload { id: workload_id(1) });
+    assert_eq!(stored(&w, "workloads/"), 0);
+    assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
+    w.check();
+    w.pass(HOUR);
+    assert_eq!(stored(&w, "revisions/") + stored(&w, "sandboxes/"), 0);
+    w.check();
+}
+
+#[test]
+fn a_lost_instance_is_evicted_and_a_crashed_one_is_not() {
+    for (phase, expected) in [
+        (InstancePhase::Gone, true),
+        (InstancePhase::Exited(exit(3)), false),
+    ] {
+        let (mut w, id) = running();
+        w.report_phase(id, 1, phase);
+        assert_eq!(w.instance(id).is_evicted(), expected);
+    }
+}
+
+#[test]
+fn the_last_exit_is_kept_unless_a_later_one_was_missed() {
+    let (mut w, id) = running();
+    w.report_status(id, backoff(w.now));
+    for (restarts, expected) in [(1, Some(Reason::ExitCode)), (2, None)] {
+        let status = InstanceStatus::new(1, InstancePhase::Running { since: w.now });
+        w.report_status(id, InstanceStatus { restarts, ..status });
+        let last_exit = w.instance(id).last_exit.as_ref();
+        assert_eq!(last_exit.and_then(|last| last.reason), expected);
+        w.check();
+    }
+}

@@ -1,10 +1,15 @@
 //! Tests the workload routes with a fake node.
 
+use std::sync::Arc;
+
 use prism_api::Role;
-use prism_types::{Scope, Verb};
+use prism_state::{Change, DataFormat, ServerRecord};
+use prism_store::{Batch, Store};
+use prism_store_kit::FakeStore;
+use prism_types::{NodeId, Scope, Verb};
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Request, Server, server};
+use crate::harness::{Answer, Request, Server, config, server, with_store};
 
 const WEB: &str = "/api/v1/workloads/web";
 
@@ -121,6 +126,7 @@ async fn a_broken_revision_is_reported_beside_the_working_one() {
         pick(broken, "status revision restarts"),
         json!(["RESTARTING", 2, 1])
     );
+    assert_eq!(broken["last_exit"]["reason"], "exit_code");
     assert!(broken["next_restart"].is_u64());
     let explained = client.json("workloads/web/explain").await;
     assert_eq!(explained["details"]["instance"], broken["id"]);
@@ -358,4 +364,27 @@ async fn a_disk_quota_gives_instances_a_default_disk_size() {
     let quota = Request::put("/api/v1/namespaces/default", r#"{"disk": "10Gi"}"#);
     client.send(quota).await.ok();
     assert_eq!(client.deploy(json!({})).await["resources"]["disk"], "1Gi");
+}
+
+#[tokio::test]
+async fn an_unfinished_upgrade_is_reported_before_admission() {
+    let old_server = Change::Server(ServerRecord {
+        id: NodeId::new(7, 7),
+        number: 1,
+        address: "127.0.0.1:1".to_owned(),
+        gone: false,
+    });
+    let (key, value) = old_server.encode(DataFormat::Legacy).remove(0);
+    let mut batch = Batch::new();
+    batch.puts.push((key.into(), value.unwrap().into()));
+    let store = Arc::new(FakeStore::default());
+    let leadership = store.lead().await.unwrap();
+    store.commit(leadership.fence, batch).await.unwrap();
+    let server = with_store(config(), store).await;
+    server.connect().await;
+    let token = server.token(Role::Submitter).await;
+    let mut request = put_web(json!({"resources": {"memory": "500Gi"}}));
+    request.target += "?fit=true";
+    let answer = server.ask(request.token(&token)).await;
+    assert!(answer.text().contains("upgrade all servers"));
 }

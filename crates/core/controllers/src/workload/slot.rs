@@ -1,7 +1,7 @@
 //! Determines the role of each instance in its slot, and deletes the instances without one.
 
 use prism_state::{InstanceRecord, Parent};
-use prism_types::{DesiredState, Millis, Reason};
+use prism_types::Millis;
 
 use super::WorkloadVisit;
 
@@ -33,15 +33,6 @@ impl ReplicaSlot<'_> {
     }
 }
 
-/// Whether the cluster stopped the instance, as opposed to its restart policy letting it finish.
-fn is_evicted(instance: &InstanceRecord) -> bool {
-    let by_cluster = matches!(
-        instance.reason,
-        Some(Reason::Lost | Reason::NoPlacement | Reason::Cancelled)
-    );
-    instance.desired == DesiredState::Stopped || (instance.state.is_final() && by_cluster)
-}
-
 impl WorkloadVisit<'_> {
     pub(super) fn classify<'a>(
         &mut self,
@@ -57,7 +48,8 @@ impl WorkloadVisit<'_> {
                 return self.delete_replaced(instance);
             }
             &mut slot.outgoing
-        } else if is_evicted(instance) && self.wait_until(instance.created.after(MIN_EVICTED_AGE)) {
+        } else if instance.is_evicted() && self.wait_until(instance.created.after(MIN_EVICTED_AGE))
+        {
             return self.delete_replaced(instance);
         } else {
             &mut slot.current
@@ -84,8 +76,7 @@ impl WorkloadVisit<'_> {
 
     /// Whether the instance is ready and has run for [`MIN_RUN`].
     pub(super) fn wait_until_stable(&mut self, instance: &InstanceRecord) -> bool {
-        // The start time comes from the node's clock, which may be behind the leader's.
-        let started = instance.started.unwrap_or_default().max(instance.created);
+        let started = instance.started.unwrap_or(instance.created);
         instance.is_ready() && self.wait_until(started.after(MIN_RUN))
     }
 

@@ -59,5 +59,6 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         restarts: record.restarts,
         health: record.health,
         next_restart: record.next_restart,
+        last_exit: record.last_exit,
     }
 }

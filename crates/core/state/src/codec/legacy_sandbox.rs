@@ -83,5 +83,6 @@ pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         restarts: 0,
         health: Health::Unchecked,
         next_restart: None,
+        last_exit: None,
     })
 }

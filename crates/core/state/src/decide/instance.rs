@@ -41,6 +41,7 @@ pub(super) fn create(
         restarts: 0,
         health: Health::Unchecked,
         next_restart: None,
+        last_exit: None,
     };
     enter_state(d, record.clone(), "accepted".to_owned());
     record

@@ -7,7 +7,7 @@ use prism_types::{
 
 use super::draft::ChangeBuilder;
 use super::instance::{emit, end, enter_state};
-use crate::{Change, InstanceRecord, Reply};
+use crate::{Change, InstanceRecord, LastExit, Reply};
 
 /// Maximum number of characters kept of a worker's explanation.
 const DETAIL_MAX: usize = 300;
@@ -72,17 +72,21 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
         ..old.clone()
     };
     let restarted = new.restarts != old.restarts;
+    let is_new_run = restarted || old.state != InstanceState::Running;
+    // Controllers compare start times with the leader's clock, which may differ from the node's.
+    let now = d.now;
+    new.last_exit = last_exit(old, status);
     let failing = || with_detail("health check failed".to_owned(), &status.health_detail);
     if new.health == Health::Unhealthy && old.health != Health::Unhealthy {
         emit(d, &new, "instance.unhealthy", failing());
     }
     match &status.phase {
-        InstancePhase::Running { since } => {
+        InstancePhase::Running { .. } => {
             if !status.health_detail.is_empty() {
                 new.message = failing();
             }
-            if restarted || old.state != InstanceState::Running {
-                begin_run(d, new.clone(), *since);
+            if is_new_run {
+                begin_run(d, new.clone(), now);
             } else if new != *old {
                 d.changes.push(Change::Instance(new.clone()));
             }
@@ -110,12 +114,26 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
         }
         InstancePhase::Exited(report) => {
             // A short run can exit before it is reported as running.
-            if report.cause != StopCause::StartFailed {
-                new.started = Some(report.started);
+            if is_new_run && report.cause != StopCause::StartFailed {
+                new.started = Some(now);
             }
             exit(d, &new, report, replica_exit_message(report, new.health));
         }
         InstancePhase::Gone => lose(d, old, "no longer running on its node"),
+    }
+}
+
+fn last_exit(old: &InstanceRecord, status: &InstanceStatus) -> Option<Box<LastExit>> {
+    match &status.phase {
+        InstancePhase::Backoff { last, .. } | InstancePhase::Exited(last) => {
+            Some(Box::new(LastExit {
+                reason: last.failure(),
+                message: replica_exit_message(last, status.health),
+            }))
+        }
+        // The leader missed a backoff, so the recorded exit is no longer the latest.
+        _ if status.restarts != old.restarts => None,
+        _ => old.last_exit.clone(),
     }
 }
 

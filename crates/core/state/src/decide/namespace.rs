@@ -172,8 +172,8 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
         return Err(Rejection::retryable(Reason::Overloaded, why));
     }
     let state = d.state;
-    let sandboxes = state.sandboxes().filter(|s| s.spec.namespace == *name);
-    sandboxes.for_each(|s| super::instance::forget(d, s));
+    let instances = state.instances().filter(|i| i.spec.namespace == *name);
+    instances.for_each(|i| super::instance::forget(d, i));
     let hooks = state.webhooks().filter(|hook| hook.namespace == *name);
     d.changes
         .extend(hooks.map(|hook| Change::WebhookRemoved(name.clone(), hook.name.clone())));

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::WorkloadSpec;
-use prism_types::{Reason, Rejection, WorkloadId};
+use prism_types::{NodeState, Reason, Rejection, WorkloadId};
 
 use super::draft::ChangeBuilder;
 use crate::workload::RevisionKey;
-use crate::{Change, DataFormat, INSTANCES_MAX, Reply, State, Subject, WorkloadRecord};
+use crate::{Change, INSTANCES_MAX, Reply, State, Subject, WorkloadRecord};
 
 const WORKLOADS_MAX: usize = 10_000;
 
@@ -21,12 +21,7 @@ pub(super) fn apply(
     id: WorkloadId,
     spec: &WorkloadSpec,
 ) -> Result<Reply, Rejection> {
-    if d.meta.data_format == DataFormat::Legacy {
-        return Err(Rejection::retryable(
-            Reason::WrongState,
-            "workloads need a newer data format than this cluster uses; upgrade all servers and try again",
-        ));
-    }
+    d.state.check_workload_support()?;
     super::token::may_attach(d, &spec.instance.attached)?;
     match d.state.workload_named(&spec.instance.namespace, &spec.name) {
         Some(old) => update(d, old, spec),
@@ -161,11 +156,20 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply,
         let message = format!("workload {} is still active", workload.name);
         return Err(Rejection::new(Reason::WrongState, message));
     }
+    let mut is_revision_used = false;
     for instance in state.instances_of(id) {
-        super::instance::forget(d, instance);
+        let node = instance.node.and_then(|node| state.node(node));
+        if instance.is_deleted() && node.is_some_and(|n| n.record.state != NodeState::Healthy) {
+            // The record stays until it expires, so that the node removes the files on its return.
+            is_revision_used |= instance.parent.revision_key() == Some((id, workload.revision));
+        } else {
+            super::instance::forget(d, instance);
+        }
     }
-    d.changes
-        .push(Change::RevisionRemoved(id, workload.revision));
+    if !is_revision_used {
+        d.changes
+            .push(Change::RevisionRemoved(id, workload.revision));
+    }
     d.changes.push(Change::WorkloadRemoved(id));
     let message = format!("workload {} deleted", workload.name);
     d.event("workload.deleted", Subject::Workload(id), None, message);

@@ -24,6 +24,7 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     let reply = match app.control.read(first).await {
         Some(reply) => reply?,
         None => {
+            app.control.read(State::check_workload_support).await?;
             let mut spec = parse(app, request).await?;
             check_create_scope(app, request, &spec).await?;
             admit(app, request, new_id, &mut spec).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prism_api::{ReplicaState, WorkloadState};
 use prism_state::{InstanceRecord, Parent, State, WorkloadRecord};
-use prism_types::{DesiredState, Health, InstanceState, Reason, WorkloadId};
+use prism_types::{Health, InstanceState, WorkloadId};
 
 /// An instance with its position in the workload.
 pub(super) struct SlotInstance<'a> {
@@ -31,11 +31,7 @@ impl SlotInstance<'_> {
     /// Whether the instance has exited under its restart policy, so that it is not replaced.
     fn has_ended(&self) -> bool {
         let record = self.record;
-        let is_evicted = matches!(
-            record.reason,
-            Some(Reason::Lost | Reason::NoPlacement | Reason::Cancelled)
-        );
-        record.state.is_final() && record.desired == DesiredState::Running && !is_evicted
+        record.state.is_final() && !record.is_deleted() && !record.is_evicted()
     }
 
     fn is_failing(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Converts workload and instance records to API types.
 
-use prism_api::{InstanceView, WorkloadView};
+use prism_api::{InstanceView, LastExitView, WorkloadView};
 use prism_spec::WorkloadSpec;
 use prism_state::State;
 use prism_types::WorkloadId;
@@ -70,5 +70,9 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
         finished: record.finished.filter(|_| record.state.is_final()),
         reason: record.reason,
         message: jobs::some(&record.message),
+        last_exit: record.last_exit.as_ref().map(|exit| LastExitView {
+            reason: exit.reason,
+            message: exit.message.clone(),
+        }),
     }
 }

@@ -48,8 +48,13 @@ pub fn config() -> GatewayConfig {
 
 /// A server without a node.
 pub async fn bare(config: GatewayConfig) -> Server {
+    with_store(config, Arc::new(FakeStore::default())).await
+}
+
+/// A server without a node that starts from the contents of `store`.
+pub async fn with_store(config: GatewayConfig, store: Arc<FakeStore>) -> Server {
     let stop = CancellationToken::new();
-    let (control, leader) = open(Arc::new(FakeStore::default())).await.unwrap();
+    let (control, leader) = open(store).await.unwrap();
     tokio::spawn(leader.run(stop.clone()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -225,8 +225,11 @@ async fn drain(
 }
 
 fn left_on(name: &str, drain: &DrainView, now: TimeMs) -> String {
+    let instances = drain.instances.map_or(String::new(), |count| {
+        format!(", {count} workload instances")
+    });
     let what = format!(
-        "node {name}: {} tasks and {} sandboxes are left",
+        "node {name}: {} tasks{instances} and {} sandboxes are left",
         drain.tasks, drain.sandboxes
     );
     match (&*drain.phase, drain.deadline) {
@@ -444,4 +447,27 @@ async fn note_lately(node: &serde_json::Value, server: &Server, out: &CliOutput)
         out.note(part.as_str()?);
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drain_progress_mentions_workload_instances_only_if_there_are_some() {
+        for (instances, expected) in [
+            (None, "3 tasks and 0 sandboxes"),
+            (Some(2), "3 tasks, 2 workload instances and 0 sandboxes"),
+        ] {
+            let drain = DrainView {
+                phase: "waiting".to_owned(),
+                since: TimeMs(0),
+                deadline: None,
+                tasks: 3,
+                sandboxes: 0,
+                instances,
+            };
+            assert!(left_on("n1", &drain, TimeMs(0)).contains(expected));
+        }
+    }
 }

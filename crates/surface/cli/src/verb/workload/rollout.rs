@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use prism_api::{EventView, InstanceView, Op, ReplicaState, WorkloadState, WorkloadView};
-use prism_client::RawRequest;
+use prism_api::{InstanceView, ReplicaState, WorkloadState, WorkloadView};
 use prism_types::{InstanceId, Reason};
 
 use super::logs;
 use super::wait::{find, pause};
 use crate::exit::Failure;
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// How long the instances must stay ready, so that a crash during startup is noticed.
 const STABLE_FOR: Duration = Duration::from_secs(1);
@@ -41,13 +40,7 @@ pub(super) async fn wait(
         });
         if let Some(instance) = failed {
             logs::note_last_output(view.id, instance.id, server, out).await;
-            let mut instance = instance.clone();
-            if instance.reason.is_none()
-                && let Some(event) = last_restart(view, server).await
-            {
-                (instance.reason, instance.message) = (event.reason, Some(event.message));
-            }
-            return Err(failure(view, &instance));
+            return Err(failure(view, instance));
         }
         let ready_now: Vec<_> = current().filter(|i| i.ready).map(|i| i.id).collect();
         if ready_now != ready {
@@ -87,18 +80,13 @@ fn has_failed(instance: &InstanceView, workload: &WorkloadView) -> bool {
     }
 }
 
-/// An instance that is running again no longer shows why it exited, but the event log does.
-async fn last_restart(workload: &WorkloadView, server: &Server) -> Option<EventView> {
-    let ask = RawRequest::new(Op::EventList)
-        .query("subject", workload.id)
-        .query("kind", "instance.restarting");
-    let events = crate::listing::pages(server, &ask, u32::MAX).await.ok()?;
-    typed(events["items"].as_array()?.last()?).ok()
-}
-
 fn failure(workload: &WorkloadView, instance: &InstanceView) -> Failure {
     let (name, revision) = (&workload.name, instance.revision);
-    let why = instance.message.as_deref().unwrap_or("its program exited");
+    let (reason, why) = match &instance.last_exit {
+        Some(exit) => (exit.reason, Some(exit.message.as_str())),
+        None => (instance.reason, instance.message.as_deref()),
+    };
+    let why = why.unwrap_or("its program exited");
     let mut message = format!("revision {revision} of workload {name} failed: {why}");
     if instance.status != ReplicaState::Failed {
         message += "; the instance is being restarted";
@@ -111,7 +99,7 @@ fn failure(workload: &WorkloadView, instance: &InstanceView) -> Failure {
         message += &format!("; revision {} is still running", old.revision);
     }
     Failure::defect(message)
-        .because(instance.reason.unwrap_or(Reason::StartFailed), "")
+        .because(reason.unwrap_or(Reason::StartFailed), "")
         .next(format!(
             "apply a corrected file, or run: prismctl workload rm {name}"
         ))

@@ -100,10 +100,16 @@ fn instances(all: &[InstanceView]) -> Table {
         let restart = instance
             .next_restart
             .map(|at| format!("next start at {}", human::moment(at)));
+        let last_exit = instance
+            .last_exit
+            .as_ref()
+            .filter(|exit| instance.message.as_ref() != Some(&exit.message))
+            .map(|exit| format!("last exit: {}", exit.message));
         let why: Vec<String> = instance
             .message
             .clone()
             .into_iter()
+            .chain(last_exit)
             .chain(restart)
             .collect();
         table.row_in_full([

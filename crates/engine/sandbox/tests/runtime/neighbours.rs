@@ -55,10 +55,13 @@ fn wait_for(what: &str, is: impl Fn() -> bool) {
     }
 }
 
-/// A sandbox with a limit of one processor, in which a program uses that up; the program's number.
+/// Starts a program that saturates its sandbox's CPU limit, and returns its pid.
+///
+/// Pinning requires 75% use of the limit, which a busy host does not grant for a whole CPU. Half a
+/// CPU is the smallest limit that also moves Prism's own processes away.
 fn crowd(node: &Node) -> String {
     let mut hog = node.sandbox("hog");
-    hog.limits.cpu = MilliCpu(1_000);
+    hog.limits.cpu = MilliCpu(500);
     node.rt().launch(vec![hog]).unwrap();
     node.wait_start(&id("hog"));
     node.rt().exec(node.exec("busy", "hog", &BUSY)).unwrap();

@@ -13,7 +13,7 @@
 //! | `prism/raft/1` | server | replicate the store |
 //! | `prism/api/1` | server | forward API requests |
 //! | `prism/root/1` | server | fetch a root CA key during rotation |
-//! | `prism/cohort/1` | server with the bootstrap token | bootstrap a cluster ([`cohort`]) |
+//! | `prism/cohort/1` | server with the bootstrap token | bootstrap a cluster ([`bootstrap`]) |
 
 #![forbid(unsafe_code)]
 

@@ -264,7 +264,8 @@ pub async fn of_the_cluster(site: &Site, round: u64) -> Tally {
     .await;
     let seeds = sessions(&me);
     let mut streams: Vec<Vec<u8>> = (0..STREAMS).map(|_| mutated(&mut dice, &seeds)).collect();
-    streams.push(b"PRSM\x07\0\x09\0".to_vec());
+    // Versions that no server supports.
+    streams.push(b"PRSM\xfe\xff\xff\xff".to_vec());
     // As it would be said in truth: it is taken.
     streams.push(seeds[1].clone());
     streams.push(b"PRSM\x03\0\x0a\0\xff\xff\xff\x7f\x01\x01\0\0\0\0\0\0\0\0\0\0".to_vec());

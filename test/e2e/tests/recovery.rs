@@ -329,8 +329,8 @@ fn a_directory_of_a_newer_version_is_refused_by_name() {
     // One of before there was such a file opens.
     std::fs::remove_file(&format).expect("it is there");
     server.restart();
-    until("the directory to be marked for named records", || {
-        let marker = std::fs::read_to_string(&format).expect("written");
-        (marker == "prism-data 2\n").then_some(())
-    });
+    assert_eq!(
+        std::fs::read_to_string(&format).expect("written"),
+        "prism-data 1\n"
+    );
 }

@@ -331,6 +331,6 @@ fn a_directory_of_a_newer_version_is_refused_by_name() {
     server.restart();
     assert_eq!(
         std::fs::read_to_string(&format).expect("written"),
-        "prism-data 1\n"
+        "prism-data 2\n"
     );
 }

@@ -7,9 +7,7 @@ use std::path::Path;
 
 use crate::error::NodeError;
 
-/// The version of a new directory, which every release accepts.
-const INITIAL_VERSION: u32 = 1;
-/// The newest version: a server whose cluster writes named records.
+/// Raised by any change after which earlier releases cannot use the directory.
 const VERSION: u32 = 2;
 const NAME: &str = "prism-data";
 
@@ -87,22 +85,23 @@ pub(crate) fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError>
             data.display()
         )));
     }
-    write_version(data, INITIAL_VERSION)
+    write_version(data)
 }
 
-/// Makes releases that cannot read named records refuse the directory.
+/// Makes earlier releases refuse the directory, whose journals they would report as damaged. Call it
+/// with the directory locked, before the journals are opened.
 pub(crate) fn raise(data: &Path) -> Result<(), NodeError> {
     match read(data)? {
         Some(VERSION) => Ok(()),
-        _ => write_version(data, VERSION),
+        _ => write_version(data),
     }
 }
 
-fn write_version(data: &Path, version: u32) -> Result<(), NodeError> {
+fn write_version(data: &Path) -> Result<(), NodeError> {
     let write = || {
         let temporary = data.join("format.tmp");
         let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "{NAME} {version}")?;
+        writeln!(file, "{NAME} {VERSION}")?;
         file.sync_all()?;
         fs::rename(&temporary, path(data))?;
         fs::File::open(data)?.sync_all()
@@ -132,7 +131,7 @@ mod tests {
     #[test]
     fn a_raised_version_survives_the_next_start() {
         let dir = tempfile::tempdir().expect("a directory");
-        check(dir.path(), &[]).expect("first start");
+        fs::write(path(dir.path()), "prism-data 1\n").expect("written");
         raise(dir.path()).expect("raised");
         check(dir.path(), &[]).expect("second start");
         assert_eq!(read(dir.path()).expect("readable"), Some(2));
@@ -145,7 +144,7 @@ mod tests {
         assert_eq!(read(data).expect("it is of before"), None);
         check(data, &[]).expect("it is written");
         check(data, &[]).expect("and read");
-        assert_eq!(read(data).expect("it reads"), Some(1));
+        assert_eq!(read(data).expect("it reads"), Some(2));
         for newer in [3, 77, u32::MAX] {
             fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
             let why = check(data, &[]).expect_err("newer").to_string();

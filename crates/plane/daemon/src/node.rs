@@ -187,12 +187,11 @@ async fn start_on(
         (&mut parts.serving, &parts.stop_serving),
     )
     .await?;
-    let follow = |pin| credentials::follow_pin(told, pin, parts.stop_serving.clone());
-    let following = served.pin.map(follow).map(tokio::spawn);
-    parts.serving.extend(following);
+    let stop = parts.stop_serving.clone();
+    let follow = |pin| tokio::spawn(credentials::follow_pin(told, pin, stop.clone()));
+    parts.serving.extend(served.pin.map(follow));
     let serve = tokio::spawn(serve_api(listener, gateway, served.face));
-    let stop_session = parts.stop_serving.clone();
-    let session = session::keep(parts.seats.clone(), dialer, worker, stop_session);
+    let session = session::keep(parts.seats.clone(), dialer, worker, stop);
     parts.serving.extend([serve, tokio::spawn(session)]);
     Ok(Node {
         api,
@@ -233,10 +232,9 @@ fn look_after_members(
         (seats.clone(), peer_dialer.clone()),
         stop.clone(),
     );
-    let mark = format_upgrade::mark_directory(config.data_dir.clone(), store.store(), stop.clone());
     parts
         .serving
-        .extend([tokio::spawn(forget), tokio::spawn(room), tokio::spawn(mark)]);
+        .extend([tokio::spawn(forget), tokio::spawn(room)]);
     Ok(())
 }
 
@@ -362,6 +360,7 @@ pub(crate) fn open_worker(
     identity: &identity::Identity,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let data = &config.data_dir;
+    format::raise(data)?;
     let images = config.cache_dir.as_ref().unwrap_or(data).join("images");
     prism_runtime::make_own(&images)
         .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;

@@ -160,7 +160,8 @@ fn one_that_is_kept_out_goes_and_comes_again_when_allowed() {
     machine.join(&server, &at, &text, &[]);
     let connected =
         |server: &Server| !node(server, "w1").expect("it is known")["connected"].is_null();
-    assert!(connected(&server));
+    // A node is registered as healthy just before its session opens.
+    until("its session", || connected(&server).then_some(()));
     server
         .ctl(&["ca", "deny", "w1", "--why", "stolen"])
         .expect(0);

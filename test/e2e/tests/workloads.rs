@@ -5,7 +5,7 @@ use prism_e2e::{Leftovers, Place, Server};
 /// `apply FIELDS [FLAGS]` applies the workload `web`. `$nap` is a command that no other test runs.
 const HELPERS: &str = r#"export PRISM_PRESSURE_THRESHOLD=1
 wl() { prismctl workload "$@"; }
-apply() { echo "{workload: web, resources: {memory: 32Mi}, grace: 1s, $1}" | wl apply - "${@:2}"; }
+apply() { echo "--- {workload: web, resources: {memory: 32Mi}, grace: 1s, $1}" | wl apply - "${@:2}"; }
 logs() { wl logs web "$@" 2>&1; }
 nap="sleep 600.$$"
 naps() { pgrep -xf "$nap"; }

@@ -115,7 +115,11 @@ impl Driver for NativeDriver {
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {
         self.blocking(move |host| {
             let (run, disk) = (RunId::sandbox(id), (host.scratch_dir(id), 0));
-            Ok(host.files.open(&run, Endpoint::Connect(port), disk)?.socket)
+            match host.files.open(&run, Endpoint::Connect(port), disk) {
+                // The engine reports a refused connection as an invalid endpoint.
+                Err(DriverError::Invalid(why)) => Err(DriverError::NotFound(why)),
+                opened => Ok(opened?.socket),
+            }
         })
     }
 

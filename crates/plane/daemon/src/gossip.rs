@@ -407,9 +407,7 @@ async fn look(
             known(&state.map_err(|why| why.to_string())?)
         }
     };
-    let opened = record
-        .as_ref()
-        .and_then(|record| gossip_service.opened(record));
+    let opened = record.as_ref().and_then(|r| gossip_service.opened(r));
     match (opened, here) {
         (Some((ring, true)), _) | (Some((ring, false)), None) => {
             gossip_service.follow(ring).await?

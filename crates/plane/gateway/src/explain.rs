@@ -234,9 +234,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
             "this single-instance task starts {} after the retry, to ensure that the cancelled attempt has stopped",
             prism_types::LEASE_WAIT
         ),
-        TaskState::Retrying => {
-            format!("waiting to be retried{why}{before}")
-        }
+        TaskState::Retrying => format!("waiting to be retried{why}{before}"),
         TaskState::Assigned => format!("assigned to {on} and waiting to start{before}"),
         TaskState::Running => {
             format!("attempt {} is running on {on}{before}", row.task.attempt)

@@ -63,14 +63,13 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     let mut submission = crate::resubmit::read(app, &visibility, kind, body).await?;
     drop(room);
     put_into(&visibility, &mut submission.spec.namespace)?;
-    let namespace = submission.spec.namespace.as_str();
-    let there = |s: &State| s.find_namespace(namespace, &visibility).map(drop);
+    let namespace = &submission.spec.namespace;
+    let there = |s: &State| s.find_namespace(namespace.as_str(), &visibility).map(drop);
     app.control.read(there).await?;
     refuse_without_memory(app).await?;
     let key = match key {
         Some(own) => {
-            let shared =
-                idempotency::for_namespace(own, &submission.spec.namespace, &app.control).await;
+            let shared = idempotency::for_namespace(own, namespace, &app.control).await;
             Some(idempotency::as_stored(shared, digest_of_bytes, &app.control).await)
         }
         None => None,

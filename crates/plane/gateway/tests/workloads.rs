@@ -195,7 +195,12 @@ async fn a_kind_that_a_node_offers_is_accepted() {
 
 #[tokio::test]
 async fn host_paths_and_published_ports_need_allow_plain() {
-    let client = TestClient::new().await;
+    let mut client = TestClient::new().await;
+    // The harness's tokens have no creator, which gives them that right.
+    let admin = client.server.token(Role::Admin).await;
+    let create = Request::post("/api/v1/tokens", r#"{"name": "ci", "role": "submitter"}"#);
+    let created = client.server.ask(create.token(&admin)).await.json();
+    client.token = created["token"].as_str().unwrap().to_owned();
     for fields in [
         json!({"volumes": ["/srv/data"]}),
         json!({"publish": [8080]}),

@@ -63,7 +63,7 @@ ends 1 grep emases said"#,
 fn a_workload_fails_to_start_until_its_published_port_is_free() {
     in_world(
         r#"server --allow-plain
-apply() { echo "{workload: $1, command: exec sleep 600, resources: {memory: 32Mi}, grace: 1s, publish: ['8080']}" | prismctl workload apply -; }
+apply() { echo "--- {workload: $1, command: exec sleep 600, resources: {memory: 32Mi}, grace: 1s, publish: ['8080']}" | prismctl workload apply -; }
 has_status() { prismctl workload ls | grep -E "^second +$1"; }
 apply first; fails 'in use' apply second; has_status DEGRADED
 prismctl workload rm first; soon has_status RUNNING; prismctl workload rm second"#,

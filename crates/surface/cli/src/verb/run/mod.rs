@@ -358,9 +358,8 @@ async fn here(
     let origin = args.what.origin();
     let mut rest = PrintPosition::default();
     let worked = interruptible(async {
-        let words = own_words();
-        home.mark_unfinished(&words)?;
-        home.note_sweep(&words, &submission.spec);
+        home.mark_unfinished(&own_words())?;
+        home.note_sweep(&own_words(), &submission.spec);
 
         let drive = RunDriver {
             server: &server,

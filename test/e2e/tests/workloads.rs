@@ -16,7 +16,7 @@ fn script(lines: &str) -> String {
 }
 
 fn on_one_node(lines: &str) {
-    let server = Server::start();
+    let server = Server::start_with(&["--allow-plain"]);
     server.bash(&script(lines));
     server.place.assert_no_panic();
 }

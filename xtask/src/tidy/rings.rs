@@ -56,6 +56,7 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-pki",
             "prism-cluster",
             "prism-gossip",
+            "prism-grpc",
             "prism-transport",
         ],
     ),
@@ -92,6 +93,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
             "prism-scheduler",
             "prism-image",
             "prism-sandbox",
+            "prism-driver-docker",
             "prism-driver-native",
             "prism-raft",
             "prism-etcd",
@@ -106,6 +108,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
         &[
             "prism-image",
             "prism-sandbox",
+            "prism-driver-docker",
             "prism-driver-native",
             "prism-raft",
             "prism-etcd",
@@ -119,6 +122,7 @@ const NEVER: &[(&str, &[&str], &str)] = &[
         &[
             "prism-image",
             "prism-sandbox",
+            "prism-driver-docker",
             "prism-driver-native",
             "prism-raft",
             "prism-etcd",
@@ -144,7 +148,9 @@ const NEVER: &[(&str, &[&str], &str)] = &[
 /// What the core may use of others' crates: nothing that touches the world.
 const PURE: &[&str] = &[
     "base64",
+    "croner",
     "granit-parser",
+    "jiff",
     "postcard",
     "proptest",
     "rmp-serde",

@@ -289,6 +289,20 @@ wire! {
         pub deadline: Option<String>,
     }
 
+    /// A node's support for one kind of instance.
+    pub struct DriverView {
+        /// Kind, such as `docker`.
+        pub kind: String,
+        /// Whether the node can start instances of this kind.
+        pub available: bool,
+        /// Version of the runtime, such as the Docker engine.
+        pub version: Option<String>,
+        /// Why the driver is unavailable. Its instances may still be running.
+        pub error: Option<String>,
+        /// Whether the node allows privileged instances of this kind.
+        pub privileged: bool,
+    }
+
     /// A node.
     pub struct NodeView {
         /// Unique ID.
@@ -311,6 +325,8 @@ wire! {
         pub allocated: Resources,
         /// Hardware and software; `null` while disconnected.
         pub facts: Option<NodeFactsView>,
+        /// Drivers as last reported, sorted by kind. Absent in responses of older servers.
+        pub drivers: Option<Vec<DriverView>>,
         /// Latest measurements; `null` while disconnected.
         pub readings: Option<NodeReadings>,
         /// Round-trip time to the leader in milliseconds; `null` until measured and for the

@@ -33,9 +33,10 @@ pub use access::{
     without_secret,
 };
 pub use cluster::{
-    ClusterInfo, ClusterResources, DrainBody, DrainView, GossipHolderView, GossipKeyInstall,
-    GossipKeyView, GossipKeysView, GossipState, LabelsBody, MemberView, MissingNode, NodeCounts,
-    NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView, PeerView, RestoreView,
+    ClusterInfo, ClusterResources, DrainBody, DrainView, DriverView, GossipHolderView,
+    GossipKeyInstall, GossipKeyView, GossipKeysView, GossipState, LabelsBody, MemberView,
+    MissingNode, NodeCounts, NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView,
+    PeerView, RestoreView,
 };
 pub use data::{
     ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
@@ -64,7 +65,10 @@ pub use sweep::{
 pub use table::ROUTES;
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 pub use workload::{
-    InstanceView, LastExitView, ReplicaState, WorkloadApplied, WorkloadState, WorkloadView,
+    FieldChangeView, INLINE_ITEMS_MAX, InstanceView, LastExitView, PlanAction, PlannedNode,
+    PublishedPortView, ReplicaState, RevisionView, RollbackBody, RolloutFailureView, RolloutView,
+    ScaleBody, ScaleView, WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView,
+    image_pulling,
 };
 
 /// Path prefix of all versioned routes.

@@ -199,6 +199,14 @@ impl Route {
                 | VolumeGet
                 | VolumePut
                 | VolumeRemove
+                | WorkloadGet
+                | WorkloadApply
+                | WorkloadDelete
+                | WorkloadScale
+                | WorkloadStop
+                | WorkloadStart
+                | WorkloadRestart
+                | WorkloadRollback
         )
     }
 
@@ -531,4 +539,32 @@ NodeLabel,
     WorkloadLogs,
     /// `GET /workloads/{name}/explain`
     WorkloadExplain,
+    /// `POST /workloads/{name}/plan`
+    WorkloadPlan,
+    /// `GET /workloads/{name}/revisions`
+    WorkloadRevisions,
+    /// `GET /workloads/{name}/instances`
+    WorkloadInstances,
+    /// `POST /workloads/{name}/scale`
+    WorkloadScale,
+    /// `POST /workloads/{name}/stop`
+    WorkloadStop,
+    /// `POST /workloads/{name}/start`
+    WorkloadStart,
+    /// `POST /workloads/{name}/restart`
+    WorkloadRestart,
+    /// `POST /workloads/{name}/rollback`
+    WorkloadRollback,
+    /// `POST /workloads/{name}/exec`
+    WorkloadExecStart,
+    /// `GET /workloads/{name}/execs/{exec}`
+    WorkloadExecGet,
+    /// `GET /workloads/{name}/execs/{exec}/events`
+    WorkloadExecEvents,
+    /// `POST /workloads/{name}/execs/{exec}/input`
+    WorkloadExecInput,
+    /// `POST /workloads/{name}/execs/{exec}/signal`
+    WorkloadExecSignal,
+    /// `POST /workloads/{name}/execs/{exec}/resize`
+    WorkloadExecResize,
 }

@@ -137,6 +137,13 @@ pub(crate) const OUTPUT_FORMAT: Param = param(
     ParamKind::Choice(&["raw", "sse"]),
     "Raw bytes or server-sent events. Overrides `Accept`",
 );
+pub(crate) const EXEC_STREAM: Param = param(
+    "stream",
+    ParamKind::Flag,
+    "Stream the output and then the exit status, one JSON event per line",
+);
+pub(crate) const EXEC_EOF: Param =
+    param("eof", ParamKind::Flag, "Close standard input after writing");
 pub(crate) const LIST: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE];
 pub(crate) const LIST_JOBS: &[Param] = &[
     LIMIT,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use prism_types::{
-    Bytes, FailureCause, Health, InstanceId, InstanceState, JobId, JobState, Labels, MilliCpu,
-    Name, NodeId, NodeState, Noun, Outcome, Reason, Resources, RunNote, RunNotes, TaskState,
-    TimeMs, TokenId, Verb, WorkloadId,
+    Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState, Labels,
+    MilliCpu, Name, NodeId, NodeState, Noun, Outcome, Reason, Resources, RevisionCause,
+    RolloutPhase, RunNote, RunNotes, TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -243,6 +243,10 @@ listed! {
     TaskState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Completed;
     NodeState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Healthy;
     SandboxState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
+    InstanceRole: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Replica;
+    RevisionCause: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Apply;
+    RolloutPhase: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Rolling;
+    WorkloadReason: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Unhealthy;
     Noun: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Jobs;
     Verb: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Read;
     Reason: Self::ALL.iter().map(|(r, _)| r.as_str()).collect(), Self::Timeout;

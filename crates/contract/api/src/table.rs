@@ -12,6 +12,7 @@ mod nodes;
 mod sandboxes;
 mod sweeps;
 mod webhooks;
+mod workload_instances;
 mod workloads;
 
 const PARTS: &[&[Route]] = &[
@@ -21,6 +22,7 @@ const PARTS: &[&[Route]] = &[
     sweeps::ROUTES,
     sandboxes::ROUTES,
     workloads::ROUTES,
+    workload_instances::ROUTES,
     access::ROUTES,
     events::ROUTES,
     data::ROUTES,

@@ -7,3 +7,4 @@ mod schema;
 mod openapi;
 mod submissions;
 mod table;
+mod workloads;

@@ -60,6 +60,8 @@ pub(super) fn refine(defs: &mut Definitions) {
         "ChannelOpen": {"connect": {"minimum": 1}, "listen": {"minimum": 1}},
         "ExecBody": {"id": {"pattern": "^[a-z0-9-]{1,26}$"}, "argv": {"minItems": 1, "maxItems": 65_536}},
         "JoinTokenCreate": {"uses": {"minimum": 1, "maximum": 10_000}, "from": {"maxItems": 64}, "labels": {"maxProperties": 64}},
+        "RollbackBody": {"revision": {"minimum": 1}},
+        "ScaleBody": {"replicas": {"maximum": prism_spec::limits::REPLICAS_MAX}},
         "TokenCreate": token,
         "TtySize": {"rows": {"minimum": 1}, "columns": {"minimum": 1}},
         "WebhookBody": {"events": {"minItems": 1}},
@@ -86,13 +88,17 @@ pub(super) fn example(op: Op) -> Value {
         Op::SweepSubmit => sweep(&[2, 3]),
         Op::SweepExtend => sweep(&[1, 2, 3]),
         Op::SandboxCreate => json!({"name": "box", "timeout": "30m", "resources": {"cpu": "100m"}}),
-        Op::WorkloadApply => {
+        Op::WorkloadApply | Op::WorkloadPlan => {
             json!({"workload": "clock", "command": "while sleep 1; do date; done"})
         }
+        Op::WorkloadScale => json!({"replicas": 2}),
+        Op::WorkloadRollback => json!({"revision": 1}),
         Op::SandboxTimeout => json!({"timeout": "30m"}),
-        Op::ExecStart => json!({"argv": ["echo", "hello"], "timeout": "30s"}),
-        Op::ExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
-        Op::ExecResize => json!({"rows": 24, "columns": 80}),
+        Op::ExecStart | Op::WorkloadExecStart => {
+            json!({"argv": ["echo", "hello"], "timeout": "30s"})
+        }
+        Op::ExecSignal | Op::SandboxSignal | Op::WorkloadExecSignal => json!({"signal": "TERM"}),
+        Op::ExecResize | Op::WorkloadExecResize => json!({"rows": 24, "columns": 80}),
         Op::ChannelOpen => json!({"pack": ["/work"]}),
         Op::NodeDrain => json!({"deadline": "10m"}),
         Op::NodeLabel => json!({"set": {"rack": "2"}}),

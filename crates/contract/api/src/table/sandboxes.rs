@@ -4,8 +4,9 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, json, lines};
 use crate::row::{
-    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, FOLLOW, LABEL, LAST_EVENT, LIMIT,
-    NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, PATH, STREAM, WITHIN, get, param, post, row,
+    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, EXEC_EOF, EXEC_STREAM, FOLLOW, LABEL,
+    LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, PATH, STREAM, WITHIN, get, param,
+    post, row,
 };
 use crate::{
     ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FileList, Page, Role,
@@ -113,14 +114,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "Run a command in a sandbox",
     )
-    .query(&[
-        WITHIN,
-        param(
-            "stream",
-            ParamKind::Flag,
-            "Stream the output and then the exit status, one JSON event per line",
-        ),
-    ])
+    .query(&[WITHIN, EXEC_STREAM])
     .takes(json::<ExecBody>())
     .answers(json::<ExecView>())
     .or(lines::<ExecEvent>()),
@@ -162,7 +156,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "Write to an exec's standard input",
     )
-    .query(&[WITHIN, param("eof", ParamKind::Flag, "Close standard input after writing")])
+    .query(&[WITHIN, EXEC_EOF])
     .takes(Payload::Raw)
     .optional(),
     post(

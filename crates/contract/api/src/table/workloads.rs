@@ -2,14 +2,22 @@
 
 use prism_types::Noun;
 
-use crate::route::{Method, Op, ParamKind, Payload, Route, json};
+use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json};
 use crate::row::{
-    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, FIT, FOLLOW, INTO, LABEL, LAST_EVENT,
-    LIMIT, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, OWNER, STREAM, WITHIN, get, param, row,
+    CREATED_AFTER, CREATED_BEFORE, CURSOR, FIT, INTO, LABEL, LIMIT, NAMESPACE, ORDER, OWNER,
+    WITHIN, get, param, post, row,
 };
-use crate::{ExplainView, Page, WorkloadApplied, WorkloadView};
+use crate::{
+    ExplainView, Page, RevisionView, RollbackBody, ScaleBody, WorkloadApplied, WorkloadPlan,
+    WorkloadView,
+};
 
 const ONE: &str = "/api/v1/workloads/{name}";
+const DESIRED_STATE: Param = param(
+    "state",
+    ParamKind::Choice(&["running", "stopped"]),
+    "Also start or stop the workload. By default, a stopped workload stays stopped",
+);
 
 pub(super) const ROUTES: &[Route] = &[
     get(
@@ -45,7 +53,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Workloads,
         "Create or update a workload without waiting; creating also needs the verb `create`",
     )
-    .query(&[FIT, INTO])
+    .query(&[FIT, INTO, DESIRED_STATE])
     .takes(Payload::Spec("workload"))
     .answers(json::<WorkloadApplied>()),
     get(
@@ -59,7 +67,12 @@ pub(super) const ROUTES: &[Route] = &[
         param(
             "wait",
             ParamKind::Duration(600),
-            "Wait up to this long until it is running, degraded, stopped, failed or removed",
+            "Wait up to this long for the rollout to end and the workload's state to settle",
+        ),
+        param(
+            "changed_since",
+            ParamKind::Text,
+            "With `wait`, instead return once `change_token` differs from this value",
         ),
     ])
     .answers(json::<WorkloadView>()),
@@ -70,28 +83,70 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Workloads,
         "Start deleting a workload with its instances and logs",
     )
-    .answers(json::<WorkloadView>()),
-    get(
-        Op::WorkloadLogs,
-        "/api/v1/workloads/{name}/logs",
-        Noun::Workloads,
-        "Get the output of one instance of a workload, across its restarts",
-    )
     .query(&[
         WITHIN,
         param(
-            "instance",
-            ParamKind::Text,
-            "Instance ID, or a slot number for that slot's newest instance. Default: 0",
+            "volumes",
+            ParamKind::Flag,
+            "Also delete its managed volumes; needs the verb `delete` on volumes",
         ),
-        STREAM,
-        OFFSET,
-        FOLLOW,
-        OUTPUT_FORMAT,
-        LAST_EVENT,
-        ACCESS_TOKEN,
     ])
-    .answers(Payload::Raw),
+    .answers(json::<WorkloadView>()),
+    post(
+        Op::WorkloadPlan,
+        "/api/v1/workloads/{name}/plan",
+        Noun::Workloads,
+        "Show what applying a spec would change, without applying it",
+    )
+    .query(&[FIT, INTO, DESIRED_STATE])
+    .takes(Payload::Spec("workload"))
+    .answers(json::<WorkloadPlan>()),
+    get(
+        Op::WorkloadRevisions,
+        "/api/v1/workloads/{name}/revisions",
+        Noun::Workloads,
+        "List the retained revisions of a workload, newest first",
+    )
+    .query(&[WITHIN, LIMIT, CURSOR])
+    .answers(json::<Page<RevisionView>>()),
+    post(
+        Op::WorkloadScale,
+        "/api/v1/workloads/{name}/scale",
+        Noun::Workloads,
+        "Set the number of replicas",
+    )
+    .takes(json::<ScaleBody>())
+    .answers(json::<WorkloadApplied>()),
+    post(
+        Op::WorkloadStop,
+        "/api/v1/workloads/{name}/stop",
+        Noun::Workloads,
+        "Stop all instances, keeping their files and logs",
+    )
+    .answers(json::<WorkloadApplied>()),
+    post(
+        Op::WorkloadStart,
+        "/api/v1/workloads/{name}/start",
+        Noun::Workloads,
+        "Start a stopped workload",
+    )
+    .answers(json::<WorkloadApplied>()),
+    post(
+        Op::WorkloadRestart,
+        "/api/v1/workloads/{name}/restart",
+        Noun::Workloads,
+        "Replace all instances, with the same image digest and the current secrets",
+    )
+    .answers(json::<WorkloadApplied>()),
+    post(
+        Op::WorkloadRollback,
+        "/api/v1/workloads/{name}/rollback",
+        Noun::Workloads,
+        "Return to an earlier revision and its image digest",
+    )
+    .takes(json::<RollbackBody>())
+    .optional()
+    .answers(json::<WorkloadApplied>()),
     get(
         Op::WorkloadExplain,
         "/api/v1/workloads/{name}/explain",

@@ -1,7 +1,7 @@
 //! Client errors and their suggested fixes.
 
 use prism_api::ErrorBody;
-use prism_types::{Outcome, Reason};
+use prism_types::{FailureCause, Outcome, Reason};
 
 /// Why a call has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -98,6 +98,12 @@ impl ClientError {
             | Self::Tls { .. }
             | Self::Protocol { .. } => None,
         }
+    }
+
+    /// Whether a node is still pulling the workload's image. A pull can outlast any request timeout,
+    /// so the caller decides how long to repeat the request.
+    pub fn is_image_pulling(&self) -> bool {
+        matches!(self, Self::Api { body, .. } if body.cause == Some(FailureCause::ImagePulling))
     }
 
     /// Whether the same call may succeed later.

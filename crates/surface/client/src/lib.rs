@@ -25,7 +25,7 @@ mod workloads;
 pub use access::{Events, EventsQuery};
 pub use channel::Channel;
 pub use error::ClientError;
-pub use exec::{ExecOutput, ExecStream};
+pub use exec::{ExecOutput, ExecStream, Execs};
 pub use jobs::{Jobs, LogsQuery};
 pub use legacy::notes::{ViewNotes, message_beam};
 pub use legacy::with_candidate_causes;
@@ -37,7 +37,7 @@ pub use stream::{ByteStream, EventStream, Lines};
 pub use sweeps::Sweeps;
 pub use tls::{TlsOptions, pin};
 pub use transport::Client;
-pub use workloads::Workloads;
+pub use workloads::{ApplyOptions, Workloads};
 
 /// What a call answers.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;

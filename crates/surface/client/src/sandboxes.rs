@@ -5,13 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::Method;
 use prism_api::{
-    FileList, Page, SandboxCreate, SandboxView, SignalBody, SnapshotView, TimeoutBody, Written,
+    ExecBody, ExecView, FileList, Page, SandboxCreate, SandboxView, SignalBody, SnapshotView,
+    TimeoutBody, Written,
 };
 
 use crate::stream::ByteStream;
 use crate::transport::Call;
 use crate::url::Target;
-use crate::{Client, ListQuery, LogsQuery, Result};
+use crate::{Client, ExecStream, Execs, ListQuery, LogsQuery, Result};
 
 pub(crate) const SANDBOXES: &str = "/api/v1/sandboxes";
 /// How long the server may take to start a sandbox, on top of the client's timeout.
@@ -123,6 +124,40 @@ impl<'a> Sandboxes<'a> {
         let target = sandbox(id)
             .push("logs")
             .maybe("exec", exec)
+            .maybe("stream", query.stream)
+            .maybe("offset", query.offset)
+            .flag("follow", query.follow);
+        let response = self.0.send(Call::get(target)).await?;
+        Ok(ByteStream::new(self.0.clone(), response))
+    }
+
+    /// API calls for running commands in a sandbox.
+    pub fn execs_in(&self, id: &str) -> Execs {
+        Execs::new(self.0, sandbox(id), None)
+    }
+
+    /// Shorthand for [`Execs::stream`].
+    pub async fn exec_stream(&self, id: &str, body: &ExecBody) -> Result<ExecStream> {
+        self.execs_in(id).stream(body).await
+    }
+
+    /// Lists a sandbox's execs, oldest first.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn execs(&self, id: &str) -> Result<Page<ExecView>> {
+        self.0.answer(Call::get(sandbox(id).push("execs"))).await
+    }
+
+    /// Streams an exec's output; `query.task` and `query.attempt` do not apply.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn exec_output(&self, id: &str, exec: &str, query: &LogsQuery) -> Result<ByteStream> {
+        let target = sandbox(id)
+            .push("execs")
+            .push(exec)
+            .push("output")
             .maybe("stream", query.stream)
             .maybe("offset", query.offset)
             .flag("follow", query.follow);

@@ -11,9 +11,9 @@ use prism_api::{ExecBody, JobKind, Role, SandboxCreate, Stream, TokenCreate};
 use prism_client::{Client, ClientError, EventsQuery, ExecOutput, ListQuery, LogsQuery};
 use prism_types::{InstanceState, JobState, Outcome, Reason};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+pub const PATIENCE: Duration = Duration::from_secs(10);
 
-async fn client(server: &Server, role: Role) -> Client {
+pub async fn client(server: &Server, role: Role) -> Client {
     let token = server.token(role).await;
     Client::new(
         &format!("http://{}", server.address),
@@ -30,7 +30,7 @@ fn boxed(name: &str) -> SandboxCreate {
     }
 }
 
-fn argv(words: &[&str]) -> ExecBody {
+pub fn argv(words: &[&str]) -> ExecBody {
     ExecBody::new(words.iter().map(ToString::to_string).collect())
 }
 
@@ -322,23 +322,23 @@ async fn sandboxes_run_programs() {
     assert!(matches!(seen.last(), Some(ExecOutput::Exit(exit)) if exit.code == Some(4)));
     let cat = client
         .sandboxes()
-        .exec(
-            "box",
-            &ExecBody {
-                stdin: Some(true),
-                ..argv(&["cat"])
-            },
-        )
+        .execs_in("box")
+        .start(&ExecBody {
+            stdin: Some(true),
+            ..argv(&["cat"])
+        })
         .await
         .unwrap();
     client
         .sandboxes()
-        .exec_input("box", &cat.id, "fed", true)
+        .execs_in("box")
+        .input(&cat.id, "fed", true)
         .await
         .unwrap();
     let over = client
         .sandboxes()
-        .exec_get("box", &cat.id, Some(Duration::from_secs(5)))
+        .execs_in("box")
+        .get(&cat.id, Some(Duration::from_secs(5)))
         .await
         .unwrap();
     assert_eq!(over.exit.unwrap().code, Some(0));
@@ -435,7 +435,8 @@ async fn a_lost_exec_stream_goes_on_where_it_stood() {
             lossy.cut();
             let sandbox = client.sandboxes();
             sandbox
-                .exec_input("box", "e", "second", true)
+                .execs_in("box")
+                .input("e", "second", true)
                 .await
                 .unwrap();
         }

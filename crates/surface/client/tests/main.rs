@@ -7,3 +7,4 @@ mod harness;
 mod lossy;
 
 mod client;
+mod workloads;

@@ -80,7 +80,7 @@ impl Client {
                 || error.reason() == Some(prism_types::Reason::NotLeader);
             let is_long = call.method != Method::GET && call.patience >= LONG_WORK;
             let is_late = is_away && is_long && began.elapsed() >= self.inner.timeout;
-            if !again || is_late || Instant::now() + pause >= deadline {
+            if !again || is_late || error.is_image_pulling() || Instant::now() + pause >= deadline {
                 return Err(error);
             }
             if unknown {

@@ -1,0 +1,89 @@
+//! Tests the workload calls.
+
+use prism_api::{ErrorBody, PlanAction, Role, WorkloadView, image_pulling};
+use prism_client::{ApplyOptions, Client, ClientError, ExecOutput};
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use crate::client::{PATIENCE, argv, client};
+use crate::harness::{Server, server};
+
+fn web(program: &str) -> Value {
+    json!({"workload": "web", "command": [program], "replicas": 2})
+}
+
+/// Applies `web` and follows its changes until both replicas are ready.
+async fn deploy() -> (Server, Client, WorkloadView) {
+    let server = server().await;
+    let client = client(&server, Role::Submitter).await;
+    let workloads = client.workloads();
+    let applied = workloads
+        .apply("web", &web("serve"), ApplyOptions::default())
+        .await;
+    let mut view = applied.unwrap().workload;
+    while view.ready < 2 {
+        let next = workloads.next_change(&view, PATIENCE).await.unwrap();
+        assert_ne!(next.change_token, view.change_token, "{next:?}");
+        view = next;
+    }
+    (server, client, view)
+}
+
+#[tokio::test]
+async fn a_change_with_an_outdated_tag_is_refused() {
+    let (_server, client, view) = deploy().await;
+    let guarded = client.workloads().if_match(Some(view.tag()));
+    assert!(guarded.scale("web", 1).await.unwrap().changed);
+    let error = guarded.stop("web").await.unwrap_err();
+    assert!(
+        matches!(error, ClientError::Api { status: 412, .. }),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_plan_creates_no_revision() {
+    let (_server, client, _) = deploy().await;
+    let workloads = client.workloads();
+    let plan = workloads
+        .plan("web", &web("other"), ApplyOptions::default())
+        .await;
+    assert_eq!(plan.unwrap().action, PlanAction::Rollout);
+    assert_eq!(workloads.revisions("web").await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn an_exec_runs_only_in_the_chosen_instance() {
+    let (_server, client, _) = deploy().await;
+    let instances = client.workloads().instances("web", None).await.unwrap();
+    let execs = |slot: usize| client.workloads().execs_in("web", instances[slot].id);
+    let mut stream = execs(1)
+        .stream(&argv(&["say", "out", "err", "4"]))
+        .await
+        .unwrap();
+    while !matches!(stream.next().await.unwrap().unwrap(), ExecOutput::Exit(_)) {}
+    let exec = execs(1).get(stream.id(), None).await.unwrap();
+    assert_eq!(exec.exit.unwrap().code, Some(4));
+    assert!(execs(0).get(stream.id(), None).await.is_err());
+}
+
+#[tokio::test]
+async fn an_unfinished_pull_is_reported_without_a_retry() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    let respond_once = async {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        while socket.read_u8().await.unwrap() != b'}' {}
+        let body = json!(ErrorBody::new(&image_pulling("web:1"), "id")).to_string();
+        let length = body.len();
+        let response =
+            format!("HTTP/1.1 503 Unavailable\r\ncontent-length: {length}\r\n\r\n{body}");
+        socket.write_all(response.as_bytes()).await.unwrap();
+    };
+    let client = Client::new(&address, None, PATIENCE).unwrap();
+    let (workloads, spec) = (client.workloads(), web("serve"));
+    let apply = workloads.apply("web", &spec, ApplyOptions::default());
+    let (result, ()) = tokio::join!(apply, respond_once);
+    assert!(result.unwrap_err().is_image_pulling());
+}

@@ -36,6 +36,8 @@ pub enum FailureCause {
     ImageUnreadable,
     /// Uploaded content does not match its digest.
     DigestMismatch,
+    /// The image is still being pulled; repeat the request.
+    ImagePulling,
     /// A cause added by a later version.
     #[serde(other)]
     Unknown,
@@ -58,6 +60,7 @@ impl FailureCause {
         Self::ProjectChanged,
         Self::ImageUnreadable,
         Self::DigestMismatch,
+        Self::ImagePulling,
     ];
 
     /// Whether the node cannot run the work until someone changes the node or the work.

@@ -175,7 +175,20 @@ impl fmt::Display for EgressRule {
     }
 }
 
-/// A TCP port of a run at an address of its node: `8080`, `9000:80`, `0.0.0.0:9000:80`. Loopback unless said.
+crate::states::states! {
+    /// The transport protocol of a published port.
+    #[derive(Default)]
+    PortProtocol {
+        /// TCP.
+        #[default]
+        Tcp = "tcp",
+        /// UDP.
+        Udp = "udp",
+    }
+}
+
+/// A port of a run at an address of its node: `8080`, `9000:80` or `0.0.0.0:53:53/udp`. The defaults
+/// are loopback and TCP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PublishedPort {
@@ -183,13 +196,33 @@ pub struct PublishedPort {
     pub outside: SocketAddr,
     /// In the run.
     pub inside: u16,
+    /// Only the `docker` kind supports UDP.
+    pub protocol: PortProtocol,
+}
+
+impl PublishedPort {
+    /// Whether one node cannot bind both ports.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        // A socket bound to `::` also receives IPv4 traffic.
+        let covers = |a: IpAddr, b: IpAddr| a.is_unspecified() && (a.is_ipv6() || b.is_ipv4());
+        let (a, b) = (
+            self.outside.ip().to_canonical(),
+            other.outside.ip().to_canonical(),
+        );
+        self.protocol == other.protocol
+            && self.outside.port() == other.outside.port()
+            && (a == b || covers(a, b) || covers(b, a))
+    }
 }
 
 impl FromStr for PublishedPort {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.strip_suffix("/tcp").unwrap_or(text);
+        let (text, protocol) = match text.strip_suffix("/udp") {
+            Some(text) => (text, PortProtocol::Udp),
+            None => (text.strip_suffix("/tcp").unwrap_or(text), PortProtocol::Tcp),
+        };
         let (outside, inside) = text.rsplit_once(':').unwrap_or((text, text));
         let outside = match text.parse().or_else(|_| outside.parse::<SocketAddr>()) {
             Ok(address) if address.port() > 0 => address,
@@ -198,13 +231,18 @@ impl FromStr for PublishedPort {
         Ok(Self {
             outside,
             inside: port(inside)?,
+            protocol,
         })
     }
 }
 
 impl fmt::Display for PublishedPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.outside, self.inside)
+        write!(f, "{}:{}", self.outside, self.inside)?;
+        match self.protocol {
+            PortProtocol::Tcp => Ok(()),
+            PortProtocol::Udp => f.write_str("/udp"),
+        }
     }
 }
 
@@ -255,6 +293,30 @@ mod tests {
             "host",
         ] {
             assert!(text.parse::<EgressRule>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_udp_ports_are_written_with_their_protocol() {
+        let written = |text: &str| text.parse::<PublishedPort>().unwrap().to_string();
+        assert_eq!(written("80/tcp"), "127.0.0.1:80:80");
+        assert_eq!(written("5353:53/udp"), "127.0.0.1:5353:53/udp");
+    }
+
+    #[test]
+    fn ports_conflict_if_their_protocol_and_addresses_overlap() {
+        for (a, b, expected) in [
+            ("80:1", "80:2", true),
+            ("80", "0.0.0.0:80:80", true),
+            ("80", "[::]:80:80", true),
+            ("[::1]:80:80", "0.0.0.0:80:80", false),
+            ("80", "127.0.0.2:80:80", false),
+            ("80", "80/udp", false),
+            ("80", "81:80", false),
+        ] {
+            let [a, b] = [a, b].map(|text| text.parse::<PublishedPort>().unwrap());
+            assert_eq!(a.conflicts_with(&b), expected, "{a} {b}");
+            assert_eq!(b.conflicts_with(&a), expected, "{b} {a}");
         }
     }
 

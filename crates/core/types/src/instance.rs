@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{RunReport, TimeMs};
+use crate::{RunReport, TimeMs, WorkloadReason};
 
 /// The state that the leader wants an instance to reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +103,9 @@ pub struct InstanceStatus {
     /// Why the health check is failing; empty if it is not.
     #[serde(default)]
     pub health_detail: String,
+    /// Why the last run finished or failed to start.
+    #[serde(default)]
+    pub cause: Option<WorkloadReason>,
 }
 
 impl InstanceStatus {
@@ -114,6 +117,7 @@ impl InstanceStatus {
             restarts: 0,
             health: Health::Unchecked,
             health_detail: String::new(),
+            cause: None,
         }
     }
 }

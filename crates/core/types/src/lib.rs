@@ -11,6 +11,7 @@ mod fair;
 mod fault;
 mod grace;
 mod id;
+mod image;
 mod inside;
 mod instance;
 mod keyed;
@@ -27,11 +28,13 @@ mod reason;
 mod report;
 mod resources;
 mod scope;
+mod signal;
 mod states;
 mod time;
+mod workload;
 
 pub use cause::FailureCause;
-pub use egress::{Destination, EgressRule, HOST_NAMES, PublishedPort, is_private};
+pub use egress::{Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_private};
 pub use env::Env;
 pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
@@ -41,6 +44,7 @@ pub use id::{
     Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, TaskRef, TokenId, WorkloadId,
     fence_of,
 };
+pub use image::{ImageConfig, ImageHealthCheck, ResolvedImage};
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
 pub use instance::{DesiredState, Health, InstancePhase, InstanceStatus};
 pub use keyed::{Detached, Keyed, is_default};
@@ -50,14 +54,18 @@ pub use marker::{MessageMarker, reword_mount_failure};
 pub use name::{Name, NameError, nearest};
 pub use net::{IpRange, IpRangeError};
 pub use notes::{JobNotes, RunNote, RunNotes};
-pub use offer::{BucketState, NodeOffers, VolumeAccess};
+pub use offer::{BucketState, DriverStatus, NodeOffers, VolumeAccess};
 pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
 pub use resources::Resources;
 pub use scope::{Noun, Scope, Verb};
+pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
 pub use time::{BootMs, Millis, TimeMs, parse_duration};
+pub use workload::{
+    DriftKind, DriftReport, InstanceRole, RevisionCause, RolloutPhase, WorkloadReason,
+};
 
 /// The newest format of stored cluster data that this build reads.
 pub const DATA_FORMAT: u32 = 3;

@@ -27,6 +27,24 @@ pub struct NodeOffers {
     pub devices: BTreeMap<Name, usize>,
     /// The instance kinds that the node's drivers run.
     pub kinds: BTreeSet<String>,
+    /// The status of the driver for each kind, including kinds that cannot start now. The legacy
+    /// formats drop it, because they have no workloads.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub drivers: BTreeMap<String, DriverStatus>,
+}
+
+/// The health and capabilities of one driver on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DriverStatus {
+    /// The version of the driver's runtime.
+    pub version: Option<String>,
+    /// Why the driver cannot start instances now.
+    pub error: Option<String>,
+    /// Whether the operator allows privileged instances.
+    pub privileged: bool,
+    /// The hexadecimal IDs of the runtime's images that no registry has.
+    pub local_images: BTreeSet<String>,
 }
 
 impl NodeOffers {
@@ -44,6 +62,7 @@ impl Default for NodeOffers {
             managed_volumes: BTreeMap::new(),
             devices: BTreeMap::new(),
             kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),
+            drivers: BTreeMap::new(),
         }
     }
 }

@@ -9,7 +9,7 @@ macro_rules! states {
         pub enum $name { $($(#[$vdoc])* #[serde(rename = $text)] $variant),+ }
 
         impl $name {
-            /// Every state, in order.
+            /// Every value, in order.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// The name that clients see.
@@ -25,6 +25,8 @@ macro_rules! states {
         }
     };
 }
+
+pub(crate) use states;
 
 states! {
     /// A task: `QUEUED -> ASSIGNED -> RUNNING -> COMPLETED | FAILED | RETRYING (-> QUEUED) | CANCELLED`.

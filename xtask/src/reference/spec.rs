@@ -81,7 +81,17 @@ workload: web
 command: python3 -m http.server 8000
 replicas: 2
 health: {http: /, port: 8000}
-```",
+```
+
+With an image, `entrypoint` and `command` follow Docker's rules:
+
+| Fields set | The instance runs |
+|---|---|
+| None | `ENTRYPOINT`, then `CMD` |
+| `command`, `args` or both | `ENTRYPOINT`, then `command`, then `args` |
+| `entrypoint` | `entrypoint`, then `command`, then `args` |
+
+A string `command` becomes `sh -c STRING`, so write arguments for an entrypoint as a list.",
 };
 
 const CONVENTIONS: &str = "\

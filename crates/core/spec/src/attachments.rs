@@ -3,7 +3,7 @@
 use prism_types::{Bytes, EgressRule, Id, Name, PublishedPort, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{ImageRef, VolumeSpec};
+use crate::{ImageRef, PlacementRules, VolumeSpec};
 
 /// All of that. A field that a node does not know is refused: it would be ignored in silence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,9 +27,31 @@ pub struct Attachments {
     /// Devices that its node offers.
     #[serde(skip_serializing_if = "is_default")]
     pub devices: Vec<Name>,
+    /// The nodes that it may run on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub placement: PlacementRules,
 }
 
 impl Attachments {
+    /// Whether the node must set up any of these. Placement rules concern only the scheduler.
+    pub fn needs_staging(&self) -> bool {
+        let Self {
+            network,
+            publish,
+            secrets,
+            volumes,
+            paths,
+            devices,
+            placement: _,
+        } = self;
+        !(network.is_empty()
+            && publish.is_empty()
+            && secrets.is_empty()
+            && volumes.is_empty()
+            && paths.is_empty()
+            && devices.is_empty())
+    }
+
     /// Whether it has more of a network than its own loopback.
     pub fn has_network(&self) -> bool {
         !self.network.is_empty()

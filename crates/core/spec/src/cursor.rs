@@ -73,6 +73,11 @@ fn elsewhere(word: &str, known: &[&str]) -> Option<&'static str> {
         "pbt" => "population",
         "asha" => "halving",
         "args" | "cmd" | "run" => "command",
+        "healthcheck" => "health",
+        "working_dir" => "workdir",
+        "stop_grace_period" => "grace",
+        "update_config" => "update",
+        "node_selector" | "nodeSelector" | "placement" => "constraints",
         _ => return None,
     };
     let field = ours.split('.').next()?;
@@ -189,6 +194,23 @@ impl<'p> Cursor<'p> {
     pub(crate) fn need(&'p self, key: &str) -> Result<Cursor<'p>, SpecError> {
         self.get(key)
             .ok_or_else(|| self.error(format!("{key:?} is missing")))
+    }
+
+    /// Reads a field of this table, if it is present and not null.
+    pub(crate) fn optional<T>(
+        &self,
+        key: &str,
+        read: impl FnOnce(&Cursor<'_>) -> Result<T, SpecError>,
+    ) -> Result<Option<T>, SpecError> {
+        self.get(key).map(|c| read(&c)).transpose()
+    }
+
+    /// Fails at the first of these fields that this table has.
+    pub(crate) fn refuse(&self, keys: &[&str], message: &str) -> Result<(), SpecError> {
+        match keys.iter().find_map(|key| self.get(key)) {
+            Some(c) => Err(c.error(message)),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn is_table(&self) -> bool {

@@ -208,7 +208,7 @@ impl JobSpec {
 
     /// Whether a node has to get or set up something before its tasks start.
     pub fn needs_staging(&self) -> bool {
-        !is_default(&self.attached)
+        self.attached.needs_staging()
             || !is_default(&self.project)
             || self.has_gpus()
             || self.image.digest().is_some()

@@ -23,6 +23,7 @@ mod output;
 mod paths;
 mod pieces;
 mod placeholder;
+mod placement;
 mod points;
 mod project;
 mod random;
@@ -52,8 +53,9 @@ pub use expand::{
 };
 pub use group::{GroupHistory, GroupMember};
 pub use instance::{
-    ContainerSpec, CustomSpec, HealthCheck, HealthProbe, InstanceOrder, InstanceSpec, KindSpec,
-    ProcessSpec, RestartMode, RestartPolicy,
+    ContainerSpec, CustomSpec, DockerSpec, FieldChange, HealthCheck, HealthProbe, InstanceOrder,
+    InstanceSpec, KindSpec, ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode,
+    RestartPolicy, image_volume_name, is_image_volume_of,
 };
 pub use job::{
     ANYHOW, Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work,
@@ -66,6 +68,7 @@ pub use output::{
 };
 pub use pieces::{BATCH_BYTES, BATCH_PIECES, ContentRange};
 pub use placeholder::names as placeholders;
+pub use placement::{Constraint, PlacementRules};
 pub use points::Point;
 pub use project::{
     LocalInputs, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project, TreeSpec,
@@ -85,4 +88,7 @@ pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,
 };
 pub use wire::{WireKind, parse_sandbox_wire, parse_wire, sandbox_to_wire};
-pub use workload::{WorkloadSpec, parse_workload_file, parse_workload_request};
+pub use workload::{
+    QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadDraft, WorkloadPolicy,
+    WorkloadSpec, parse_workload_draft, parse_workload_file, parse_workload_request,
+};

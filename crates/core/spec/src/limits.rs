@@ -88,4 +88,12 @@ pub const SECRET_MAX: usize = 64 << 10;
 /// Most seeds of `repeat`.
 pub const REPEAT_MAX: u32 = 1_000;
 /// Most replicas of a workload.
-pub const REPLICAS_MAX: u32 = 1_000;
+pub const REPLICAS_MAX: u32 = 20_000;
+/// Most replicas of a workload with node data, whose record lists the node of each replica.
+pub const REPLICAS_WITH_DATA_MAX: u32 = 1_000;
+/// Default limit on an instance's processes and threads. Servers often use one per connection.
+pub const WORKLOAD_PIDS_DEFAULT: u32 = 4_096;
+/// Most values of one constraint.
+pub const CONSTRAINT_VALUES_MAX: usize = 64;
+/// Longest `revision_id`, in bytes.
+pub const REVISION_ID_MAX: usize = 256;

@@ -37,7 +37,7 @@ pub struct SandboxSpec {
 impl SandboxSpec {
     /// Whether its node has to get or set up something before it starts.
     pub fn needs_staging(&self) -> bool {
-        !prism_types::is_default(&self.attached)
+        self.attached.needs_staging()
             || !self.resources.gpu.is_none()
             || self.image.digest().is_some()
     }

@@ -1,5 +1,6 @@
 //! Specs in API requests: the spec file schema as JSON, with file contents inline.
 
+pub(crate) mod instance;
 mod search;
 
 use std::sync::Arc;
@@ -177,7 +178,7 @@ fn direction(direction: Direction) -> &'static str {
     }
 }
 
-fn image(image: &ImageRef) -> &str {
+pub(crate) fn image(image: &ImageRef) -> &str {
     match image {
         ImageRef::Host => "host",
         ImageRef::Named(name) => name,
@@ -250,6 +251,25 @@ pub(crate) fn attachments(
     ];
     let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
     body.extend(fields.map(|(name, list)| (name.to_owned(), list)));
+    let rules = &attached.placement;
+    if !rules.constraints.is_empty() {
+        let table = rules.constraints.iter().map(constraint).collect();
+        body.insert("constraints".to_owned(), Value::Object(table));
+    }
+    if rules.preempt {
+        body.insert("preempt".to_owned(), Value::Bool(true));
+    }
+}
+
+fn constraint(constraint: &crate::Constraint) -> (String, Value) {
+    let mut value = match constraint.values.as_slice() {
+        [value] => json!(value),
+        values => json!(values),
+    };
+    if constraint.negated {
+        value = json!({"not": value});
+    }
+    (constraint.key.clone(), value)
 }
 
 /// The body of `POST /sandboxes`. [`parse_sandbox_wire`] makes the same spec of it.

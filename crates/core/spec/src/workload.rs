@@ -1,13 +1,19 @@
 //! The validated workload spec, read from a file or an API request.
 
+mod checks;
+mod draft;
+mod policy;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{Millis, Name};
+use prism_types::{Name, is_default};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use crate::{HealthCheck, HealthProbe, InstanceSpec, KindSpec, SpecError, decode, document, wire};
+use crate::{InstanceSpec, SpecError, decode, document, wire};
+
+pub use draft::WorkloadDraft;
+pub use policy::{QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadPolicy};
 
 /// A number of identical instances that the cluster keeps running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,18 +21,33 @@ use crate::{HealthCheck, HealthProbe, InstanceSpec, KindSpec, SpecError, decode,
 pub struct WorkloadSpec {
     /// Unique within the namespace of `instance`.
     pub name: Name,
-    /// Number of instances.
-    pub replicas: u32,
+    /// Number of instances. `None` keeps the current count; see [`Self::initial_replicas`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replicas: Option<u32>,
     /// The spec of each instance.
     pub instance: Arc<InstanceSpec>,
+    /// Settings that change without a new revision.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policy: WorkloadPolicy,
+    /// A version chosen by the client. Applying the same one again changes nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revision_id: Option<String>,
 }
 
 /// Parses a workload file. `name` selects the format as in [`crate::parse_file`].
 ///
 /// # Errors
 /// Returns the line and field of the first problem.
-pub fn parse_workload_file(name: &str, bytes: &[u8]) -> Result<WorkloadSpec, SpecError> {
+pub fn parse_workload_draft(name: &str, bytes: &[u8]) -> Result<WorkloadDraft, SpecError> {
     document::with_file(name, bytes, |top| decode::workload(top, &BTreeSet::new()))
+}
+
+/// Like [`parse_workload_draft`], for a caller that uploads no local files.
+///
+/// # Errors
+/// Returns the line and field of the first problem.
+pub fn parse_workload_file(name: &str, bytes: &[u8]) -> Result<WorkloadSpec, SpecError> {
+    parse_workload_draft(name, bytes).map(|draft| draft.spec)
 }
 
 /// Parses the body of `PUT /workloads/{name}`. `custom_kinds` are the kinds that nodes offer;
@@ -38,62 +59,24 @@ pub fn parse_workload_request(
     bytes: &[u8],
     custom_kinds: &BTreeSet<String>,
 ) -> Result<WorkloadSpec, SpecError> {
-    wire::with_body(bytes, |top| decode::workload(top, custom_kinds))
+    wire::with_body(bytes, |top| decode::workload(top, custom_kinds)).map(|draft| draft.spec)
 }
 
 impl WorkloadSpec {
-    /// The request body that [`parse_workload_request`] parses back to this spec. Volume paths from
-    /// a file must be made absolute first.
-    pub fn to_request(&self) -> Value {
-        let spec = &*self.instance;
-        let mut resources = json!(spec.resources);
-        // A stated CPU limit would also be reserved.
-        if let (0, Some(fields)) = (spec.requests.cpu.0, resources.as_object_mut()) {
-            fields.retain(|key, _| key != "cpu");
+    /// A spec with the default policy.
+    pub fn new(name: Name, replicas: u32, instance: Arc<InstanceSpec>) -> Self {
+        Self {
+            name,
+            replicas: Some(replicas),
+            instance,
+            policy: WorkloadPolicy::default(),
+            revision_id: None,
         }
-        let mut body = json!({
-            "workload": self.name,
-            "namespace": spec.namespace,
-            "kind": spec.kind.name(),
-            "replicas": self.replicas,
-            "resources": resources,
-            "env": spec.env,
-            "labels": spec.labels,
-            "grace": spec.grace.map(duration),
-            "restart": spec.restart,
-            "health": spec.health.as_ref().map(health),
-        });
-        match &spec.kind {
-            KindSpec::Process(process) => {
-                body["command"] = json!(process.command);
-                body["workdir"] = json!(process.workdir);
-                body["pids"] = json!(process.pids);
-            }
-            KindSpec::Custom(custom) => body["config"] = json!(custom.config),
-            // The decoder refuses this kind by its name.
-            KindSpec::Container(_) => {}
-        }
-        if let Value::Object(fields) = &mut body {
-            fields.retain(|_, value| !value.is_null());
-            wire::attachments(&spec.attached, &spec.attached.paths, fields);
-        }
-        body
     }
-}
 
-fn health(check: &HealthCheck) -> Value {
-    let mut fields = match &check.probe {
-        HealthProbe::Http { port, path } => json!({"http": path, "port": port}),
-        HealthProbe::Tcp { port } => json!({"tcp": port}),
-        HealthProbe::Command(command) => json!({"command": command}),
-    };
-    fields["interval"] = duration(check.interval);
-    fields["timeout"] = duration(check.timeout);
-    fields["retries"] = json!(check.retries);
-    fields["start_period"] = duration(check.start_period);
-    fields
-}
-
-fn duration(length: Millis) -> Value {
-    Value::String(format!("{}ms", length.0))
+    /// The replica count of a workload that this spec creates, unless it runs per node.
+    pub fn initial_replicas(&self) -> u32 {
+        let minimum = self.policy.scale.as_ref().map(|scale| scale.min);
+        self.replicas.or(minimum).unwrap_or(1)
+    }
 }

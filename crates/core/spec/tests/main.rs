@@ -5,8 +5,11 @@
 mod hostile_files;
 mod instances;
 mod large;
+mod placement;
 mod properties;
 mod requests;
+mod revisions;
 mod shell_lines;
 mod sweeps;
+mod workload_images;
 mod workloads;

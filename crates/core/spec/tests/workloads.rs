@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{
-    KindSpec, RestartMode, RestartPolicy, SpecError, WorkloadSpec, parse_workload_file,
-    parse_workload_request,
+    Manifest, RestartMode, RestartPolicy, SpecError, WorkloadSpec, parse_workload_draft,
+    parse_workload_file, parse_workload_request,
 };
 use prism_types::{MilliCpu, named};
 use serde_json::{Value, json};
@@ -28,6 +28,15 @@ const VALID: &[&str] = &[
     "volumes: ['/a:/b:ro', {name: db, size: 1Gi, keep: true}]",
     "restart: unless-stopped",
     "restart: never",
+    "health: none\nuser: '1000:staff'\nstop_signal: QUIT\ninit: false\nenv: {a.b-c: d}",
+    "image: a:1\nentrypoint: ''\nhealth: none\nimage_volumes: false\nvolumes: ['/a:/usr/share/a']",
+    "kind: docker\nimage: a\nprivileged: true\ncpu_shares: 512\npublish: [53, 53/udp]",
+    "replicas: per_node\nconstraints: {a: b, c: {not: [d, 1]}}\npreempt: true\npriority: -3",
+    "replicas: 3\npublish: [80]\nspread: zone\nrevision_id: 1.10",
+    "update: {before: ./migrate, max_unavailable: 2, max_surge: 0, order: stop-first}",
+    "update: {min_healthy: 0s, deadline: 1500ms, rollback: false}",
+    "scale: {max: 5, cpu: 70}",
+    "scale: {min: 0, max: 5, queue: {job: a, per_replica: 9}, cooldown: 5s}",
     "restart: {policy: on-failure, max_retries: 2}",
     "health: {http: /up, port: 80, interval: 1500ms, timeout: 1s, retries: 9, start_period: 1m}",
     "health: {tcp: 80}",
@@ -38,7 +47,7 @@ const VALID: &[&str] = &[
 #[test]
 fn the_default_is_one_replica_that_always_restarts() {
     let spec = file("").unwrap();
-    assert_eq!(spec.replicas, 1);
+    assert_eq!((spec.replicas, spec.initial_replicas()), (None, 1));
     assert_eq!(
         spec.instance.restart,
         RestartPolicy::new(RestartMode::Always)
@@ -48,10 +57,7 @@ fn the_default_is_one_replica_that_always_restarts() {
 #[test]
 fn a_shell_command_keeps_its_braces() {
     let spec = file("").unwrap();
-    let KindSpec::Process(process) = &spec.instance.kind else {
-        panic!("expected a process: {spec:?}");
-    };
-    assert_eq!(process.command, ["sh", "-c", "echo {index}"]);
+    assert_eq!(spec.instance.main_command(), ["sh", "-c", "echo {index}"]);
 }
 
 #[test]
@@ -80,16 +86,16 @@ fn the_named_encoding_round_trips() {
 
 #[test]
 fn errors_name_the_file_line_and_field() {
-    for (extra, field, text) in [
+    assert_errors(&[
         ("name: other", "name", "twice"),
         ("replica: 2", "", "did you mean"),
         ("config: {a: b}", "", "unknown field"),
-        ("replicas: 1001", "replicas", "0 to 1000"),
-        ("kind: docker", "kind", "not supported"),
+        ("replicas: 20001", "replicas", "0 to 20000"),
+        ("kind: vm", "kind", "not supported"),
         ("kind: toy", "kind", "unknown kind"),
-        ("image: debian", "image", "not supported"),
+        ("image: a\nkind: process", "image", "kind: container"),
         ("workdir: app", "workdir", "absolute"),
-        ("publish: [8080]\nreplicas: 2", "publish", "replicas: 1"),
+        ("publish: [80, '80:81']", "publish", "same port"),
         ("volumes: [{name: db, size: 1Gi}]", "volumes[0]", "keep"),
         ("restart: often", "restart", "on-failure"),
         (
@@ -103,7 +109,70 @@ fn errors_name_the_file_line_and_field() {
         ("health: {tcp: 65536}", "health.tcp", "65535"),
         ("health: {command: x, port: 1}", "health.port", "no port"),
         ("health: {tcp: 1, interval: 0}", "health.interval", "10ms"),
-    ] {
+    ]);
+}
+
+#[test]
+fn fields_that_the_kind_cannot_honour_are_refused() {
+    assert_errors(&[
+        ("kind: docker", "kind", "needs an `image`"),
+        ("privileged: true\nimage: a", "privileged", "kind: docker"),
+        ("publish: [53/udp]", "publish[0]", "kind: docker"),
+        ("entrypoint: [a]", "entrypoint", "needs an `image`"),
+        ("volumes: ['/a:/usr/share/a']", "volumes[0]", "reserved"),
+        ("network: none\nkind: docker\nimage: a", "network", "bridge"),
+        (
+            "secrets: [{name: a, host: a.example}]\nkind: docker\nimage: a",
+            "secrets[0].host",
+            "bridge",
+        ),
+    ]);
+}
+
+#[test]
+fn invalid_program_settings_are_refused() {
+    assert_errors(&[
+        ("entrypoint: a b\nimage: a", "entrypoint", "list"),
+        ("args: [a]", "args", "list"),
+        ("user: 'a:b:c'", "user", "USER:GROUP"),
+        ("stop_signal: END", "stop_signal", "SIGTERM"),
+        ("files: [{path: a, mode: '0600'}]", "files[0]", "0644"),
+        ("resolved: {}", "", "unknown field"),
+    ]);
+}
+
+#[test]
+fn contradictory_policies_are_refused() {
+    assert_errors(&[
+        ("replicas: all", "replicas", "per_node"),
+        ("replicas: 1001\nvolumes: [/a]", "replicas", "1000"),
+        ("replicas: 9\nscale: {max: 5, cpu: 1}", "replicas", "1 to 5"),
+        ("spread: a\nreplicas: per_node", "spread", "per_node"),
+        ("scale: {max: 5}", "scale", "target"),
+        ("scale: {min: 3, max: 2, cpu: 1}", "scale.max", "from 3"),
+        ("scale: {min: 0, max: 2, cpu: 1}", "scale.min", "queue"),
+        ("update: {deadline: 1s}", "update.deadline", "min_healthy"),
+        (
+            "update: {max_surge: 0, order: start-first}",
+            "update.max_surge",
+            "at least 1",
+        ),
+        (
+            "update: {max_surge: 0, max_unavailable: 0}",
+            "update.max_unavailable",
+            "raise it to 1",
+        ),
+        (
+            "update: {max_unavailable: 2}\nreplicas: 3\nvolumes: [/a]",
+            "update.max_unavailable",
+            "raise it to 3",
+        ),
+    ]);
+}
+
+/// Each case has the lines to add, the expected field and a part of the expected message.
+pub(crate) fn assert_errors(cases: &[(&str, &str, &str)]) {
+    for &(extra, field, text) in cases {
         let error = file(extra).unwrap_err();
         let found = (&*error.file, error.place.line, &*error.field);
         assert_eq!(found, ("web.yaml", 3, field), "{error}");
@@ -140,5 +209,44 @@ fn ports_devices_and_writable_volumes_are_exclusive() {
             expected,
             "{extra}"
         );
+    }
+}
+
+#[test]
+fn restart_no_means_never() {
+    let never = file("restart: never").unwrap();
+    for extra in ["restart: no", "restart: 'no'", "restart: {policy: no}"] {
+        assert_eq!(file(extra).unwrap(), never);
+    }
+}
+
+#[test]
+fn a_writable_volume_stops_first_unless_the_order_is_stated() {
+    let stops_first = |extra: &str| {
+        let spec = file(extra).unwrap();
+        spec.policy.update.stops_first(&spec.instance)
+    };
+    assert!(stops_first("volumes: [/a]"));
+    assert!(!stops_first("volumes: [/a]\nupdate: {order: start-first}"));
+}
+
+#[test]
+fn uploaded_inputs_become_trees_of_the_request() {
+    let text = b"workload: web\nimage: a\nfiles: [a.conf]\nproject: app\n";
+    let mut draft = parse_workload_draft("web.yaml", text).unwrap();
+    assert_eq!(draft.inputs.take_shared_files(), ["a.conf"]);
+    let mut job = draft.inputs.resolve(Default::default()).unwrap();
+    assert_eq!(job.local.project.as_deref(), Some("app"));
+    job.spec.project.trees = vec![Manifest::default().tree_at("/work")];
+    draft.spec.set_inputs(&job.spec).unwrap();
+    let received = request(&draft.spec.to_request()).unwrap();
+    assert_eq!(received.instance.project.trees, job.spec.project.trees);
+}
+
+#[test]
+fn a_request_cannot_name_local_inputs() {
+    for field in ["files", "project", "python"] {
+        let error = request(&json!({"name": "a", "image": "a", field: "b"})).unwrap_err();
+        assert_eq!(error.field, field);
     }
 }

@@ -48,6 +48,7 @@ fn messages() -> Vec<Vec<u8>> {
             generation: 1,
             desired: DesiredState::Running,
             spec: Some(spec),
+            replica: None,
         }])
     };
     let backoff = InstancePhase::Backoff {

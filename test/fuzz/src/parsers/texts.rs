@@ -22,6 +22,8 @@ const FILES_JSON: &str = r#"{"job": "a", "script": {"path": "x.py", "content": "
 const SWEEP_JSON: &str = r#"{"sweep": "s", "command": ["x", "{lr}"], "space": {"lr": {"uniform": [0, 1], "steps": 4}, "k": {"choice": [1, "a"]}}, "search": "grid", "runners": {"r": {"command": ["y"]}}}"#;
 const SANDBOX_JSON: &str = r#"{"name": "s", "image": "debian:13", "resources": {"memory": "64Mi"}, "pids": 9, "env": {"A": "b"}, "timeout": "1h", "labels": {"a": "b"}}"#;
 pub(super) const WORKLOAD_JSON: &str = r#"{"workload": "w", "kind": "process", "command": ["x"], "replicas": 2, "restart": {"policy": "on-failure", "max_retries": 3}, "grace": "5s", "env": {"A": "b"}}"#;
+const DOCKER_JSON: &str = r#"{"workload": "w", "kind": "docker", "image": "a:1", "entrypoint": ["x"], "args": ["y"], "user": "1:2", "stop_signal": "SIGRTMIN+3", "publish": ["53/udp"], "replicas": "per_node", "health": "none", "constraints": {"a": ["b", 1], "c": {"not": "d"}}}"#;
+const SCALED_JSON: &str = r#"{"workload": "w", "image": "a", "spread": "zone", "revision_id": "r1", "update": {"before": "x", "max_unavailable": 1, "order": "stop-first", "deadline": "1m"}, "scale": {"min": 0, "max": 5, "cpu": 70, "queue": {"job": "j", "per_replica": 2}}}"#;
 
 fn file(name: &'static str) -> Feed {
     Box::new(move |input| match parse_file(name, input) {
@@ -116,7 +118,7 @@ pub(super) const SANDBOX: Parser = Parser {
 };
 pub(super) const WORKLOAD: Parser = Parser {
     name: "workload-request",
-    seeds: || texts(&[WORKLOAD_JSON]),
+    seeds: || texts(&[WORKLOAD_JSON, DOCKER_JSON, SCALED_JSON]),
     make: || Box::new(|input| said(parse_workload_request(input, &Default::default()))),
     quick: 8_000,
 };

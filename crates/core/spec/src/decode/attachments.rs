@@ -1,12 +1,12 @@
 //! Decodes `network`, `publish`, `secrets` and `devices`.
 
-use prism_types::{Destination, EgressRule};
+use prism_types::{Destination, EgressRule, PortProtocol, PublishedPort};
 
 use super::common::is_identifier;
 use super::volumes;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::{Attachments, IsolationSpec, SecretUse, limits};
+use crate::{Attachments, IsolationSpec, KindSpec, SecretUse, limits};
 
 /// The entries of a field that is a list, or one of them alone.
 pub(super) fn each<T>(
@@ -24,12 +24,15 @@ pub(super) fn each<T>(
     }
 }
 
-/// With the volumes of both kinds.
+/// With the volumes of both kinds. `kind` is set for a workload.
 pub(super) fn attachments(
     top: &Cursor<'_>,
     isolation: IsolationSpec,
+    kind: Option<&KindSpec>,
 ) -> Result<Attachments, SpecError> {
-    let (paths, volumes) = volumes::volumes(top)?;
+    let is_docker = matches!(kind, Some(KindSpec::Docker(_)));
+    let allow_usr = is_docker || matches!(kind, Some(KindSpec::Container(_)));
+    let (paths, volumes) = volumes::volumes(top, allow_usr)?;
     let mut attached = Attachments {
         network: match top.get("network").and_then(|c| c.as_text()) {
             Some("none") => Vec::new(),
@@ -37,13 +40,12 @@ pub(super) fn attachments(
                 c.parse("none, internet, or a list of host names and address ranges")
             })?,
         },
-        publish: each(top, "publish", |c| {
-            c.parse("a port such as 8080, 9000:80 or 0.0.0.0:9000:80")
-        })?,
+        publish: each(top, "publish", |c| published_port(c, is_docker))?,
         secrets: each(top, "secrets", secret)?,
         devices: each(top, "devices", |c| c.name())?,
         volumes,
         paths,
+        placement: super::placement::rules(top)?,
     };
     let mut headers = std::collections::BTreeSet::new();
     for secret in &attached.secrets {
@@ -68,6 +70,14 @@ pub(super) fn attachments(
         }
     }
     Ok(attached)
+}
+
+fn published_port(c: &Cursor<'_>, allow_udp: bool) -> Result<PublishedPort, SpecError> {
+    let port: PublishedPort = c.parse("a port such as 8080, 9000:80 or 0.0.0.0:9000:80")?;
+    if port.protocol == PortProtocol::Udp && !allow_udp {
+        return Err(c.error("only a workload with kind: docker can publish a UDP port"));
+    }
+    Ok(port)
 }
 
 fn secret(c: &Cursor<'_>) -> Result<SecretUse, SpecError> {

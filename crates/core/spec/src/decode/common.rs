@@ -13,7 +13,7 @@ use crate::limits;
 pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     let (retries, backoff) = retries(top)?;
     let isolation = isolation(top)?;
-    let mut attached = super::attachments::attachments(top, isolation)?;
+    let mut attached = super::attachments::attachments(top, isolation, None)?;
     Ok(JobSpec {
         project: Keyed(super::project::project(top, &attached)?),
         name: top.need(noun)?.name()?,
@@ -38,13 +38,7 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
             .get("concurrency")
             .map(|c| c.count(1, u32::MAX))
             .transpose()?,
-        priority: match top.get("priority") {
-            None => 0,
-            Some(c) => {
-                let most = JobSpec::PRIORITY_MAX;
-                i32::try_from(c.whole((-most).into(), most.into())?).expect("it is within these")
-            }
-        },
+        priority: priority(top)?,
         max_failures: top
             .get("max_failures")
             .map(|c| c.count(0, u32::MAX))
@@ -61,6 +55,12 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
         budget: None,
         checkpoints: None,
     })
+}
+
+pub(super) fn priority(top: &Cursor<'_>) -> Result<i32, SpecError> {
+    let most = i64::from(JobSpec::PRIORITY_MAX);
+    let priority = top.optional("priority", |c| c.whole(-most, most))?;
+    Ok(i32::try_from(priority.unwrap_or(0)).expect("the range was checked"))
 }
 
 pub(super) fn namespace(top: &Cursor<'_>) -> Result<Name, SpecError> {
@@ -85,6 +85,14 @@ fn task_text(top: &Cursor<'_>) -> Result<String, SpecError> {
 
 /// `NAME: value` pairs; numbers and truth values as they are written.
 pub(super) fn env(owner: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecError> {
+    env_allowing(owner, &[])
+}
+
+/// Like [`env()`], but names may also contain `punctuation`.
+pub(super) fn env_allowing(
+    owner: &Cursor<'_>,
+    punctuation: &[char],
+) -> Result<BTreeMap<String, String>, SpecError> {
     let Some(table) = owner.get("env") else {
         return Ok(BTreeMap::new());
     };
@@ -97,7 +105,7 @@ pub(super) fn env(owner: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecEr
     let mut bytes = 0;
     for entry in entries {
         let c = table.enter(entry);
-        if !is_identifier(&entry.key, 255) {
+        if !is_identifier(&entry.key.replace(punctuation, "_"), 255) {
             return Err(c.error(format!(
                 "{} is not a valid variable name: expected letters, digits and _, not starting with a digit",
                 quoted(&entry.key)
@@ -340,23 +348,31 @@ pub(super) fn labels(top: &Cursor<'_>) -> Result<Labels, SpecError> {
     let mut labels = Labels::new();
     for entry in entries {
         let c = table.enter(entry);
-        let ok = (1..=63).contains(&entry.key.len())
-            && entry.key.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && entry
-                .key
-                .bytes()
-                .all(|b| b.is_ascii_alphanumeric() || b"._/-".contains(&b));
-        if !ok {
-            return Err(c.error(format!(
-                "{} is not a valid label key: expected 1 to 63 letters, digits, ., _, / and -",
-                quoted(&entry.key)
-            )));
-        }
-        let value = c.scalar("a string or number", limits::LABEL_VALUE_MAX)?;
-        if value.chars().any(char::is_control) {
-            return Err(c.error("expected plain text, found a control character"));
-        }
-        labels.insert(entry.key.to_string(), value.to_owned());
+        labels.insert(label_key(&c, &entry.key)?, label_value(&c)?);
     }
     Ok(labels)
+}
+
+/// Validates a label key, reporting errors at `c`.
+pub(super) fn label_key(c: &Cursor<'_>, key: &str) -> Result<String, SpecError> {
+    let ok = (1..=63).contains(&key.len())
+        && key.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && key
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"._/-".contains(&b));
+    if !ok {
+        return Err(c.error(format!(
+            "{} is not a valid label key: expected 1 to 63 letters, digits, ., _, / and -",
+            quoted(key)
+        )));
+    }
+    Ok(key.to_owned())
+}
+
+pub(super) fn label_value(c: &Cursor<'_>) -> Result<String, SpecError> {
+    let value = c.scalar("a string or number", limits::LABEL_VALUE_MAX)?;
+    if value.chars().any(char::is_control) {
+        return Err(c.error("expected plain text, found a control character"));
+    }
+    Ok(value.to_owned())
 }

@@ -30,15 +30,21 @@ pub(super) fn command(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
         }
         return Ok(crate::shell_line::command_of(line));
     }
+    let args = arguments(c)?;
+    if args.first().is_none_or(|program| program.trim().is_empty()) {
+        return Err(c.error("the command is empty: expected a program and its arguments"));
+    }
+    Ok(args)
+}
+
+/// A list of arguments, which can be empty.
+pub(super) fn arguments(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
     let mut args = Vec::new();
     let mut bytes = 0;
     for item in c.items("a list of arguments", limits::ARGS_MAX)? {
         let arg = item.scalar("a string or number", limits::ARG_MAX)?;
         bytes += arg.len() + 1;
         args.push(arg.to_owned());
-    }
-    if args.first().is_none_or(|program| program.trim().is_empty()) {
-        return Err(c.error("the command is empty: expected a program and its arguments"));
     }
     if bytes > limits::ARGS_BYTES_MAX {
         let most = limits::ARGS_BYTES_MAX;

@@ -22,8 +22,20 @@ const FIELDS: &[&str] = &[
 const PERIOD_MIN: Millis = Millis(10);
 const RETRIES_MAX: u32 = 1_000;
 
-pub(super) fn check(table: &Cursor<'_>) -> Result<HealthCheck, SpecError> {
-    table.only("a table with http, tcp or command", FIELDS)?;
+/// Whether the workload has `health: none`.
+pub(super) fn is_disabled(top: &Cursor<'_>) -> bool {
+    top.get("health").and_then(|c| c.as_text()) == Some("none")
+}
+
+pub(super) fn health(top: &Cursor<'_>) -> Result<Option<HealthCheck>, SpecError> {
+    match is_disabled(top) {
+        true => Ok(None),
+        false => top.optional("health", check),
+    }
+}
+
+fn check(table: &Cursor<'_>) -> Result<HealthCheck, SpecError> {
+    table.only("none, or a table with http, tcp or command", FIELDS)?;
     let mut check = HealthCheck::new(probe(table)?);
     if let Some(c) = table.get("interval") {
         check.interval = period(&c)?;

@@ -31,6 +31,8 @@ const FIELDS: &[&str] = &[
     "file_times",
     "concurrency",
     "priority",
+    "constraints",
+    "preempt",
     "max_failures",
     "after",
     "labels",

@@ -2,15 +2,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{common, files};
+use super::common;
+use super::program::program;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::{CustomSpec, ImageRef, KindSpec, ProcessSpec, limits};
+use crate::{ContainerSpec, CustomSpec, DockerSpec, ImageRef, KindSpec, ProcessSpec, limits};
 
+const BUILT_IN: &[&str] = &[ProcessSpec::KIND, ContainerSpec::KIND, DockerSpec::KIND];
 /// Kind names that are reserved for built-in drivers.
-const UNSUPPORTED: &[&str] = &["container", "docker", "vm", "microvm"];
+const UNSUPPORTED: &[&str] = &["vm", "microvm"];
 
-const PROCESS_FIELDS: &[&str] = &["image", "command", "workdir", "pids"];
+const BUILT_IN_FIELDS: &[&str] = &[
+    "image",
+    "command",
+    "args",
+    "user",
+    "workdir",
+    "stop_signal",
+    "init",
+    "pids",
+    "files",
+    "project",
+    "python",
+    "environments",
+    "trees",
+];
+const IMAGE_FIELDS: &[&str] = &["entrypoint", "image_volumes"];
+const DOCKER_FIELDS: &[&str] = &["privileged", "cpu_shares"];
 const CUSTOM_FIELDS: &[&str] = &["config"];
 
 /// Also refuses top-level fields that are neither in `shared_fields` nor used by the kind.
@@ -20,53 +38,79 @@ pub(super) fn kind(
     custom_kinds: &BTreeSet<String>,
 ) -> Result<KindSpec, SpecError> {
     const TABLE: &str = "a table of workload fields";
-    let name = match top.get("kind") {
-        Some(c) => kind_name(&c, custom_kinds)?,
-        None => ProcessSpec::KIND.to_owned(),
-    };
-    if name == ProcessSpec::KIND {
-        top.only(TABLE, &[shared_fields, PROCESS_FIELDS].concat())?;
-        return process(top).map(KindSpec::Process);
+    match top.optional("kind", |c| kind_name(c, custom_kinds))? {
+        Some(kind) if !BUILT_IN.contains(&kind.as_str()) => {
+            top.only(TABLE, &[shared_fields, CUSTOM_FIELDS].concat())?;
+            if let Some(update) = top.get("update") {
+                update.refuse(&["before"], "a custom kind cannot run a command")?;
+            }
+            let config = config(top)?;
+            Ok(KindSpec::Custom(CustomSpec { kind, config }))
+        }
+        name => {
+            let fields = [shared_fields, BUILT_IN_FIELDS, IMAGE_FIELDS, DOCKER_FIELDS];
+            top.only(TABLE, &fields.concat())?;
+            built_in(top, name.as_deref())
+        }
     }
-    top.only(TABLE, &[shared_fields, CUSTOM_FIELDS].concat())?;
-    Ok(KindSpec::Custom(CustomSpec {
-        kind: name,
-        config: config(top)?,
-    }))
 }
 
 fn kind_name(c: &Cursor<'_>, custom_kinds: &BTreeSet<String>) -> Result<String, SpecError> {
-    let name = c.text("a kind such as process", 64)?;
+    const KINDS: &str = "process, container or docker";
+    let name = c.text(KINDS, 64)?;
     if UNSUPPORTED.contains(&name) {
-        let message = format!("{name} is not supported in this version; use kind: process");
-        return Err(c.error(message));
+        return Err(c.error(format!(
+            "{name} is not supported in this version; use {KINDS}"
+        )));
     }
-    if name != ProcessSpec::KIND && !custom_kinds.contains(name) {
-        return Err(c.error(format!("unknown kind {}; use kind: process", quoted(name))));
+    if !BUILT_IN.contains(&name) && !custom_kinds.contains(name) {
+        return Err(c.error(format!("unknown kind {}; use {KINDS}", quoted(name))));
     }
     Ok(name.to_owned())
 }
 
-fn process(top: &Cursor<'_>) -> Result<ProcessSpec, SpecError> {
-    if common::image(top)? != ImageRef::Host {
-        return Err(top.need("image")?.error(
-            "workloads with an image are not supported in this version; remove `image` to run the command on the host's /usr",
-        ));
+/// Without a `name`, the kind depends on whether there is an image.
+fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec, SpecError> {
+    if name != Some(DockerSpec::KIND) {
+        top.refuse(DOCKER_FIELDS, "this field needs kind: docker")?;
     }
-    Ok(ProcessSpec {
-        command: files::command(&top.need("command")?)?,
-        workdir: top.get("workdir").map(|c| workdir(&c)).transpose()?,
-        pids: common::pids(top)?,
-    })
+    let pids = top
+        .optional("pids", |c| c.count(1, limits::PIDS_MAX))?
+        .unwrap_or(limits::WORKLOAD_PIDS_DEFAULT);
+    match (name, common::image(top)?) {
+        (None | Some(ProcessSpec::KIND), ImageRef::Host) => {
+            top.refuse(IMAGE_FIELDS, "this field needs an `image`")?;
+            let program = program(top, false)?;
+            Ok(KindSpec::Process(ProcessSpec { program, pids }))
+        }
+        (Some(name), ImageRef::Host) => Err(top.need("kind")?.error(format!(
+            "{name} needs an `image`; use kind: process to run on the host's /usr"
+        ))),
+        (Some(ProcessSpec::KIND), _) => Err(top
+            .need("image")?
+            .error("a process runs on the host's /usr; use kind: container to run an image")),
+        (Some(DockerSpec::KIND), ImageRef::Named(image)) => docker(top, image, pids),
+        (_, image) => Ok(KindSpec::Container(ContainerSpec {
+            image,
+            snapshot: None,
+            pids,
+            program: Some(program(top, true)?),
+        })),
+    }
 }
 
-fn workdir(c: &Cursor<'_>) -> Result<String, SpecError> {
-    const PATH: &str = "an absolute path without `..`";
-    let path = c.text(PATH, limits::PATH_MAX)?;
-    if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
-        return Err(c.error(format!("expected {PATH}, found {}", quoted(path))));
-    }
-    Ok(path.to_owned())
+fn docker(top: &Cursor<'_>, image: String, pids: u32) -> Result<KindSpec, SpecError> {
+    let message = "a Docker container uses the engine's bridge network, which Prism does not filter; remove this field or use kind: container";
+    top.refuse(&["network"], message)?;
+    super::attachments::each(top, "secrets", |secret| secret.refuse(&["host"], message))?;
+    Ok(KindSpec::Docker(DockerSpec {
+        image,
+        program: program(top, true)?,
+        pids,
+        privileged: top.optional("privileged", |c| c.truth())?.unwrap_or(false),
+        // The kernel's range for `cpu.shares`.
+        cpu_shares: top.optional("cpu_shares", |c| c.count(2, 262_144))?,
+    }))
 }
 
 fn config(top: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecError> {

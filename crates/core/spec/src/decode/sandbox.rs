@@ -23,6 +23,7 @@ const FIELDS: &[&str] = &[
     "publish",
     "secrets",
     "devices",
+    "constraints",
 ];
 
 /// How long a sandbox of a request lives that does not say: one hour. One of a file lives until it is removed.
@@ -56,6 +57,7 @@ pub(super) fn sandbox(
         attached: prism_types::Detached(super::attachments::attachments(
             top,
             crate::IsolationSpec::Sandbox,
+            None,
         )?),
         labels: common::labels(top)?,
     })

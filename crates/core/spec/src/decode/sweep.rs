@@ -51,6 +51,8 @@ const FIELDS: &[&str] = &[
     "repeat",
     "concurrency",
     "priority",
+    "constraints",
+    "preempt",
     "max_failures",
     "after",
     "labels",

@@ -4,6 +4,7 @@ use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::expand::TASK_DIR;
 use crate::job::VolumeSpec;
+use crate::paths::is_within;
 use crate::{NamedVolume, limits};
 
 const TABLE: &str =
@@ -19,14 +20,17 @@ const OF_PEOPLE: &[&str] = &["/usr/src/", "/usr/local/"];
 const ONLY_IN_PARTS: &[&str] = &["/etc", "/run", "/var/run"];
 
 /// Those by path, and those by name.
-pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVolume>), SpecError> {
+pub(super) fn volumes(
+    top: &Cursor<'_>,
+    allow_usr: bool,
+) -> Result<(Vec<VolumeSpec>, Vec<NamedVolume>), SpecError> {
     let Some(list) = top.get("volumes") else {
         return Ok(Default::default());
     };
     let mut out: Vec<VolumeSpec> = Vec::new();
     let mut names = Vec::new();
     for item in list.items("a list of directories", limits::VOLUMES_MAX)? {
-        let mut volume = volume(&item)?;
+        let mut volume = volume(&item, allow_usr)?;
         // `train/images` and `test/images` keep their paths.
         let same_name = names.iter().position(|name| *name == volume.at);
         names.push(volume.at.clone());
@@ -40,10 +44,9 @@ pub(super) fn volumes(top: &Cursor<'_>) -> Result<(Vec<VolumeSpec>, Vec<NamedVol
     }
     let items = list.items("a list of directories", limits::VOLUMES_MAX)?;
     for (n, (item, volume)) in items.zip(&out).enumerate() {
-        let inside = |a: &str, b: &str| a == b || a.starts_with(&format!("{b}/"));
         if let Some(other) = out[..n]
             .iter()
-            .find(|v| inside(&v.at, &volume.at) || inside(&volume.at, &v.at))
+            .find(|v| is_within(&v.at, &volume.at) || is_within(&volume.at, &v.at))
         {
             let message = format!(
                 "the mount paths {} and {} overlap: mount one elsewhere, as in `{}:other`",
@@ -94,7 +97,7 @@ fn own_place(volume: &VolumeSpec) -> Option<String> {
         .filter(|_| is_by_name && is_relative)
 }
 
-fn volume(c: &Cursor<'_>) -> Result<VolumeSpec, SpecError> {
+fn volume(c: &Cursor<'_>, allow_usr: bool) -> Result<VolumeSpec, SpecError> {
     let is_named = c.get("name").is_some();
     let (path, at, read_only) = if let Some(text) = c.as_text() {
         let (text, read_only) = match text.strip_suffix(":ro") {
@@ -131,7 +134,8 @@ fn volume(c: &Cursor<'_>) -> Result<VolumeSpec, SpecError> {
     }
     Ok(VolumeSpec {
         path: path.to_owned(),
-        at: place(at.unwrap_or_else(|| name_of(path))).map_err(|why| c.error(why))?,
+        at: mount_path(at.unwrap_or_else(|| name_of(path)), allow_usr)
+            .map_err(|why| c.error(why))?,
         read_only,
     })
 }
@@ -144,6 +148,11 @@ fn name_of(path: &str) -> &str {
 
 /// An absolute path, in one spelling.
 pub(super) fn place(at: &str) -> Result<String, String> {
+    mount_path(at, false)
+}
+
+/// `allow_usr` is for service images, which keep data in paths such as `/usr/share/nginx/html`.
+fn mount_path(at: &str, allow_usr: bool) -> Result<String, String> {
     if let Some(rest) = at.strip_prefix("~/") {
         return Err(format!(
             "expected an absolute path: /work/{rest} in a job, /root/{rest} in a sandbox"
@@ -177,12 +186,10 @@ pub(super) fn place(at: &str) -> Result<String, String> {
             "tasks have their own {place}: mount only the part they need, such as {place}/NAME"
         ));
     }
-    let taken = TAKEN.iter().find(|taken| {
-        place == **taken
-            || place
-                .strip_prefix(**taken)
-                .is_some_and(|r| r.starts_with('/'))
-    });
+    if allow_usr && place.starts_with("/usr/") {
+        return Ok(place);
+    }
+    let taken = TAKEN.iter().find(|taken| is_within(&place, taken));
     match taken.filter(|_| !OF_PEOPLE.iter().any(|own| place.starts_with(own))) {
         Some(&"/dev") => Err(format!(
             "{place} is in /dev, which cannot be mounted: request devices with `resources: {{gpu}}` or `devices`, or use `isolation: none`"

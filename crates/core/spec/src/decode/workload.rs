@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use prism_types::{MilliCpu, Name};
 
-use super::{common, health, kind};
+use super::{common, files, health, kind, policy, project};
 use crate::cursor::Cursor;
+use crate::draft::FileDraft;
 use crate::error::{SpecError, quoted};
 use crate::{
-    Attachments, InstanceSpec, IsolationSpec, RestartMode, RestartPolicy, WorkloadSpec, limits,
+    Attachments, InstanceSpec, IsolationSpec, KindSpec, ResolvedInputs, RestartMode, RestartPolicy,
+    WorkloadDraft, WorkloadSpec, limits,
 };
 
 /// The fields of every kind.
@@ -30,41 +32,91 @@ const FIELDS: &[&str] = &[
     "grace",
     "restart",
     "health",
+    "update",
+    "scale",
+    "spread",
+    "priority",
+    "constraints",
+    "preempt",
+    "revision_id",
 ];
 
 pub(crate) fn workload(
     top: &Cursor<'_>,
     custom_kinds: &BTreeSet<String>,
-) -> Result<WorkloadSpec, SpecError> {
+) -> Result<WorkloadDraft, SpecError> {
     let name = name(top)?;
     let kind = kind::kind(top, FIELDS, custom_kinds)?;
-    let replicas = top
-        .get("replicas")
-        .map_or(Ok(1), |c| c.count(0, limits::REPLICAS_MAX))?;
+    let policy = policy::policy(top)?;
+    let spec = WorkloadSpec {
+        instance: Arc::new(instance(top, &name, kind)?),
+        replicas: policy::replicas(top, &policy)?,
+        revision_id: top.optional("revision_id", revision_id)?,
+        name,
+        policy,
+    };
+    if let Some(c) = top.get("scale").or(top.get("replicas")) {
+        spec.check_replicas().map_err(|why| c.error(why))?;
+    }
+    if let Err(why) = spec.check_update() {
+        let update = top.need("update")?;
+        return Err(update.need("max_unavailable")?.error(why));
+    }
+    let (local, files) = (project::local(top)?, uploaded_files(top)?);
+    Ok(WorkloadDraft::new(spec, local, files, top.spot()))
+}
+
+fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpec, SpecError> {
+    let attached = attachments(top, &kind)?;
     let resources = common::resources(top)?;
     let mut requests = resources;
     if top.get("resources").is_none_or(|c| c.get("cpu").is_none()) {
         requests.cpu = MilliCpu(0);
     }
-    let instance = Arc::new(InstanceSpec {
+    Ok(InstanceSpec {
         name: Some(name.clone()),
         namespace: common::namespace(top)?,
         labels: common::labels(top)?,
         resources,
         requests,
-        env: common::env(top)?,
-        attached: attachments(top, replicas)?,
+        // Images such as Elasticsearch read settings from variables like `discovery.type`.
+        env: common::env_allowing(top, &['.', '-'])?,
+        project: project::project(top, &attached)?,
+        attached,
         timeout: None,
         restart: restart(top)?,
-        health: top.get("health").map(|c| health::check(&c)).transpose()?,
+        health: health::health(top)?,
         grace: common::grace(top)?,
+        fetch_only: false,
+        resolved: ResolvedInputs::default(),
         kind,
-    });
-    Ok(WorkloadSpec {
-        name,
-        replicas,
-        instance,
     })
+}
+
+/// The client puts these into a tree, which records only whether a file is executable.
+fn uploaded_files(top: &Cursor<'_>) -> Result<Vec<FileDraft>, SpecError> {
+    let files = files::files(top)?;
+    if top.request {
+        let message = "a workload request cannot contain files: upload them to /contents and list them in `trees`";
+        top.refuse(&["files"], message)?;
+    }
+    for file in &files {
+        if !matches!(file.mode, None | Some(0o644 | 0o755)) {
+            let message =
+                "a workload's files can have mode 0644 or 0755; use `secrets` for a private file";
+            return Err(file.at.error(message));
+        }
+    }
+    Ok(files)
+}
+
+fn revision_id(c: &Cursor<'_>) -> Result<String, SpecError> {
+    const ID: &str = "an identifier such as a commit hash";
+    let text = c.scalar(ID, limits::REVISION_ID_MAX)?;
+    if text.is_empty() || text.contains(char::is_control) {
+        return Err(c.error(format!("expected {ID}, found {}", quoted(text))));
+    }
+    Ok(text.to_owned())
 }
 
 fn name(top: &Cursor<'_>) -> Result<Name, SpecError> {
@@ -75,11 +127,16 @@ fn name(top: &Cursor<'_>) -> Result<Name, SpecError> {
     }
 }
 
-fn attachments(top: &Cursor<'_>, replicas: u32) -> Result<Attachments, SpecError> {
-    let attached = super::attachments::attachments(top, IsolationSpec::Sandbox)?;
-    if replicas > 1 && !attached.publish.is_empty() {
-        let message = format!("{replicas} replicas cannot share a published port; set replicas: 1");
-        return Err(top.need("publish")?.error(message));
+fn attachments(top: &Cursor<'_>, kind: &KindSpec) -> Result<Attachments, SpecError> {
+    let attached = super::attachments::attachments(top, IsolationSpec::Sandbox, Some(kind))?;
+    for (index, port) in attached.publish.iter().enumerate() {
+        if let Some(other) = attached.publish[..index]
+            .iter()
+            .find(|other| other.conflicts_with(port))
+        {
+            let message = format!("{other} and {port} use the same port of the node; change one");
+            return Err(top.need("publish")?.error(message));
+        }
     }
     if let Some(list) = top.get("volumes") {
         for volume in list.items("a list of directories", limits::VOLUMES_MAX)? {
@@ -117,11 +174,12 @@ fn restart(top: &Cursor<'_>) -> Result<RestartPolicy, SpecError> {
 
 fn restart_mode(c: &Cursor<'_>) -> Result<RestartMode, SpecError> {
     const MODES: &str = "always, unless-stopped, on-failure or never";
-    match c.text(MODES, 64)? {
+    match c.scalar(MODES, 64)? {
         "always" => Ok(RestartMode::Always),
         "unless-stopped" => Ok(RestartMode::UnlessStopped),
         "on-failure" => Ok(RestartMode::OnFailure),
-        "never" => Ok(RestartMode::Never),
+        // Docker spells it `no`, which YAML 1.1 tools convert to `false`.
+        "never" | "no" | "false" => Ok(RestartMode::Never),
         other => Err(c.error(format!("expected {MODES}, found {}", quoted(other)))),
     }
 }

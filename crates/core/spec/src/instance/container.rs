@@ -3,10 +3,10 @@
 use prism_types::{Detached, is_default};
 use serde::{Deserialize, Serialize};
 
-use super::{InstanceSpec, KindSpec, RestartPolicy};
-use crate::{ImageRef, SandboxSpec};
+use super::{InstanceSpec, KindSpec, ProgramSpec, ResolvedInputs, RestartPolicy};
+use crate::{ImageRef, Project, SandboxSpec};
 
-/// A container that runs until it is stopped.
+/// A container on Prism's own engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ContainerSpec {
@@ -17,6 +17,9 @@ pub struct ContainerSpec {
     pub snapshot: Option<String>,
     /// Maximum number of processes and threads.
     pub pids: u32,
+    /// The main program. A sandbox has none, and runs until it is stopped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub program: Option<ProgramSpec>,
 }
 
 impl ContainerSpec {
@@ -38,10 +41,14 @@ impl From<&SandboxSpec> for InstanceSpec {
             restart: RestartPolicy::default(),
             health: None,
             grace: None,
+            project: Project::default(),
+            fetch_only: false,
+            resolved: ResolvedInputs::default(),
             kind: KindSpec::Container(ContainerSpec {
                 image: sandbox.image.clone(),
                 snapshot: sandbox.snapshot.clone(),
                 pids: sandbox.pids,
+                program: None,
             }),
         }
     }
@@ -50,15 +57,15 @@ impl From<&SandboxSpec> for InstanceSpec {
 impl InstanceSpec {
     /// Whether this describes a sandbox: a container without a main program.
     pub fn is_sandbox(&self) -> bool {
-        matches!(self.kind, KindSpec::Container(_))
+        matches!(&self.kind, KindSpec::Container(container) if container.program.is_none())
     }
 
-    /// The sandbox spec that this was converted from, or `None` for another kind.
+    /// The sandbox spec that this was converted from, or `None` if this is not a sandbox.
     pub fn to_sandbox(&self) -> Option<SandboxSpec> {
         let KindSpec::Container(container) = &self.kind else {
             return None;
         };
-        Some(SandboxSpec {
+        self.is_sandbox().then(|| SandboxSpec {
             name: self.name.clone(),
             namespace: self.namespace.clone(),
             image: container.image.clone(),

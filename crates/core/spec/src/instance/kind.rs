@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, CustomSpec, ProcessSpec};
+use super::{ContainerSpec, CustomSpec, DockerSpec, ProcessSpec};
 
 /// The part of an instance spec that its driver interprets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -10,8 +10,10 @@ use super::{ContainerSpec, CustomSpec, ProcessSpec};
 pub enum KindSpec {
     /// A sandboxed command on the host's `/usr`.
     Process(ProcessSpec),
-    /// A container without a main program.
+    /// A container on Prism's own engine.
     Container(ContainerSpec),
+    /// A container on a Docker engine.
+    Docker(DockerSpec),
     /// A kind whose driver is registered by an embedding program.
     Custom(CustomSpec),
 }
@@ -22,6 +24,7 @@ impl KindSpec {
         match self {
             Self::Process(_) => ProcessSpec::KIND,
             Self::Container(_) => ContainerSpec::KIND,
+            Self::Docker(_) => DockerSpec::KIND,
             Self::Custom(custom) => &custom.kind,
         }
     }

@@ -1,28 +1,39 @@
 //! The spec of an instance: one long-lived thing on one node. These types are encoded only with
 //! field names, never with postcard.
 
+mod compare;
 mod container;
 mod custom;
+mod derived;
+mod docker;
 mod health;
 mod kind;
 mod order;
 mod process;
+mod program;
+mod resolved;
 mod restart;
+mod volumes;
 
 use std::collections::BTreeMap;
 
 use prism_types::{Labels, Millis, Name, Resources, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{Attachments, ImageRef};
+use crate::{Attachments, ImageRef, Project, limits};
 
+pub use compare::FieldChange;
 pub use container::ContainerSpec;
 pub use custom::CustomSpec;
+pub use docker::DockerSpec;
 pub use health::{HealthCheck, HealthProbe};
 pub use kind::KindSpec;
-pub use order::InstanceOrder;
+pub use order::{InstanceOrder, ReplicaIdentity};
 pub use process::ProcessSpec;
+pub use program::ProgramSpec;
+pub use resolved::ResolvedInputs;
 pub use restart::{RestartMode, RestartPolicy};
+pub use volumes::{image_volume_name, is_image_volume_of};
 
 /// Everything needed to schedule and run an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,23 +65,35 @@ pub struct InstanceSpec {
     /// When the worker restarts the instance.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart: RestartPolicy,
-    /// The health check, if any.
+    /// The stated health check; see [`Self::health_check`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub health: Option<HealthCheck>,
-    /// Time between SIGTERM and SIGKILL. `None` uses the node's default.
+    /// Time between the stop signal and SIGKILL. `None` uses the node's default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub grace: Option<Millis>,
+    /// Uploaded directories. Only `trees` is used.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub project: Project,
+    /// The worker fetches the image and trees, and runs nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fetch_only: bool,
+    /// The pinned image and secret versions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resolved: ResolvedInputs,
     /// Selects the driver and holds its settings.
     pub kind: KindSpec,
 }
 
 impl InstanceSpec {
-    /// The image that the node needs. A kind without images returns `Host`, which every node has.
+    /// The image that the node's own image store needs, pinned if resolved. A kind that does not
+    /// use that store returns `Host`, which every node has.
     pub fn image(&self) -> &ImageRef {
         static HOST: ImageRef = ImageRef::Host;
         match &self.kind {
-            KindSpec::Container(container) => &container.image,
-            KindSpec::Process(_) | KindSpec::Custom(_) => &HOST,
+            KindSpec::Container(container) => {
+                self.resolved.image.as_ref().unwrap_or(&container.image)
+            }
+            KindSpec::Process(_) | KindSpec::Docker(_) | KindSpec::Custom(_) => &HOST,
         }
     }
 
@@ -78,7 +101,7 @@ impl InstanceSpec {
     pub fn snapshot(&self) -> Option<&str> {
         match &self.kind {
             KindSpec::Container(container) => container.snapshot.as_deref(),
-            KindSpec::Process(_) | KindSpec::Custom(_) => None,
+            KindSpec::Process(_) | KindSpec::Docker(_) | KindSpec::Custom(_) => None,
         }
     }
 
@@ -86,13 +109,15 @@ impl InstanceSpec {
     pub fn needs_isolation(&self) -> bool {
         match self.kind {
             KindSpec::Process(_) | KindSpec::Container(_) => true,
-            KindSpec::Custom(_) => false,
+            KindSpec::Docker(_) | KindSpec::Custom(_) => false,
         }
     }
 
     /// Whether the node must fetch or set up something before a start.
     pub fn needs_staging(&self) -> bool {
-        !is_default(&self.attached)
+        self.attached.needs_staging()
+            || !self.project.trees.is_empty()
+            || !self.image_volumes().is_empty()
             || !self.resources.gpu.is_none()
             || self.image().digest().is_some()
     }
@@ -105,10 +130,39 @@ impl InstanceSpec {
     /// Whether the instance must stop before its replacement starts: it has published ports,
     /// devices or volumes that may be writable.
     pub fn is_exclusive(&self) -> bool {
-        let attached = &self.attached;
-        !attached.publish.is_empty()
-            || !attached.devices.is_empty()
-            || attached.paths.iter().any(|v| !v.read_only)
-            || attached.volumes.iter().any(|v| v.read_only != Some(true))
+        !self.attached.publish.is_empty()
+            || !self.attached.devices.is_empty()
+            || self.has_node_data()
+    }
+
+    /// The most replicas that a workload with this spec can have.
+    pub fn replicas_max(&self) -> u32 {
+        match self.has_node_data() {
+            true => limits::REPLICAS_WITH_DATA_MAX,
+            false => limits::REPLICAS_MAX,
+        }
+    }
+
+    /// Whether the instance runs in Docker's privileged mode.
+    pub fn is_privileged(&self) -> bool {
+        matches!(&self.kind, KindSpec::Docker(docker) if docker.privileged)
+    }
+
+    /// The setting that needs a token with `allow-plain`. Attachments are checked separately.
+    pub fn needs_host_access(&self) -> Option<&'static str> {
+        match &self.kind {
+            KindSpec::Docker(docker) if docker.privileged => Some("`privileged: true`"),
+            KindSpec::Docker(_) => Some("`kind: docker`"),
+            KindSpec::Process(_) | KindSpec::Container(_) | KindSpec::Custom(_) => None,
+        }
+    }
+
+    /// The kind that a node must offer. Older nodes offer `container` for sandboxes only, so a
+    /// container with a main program needs `process`.
+    pub fn required_kind(&self) -> &str {
+        match &self.kind {
+            KindSpec::Container(container) if container.program.is_some() => ProcessSpec::KIND,
+            kind => kind.name(),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_types::{DesiredState, InstanceId};
+use prism_types::{DesiredState, InstanceId, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use super::InstanceSpec;
@@ -20,4 +20,18 @@ pub struct InstanceOrder {
     /// Present when `desired` is `Running`.
     #[serde(default)]
     pub spec: Option<Arc<InstanceSpec>>,
+    /// Present for the instances of a workload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<ReplicaIdentity>,
+}
+
+/// The position of an instance in its workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaIdentity {
+    /// The workload.
+    pub workload: WorkloadId,
+    /// The replica's number, which its replacements keep.
+    pub slot: u32,
+    /// The revision that the instance runs.
+    pub revision: u64,
 }

@@ -133,6 +133,11 @@ impl JobSpec {
             (Other, "repeat", old.repeat == new.repeat),
             (
                 Other,
+                "constraints or preempt",
+                self.attached.placement == file.attached.placement,
+            ),
+            (
+                Other,
                 "network, secrets, devices or named volumes",
                 self.attached.as_written() == file.attached.as_written(),
             ),

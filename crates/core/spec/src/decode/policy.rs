@@ -1,0 +1,138 @@
+//! Decodes a workload's `replicas`, `spread`, `priority`, `update` and `scale`.
+
+use super::{common, files};
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::limits::REPLICAS_MAX;
+use crate::{QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadPolicy};
+
+const UPDATE_FIELDS: &[&str] = &[
+    "before",
+    "max_unavailable",
+    "max_surge",
+    "order",
+    "min_healthy",
+    "deadline",
+    "rollback",
+];
+
+pub(super) fn policy(top: &Cursor<'_>) -> Result<WorkloadPolicy, SpecError> {
+    let per_node = top.get("replicas").and_then(|c| c.as_text()) == Some("per_node");
+    if per_node {
+        top.refuse(
+            &["spread", "scale"],
+            "cannot be combined with replicas: per_node",
+        )?;
+    }
+    Ok(WorkloadPolicy {
+        per_node,
+        spread: top.optional("spread", |c| {
+            common::label_key(c, c.text("node or a label key", 4_096)?)
+        })?,
+        priority: common::priority(top)?,
+        update: top.optional("update", update)?.unwrap_or_default(),
+        scale: top.optional("scale", scale)?,
+    })
+}
+
+pub(super) fn replicas(
+    top: &Cursor<'_>,
+    policy: &WorkloadPolicy,
+) -> Result<Option<u32>, SpecError> {
+    let Some(c) = top.get("replicas").filter(|_| !policy.per_node) else {
+        return Ok(None);
+    };
+    if let Some(text) = c.as_text() {
+        return Err(c.error(format!(
+            "expected a number or per_node, found the text {}",
+            quoted(text)
+        )));
+    }
+    let count = c.count(0, REPLICAS_MAX)?;
+    if let Some(scale) = &policy.scale
+        && !(scale.min..=scale.max).contains(&count)
+    {
+        return Err(c.error(format!(
+            "{count} is outside the `scale` range of {} to {}; remove `replicas`",
+            scale.min, scale.max
+        )));
+    }
+    Ok(Some(count))
+}
+
+fn update(table: &Cursor<'_>) -> Result<UpdatePolicy, SpecError> {
+    table.only("a table of update settings", UPDATE_FIELDS)?;
+    let defaults = UpdatePolicy::default();
+    let count = |field: &str| table.optional(field, |c| c.count(0, REPLICAS_MAX));
+    let duration = |field: &str| table.optional(field, |c| c.duration());
+    let update = UpdatePolicy {
+        before: table.optional("before", files::command)?,
+        max_unavailable: count("max_unavailable")?,
+        max_surge: count("max_surge")?.unwrap_or(defaults.max_surge),
+        order: table.optional("order", order)?,
+        min_healthy: duration("min_healthy")?.unwrap_or(defaults.min_healthy),
+        deadline: duration("deadline")?.unwrap_or(defaults.deadline),
+        rollback: table
+            .optional("rollback", |c| c.truth())?
+            .unwrap_or(defaults.rollback),
+    };
+    if update.max_surge == 0 && update.order == Some(UpdateOrder::StartFirst) {
+        return Err(table
+            .need("max_surge")?
+            .error("must be at least 1 with order: start-first"));
+    }
+    if update.deadline <= update.min_healthy {
+        let message = format!(
+            "deadline ({}) must be longer than min_healthy ({})",
+            update.deadline, update.min_healthy
+        );
+        return Err(table.get("deadline").unwrap_or(*table).error(message));
+    }
+    Ok(update)
+}
+
+fn order(c: &Cursor<'_>) -> Result<UpdateOrder, SpecError> {
+    const ORDERS: &str = "start-first or stop-first";
+    match c.text(ORDERS, 64)? {
+        "start-first" => Ok(UpdateOrder::StartFirst),
+        "stop-first" => Ok(UpdateOrder::StopFirst),
+        other => Err(c.error(format!("expected {ORDERS}, found {}", quoted(other)))),
+    }
+}
+
+fn scale(table: &Cursor<'_>) -> Result<ScalePolicy, SpecError> {
+    table.only(
+        "a table with max, and cpu or queue",
+        &["min", "max", "cpu", "queue", "cooldown"],
+    )?;
+    let min = table
+        .optional("min", |c| c.count(0, REPLICAS_MAX))?
+        .unwrap_or(1);
+    let scale = ScalePolicy {
+        min,
+        cpu: table.optional("cpu", |c| c.count(1, 100))?,
+        queue: table.optional("queue", queue)?,
+        max: table.need("max")?.count(min.max(1), REPLICAS_MAX)?,
+        cooldown: table
+            .optional("cooldown", |c| c.duration())?
+            .unwrap_or(ScalePolicy::DEFAULT_COOLDOWN),
+    };
+    if scale.cpu.is_none() && scale.queue.is_none() {
+        return Err(table.error("expected a target to scale by: add `cpu` or `queue`"));
+    }
+    if min == 0 && scale.queue.is_none() {
+        let message = "0 needs `queue`, because CPU use cannot rise without a replica; set min: 1";
+        return Err(table.need("min")?.error(message));
+    }
+    Ok(scale)
+}
+
+fn queue(table: &Cursor<'_>) -> Result<QueueTarget, SpecError> {
+    table.only("a table of job and per_replica", &["job", "per_replica"])?;
+    Ok(QueueTarget {
+        job: table.need("job")?.name()?,
+        per_replica: table
+            .optional("per_replica", |c| c.count(1, u32::MAX))?
+            .unwrap_or(1),
+    })
+}

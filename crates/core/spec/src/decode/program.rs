@@ -1,0 +1,100 @@
+//! Decodes the settings of a workload's main program.
+
+use prism_types::signal_number;
+
+use super::{files, health};
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{ProgramSpec, limits};
+
+pub(super) fn program(top: &Cursor<'_>, has_image: bool) -> Result<ProgramSpec, SpecError> {
+    let program = ProgramSpec {
+        entrypoint: top.optional("entrypoint", entrypoint)?,
+        command: match has_image {
+            true => top.optional("command", image_command)?,
+            false => Some(files::command(&top.need("command")?)?),
+        },
+        args: top.optional("args", files::arguments)?,
+        user: top.optional("user", user)?,
+        workdir: top.optional("workdir", workdir)?,
+        stop_signal: top.optional("stop_signal", signal)?,
+        init: top.optional("init", |c| c.truth())?,
+        ignore_image_health: has_image && health::is_disabled(top),
+        ignore_image_volumes: top.optional("image_volumes", |c| c.truth())? == Some(false),
+    };
+    if top.get("command").is_some_and(|c| !c.is_list()) {
+        top.refuse(
+            &["args"],
+            "cannot be appended to a shell command line; write `command` as a list",
+        )?;
+    }
+    let parts = [&program.entrypoint, &program.command, &program.args];
+    if parts.into_iter().flatten().all(Vec::is_empty) {
+        top.refuse(
+            &["entrypoint"],
+            "an empty entrypoint also drops the image's CMD; set `command`",
+        )?;
+    }
+    Ok(program)
+}
+
+/// A list, or the path of a program. A shell command line would never receive `command`.
+fn entrypoint(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+    if c.is_list() {
+        return files::arguments(c);
+    }
+    match c.text(
+        "a program, or a list of a program and its arguments",
+        limits::PATH_MAX,
+    )? {
+        "" => Ok(Vec::new()),
+        text if text.contains(char::is_whitespace) => {
+            Err(c.error("write an entrypoint with arguments as a list, such as [tini, --]"))
+        }
+        path => Ok(vec![path.to_owned()]),
+    }
+}
+
+/// These are arguments of the entrypoint, so the list can be empty.
+fn image_command(c: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+    if c.is_list() {
+        return files::arguments(c);
+    }
+    if c.as_text().is_some_and(|line| line.starts_with('-')) {
+        return Err(c.error(
+            "a string is run by `sh -c`; write options for the image's ENTRYPOINT as a list",
+        ));
+    }
+    files::command(c)
+}
+
+fn user(c: &Cursor<'_>) -> Result<String, SpecError> {
+    const USER: &str = "USER or USER:GROUP, by name or ID";
+    let text = c.scalar(USER, 256)?;
+    let is_name = |part: &str| {
+        !part.is_empty()
+            && !part.starts_with('-')
+            && part
+                .bytes()
+                .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+    };
+    if !text.splitn(2, ':').all(is_name) {
+        return Err(c.error(format!("expected {USER}, found {}", quoted(text))));
+    }
+    Ok(text.to_owned())
+}
+
+fn signal(c: &Cursor<'_>) -> Result<i32, SpecError> {
+    const SIGNAL: &str = "a signal such as SIGTERM, INT or 3";
+    let text = c.scalar(SIGNAL, 64)?;
+    signal_number(text).ok_or_else(|| c.error(format!("expected {SIGNAL}, found {}", quoted(text))))
+}
+
+fn workdir(c: &Cursor<'_>) -> Result<String, SpecError> {
+    const PATH: &str = "an absolute path without `..`";
+    let path = c.text(PATH, limits::PATH_MAX)?;
+    if !path.starts_with('/') || path.split('/').any(|part| part == "..") {
+        return Err(c.error(format!("expected {PATH}, found {}", quoted(path))));
+    }
+    Ok(path.to_owned())
+}

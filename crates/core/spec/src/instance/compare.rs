@@ -1,0 +1,120 @@
+//! Compares instance specs by meaning, to decide whether an apply needs a new revision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::ImageConfig;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::InstanceSpec;
+use crate::wire;
+
+/// One difference between two specs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldChange {
+    /// The path of the field, such as `env.MODE`.
+    pub field: String,
+    /// The old value; `None` if the field was unset.
+    pub from: Option<String>,
+    /// The new value; `None` if the field is now unset.
+    pub to: Option<String>,
+}
+
+impl InstanceSpec {
+    /// Whether both specs run the same thing. File times, the order of unordered lists and volume
+    /// sizes do not count.
+    pub fn same_meaning(&self, other: &Self) -> bool {
+        self == other || self.canonical() == other.canonical()
+    }
+
+    /// The changes that lead from `self` to `other`, sorted by field. Differences that
+    /// [`Self::same_meaning`] ignores are omitted.
+    pub fn changed_fields(&self, other: &Self) -> Vec<FieldChange> {
+        let (old, new) = (self.flat_fields(), other.flat_fields());
+        let fields: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        fields
+            .into_iter()
+            .map(|field| FieldChange {
+                field: field.clone(),
+                from: old.get(field).cloned(),
+                to: new.get(field).cloned(),
+            })
+            .filter(|change| change.from != change.to)
+            .collect()
+    }
+
+    fn canonical(&self) -> Self {
+        let mut spec = self.clone();
+        let attached = &mut spec.attached;
+        for volume in &mut attached.volumes {
+            (volume.size, volume.keep, volume.managed) = (None, false, None);
+        }
+        for constraint in &mut attached.placement.constraints {
+            sort_set(&mut constraint.values);
+        }
+        sort_set(&mut attached.placement.constraints);
+        sort_set(&mut attached.network);
+        sort_set(&mut attached.publish);
+        sort_set(&mut attached.secrets);
+        sort_set(&mut attached.volumes);
+        sort_set(&mut attached.paths);
+        sort_set(&mut attached.devices);
+        // The manifest's digest covers file times; `version` does not.
+        for tree in &mut spec.project.trees {
+            tree.sha256.clear();
+            tree.beam_version = None;
+        }
+        spec.project.trees.sort_by(|a, b| a.at.cmp(&b.at));
+        // The digest determines the settings, of which a later release may read more.
+        if spec.resolved.image.is_some() {
+            spec.resolved.image_config = ImageConfig::default();
+        }
+        spec
+    }
+
+    fn flat_fields(&self) -> BTreeMap<String, String> {
+        let mut spec = self.canonical();
+        let mut fields = BTreeMap::<String, String>::new();
+        for tree in std::mem::take(&mut spec.project.trees) {
+            let versions = fields.entry(format!("files.{}", tree.at)).or_default();
+            versions.push_str(&tree.version);
+        }
+        for (name, value) in wire::instance::fields(&spec) {
+            flatten(name, value, &mut fields);
+        }
+        if let Some(image) = &spec.resolved.image {
+            let origin = if spec.resolved.local_image {
+                " (local)"
+            } else {
+                ""
+            };
+            fields.insert(
+                "image.digest".to_owned(),
+                format!("{}{origin}", wire::image(image)),
+            );
+        }
+        for (name, updated) in &spec.resolved.secret_versions {
+            fields.insert(format!("secrets.{name}"), format!("version {}", updated.0));
+        }
+        fields
+    }
+}
+
+fn sort_set<T: Serialize + PartialEq>(items: &mut Vec<T>) {
+    items.sort_by_cached_key(|item| json!(item).to_string());
+    items.dedup();
+}
+
+fn flatten(path: String, value: Value, fields: &mut BTreeMap<String, String>) {
+    let text = match value {
+        Value::Object(entries) => {
+            for (key, value) in entries {
+                flatten(format!("{path}.{key}"), value, fields);
+            }
+            return;
+        }
+        Value::String(text) => text,
+        other => other.to_string(),
+    };
+    fields.insert(path, text);
+}

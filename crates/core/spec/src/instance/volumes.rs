@@ -1,0 +1,86 @@
+//! The data that an instance keeps on its node, including the volumes that its image declares.
+
+use prism_types::Name;
+
+use super::InstanceSpec;
+use crate::contents::digest;
+use crate::paths::is_within;
+
+/// Images declare these as volumes for temporary files, which must not tie an instance to a node.
+const TEMPORARY: &[&str] = &["/tmp", "/var/tmp"];
+/// The runtime provides these directories and everything below them.
+const RUNTIME: &[&str] = &["/dev", "/proc", "/run", "/sys", "/var/run"];
+
+/// Hexadecimal digits of each of the two hashes in a volume name.
+const HASH_LEN: usize = 12;
+/// Leaves space in a 63-byte name for the largest slot and both hashes.
+const PREFIX_MAX: usize = 27;
+
+impl InstanceSpec {
+    /// The image's `VOLUME` paths that need a managed volume, parents first.
+    pub fn image_volumes(&self) -> Vec<&str> {
+        if self
+            .program()
+            .is_none_or(|program| program.ignore_image_volumes)
+        {
+            return Vec::new();
+        }
+        let declared = self.resolved.image_config.volumes.iter();
+        declared
+            .map(String::as_str)
+            .filter(|path| *path != "/" && !TEMPORARY.contains(path) && !self.has_mount_over(path))
+            .collect()
+    }
+
+    fn has_mount_over(&self, path: &str) -> bool {
+        RUNTIME.iter().any(|at| is_within(path, at))
+            || self.attached.paths.iter().any(|v| is_within(path, &v.at))
+            || self.attached.volumes.iter().any(|v| is_within(path, &v.at))
+            || self.project.trees.iter().any(|t| is_within(path, &t.at))
+    }
+
+    /// Whether all replicas on a node mount a volume that may be writable.
+    pub fn has_shared_writable_volume(&self) -> bool {
+        self.attached.paths.iter().any(|v| !v.read_only)
+            || self
+                .attached
+                .volumes
+                .iter()
+                .any(|v| v.read_only != Some(true))
+    }
+
+    /// Whether the instance writes data that its replacement needs, and that stays on the node.
+    pub fn has_node_data(&self) -> bool {
+        self.has_shared_writable_volume() || !self.image_volumes().is_empty()
+    }
+}
+
+/// The name of the managed volume for one `VOLUME` path of one replica: `WORKLOAD-SLOT-HASHES`.
+/// Existing data is found by this name, so the format must not change.
+pub fn image_volume_name(workload: &Name, slot: u32, path: &str) -> Name {
+    let (owner, path) = (short_hash(workload.as_str()), short_hash(path));
+    let name = format!("{}-{slot}-{owner}{path}", prefix(workload));
+    name.parse()
+        .expect("the parts are valid and at most 63 bytes long")
+}
+
+/// Whether `volume`, a name without its namespace, is an [`image_volume_name`] of `workload`.
+pub fn is_image_volume_of(workload: &Name, volume: &str) -> bool {
+    let parts: Vec<&str> = volume.rsplitn(3, '-').collect();
+    let [hashes, slot, start] = parts[..] else {
+        return false;
+    };
+    start == prefix(workload)
+        && slot.parse::<u32>().is_ok()
+        && hashes.len() == 2 * HASH_LEN
+        && hashes.starts_with(&short_hash(workload.as_str()))
+}
+
+fn prefix(workload: &Name) -> &str {
+    let name = workload.as_str();
+    name.get(..PREFIX_MAX).unwrap_or(name)
+}
+
+fn short_hash(text: &str) -> String {
+    digest(text.as_bytes())[..HASH_LEN].to_owned()
+}

@@ -1,0 +1,117 @@
+//! The request form of a workload and its instance spec.
+
+use prism_types::Millis;
+use serde_json::{Map, Value, json};
+
+use super::said;
+use crate::{
+    HealthCheck, HealthProbe, InstanceSpec, KindSpec, ScalePolicy, UpdatePolicy, WorkloadSpec,
+};
+
+impl WorkloadSpec {
+    /// The request body that [`crate::parse_workload_request`] parses back to this spec, without
+    /// the resolved inputs. Volume paths from a file must be made absolute first.
+    pub fn to_request(&self) -> Value {
+        let policy = &self.policy;
+        let replicas = match policy.per_node {
+            true => json!("per_node"),
+            false => json!(self.replicas),
+        };
+        let mut body = without_nulls(json!({"workload": self.name, "replicas": replicas}));
+        body.extend(fields(&self.instance));
+        body.extend(without_nulls(json!({
+            "spread": policy.spread,
+            "priority": said(&policy.priority),
+            "update": said(&policy.update).map(update),
+            "scale": policy.scale.as_ref().map(scale),
+            "revision_id": self.revision_id,
+        })));
+        Value::Object(body)
+    }
+}
+
+/// The fields of a request that belong to the revision.
+pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
+    let mut resources = without_nulls(json!(spec.resources));
+    // A stated CPU limit would also be reserved.
+    if spec.requests.cpu.0 == 0 {
+        resources.retain(|key, _| key != "cpu");
+    }
+    let mut body = without_nulls(json!({
+        "namespace": spec.namespace,
+        "kind": spec.kind.name(),
+        "image": spec.written_image(),
+    }));
+    if let Some(program) = spec.program() {
+        body.extend(without_nulls(json!({
+            "entrypoint": program.entrypoint,
+            "command": program.command,
+            "args": program.args,
+            "user": program.user,
+            "workdir": program.workdir,
+            "stop_signal": program.stop_signal,
+            "init": program.init,
+            "health": program.ignore_image_health.then_some("none"),
+            "image_volumes": program.ignore_image_volumes.then_some(false),
+        })));
+    }
+    body.extend(without_nulls(match &spec.kind {
+        KindSpec::Process(process) => json!({"pids": process.pids}),
+        KindSpec::Container(container) => json!({"pids": container.pids}),
+        KindSpec::Docker(docker) => json!({
+            "pids": docker.pids,
+            "privileged": said(&docker.privileged),
+            "cpu_shares": docker.cpu_shares,
+        }),
+        KindSpec::Custom(custom) => json!({"config": custom.config}),
+    }));
+    body.extend(without_nulls(json!({
+        "resources": resources,
+        "env": spec.env,
+        "labels": spec.labels,
+        "grace": spec.grace.map(duration),
+        "restart": spec.restart,
+        "health": spec.health.as_ref().map(health),
+        "trees": said(&spec.project.trees),
+    })));
+    super::attachments(&spec.attached, &spec.attached.paths, &mut body);
+    body
+}
+
+fn update(policy: &UpdatePolicy) -> Value {
+    let mut fields = json!(policy);
+    fields["min_healthy"] = duration(policy.min_healthy);
+    fields["deadline"] = duration(policy.deadline);
+    fields
+}
+
+fn scale(policy: &ScalePolicy) -> Value {
+    let mut fields = json!(policy);
+    fields["cooldown"] = duration(policy.cooldown);
+    fields
+}
+
+fn without_nulls(object: Value) -> Map<String, Value> {
+    let Value::Object(mut fields) = object else {
+        return Map::new();
+    };
+    fields.retain(|_, value| !value.is_null());
+    fields
+}
+
+fn health(check: &HealthCheck) -> Value {
+    let mut fields = match &check.probe {
+        HealthProbe::Http { port, path } => json!({"http": path, "port": port}),
+        HealthProbe::Tcp { port } => json!({"tcp": port}),
+        HealthProbe::Command(command) => json!({"command": command}),
+    };
+    fields["interval"] = duration(check.interval);
+    fields["timeout"] = duration(check.timeout);
+    fields["retries"] = json!(check.retries);
+    fields["start_period"] = duration(check.start_period);
+    fields
+}
+
+fn duration(length: Millis) -> Value {
+    Value::String(format!("{}ms", length.0))
+}

@@ -29,6 +29,7 @@ fn common() -> Value {
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
         "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
         "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
+        "constraints": {"disk": "ssd", "zone": ["a", "b"], "rack": {"not": "r1"}}, "preempt": true,
     })
 }
 
@@ -112,6 +113,7 @@ fn sandboxes_as_well() {
         "name": "box", "namespace": "lab", "image": "host", "snapshot": "snap-1", "pids": 5,
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
+        "constraints": {"disk": "ssd"},
     });
     let read = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&read);
@@ -146,14 +148,30 @@ fn the_workload_schema_matches_the_parser() {
         "devices": ["scope"], "restart": "on-failure", "health": {"http": "/", "port": 8080},
     });
     let custom = json!({"name": "web", "kind": "custom", "replicas": 2, "config": {"a": "b"}});
-    for body in [&process, &custom] {
+    let container = json!({
+        "workload": "web", "image": "web:1", "revision_id": "abc", "spread": "zone", "priority": 1,
+        "preempt": true, "constraints": {"rack": {"not": ["a", "b"]}}, "trees": [{"sha256": "0".repeat(64)}],
+        "scale": {"min": 0, "max": 5, "cpu": 70, "queue": {"job": "j", "per_replica": 2}, "cooldown": "5s"},
+        "update": {
+            "before": ["migrate"], "max_unavailable": 0, "max_surge": 2, "order": "start-first",
+            "min_healthy": "2s", "deadline": "1m", "rollback": false,
+        },
+    });
+    let docker = json!({
+        "workload": "web", "kind": "docker", "image": "web:1", "replicas": "per_node", "entrypoint": [],
+        "args": ["x"], "user": 1000, "stop_signal": "QUIT", "init": false, "health": "none",
+        "image_volumes": false, "privileged": true, "cpu_shares": 512, "publish": ["53/udp"],
+        "update": {"rollback": false},
+    });
+    let bodies = [&process, &container, &docker, &custom];
+    for body in bodies {
         check(&document, "WorkloadSubmission", body);
         let printed = parse_workload(body).unwrap().to_request();
         check(&document, "WorkloadSubmission", &printed);
     }
     for property in properties(&document, "WorkloadSubmission") {
         assert!(
-            process.get(&property).or(custom.get(&property)).is_some(),
+            bodies.iter().any(|body| body.get(&property).is_some()),
             "{property}"
         );
     }
@@ -184,16 +202,20 @@ fn documented_fields(kind: char) -> Vec<(&'static str, &'static str)> {
     fields
 }
 
-/// A workload is parsed twice, because its fields depend on its kind.
+/// A workload is parsed twice, because only files have local inputs and only requests have custom kinds.
 fn parse_errors(noun: &str, body: &Value) -> Vec<SpecError> {
     if noun != "workload" {
         let parsed = prism_spec::parse_file("spec.json", body.to_string().as_bytes());
         return Vec::from_iter(parsed.err());
     }
-    [json!({"command": "x"}), json!({"kind": "custom"})]
-        .into_iter()
-        .filter_map(|base| parse_workload(&with(base, body.clone())).err())
-        .collect()
+    let file = with(json!({"command": "x"}), body.clone()).to_string();
+    [
+        prism_spec::parse_workload_file("spec.json", file.as_bytes()),
+        parse_workload(&with(json!({"kind": "custom"}), body.clone())),
+    ]
+    .into_iter()
+    .filter_map(Result::err)
+    .collect()
 }
 
 /// Returns the fields that the parser accepts at `path`, from its error for an unknown field.

@@ -1,11 +1,13 @@
 //! Schemas of job, sweep, sandbox and workload specs. Field descriptions come from `spec_fields.txt`.
 //! `tests/submissions.rs` checks both against the parser in `prism-spec`.
 
+mod workload;
+
 use prism_spec::JobSpec;
 use prism_spec::limits::{
     AFTER_MAX, ARGS_MAX, ATTACHED_MAX, CHOICES_MAX, ENV_MAX, FILES_MAX, LABELS_MAX, LEARNED_MAX,
-    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, REPLICAS_MAX,
-    RUNNERS_MAX, TASK_TEXT_MAX, VOLUMES_MAX,
+    LISTED_MAX, PARAMETERS_MAX, PATH_MAX, PIDS_MAX, POINTS_MAX, REPEAT_MAX, RUNNERS_MAX,
+    TASK_TEXT_MAX, VOLUMES_MAX,
 };
 use serde_json::{Map, Value, json};
 
@@ -42,7 +44,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
         let schema = match kind {
             "job" => documented(job(defs), 'j', "", "A job spec."),
             "sweep" => documented(sweep(defs), 'w', "", "A sweep spec."),
-            "workload" => documented(workload(defs), 'l', "", "A workload spec."),
+            "workload" => documented(workload::schema(defs), 'l', "", "A workload spec."),
             _ => documented(sandbox(defs), 's', "", "A sandbox spec."),
         };
         defs.insert(name.to_owned(), schema);
@@ -86,6 +88,29 @@ fn table(most: usize) -> Value {
 
 fn files() -> Value {
     json!({"type": "array", "items": reference("SubmittedFile"), "maxItems": FILES_MAX})
+}
+
+fn boolean() -> Value {
+    json!({"type": "boolean"})
+}
+
+fn priority() -> Value {
+    json!({"type": "integer", "minimum": -100, "maximum": 100})
+}
+
+fn trees() -> Value {
+    let tree = json!({"sha256": text(), "at": text(), "version": text(), "beam_version": text()});
+    json!({"type": "array", "items": object(&["sha256"], tree)})
+}
+
+/// Avoids `oneOf` for the same reason as [`dimension`].
+fn constraints() -> Value {
+    let negated = object(
+        &["not"],
+        json!({"not": scalar("A value or a list of values")}),
+    );
+    let condition = json!({"if": {"type": "object"}, "then": negated});
+    json!({"type": "object", "additionalProperties": condition, "maxProperties": LABELS_MAX})
 }
 
 fn resources(defs: &mut Definitions) -> Value {
@@ -170,6 +195,7 @@ fn shared(defs: &mut Definitions) -> Map<String, Value> {
         "pids": count(1, PIDS_MAX),
         "timeout": string_or_number(),
         "labels": table(LABELS_MAX),
+        "constraints": constraints(),
     });
     match fields {
         Value::Object(fields) => fields,
@@ -207,17 +233,14 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
         "file_times": {
             "type": "array", "items": {"type": "integer", "minimum": 0}, "minItems": 1, "maxItems": FILES_MAX,
         },
-        "trees": {"type": "array", "items": object(&["sha256"], json!({
-            "sha256": text(), "at": text(),
-            "version": text(),
-            "beam_version": text(),
-        }))},
+        "trees": trees(),
         "outputs": {
             "type": ["string", "array", "object"], "items": {"type": "string"},
             "required": ["paths"], "properties": {"paths": {"type": "array", "items": {"type": "string"}}, "on_failure": {"type": "boolean"}},
         },
         "repeat": count(1, REPEAT_MAX),
-        "priority": {"type": "integer", "minimum": -100, "maximum": 100},
+        "priority": priority(),
+        "preempt": boolean(),
         "max_failures": count(0, u32::MAX),
         "after": {
             "type": ["string", "array"], "items": {"type": "string"},
@@ -338,34 +361,5 @@ fn sandbox(defs: &mut Definitions) -> Value {
         // Not nullable: generated clients would send null, meaning no limit, for an omitted value.
         text(),
     );
-    object(&[], Value::Object(fields))
-}
-
-fn workload(defs: &mut Definitions) -> Value {
-    let mut fields = shared(defs);
-    fields.retain(|name, _| name != "timeout");
-    let policy = json!({"type": "string", "pattern": "^(always|unless-stopped|on-failure|never)$"});
-    let restart = json!({"policy": policy, "max_retries": count(0, u32::MAX)});
-    let health = json!({
-        "http": short_text(PATH_MAX), "port": count(1, 65_535),
-        "tcp": scalar("A port, or `true`"), "command": reference("Command"),
-        "interval": string_or_number(), "timeout": string_or_number(),
-        "retries": count(1, 1_000), "start_period": string_or_number(),
-    });
-    let more = json!({
-        "workload": name(),
-        "name": name(),
-        "kind": short_text(64),
-        "replicas": count(0, REPLICAS_MAX),
-        "command": reference("Command"),
-        "workdir": short_text(PATH_MAX),
-        "grace": string_or_number(),
-        "restart": {"oneOf": [policy, object(&[], restart)]},
-        "health": object(&[], health),
-        "config": {"type": "object", "additionalProperties": string_or_number()},
-    });
-    if let Value::Object(more) = more {
-        fields.extend(more);
-    }
     object(&[], Value::Object(fields))
 }

@@ -8,19 +8,22 @@
 
 #![forbid(unsafe_code)]
 
+mod autoscale;
 mod queue;
 mod workload;
 
 use prism_state::{Command, State};
 use prism_types::{Millis, TimeMs, WorkloadId};
 
+pub use autoscale::{ScaleHistory, autoscale};
 pub use queue::ReconcileQueue;
+pub use workload::{RolloutPreview, preview};
 
 /// Delay before a parent is visited again after one of its commands was rejected.
 pub const RETRY_DELAY: Millis = Millis(1_000);
 
-/// Maximum number of commands from one visit. Their changes cause the next visit.
-pub const MAX_COMMANDS: usize = 256;
+/// Maximum number of instances that one visit changes. Those changes cause the next visit.
+pub const MAX_CHANGES: usize = 2_048;
 
 /// An object whose instances a controller manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

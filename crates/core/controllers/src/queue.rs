@@ -3,9 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prism_state::{Change, InstanceRecord, Parent, State};
-use prism_types::TimeMs;
+use prism_types::{Millis, TimeMs, WorkloadId};
 
 use crate::ParentId;
+
+/// A visit reads all of a parent's instances, so the next one waits a millisecond for each this
+/// many. Visits then take a fixed share of the leader's time, however often instances report.
+const INSTANCES_PER_MILLISECOND: usize = 100;
+
+/// The rate limit of a large parent.
+#[derive(Clone, Copy, Debug, Default)]
+struct VisitPace {
+    interval: Millis,
+    not_before: TimeMs,
+    /// Whether a change has already scheduled the next visit.
+    is_scheduled: bool,
+}
 
 /// A first-in, first-out queue of parents without duplicates, with one timer per parent.
 #[derive(Clone, Debug, Default)]
@@ -14,12 +27,19 @@ pub struct ReconcileQueue {
     queued: BTreeSet<ParentId>,
     timers: BTreeSet<(TimeMs, ParentId)>,
     timer_of: BTreeMap<ParentId, TimeMs>,
+    paces: BTreeMap<ParentId, VisitPace>,
+    /// Workloads that a change of any node can affect.
+    per_node: BTreeSet<WorkloadId>,
 }
 
 impl ReconcileQueue {
     /// Queues every parent. Call this for a new leader and after a clock jump.
     pub fn visit_all(&mut self, state: &State) {
+        self.paces.clear();
         for workload in state.workloads() {
+            if workload.policy.per_node {
+                self.per_node.insert(workload.id);
+            }
             self.push(ParentId::Workload(workload.id));
         }
     }
@@ -30,18 +50,37 @@ impl ReconcileQueue {
             *self = Self::default();
             return;
         }
+        let mut nodes_changed = false;
         for change in changes {
             match change {
-                Change::Workload(workload) => self.push(ParentId::Workload(workload.id)),
-                Change::Instance(instance) => self.push_parent_of(instance),
+                Change::Workload(workload) => {
+                    if workload.policy.per_node {
+                        self.per_node.insert(workload.id);
+                    } else {
+                        self.per_node.remove(&workload.id);
+                    }
+                    self.push_changed(state, workload.id);
+                }
+                Change::WorkloadRemoved(id) => {
+                    self.per_node.remove(id);
+                    self.paces.remove(&ParentId::Workload(*id));
+                }
+                Change::NodeRemoved(_) => nodes_changed = true,
+                Change::Instance(instance) => self.push_parent_of(state, instance),
                 // A drain may have started or been cancelled.
                 Change::Node(node) => {
+                    nodes_changed = true;
                     let ids = state.node(node.id).into_iter().flat_map(|n| n.instances());
                     for instance in ids.filter_map(|id| state.instance(*id)) {
-                        self.push_parent_of(instance);
+                        self.push_parent_of(state, instance);
                     }
                 }
                 _ => {}
+            }
+        }
+        if nodes_changed {
+            for id in self.per_node.clone() {
+                self.push_changed(state, id);
             }
         }
     }
@@ -59,12 +98,21 @@ impl ReconcileQueue {
         for parent in &due {
             self.queued.remove(parent);
             self.cancel_timer(*parent);
+            if let Some(pace) = self.paces.get_mut(parent) {
+                pace.not_before = now.after(pace.interval);
+                pace.is_scheduled = false;
+            }
         }
         due
     }
 
-    /// Schedules a visit at `time`, unless an earlier one is scheduled.
+    /// Schedules a visit at `time`, unless an earlier one is scheduled. A large parent's visit may
+    /// be slightly later.
     pub fn wake_at(&mut self, parent: ParentId, time: TimeMs) {
+        let time = self
+            .paces
+            .get(&parent)
+            .map_or(time, |pace| time.max(pace.not_before));
         if self.timer_of.get(&parent).is_none_or(|set| time < *set) {
             self.cancel_timer(parent);
             self.timer_of.insert(parent, time);
@@ -87,10 +135,32 @@ impl ReconcileQueue {
         }
     }
 
-    fn push_parent_of(&mut self, instance: &InstanceRecord) {
+    fn push_changed(&mut self, state: &State, id: WorkloadId) {
+        let parent = ParentId::Workload(id);
+        if self.queued.contains(&parent)
+            || self
+                .paces
+                .get(&parent)
+                .is_some_and(|pace| pace.is_scheduled)
+        {
+            return;
+        }
+        // Counting is linear too, but happens only once between two visits.
+        let interval = state.instances_of(id).count() / INSTANCES_PER_MILLISECOND;
+        if interval == 0 {
+            self.paces.remove(&parent);
+            return self.push(parent);
+        }
+        let pace = self.paces.entry(parent).or_default();
+        pace.interval = Millis(interval as u64);
+        pace.is_scheduled = true;
+        self.wake_at(parent, TimeMs(0));
+    }
+
+    fn push_parent_of(&mut self, state: &State, instance: &InstanceRecord) {
         match instance.parent {
             Parent::Sandbox => {}
-            Parent::Workload { id, .. } => self.push(ParentId::Workload(id)),
+            Parent::Workload { id, .. } => self.push_changed(state, id),
         }
     }
 

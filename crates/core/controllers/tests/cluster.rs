@@ -1,24 +1,41 @@
 //! A state with a minimal leader, scheduler and workers. Parents are visited only through the
 //! queue, so a missed change or timer fails a test.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_controllers::{ReconcileQueue, reconcile};
-use prism_spec::{WorkloadSpec, parse_workload_file};
-use prism_state::{Command, InstanceRecord, NodeFacts, Parent, Plan, Registration, State, decide};
+use prism_spec::{NamedVolume, WorkloadSpec, parse_workload_file};
+use prism_state::{
+    Command, InstanceRecord, NodeAffinity, NodeFacts, Parent, Plan, Registration, State,
+    WorkloadChange, WorkloadRecord, decide,
+};
 use prism_types::*;
 
 pub const WORKLOAD: WorkloadId = WorkloadId(Id(1 << 100));
+
+fn revision(instance: &InstanceRecord) -> u64 {
+    match instance.parent {
+        Parent::Workload { revision, .. } => revision,
+        Parent::Sandbox => 0,
+    }
+}
 
 pub fn node(number: u32) -> NodeId {
     NodeId(Id(u128::from(number) + 1))
 }
 
 /// A workload whose instances need one CPU each. The program `crash` never starts, and `hang`
-/// never passes its health check.
+/// never passes its health check, which `sick` fails.
 pub fn spec(program: &str, replicas: u32) -> WorkloadSpec {
+    spec_with(program, &format!("replicas: {replicas}"))
+}
+
+/// Like [`spec`], with further lines of YAML. The hook `fail` fails, and so does the download of the
+/// program `missing`.
+pub fn spec_with(program: &str, fields: &str) -> WorkloadSpec {
     let text = format!(
-        "workload: web\nkind: process\ncommand: [x]\nenv: {{PROGRAM: {program}}}\nreplicas: {replicas}\nresources: {{cpu: 1}}\n"
+        "workload: web\ncommand: [x]\nenv: {{PROGRAM: {program}}}\n{fields}\nresources: {{cpu: 1}}\n"
     );
     parse_workload_file("web.yaml", text.as_bytes()).unwrap()
 }
@@ -33,6 +50,23 @@ pub fn exclusive(program: &str, replicas: u32) -> WorkloadSpec {
     spec
 }
 
+/// Like [`spec_with`], with a writable volume.
+pub fn with_volume(program: &str, fields: &str) -> WorkloadSpec {
+    let mut spec = spec_with(program, fields);
+    Arc::make_mut(&mut spec.instance)
+        .attached
+        .volumes
+        .push(NamedVolume {
+            name: "data".parse().unwrap(),
+            at: "/data".to_owned(),
+            read_only: None,
+            size: None,
+            keep: false,
+            managed: None,
+        });
+    spec
+}
+
 #[derive(Default)]
 pub struct TestCluster {
     pub state: State,
@@ -42,6 +76,8 @@ pub struct TestCluster {
     pub min_ready: usize,
     /// The most unfinished instances so far.
     pub max_active: usize,
+    /// The most revisions with unfinished instances so far.
+    pub max_revisions: usize,
 }
 
 impl TestCluster {
@@ -67,13 +103,18 @@ impl TestCluster {
     }
 
     pub fn register(&mut self, number: u32, cpus: u32) {
-        self.run(Command::RegisterNode(Registration {
+        self.register_with(number, cpus, |_| {});
+    }
+
+    pub fn register_with(&mut self, number: u32, cpus: u32, edit: impl FnOnce(&mut Registration)) {
+        let mut registration = Registration {
             id: node(number),
             name: format!("n{number}").parse().unwrap(),
             labels: Labels::new(),
             offers: NodeOffers {
-                kinds: ["process".to_owned()].into(),
+                kinds: ["process".to_owned(), "container".to_owned()].into(),
                 devices: [("kvm".parse().unwrap(), 1)].into(),
+                volumes: [("data".parse().unwrap(), VolumeAccess::ReadWrite)].into(),
                 ..NodeOffers::default()
             },
             capacity: Resources {
@@ -85,9 +126,64 @@ impl TestCluster {
             allow_plain: false,
             facts: NodeFacts {
                 isolation: true,
+                images: ["registry.example/web:2".to_owned()].into(),
                 ..NodeFacts::default()
             },
-        }));
+        };
+        edit(&mut registration);
+        self.run(Command::RegisterNode(registration));
+    }
+
+    pub fn disconnect(&mut self, number: u32) {
+        self.run(Command::SetNodeState {
+            id: node(number),
+            state: NodeState::Offline,
+        });
+    }
+
+    /// Registers the node again and reports its instances as still running.
+    pub fn reconnect(&mut self, number: u32, cpus: u32) {
+        self.register(number, cpus);
+        let ids: Vec<_> = self
+            .active()
+            .filter(|i| i.node == Some(node(number)) && i.state == InstanceState::Running)
+            .map(|i| i.id)
+            .collect();
+        for id in ids {
+            self.report(id, InstancePhase::Running { since: self.now });
+        }
+    }
+
+    pub fn change(&mut self, change: WorkloadChange) {
+        self.run(Command::ChangeWorkload {
+            id: WORKLOAD,
+            expected: None,
+            change,
+        });
+    }
+
+    pub fn roll_out(&mut self, spec: WorkloadSpec) {
+        self.apply(spec);
+        self.settle();
+    }
+
+    pub fn workload(&self) -> &WorkloadRecord {
+        self.state.workload(WORKLOAD).unwrap()
+    }
+
+    pub fn phase(&self) -> RolloutPhase {
+        self.workload().rollout.phase
+    }
+
+    pub fn failure(&self) -> Option<WorkloadReason> {
+        Some(self.workload().rollout.failure.as_ref()?.reason)
+    }
+
+    pub fn with_role(&self, role: InstanceRole) -> Vec<&InstanceRecord> {
+        self.state
+            .instances_of(WORKLOAD)
+            .filter(|i| i.role == role)
+            .collect()
     }
 
     pub fn run(&mut self, command: Command) {
@@ -97,12 +193,16 @@ impl TestCluster {
         self.queue.observe(&self.state, &changes);
         self.min_ready = self.min_ready.min(self.ready().count());
         self.max_active = self.max_active.max(self.active().count());
+        let revisions: BTreeSet<u64> = self.active().map(revision).collect();
+        self.max_revisions = self.max_revisions.max(revisions.len());
     }
 
     pub fn apply(&mut self, spec: WorkloadSpec) {
         self.run(Command::ApplyWorkload {
             id: WORKLOAD,
             spec: Arc::new(spec),
+            expected: None,
+            stopped: None,
         });
     }
 
@@ -112,8 +212,15 @@ impl TestCluster {
             record.node.unwrap(),
             InstanceStatus::new(record.generation, phase),
         );
-        if record.spec.env["PROGRAM"] == "hang" {
-            status.health = Health::Starting;
+        status.restarts =
+            record.restarts + u32::from(matches!(status.phase, InstancePhase::Backoff { .. }));
+        match record.spec.env.get("PROGRAM").map(String::as_str) {
+            Some("hang") => status.health = Health::Starting,
+            Some("sick") => {
+                status.health = Health::Unhealthy;
+                status.health_detail = "status 500".to_owned();
+            }
+            _ => {}
         }
         self.run(Command::InstanceReport { node, id, status });
     }
@@ -143,14 +250,21 @@ impl TestCluster {
         for instance in instances {
             let (id, now) = (instance.id, self.now);
             match instance.state {
+                _ if instance.disconnected => {}
                 InstanceState::Pending => {
-                    let nodes: Vec<NodeId> = self.state.nodes().map(|n| n.record().id).collect();
+                    let nodes: Vec<NodeId> = match instance.affinity {
+                        Some(NodeAffinity::Required(node)) => vec![node],
+                        _ => self.state.nodes().map(|n| n.record().id).collect(),
+                    };
                     for node in nodes {
                         self.run(Command::Assign(Plan {
                             instances: vec![(id, node)],
                             ..Plan::default()
                         }));
                     }
+                }
+                InstanceState::Starting if instance.role != InstanceRole::Replica => {
+                    self.finish(&instance)
                 }
                 InstanceState::Starting if instance.spec.env["PROGRAM"] == "crash" => {
                     let last = RunReport::not_started(now, "no such program");
@@ -170,6 +284,20 @@ impl TestCluster {
         self.now = self.now.after(Millis(250));
     }
 
+    /// Reports the exit of a hook or prefetch instance.
+    fn finish(&mut self, instance: &InstanceRecord) {
+        let spec = &self
+            .state
+            .revision(WORKLOAD, revision(instance))
+            .unwrap()
+            .spec;
+        let mut report = RunReport::not_started(self.now, "not found");
+        if spec.env["PROGRAM"] != "missing" && instance.spec.main_command() != ["fail"] {
+            (report.exit, report.cause) = (ExitStatus::Code(0), StopCause::None);
+        }
+        self.report(instance.id, InstancePhase::Exited(report));
+    }
+
     pub fn steps(&mut self, count: u32) {
         for _ in 0..count {
             self.step();
@@ -177,14 +305,14 @@ impl TestCluster {
     }
 
     pub fn settle(&mut self) {
-        self.steps(120);
+        self.steps(200);
         self.state.check_invariants().unwrap();
     }
 
     pub fn active(&self) -> impl Iterator<Item = &InstanceRecord> {
         self.state
             .instances_of(WORKLOAD)
-            .filter(|i| !i.state.is_final())
+            .filter(|i| !i.state.is_final() && i.role != InstanceRole::Prefetch)
     }
 
     pub fn ready(&self) -> impl Iterator<Item = &InstanceRecord> {

@@ -2,8 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod autoscaling;
 mod cluster;
 mod drains;
+mod failures;
+mod hooks;
+mod node_loss;
+mod per_node;
+mod previews;
 mod queue;
 mod replicas;
 mod rollouts;
+mod volumes;

@@ -44,3 +44,15 @@ fn a_busy_parent_does_not_starve_others() {
     queue.wake_at(FIRST, TimeMs(1));
     assert_eq!(queue.take_due(TimeMs(2), 1), [SECOND]);
 }
+
+#[test]
+fn visits_to_a_large_workload_are_rate_limited() {
+    let mut cluster = TestCluster::new(&[]);
+    cluster.apply(spec("a", 1_000));
+    cluster.reconcile();
+    cluster.now = cluster.now.stepped(100);
+    cluster.reconcile();
+    cluster.apply(spec("a", 1_001));
+    assert!(cluster.queue.take_due(cluster.now, 8).is_empty());
+    assert_eq!(cluster.queue.take_due(cluster.now.stepped(10), 8), [FIRST]);
+}

@@ -1,8 +1,8 @@
 //! Tests scaling, replacement of evicted instances, and deletion.
 
-use prism_controllers::{MAX_COMMANDS, ParentId, reconcile};
-use prism_state::Command;
-use prism_types::{InstancePhase, NodeState, Reason, RunReport};
+use prism_controllers::{ParentId, reconcile};
+use prism_state::{Command, WorkloadChange};
+use prism_types::{InstancePhase, Reason, RunReport};
 
 use crate::cluster::*;
 
@@ -24,11 +24,11 @@ fn scaling_down_removes_the_highest_slots() {
 }
 
 #[test]
-fn a_large_workload_takes_several_visits() {
+fn the_first_visit_creates_instances_in_batches() {
     let mut cluster = TestCluster::new(&[]);
     cluster.apply(spec("a", 300));
     let first = reconcile(&cluster.state, ParentId::Workload(WORKLOAD), cluster.now);
-    assert_eq!(first.commands.len(), MAX_COMMANDS);
+    assert_eq!(first.commands.len(), 2);
     cluster.reconcile();
     assert_eq!(cluster.active().count(), 300);
 }
@@ -37,12 +37,9 @@ fn a_large_workload_takes_several_visits() {
 fn a_lost_instance_is_replaced_and_keeps_its_reason() {
     let mut cluster = TestCluster::running(&[1, 1], spec("a", 1));
     let id = cluster.ready_ids()[0];
-    cluster.run(Command::SetNodeState {
-        id: node(0),
-        state: NodeState::Offline,
-    });
+    cluster.report(id, InstancePhase::Gone);
     cluster.steps(2);
-    assert_eq!(cluster.ready_on(1), 1);
+    assert_eq!(cluster.ready().count(), 1);
     let lost = cluster.state.instance(id).unwrap();
     assert_eq!((lost.is_deleted(), lost.reason), (true, Some(Reason::Lost)));
 }
@@ -98,10 +95,48 @@ fn a_reused_exclusive_slot_waits_for_its_previous_instance() {
 #[test]
 fn a_workload_is_removed_only_after_its_instances_stop() {
     let mut cluster = TestCluster::running(&[1], spec("a", 2));
-    cluster.run(Command::DeleteWorkload { id: WORKLOAD });
+    cluster.run(Command::DeleteWorkload {
+        id: WORKLOAD,
+        volumes: false,
+    });
     cluster.reconcile();
     assert!(cluster.state.workload(WORKLOAD).is_some());
     cluster.settle();
     assert!(cluster.state.workload(WORKLOAD).is_none());
     assert_eq!(cluster.state.instances().count(), 0);
+}
+
+#[test]
+fn stop_and_start_keep_the_same_instances() {
+    let mut cluster = TestCluster::running(&[2], spec("a", 2));
+    let before = cluster.ready_ids();
+    cluster.change(WorkloadChange::Stop);
+    cluster.settle();
+    assert_eq!(cluster.active().count(), 0);
+    cluster.change(WorkloadChange::Start);
+    cluster.settle();
+    assert_eq!(cluster.ready_ids(), before);
+}
+
+#[test]
+fn a_stopped_instance_moves_if_its_node_has_no_capacity_left() {
+    let mut cluster = TestCluster::running(&[2, 2], spec("a", 2));
+    cluster.change(WorkloadChange::Stop);
+    cluster.settle();
+    cluster.register(0, 1);
+    cluster.change(WorkloadChange::Start);
+    cluster.settle();
+    assert_eq!((cluster.ready_on(0), cluster.ready_on(1)), (1, 1));
+}
+
+#[test]
+fn a_revision_applied_while_stopped_runs_after_the_start() {
+    let mut cluster = TestCluster::running(&[2], spec("a", 2));
+    cluster.change(WorkloadChange::Stop);
+    cluster.settle();
+    cluster.roll_out(spec("b", 2));
+    assert_eq!(cluster.active().count(), 0);
+    cluster.change(WorkloadChange::Start);
+    cluster.settle();
+    assert_eq!(cluster.serving(), [(0, "b"), (1, "b")]);
 }

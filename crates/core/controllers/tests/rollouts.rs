@@ -92,7 +92,8 @@ fn a_broken_revision_that_must_stop_first_takes_down_one_slot() {
         let mut cluster = TestCluster::running(&[cpus], spec("a", 3));
         cluster.apply(broken);
         cluster.settle();
-        assert_eq!(cluster.serving(), [(1, "a"), (2, "a")]);
+        assert_eq!(cluster.min_ready, 2);
+        assert_eq!(cluster.serving(), [(0, "a"), (1, "a"), (2, "a")]);
     }
 }
 
@@ -123,7 +124,7 @@ fn a_full_quota_stops_one_old_instance_at_a_time() {
 }
 
 #[test]
-fn a_rollout_completes_with_more_replicas_than_capacity() {
+fn a_replica_without_capacity_counts_as_unavailable() {
     let mut cluster = TestCluster::running(&[3], spec("a", 4));
     cluster.apply(spec("b", 4));
     cluster.settle();
@@ -132,8 +133,8 @@ fn a_rollout_completes_with_more_replicas_than_capacity() {
         .iter()
         .map(|(_, program)| *program)
         .collect();
-    assert_eq!(programs, ["b"; 3]);
-    assert_eq!(cluster.min_ready, 2);
+    assert_eq!(programs, ["a"; 3]);
+    assert_eq!(cluster.min_ready, 3);
 }
 
 #[test]
@@ -156,6 +157,8 @@ fn capacity_is_not_freed_while_another_workload_could_take_it() {
     cluster.run(Command::ApplyWorkload {
         id: WorkloadId(Id(1)),
         spec: Arc::new(other),
+        expected: None,
+        stopped: None,
     });
     cluster.settle();
     cluster.apply(spec("b", 3));
@@ -208,4 +211,41 @@ fn a_new_leader_whose_clock_is_behind_continues_the_rollout() {
         cluster.settle();
         assert_eq!(cluster.serving(), [(0, "b")]);
     }
+}
+
+#[test]
+fn max_surge_limits_the_extra_instances() {
+    let mut cluster = TestCluster::running(&[9], spec("a", 5));
+    cluster.roll_out(spec_with("b", "replicas: 5\nupdate: {max_surge: 2}"));
+    assert_eq!(
+        cluster.serving(),
+        [(0, "b"), (1, "b"), (2, "b"), (3, "b"), (4, "b")]
+    );
+    assert_eq!(cluster.min_ready, 5);
+    assert_eq!(cluster.max_active, 7);
+}
+
+#[test]
+fn max_unavailable_limits_the_instances_that_stop_first() {
+    let mut cluster = TestCluster::running(&[9], spec("a", 5));
+    cluster.roll_out(spec_with(
+        "b",
+        "replicas: 5\nupdate: {order: stop-first, max_unavailable: 2}",
+    ));
+    assert_eq!(
+        cluster.serving(),
+        [(0, "b"), (1, "b"), (2, "b"), (3, "b"), (4, "b")]
+    );
+    assert_eq!(cluster.min_ready, 3);
+    assert_eq!(cluster.max_active, 5);
+}
+
+#[test]
+fn each_healthy_instance_extends_the_deadline() {
+    let mut cluster = TestCluster::running(&[9], spec("a", 4));
+    cluster.roll_out(spec_with(
+        "b",
+        "replicas: 4\nupdate: {min_healthy: 5s, deadline: 8s}",
+    ));
+    assert_eq!(cluster.serving(), [(0, "b"), (1, "b"), (2, "b"), (3, "b")]);
 }

@@ -1,60 +1,79 @@
-//! Finds the old instance whose node capacity or quota a pending instance needs.
+//! Predicts whether a new instance can be scheduled, now or after an old one has stopped.
+
+use std::cell::OnceCell;
 
 use prism_spec::InstanceSpec;
-use prism_state::{InstanceRecord, Node, State, instance_misfit};
+use prism_state::{InstanceRecord, Node, State};
+use prism_types::NodeId;
+
+use super::bound_node;
+use super::strategy::accepts;
 
 /// Number of pending sandboxes, or instances of one revision, that are checked as competitors.
 const COMPETITORS_PER_GROUP: usize = 16;
 
-/// The first of `candidates` whose removal lets `pending` be placed. Returns `None` if `pending`
-/// already fits, or if the scheduler would give the released resources to another parent.
-pub(super) fn find_blocker<'a>(
-    state: &State,
-    pending: &InstanceRecord,
-    candidates: &[&'a InstanceRecord],
-) -> Option<&'a InstanceRecord> {
-    let need = PlacementNeed::new(state, &pending.spec);
-    if need.fits_now() {
-        return None;
-    }
-    let old = candidates
-        .iter()
-        .copied()
-        .find(|old| need.fits_without(old))?;
-    let is_contested = state
+/// Whether the scheduler would give the resources of `old` to another parent.
+pub(super) fn is_contested(state: &State, old: &InstanceRecord) -> bool {
+    let priority = |instance: &InstanceRecord| {
+        let workload = instance.parent.workload().and_then(|id| state.workload(id));
+        workload.map_or(0, |workload| workload.policy.priority)
+    };
+    state
         .pending_groups()
         .flat_map(|group| group.take(COMPETITORS_PER_GROUP))
-        .take_while(|other| other.parent.workload() != pending.parent.workload())
-        .map(|other| PlacementNeed::new(state, &other.spec))
-        .any(|other| !other.fits_now() && other.fits_without(old));
-    (!is_contested).then_some(old)
+        .filter(|other| other.parent.workload() != old.parent.workload())
+        .filter(|other| priority(other) >= priority(old))
+        .any(|other| {
+            let (need, node) = (PlacementNeed::new(state, &other.spec), bound_node(other));
+            !need.fits_now(node) && need.fits_without(node, old)
+        })
 }
 
-struct PlacementNeed<'a> {
+/// Answers for one spec. `required` is the only node that the instance may use, if there is one.
+pub(super) struct PlacementNeed<'a> {
     state: &'a State,
     spec: &'a InstanceSpec,
     /// Whether some node has enough free capacity.
-    has_node: bool,
+    fits_anywhere: OnceCell<bool>,
 }
 
 impl<'a> PlacementNeed<'a> {
-    fn new(state: &'a State, spec: &'a InstanceSpec) -> Self {
-        let has_node = state.nodes().any(|node| fits_node(node, spec, None));
+    pub(super) fn new(state: &'a State, spec: &'a InstanceSpec) -> Self {
         Self {
             state,
             spec,
-            has_node,
+            fits_anywhere: OnceCell::new(),
         }
     }
 
-    fn fits_now(&self) -> bool {
-        self.has_node && self.fits_quota(None)
+    pub(super) fn fits_now(&self, required: Option<NodeId>) -> bool {
+        self.has_node(required) && self.fits_quota(None)
     }
 
-    fn fits_without(&self, old: &InstanceRecord) -> bool {
-        let node = old.node.and_then(|id| self.state.node(id));
-        let has_node = self.has_node || node.is_some_and(|n| fits_node(n, self.spec, Some(old)));
-        has_node && self.fits_quota(Some(old))
+    pub(super) fn fits_without(&self, required: Option<NodeId>, old: &InstanceRecord) -> bool {
+        let node = old
+            .node
+            .filter(|id| required.is_none_or(|required| required == *id));
+        let node = node.and_then(|id| self.state.node(id));
+        let fits_in_place = node.is_some_and(|node| self.fits_node(node, Some(old)));
+        (fits_in_place || self.has_node(required)) && self.fits_quota(Some(old))
+    }
+
+    pub(super) fn has_node(&self, required: Option<NodeId>) -> bool {
+        let fits = |node: &Node| self.fits_node(node, None);
+        match required {
+            Some(id) => self.state.node(id).is_some_and(fits),
+            None => *self
+                .fits_anywhere
+                .get_or_init(|| self.state.nodes().any(fits)),
+        }
+    }
+
+    pub(super) fn exceeds_disk_quota(&self) -> bool {
+        let name = &self.spec.namespace;
+        let usage = self.state.usage(name);
+        let namespace = self.state.namespace(name);
+        namespace.is_some_and(|n| self.spec.resources.disk > n.quota.room(&usage).resources.disk)
     }
 
     fn fits_quota(&self, without: Option<&InstanceRecord>) -> bool {
@@ -66,12 +85,17 @@ impl<'a> PlacementNeed<'a> {
         let namespace = self.state.namespace(name);
         namespace.is_none_or(|n| self.spec.resources.fits(&n.quota.room(&usage).resources))
     }
-}
 
-fn fits_node(node: &Node, spec: &InstanceSpec, without: Option<&InstanceRecord>) -> bool {
-    let released = without.map(|old| old.spec.reserves()).unwrap_or_default();
-    node.is_open()
-        && spec.reserves().fits(&node.free().plus(&released, 1))
-        && spec.resources.fits(&node.record().capacity)
-        && instance_misfit(node.record(), spec).is_none()
+    fn fits_node(&self, node: &Node, without: Option<&InstanceRecord>) -> bool {
+        let spec = self.spec;
+        let released = without.map(|old| old.spec.reserves()).unwrap_or_default();
+        let has_ports = spec.attached.publish.iter().all(|port| {
+            let mut released = without.iter().flat_map(|old| &old.spec.attached.publish);
+            !node.port_in_use(port) || released.any(|other| other.conflicts_with(port))
+        });
+        has_ports
+            && spec.reserves().fits(&node.free().plus(&released, 1))
+            && spec.resources.fits(&node.record().capacity)
+            && accepts(node, spec)
+    }
 }

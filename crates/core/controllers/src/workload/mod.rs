@@ -1,47 +1,121 @@
-//! The workload controller keeps one instance in each slot. A visit first repairs every slot, and
-//! advances a rollout only if nothing needed repair.
+//! The workload controller keeps one instance in each slot. A visit sorts the instances into
+//! slots, takes the steps that the rollout's phase allows, and records the rollout's outcome.
 
 mod capacity;
+mod commands;
+mod outcome;
+mod prepare;
+mod preview;
 mod rollout;
 mod slot;
+mod strategy;
+mod survey;
 
 use prism_spec::InstanceSpec;
-use prism_state::{Command, InstanceRecord, Parent, State, WorkloadRecord};
-use prism_types::{Reason, TimeMs, WorkloadId};
+use prism_state::{
+    Command, InstanceRecord, Node, NodeAffinity, Parent, RolloutFailure, State, WorkloadRecord,
+};
+use prism_types::{
+    DesiredState, InstanceRole, Millis, NodeId, RolloutPhase, TimeMs, WorkloadId, WorkloadReason,
+};
 
-use crate::{MAX_COMMANDS, Reconciled};
+use crate::{MAX_CHANGES, Reconciled};
 use slot::ReplicaSlot;
+use strategy::{UpdateStrategy, VolumeOverlap};
+use survey::InstanceSurvey;
+
+pub use preview::{RolloutPreview, preview};
+
+/// How long a new instance stays pending before an old one makes way for it. Also the interval
+/// between checks, because other work releases capacity without changing the workload.
+const PENDING_WAIT: Millis = Millis(2_000);
 
 /// The inputs and decisions of one visit.
 struct WorkloadVisit<'a> {
     state: &'a State,
     workload: &'a WorkloadRecord,
-    /// The spec of the current revision.
+    /// The spec of the target revision.
     spec: &'a InstanceSpec,
+    strategy: UpdateStrategy<'a>,
     now: TimeMs,
     result: Reconciled,
+    changes_left: usize,
+    /// Why the rollout cannot take its next step. The rollout fails with it if it lasts.
+    obstacle: Option<RolloutFailure>,
 }
 
 pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Reconciled> {
+    let workload = state.workload(id)?;
+    let spec = state.workload_spec(id)?.as_ref();
     let mut visit = WorkloadVisit {
         state,
-        workload: state.workload(id)?,
-        spec: state.workload_spec(id)?.as_ref(),
+        workload,
+        spec,
+        strategy: UpdateStrategy::new(&workload.policy, spec),
         now,
         result: Reconciled::default(),
+        changes_left: MAX_CHANGES,
+        obstacle: None,
     };
-    if visit.workload.deleting {
+    if workload.deleting {
         visit.remove();
+    } else if workload.stopped {
+        visit.stop_all();
     } else {
         visit.converge();
     }
     Some(visit.result)
 }
 
-impl WorkloadVisit<'_> {
+/// Whether a rollout is in progress and can still fail. An automatic rollback cannot.
+pub(crate) fn is_rolling_out(workload: &WorkloadRecord) -> bool {
+    matches!(
+        workload.rollout.phase,
+        RolloutPhase::Fetching | RolloutPhase::Hook | RolloutPhase::Rolling
+    )
+}
+
+/// The node that the instance is on, or the only one that it can be scheduled on.
+fn bound_node(instance: &InstanceRecord) -> Option<NodeId> {
+    match instance.affinity {
+        Some(NodeAffinity::Required(node)) => instance.node.or(Some(node)),
+        _ => instance.node,
+    }
+}
+
+fn slot_of(instance: &InstanceRecord) -> u32 {
+    match instance.parent {
+        Parent::Workload { slot, .. } => slot,
+        Parent::Sandbox => 0,
+    }
+}
+
+fn revision_of(instance: &InstanceRecord) -> u64 {
+    match instance.parent {
+        Parent::Workload { revision, .. } => revision,
+        Parent::Sandbox => 0,
+    }
+}
+
+/// Whether the instance's program exited with code 0 and is not restarted.
+fn has_succeeded(instance: &InstanceRecord) -> bool {
+    instance.desired == DesiredState::Running
+        && instance.state.is_final()
+        && instance.reason.is_none()
+}
+
+/// Whether a user or the cluster stopped the instance, so that its program is not at fault.
+fn was_interrupted(instance: &InstanceRecord) -> bool {
+    instance.desired == DesiredState::Stopped || instance.is_evicted()
+}
+
+impl<'a> WorkloadVisit<'a> {
     fn remove(&mut self) {
         let (state, id) = (self.state, self.workload.id);
-        for instance in state.instances_of(id).filter(|i| !i.is_deleted()) {
+        // Deleting a disconnected instance again stops the wait for its node.
+        let remains =
+            |i: &&InstanceRecord| !i.is_deleted() || (i.disconnected && !i.state.is_final());
+        for instance in state.instances_of(id).filter(remains) {
             self.delete(instance, "its workload was deleted");
         }
         if self.result.commands.is_empty() && state.instances_of(id).all(|i| i.state.is_final()) {
@@ -49,32 +123,62 @@ impl WorkloadVisit<'_> {
         }
     }
 
+    fn stop_all(&mut self) {
+        let (state, workload) = (self.state, self.workload);
+        for instance in state.instances_of(workload.id).filter(|i| !i.is_deleted()) {
+            if instance.role != InstanceRole::Replica {
+                if !instance.state.is_final() {
+                    self.delete(instance, "its workload was stopped");
+                }
+            } else if !workload.policy.per_node && slot_of(instance) >= workload.replicas {
+                self.retire(instance, "its workload was scaled down");
+            } else {
+                self.set_desired(instance, DesiredState::Stopped);
+            }
+        }
+    }
+
     fn converge(&mut self) {
-        let state = self.state;
-        let mut slots: Vec<_> = (0..self.workload.replicas).map(ReplicaSlot::new).collect();
-        let mut is_any_stopping = false;
-        for instance in state.instances_of(self.workload.id) {
-            let Parent::Workload { slot, .. } = instance.parent else {
-                continue;
-            };
-            is_any_stopping |= instance.is_deleted() && !instance.state.is_final();
-            match slots.get_mut(slot as usize) {
-                Some(slot) => self.classify(slot, instance),
-                None if instance.is_deleted() => {}
-                None => self.delete(instance, "its workload was scaled down"),
+        let survey = self.survey();
+        if is_rolling_out(self.workload)
+            && let Some(failure) = self.find_failure(&survey)
+        {
+            self.result.commands.clear();
+            return self.fail(failure);
+        }
+        match self.workload.rollout.phase {
+            RolloutPhase::Fetching => self.run_fetch_phase(&survey),
+            RolloutPhase::Hook => self.run_hook_phase(&survey),
+            _ => {
+                // Deletions come first, so that a rejected creation cannot block them.
+                for slot in survey.open_slots() {
+                    self.retire_replaced(slot);
+                }
+                self.clean_up(&survey);
+                for slot in survey.open_slots() {
+                    self.fill(&survey, slot);
+                }
+                self.replace_outgoing(&survey);
             }
         }
-        // Deletions come first, so that a rejected creation cannot block them.
-        for slot in &slots {
-            self.retire_outgoing(slot);
-        }
-        for slot in &slots {
-            if slot.current.is_none() && slot.outgoing.is_none() && !slot.blocked {
-                self.create(slot);
-            }
-        }
-        if self.result.commands.is_empty() && !is_any_stopping {
-            self.advance_rollout(&slots);
+        self.record_outcome(&survey);
+    }
+
+    /// Whether instances of other revisions may be replaced. A failed rollout continues only if
+    /// the target revision was not at fault.
+    fn may_update(&self) -> bool {
+        let rollout = &self.workload.rollout;
+        let lacked_nodes = rollout.failure.as_ref().is_some_and(|failure| {
+            matches!(
+                failure.reason,
+                WorkloadReason::NoCapacity | WorkloadReason::WaitingForNode
+            )
+        });
+        let is_proven = self.workload.stable_revision == Some(self.workload.revision);
+        match rollout.phase {
+            RolloutPhase::Fetching | RolloutPhase::Hook => false,
+            RolloutPhase::Failed => rollout.hook_done && (lacked_nodes || is_proven),
+            _ => true,
         }
     }
 
@@ -86,24 +190,15 @@ impl WorkloadVisit<'_> {
         time <= self.now
     }
 
-    fn create(&mut self, slot: &ReplicaSlot<'_>) {
-        self.push(Command::CreateInstance {
-            workload: self.workload.id,
-            slot: slot.number,
-        });
+    fn check_again(&mut self) {
+        self.wait_until(self.now.after(PENDING_WAIT));
     }
 
-    fn delete(&mut self, instance: &InstanceRecord, message: &str) {
-        self.push(Command::DeleteInstance {
-            id: instance.id,
-            reason: Some(Reason::Cancelled),
-            message: message.to_owned(),
-        });
+    fn is_outdated(&self, instance: &InstanceRecord) -> bool {
+        revision_of(instance) != self.workload.revision
     }
 
-    fn push(&mut self, command: Command) {
-        if self.result.commands.len() < MAX_COMMANDS {
-            self.result.commands.push(command);
-        }
+    fn node_of(&self, instance: &InstanceRecord) -> Option<&'a Node> {
+        self.state.node(bound_node(instance)?)
     }
 }

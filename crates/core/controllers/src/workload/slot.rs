@@ -1,107 +1,212 @@
-//! Determines the role of each instance in its slot, and deletes the instances without one.
+//! Determines the role of each replica in its slot, retires those without one, and fills the slot.
 
-use prism_state::{InstanceRecord, Parent};
-use prism_types::Millis;
+use prism_state::{InstanceRecord, Node, NodeAffinity};
+use prism_types::{DesiredState, InstanceRole, InstanceState, Millis, NodeId, NodeState, TimeMs};
 
-use super::WorkloadVisit;
-
-/// How long a replacement must have run before the previous instance is deleted.
-const MIN_RUN: Millis = Millis(1_000);
+use super::capacity::PlacementNeed;
+use super::{
+    InstanceSurvey, PENDING_WAIT, WorkloadVisit, bound_node, has_succeeded, was_interrupted,
+};
 
 /// Minimum age at which an evicted instance is replaced. It limits the churn on a node that loses
 /// every instance at once.
-const MIN_EVICTED_AGE: Millis = Millis(5_000);
+pub(super) const MIN_EVICTED_AGE: Millis = Millis(5_000);
 
+#[derive(Default)]
 pub(super) struct ReplicaSlot<'a> {
     pub(super) number: u32,
-    /// The instance of the current revision that should fill the slot.
+    /// The only node that the slot may use, because of `per_node` or its data.
+    pub(super) node: Option<NodeId>,
+    /// Whether this `per_node` slot is left as it is, because its node accepts no new instance.
+    pub(super) is_frozen: bool,
+    /// The instance of the target revision that should fill the slot.
     pub(super) current: Option<&'a InstanceRecord>,
-    /// A ready instance with an old revision or on a draining node.
+    /// When `current` had been ready for `min_healthy`, or had finished successfully.
+    pub(super) stable_since: Option<TimeMs>,
+    /// An instance with another revision or on a draining node.
     pub(super) outgoing: Option<&'a InstanceRecord>,
-    /// Whether a new instance must wait for an exclusive one to stop.
-    pub(super) blocked: bool,
+    /// Instances on offline nodes. They stay wanted until a replacement is stable.
+    pub(super) disconnected: Vec<&'a InstanceRecord>,
+    /// The number of unfinished replicas that are not disconnected, including stopping ones.
+    pub(super) active: usize,
+    /// Whether an unfinished instance uses volumes that a new one would use.
+    pub(super) is_volume_in_use: bool,
+    /// The node of the latest scheduled replica.
+    pub(super) last_node: Option<NodeId>,
 }
 
 impl ReplicaSlot<'_> {
-    pub(super) fn new(number: u32) -> Self {
+    pub(super) fn new(number: u32, node: Option<NodeId>) -> Self {
         Self {
             number,
-            current: None,
-            outgoing: None,
-            blocked: false,
+            node,
+            ..Self::default()
         }
+    }
+
+    pub(super) fn is_available(&self) -> bool {
+        self.stable_since.is_some() || self.outgoing.is_some_and(|old| old.is_ready())
     }
 }
 
-impl WorkloadVisit<'_> {
-    pub(super) fn classify<'a>(
-        &mut self,
-        slot: &mut ReplicaSlot<'a>,
-        instance: &'a InstanceRecord,
-    ) {
-        slot.blocked |= !instance.state.is_final() && self.must_stop_first(instance);
-        if instance.is_deleted() {
-            return;
+impl<'a> WorkloadVisit<'a> {
+    pub(super) fn classify(&mut self, slot: &mut ReplicaSlot<'a>, instance: &'a InstanceRecord) {
+        if instance.disconnected && !instance.state.is_final() {
+            return slot.disconnected.push(instance);
         }
-        let role = if self.is_outdated(instance) || self.is_draining(instance) {
-            if !instance.is_ready() {
-                return self.delete_replaced(instance);
+        let role = if self.is_outdated(instance) {
+            // An old instance may recover, so it stays while nothing can replace it.
+            if !instance.is_ready() && (self.may_update() || was_interrupted(instance)) {
+                return self.retire_as_replaced(instance);
             }
             &mut slot.outgoing
-        } else if instance.is_evicted() && self.wait_until(instance.created.after(MIN_EVICTED_AGE))
-        {
-            return self.delete_replaced(instance);
+        } else if slot.node.is_none() && self.is_draining(instance) {
+            if !instance.is_ready() {
+                return self.retire_as_replaced(instance);
+            }
+            &mut slot.outgoing
+        } else if self.needs_replacement(slot, instance) {
+            return self.delete(instance, "replaced by another instance");
         } else {
             &mut slot.current
         };
-        // A cancelled drain or a quick series of revisions leaves two candidates.
-        let rank = |i: &InstanceRecord| (!i.is_ready(), i.state.is_final(), i.created, i.id);
+        // A cancelled drain, a returning node or a quick series of revisions leaves two candidates.
+        let rank = |i: &InstanceRecord| {
+            (
+                !i.is_ready(),
+                was_interrupted(i),
+                i.state.is_final(),
+                i.ready_since,
+                i.id,
+            )
+        };
         match *role {
-            Some(other) if rank(other) < rank(instance) => self.delete_replaced(instance),
+            Some(other) if rank(other) < rank(instance) => self.retire_as_replaced(instance),
             Some(other) => {
-                self.delete_replaced(other);
+                self.retire_as_replaced(other);
                 *role = Some(instance);
             }
             None => *role = Some(instance),
         }
     }
 
-    pub(super) fn retire_outgoing(&mut self, slot: &ReplicaSlot<'_>) {
-        if let (Some(old), Some(new)) = (slot.outgoing, slot.current)
-            && self.wait_until_stable(new)
+    /// Whether an instance of the target revision was lost, or waits for the wrong node.
+    fn needs_replacement(&mut self, slot: &ReplicaSlot<'_>, instance: &InstanceRecord) -> bool {
+        if instance.desired == DesiredState::Running && instance.is_evicted() {
+            return self.wait_until(instance.created.after(MIN_EVICTED_AGE));
+        }
+        let node = bound_node(instance);
+        if instance.state != InstanceState::Pending || node == slot.node {
+            return false;
+        }
+        // A restarted instance waits for its previous node only while that node has capacity.
+        self.check_again();
+        let is_misplaced =
+            slot.node.is_some() || !PlacementNeed::new(self.state, self.spec).has_node(node);
+        is_misplaced && self.wait_until(instance.created.after(PENDING_WAIT))
+    }
+
+    /// When the instance became stable. Requests a visit if that time is still to come.
+    pub(super) fn stable_since(&mut self, instance: &InstanceRecord) -> Option<TimeMs> {
+        if has_succeeded(instance) {
+            return instance.finished;
+        }
+        // The reports of a node that misses its heartbeats may be out of date.
+        let is_reporting = self.node_of(instance)?.record().state == NodeState::Healthy;
+        let time = instance
+            .ready_since?
+            .after(self.workload.policy.update.min_healthy);
+        (is_reporting && instance.is_ready() && self.wait_until(time)).then_some(time)
+    }
+
+    /// Ends a replacement that has succeeded or that cannot succeed.
+    pub(super) fn retire_replaced(&mut self, slot: &ReplicaSlot<'_>) {
+        let Some(new) = slot.current else {
+            return;
+        };
+        if self.is_update_paused(slot) {
+            self.retire(new, "the rollout failed");
+        } else if slot.stable_since.is_some() {
+            for old in slot.outgoing.iter().chain(&slot.disconnected) {
+                self.retire_as_replaced(old);
+            }
+        } else if slot.outgoing.is_some()
+            && new.state.is_final()
+            && self.may_update()
+            && self.wait_until(new.created.after(MIN_EVICTED_AGE))
         {
-            self.delete_replaced(old);
+            self.delete(new, "replaced by another instance");
         }
     }
 
-    /// Whether the instance is ready and has run for [`MIN_RUN`].
-    pub(super) fn wait_until_stable(&mut self, instance: &InstanceRecord) -> bool {
-        let started = instance.started.unwrap_or(instance.created);
-        instance.is_ready() && self.wait_until(started.after(MIN_RUN))
+    fn is_update_paused(&self, slot: &ReplicaSlot<'_>) -> bool {
+        !self.may_update()
+            && slot
+                .outgoing
+                .is_some_and(|old| old.is_ready() && self.is_outdated(old))
     }
 
-    pub(super) fn delete_replaced(&mut self, instance: &InstanceRecord) {
-        let message = if self.is_outdated(instance) {
-            format!("replaced by revision {}", self.workload.revision)
+    /// Starts an instance in a slot that has none running.
+    pub(super) fn fill(&mut self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) {
+        if slot.outgoing.is_some() || !self.may_start(survey, slot) {
+            return;
+        }
+        match slot.current {
+            None => self.create_replica(survey, slot),
+            Some(stopped)
+                if stopped.desired == DesiredState::Stopped && stopped.state.is_final() =>
+            {
+                let can_resume = match slot.node {
+                    Some(node) => stopped.node == Some(node),
+                    None => self.node_of(stopped).is_some_and(Node::is_open),
+                };
+                if can_resume && stopped.is_kept() {
+                    self.set_desired(stopped, DesiredState::Running);
+                } else {
+                    self.delete(stopped, "replaced by another instance");
+                }
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Every start of a replica passes this check, which keeps two revisions off one volume.
+    pub(super) fn may_start(&self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) -> bool {
+        self.workload.rollout.hook_done
+            && survey.volume_users.is_empty()
+            && !slot.is_volume_in_use
+            && (slot.active == 0 || !self.strategy.stops_first(self.spec))
+            && slot.disconnected.iter().all(|i| i.node != slot.node)
+    }
+
+    pub(super) fn create_replica(&mut self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) {
+        let fetched = slot
+            .last_node
+            .filter(|node| survey.prefetches.contains_key(node));
+        let affinity = slot
+            .node
+            .map(NodeAffinity::Required)
+            .or(fetched.map(NodeAffinity::Preferred));
+        self.create(slot.number, InstanceRole::Replica, affinity);
+    }
+
+    pub(super) fn retire_as_replaced(&mut self, instance: &InstanceRecord) {
+        if self.is_outdated(instance) {
+            self.retire(
+                instance,
+                &format!("replaced by revision {}", self.workload.revision),
+            );
         } else if self.is_draining(instance) {
-            "its node is draining".to_owned()
+            self.delete(instance, "its node is draining");
         } else {
-            "replaced by another instance".to_owned()
-        };
-        self.delete(instance, &message);
-    }
-
-    pub(super) fn must_stop_first(&self, instance: &InstanceRecord) -> bool {
-        instance.spec.is_exclusive() || self.spec.is_exclusive()
-    }
-
-    pub(super) fn is_outdated(&self, instance: &InstanceRecord) -> bool {
-        let current = self.workload.revision;
-        matches!(instance.parent, Parent::Workload { revision, .. } if revision != current)
+            self.delete(instance, "replaced by another instance");
+        }
     }
 
     fn is_draining(&self, instance: &InstanceRecord) -> bool {
-        let node = instance.node.and_then(|id| self.state.node(id));
-        !instance.state.is_final() && node.is_some_and(|node| node.record().drain.is_some())
+        !instance.state.is_final()
+            && self
+                .node_of(instance)
+                .is_some_and(|node| node.record().drain.is_some())
     }
 }

@@ -1,0 +1,141 @@
+//! Chooses a workload's number of replicas from its CPU use and the length of a job queue.
+
+use std::collections::VecDeque;
+
+use prism_spec::ScalePolicy;
+use prism_state::{Command, State, WorkloadRecord};
+use prism_types::{InstanceRole, Millis, TimeMs, WorkloadId};
+
+use crate::workload::is_rolling_out;
+
+/// CPU use within this fraction of the target changes nothing.
+const TOLERANCE: f64 = 0.1;
+
+/// One workload's recent demand, which the leader keeps in memory. An empty history delays
+/// scaling down by one cool-down.
+#[derive(Clone, Debug, Default)]
+pub struct ScaleHistory {
+    /// A sliding maximum: times rise and counts fall, so `scale.max` bounds the length.
+    peaks: VecDeque<(TimeMs, u32)>,
+    /// The number of replicas that the last call saw or requested.
+    replicas: Option<u32>,
+}
+
+impl ScaleHistory {
+    /// Adds a sample and returns the highest count within `window`.
+    fn record(&mut self, count: u32, now: TimeMs, window: Millis) -> u32 {
+        // The clock may have been set back.
+        for (time, _) in &mut self.peaks {
+            *time = now.min(*time);
+        }
+        self.peaks
+            .retain(|(time, peak)| *peak > count && now.since(*time) < window);
+        self.peaks.push_back((now, count));
+        self.peaks.front().map_or(count, |(_, peak)| *peak)
+    }
+}
+
+/// Returns the command that scales a workload, if one is due. `cpu_percent` is the mean use of its
+/// ready replicas, as a percentage of their CPU limit.
+///
+/// Changes are one cool-down apart, except from zero replicas. Scaling down follows the highest
+/// demand of the last cool-down, and waits for a rollout to finish.
+pub fn autoscale(
+    state: &State,
+    id: WorkloadId,
+    cpu_percent: Option<f64>,
+    history: &mut ScaleHistory,
+    now: TimeMs,
+) -> Option<Command> {
+    let workload = state.workload(id)?;
+    let is_scalable = !workload.stopped && !workload.deleting && !workload.policy.per_node;
+    let Some(policy) = workload.policy.scale.as_ref().filter(|_| is_scalable) else {
+        *history = ScaleHistory::default();
+        return None;
+    };
+    let current = workload.replicas;
+    if history.replicas.replace(current) != Some(current) {
+        history.record(current, now, policy.cooldown);
+    }
+    let limit = |count: u32| count.max(policy.min).min(policy.max);
+    let (wanted, mut message) = demand(state, workload, policy, cpu_percent)?;
+    let wanted = limit(wanted);
+    let peak = history.record(wanted, now, policy.cooldown);
+    let is_cooling_down = workload.scaled <= now && now.since(workload.scaled) < policy.cooldown;
+    let replicas = if limit(current) != current {
+        message = format!("scale allows {} to {} replicas", policy.min, policy.max);
+        limit(current)
+    } else if is_cooling_down && current > 0 {
+        return None;
+    } else if wanted > current {
+        wanted
+    } else if peak < current && !is_rolling_out(workload) {
+        peak
+    } else {
+        return None;
+    };
+    history.replicas = Some(replicas);
+    Some(Command::AutoscaleWorkload {
+        id,
+        replicas,
+        message,
+    })
+}
+
+/// The highest count that any metric requires, with an explanation.
+fn demand(
+    state: &State,
+    workload: &WorkloadRecord,
+    policy: &ScalePolicy,
+    cpu_percent: Option<f64>,
+) -> Option<(u32, String)> {
+    let by_queue = policy.queue.as_ref().map(|queue| {
+        let (job, target) = (&queue.job, queue.per_replica.max(1));
+        let tasks = state.queue_length(&workload.namespace, job);
+        let count = u32::try_from(tasks.div_ceil(u64::from(target))).unwrap_or(u32::MAX);
+        (
+            count,
+            format!("{job} has {tasks} unfinished tasks, and the target is {target} per replica"),
+        )
+    });
+    let by_cpu = policy.cpu.map(|target| {
+        let Some(used) = cpu_percent.filter(|used| used.is_finite() && *used >= 0.0) else {
+            return (workload.replicas, "CPU use is unknown".to_owned());
+        };
+        let count = cpu_demand(state, workload, used / f64::from(target.max(1)));
+        (
+            count,
+            format!("CPU use is {used:.0}%, and the target is {target}%"),
+        )
+    });
+    by_cpu
+        .into_iter()
+        .chain(by_queue)
+        .max_by_key(|(count, _)| *count)
+}
+
+/// Replicas that are not ready count as idle when scaling up and as on target when scaling down,
+/// so that they cause neither.
+fn cpu_demand(state: &State, workload: &WorkloadRecord, ratio: f64) -> u32 {
+    let current = workload.replicas;
+    if (ratio - 1.0).abs() <= TOLERANCE {
+        return current;
+    }
+    let ready = state
+        .instances_of(workload.id)
+        .filter(|i| i.role == InstanceRole::Replica && i.is_ready())
+        .take(current as usize)
+        .count() as u32;
+    let load = f64::from(ready) * ratio;
+    // An idle program still uses a little CPU, which must not prevent scaling to zero.
+    let needed = if load < TOLERANCE {
+        0
+    } else {
+        load.ceil() as u32
+    };
+    if ratio > 1.0 {
+        needed.max(current)
+    } else {
+        needed + (current - ready)
+    }
+}

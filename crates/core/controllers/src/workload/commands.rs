@@ -1,0 +1,96 @@
+//! Builds the commands of a visit, within its limit of changes.
+
+use prism_state::{Command, InstanceRecord, NewInstance, NodeAffinity, RolloutStep};
+use prism_types::{DesiredState, InstanceRole, Reason};
+
+use super::WorkloadVisit;
+
+/// Maximum number of instances in one `CreateInstances` command.
+const CREATE_BATCH: usize = 256;
+
+impl WorkloadVisit<'_> {
+    pub(super) fn create(&mut self, slot: u32, role: InstanceRole, affinity: Option<NodeAffinity>) {
+        let new = NewInstance {
+            slot,
+            role,
+            affinity,
+        };
+        if let Some(Command::CreateInstances { instances, .. }) = self.result.commands.last_mut()
+            && instances.len() < CREATE_BATCH
+            && self.changes_left > 0
+        {
+            self.changes_left -= 1;
+            instances.push(new);
+        } else {
+            self.push(Command::CreateInstances {
+                workload: self.workload.id,
+                instances: vec![new],
+            });
+        }
+    }
+
+    /// Whether the instance failed the last rollout, so that its output must stay readable.
+    pub(super) fn failed_rollout(&self, instance: &InstanceRecord) -> bool {
+        let failure = self.workload.rollout.failure.as_ref();
+        instance.node.is_some() && failure.is_some_and(|f| f.instance == Some(instance.id))
+    }
+
+    /// Deletes an instance, or only stops it if it failed the last rollout.
+    pub(super) fn retire(&mut self, instance: &InstanceRecord, message: &str) {
+        if self.failed_rollout(instance) {
+            self.stop(instance);
+        } else {
+            self.delete(instance, message);
+        }
+    }
+
+    /// Stops an instance and keeps its disk and logs.
+    pub(super) fn stop(&mut self, instance: &InstanceRecord) {
+        if !instance.state.is_final() {
+            self.set_desired(instance, DesiredState::Stopped);
+        }
+    }
+
+    pub(super) fn set_desired(&mut self, instance: &InstanceRecord, desired: DesiredState) {
+        if instance.desired != desired && !self.must_await_node(instance) {
+            self.push(Command::SetInstanceDesired {
+                id: instance.id,
+                desired,
+            });
+        }
+    }
+
+    pub(super) fn delete(&mut self, instance: &InstanceRecord, message: &str) {
+        if !self.must_await_node(instance) {
+            self.push(Command::DeleteInstance {
+                id: instance.id,
+                reason: Some(Reason::Cancelled),
+                message: message.to_owned(),
+            });
+        }
+    }
+
+    /// A disconnected instance may still write to its volumes. Its unfinished record keeps other
+    /// revisions off them until the node can confirm a stop.
+    fn must_await_node(&self, instance: &InstanceRecord) -> bool {
+        instance.disconnected
+            && !instance.state.is_final()
+            && !self.workload.deleting
+            && instance.spec.has_node_data()
+    }
+
+    pub(super) fn advance(&mut self, step: RolloutStep) {
+        self.result.commands.push(Command::AdvanceRollout {
+            workload: self.workload.id,
+            revision: self.workload.revision,
+            step,
+        });
+    }
+
+    pub(super) fn push(&mut self, command: Command) {
+        if self.changes_left > 0 {
+            self.changes_left -= 1;
+            self.result.commands.push(command);
+        }
+    }
+}

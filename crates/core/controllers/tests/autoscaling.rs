@@ -1,0 +1,89 @@
+//! Tests scaling by CPU use and queue length.
+
+use prism_controllers::{ScaleHistory, autoscale};
+use prism_state::WorkloadChange;
+
+use crate::cluster::*;
+
+/// Reports the same CPU use to a new leader once per second.
+fn replicas_after(cluster: &mut TestCluster, cpu: Option<f64>, seconds: u32) -> u32 {
+    let mut history = ScaleHistory::default();
+    for _ in 0..seconds {
+        if let Some(command) = autoscale(&cluster.state, WORKLOAD, cpu, &mut history, cluster.now) {
+            cluster.run(command);
+        }
+        cluster.steps(4);
+    }
+    cluster.workload().replicas
+}
+
+#[test]
+fn load_near_the_target_changes_nothing() {
+    let mut cluster = TestCluster::running(
+        &[8],
+        spec_with("a", "scale: {min: 2, max: 8, cpu: 50, cooldown: 20s}"),
+    );
+    assert_eq!(replicas_after(&mut cluster, Some(54.0), 60), 2);
+}
+
+#[test]
+fn scaling_up_happens_once_per_cool_down_up_to_the_maximum() {
+    let mut cluster = TestCluster::running(
+        &[8],
+        spec_with("a", "scale: {min: 2, max: 8, cpu: 50, cooldown: 20s}"),
+    );
+    assert_eq!(replicas_after(&mut cluster, Some(100.0), 15), 4);
+    assert_eq!(replicas_after(&mut cluster, Some(100.0), 60), 8);
+}
+
+#[test]
+fn scaling_down_needs_low_load_for_a_whole_cool_down() {
+    let mut cluster = TestCluster::running(
+        &[8],
+        spec_with("a", "scale: {min: 2, max: 8, cpu: 50, cooldown: 20s}"),
+    );
+    assert_eq!(replicas_after(&mut cluster, Some(100.0), 1), 4);
+    cluster.settle();
+    assert_eq!(replicas_after(&mut cluster, Some(5.0), 15), 4);
+    assert_eq!(replicas_after(&mut cluster, Some(5.0), 25), 2);
+}
+
+#[test]
+fn unknown_load_changes_nothing() {
+    let mut cluster = TestCluster::running(
+        &[8],
+        spec_with("a", "scale: {min: 2, max: 8, cpu: 50, cooldown: 20s}"),
+    );
+    assert_eq!(replicas_after(&mut cluster, Some(100.0), 1), 4);
+    assert_eq!(replicas_after(&mut cluster, None, 60), 4);
+    assert_eq!(replicas_after(&mut cluster, Some(f64::NAN), 60), 4);
+}
+
+#[test]
+fn pending_replicas_cause_no_further_growth() {
+    let mut cluster = TestCluster::running(
+        &[2],
+        spec_with("a", "scale: {min: 2, max: 8, cpu: 50, cooldown: 20s}"),
+    );
+    assert_eq!(replicas_after(&mut cluster, Some(100.0), 60), 4);
+}
+
+#[test]
+fn a_stopped_workload_is_not_scaled() {
+    let mut cluster = TestCluster::running(
+        &[8],
+        spec_with("a", "scale: {min: 2, max: 8, cpu: 50, cooldown: 20s}"),
+    );
+    cluster.change(WorkloadChange::Stop);
+    assert_eq!(replicas_after(&mut cluster, None, 60), 2);
+}
+
+#[test]
+fn an_empty_queue_scales_to_zero() {
+    let mut cluster = TestCluster::running(&[8], spec("a", 2));
+    cluster.roll_out(spec_with(
+        "a",
+        "scale: {min: 0, max: 8, queue: {job: work, per_replica: 5}}",
+    ));
+    assert_eq!(replicas_after(&mut cluster, None, 70), 0);
+}

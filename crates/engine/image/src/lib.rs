@@ -28,7 +28,7 @@ pub mod snapshot;
 
 pub use error::{ArchiveError, ArchiveViolation, ImageError, printable};
 pub use limits::Limits;
-pub use manifest::StartConfig as ImageConfig;
+pub use manifest::StartConfig;
 pub use name::ImageName;
 pub use pax::parse_pax_time;
 pub use store::{ImageStore, LoadedImage, RemovedLayers};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Read as _;
 
+use prism_types::{ImageConfig, ImageHealthCheck};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
@@ -94,6 +95,56 @@ pub struct StartConfig {
     /// `user[:group]`, by name or number of the image's own /etc/passwd; empty means root.
     #[serde(rename = "User", default, deserialize_with = "or_empty")]
     pub user: String,
+    // Records of older releases lack the remaining fields until the image is loaded again.
+    #[serde(rename = "StopSignal", default, deserialize_with = "or_empty")]
+    stop_signal: String,
+    #[serde(rename = "Healthcheck", default, deserialize_with = "or_empty")]
+    health: DockerHealthCheck,
+    #[serde(rename = "Volumes", default, deserialize_with = "or_empty")]
+    volumes: BTreeMap<String, serde_json::Value>,
+}
+
+/// Durations are in nanoseconds, and 0 selects the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct DockerHealthCheck {
+    #[serde(deserialize_with = "or_empty")]
+    test: Vec<String>,
+    interval: i64,
+    timeout: i64,
+    start_period: i64,
+    retries: i64,
+}
+
+impl StartConfig {
+    /// Parses an image's configuration blob.
+    ///
+    /// # Errors
+    /// The blob is malformed or for another platform.
+    pub fn parse(blob: &[u8]) -> Result<Self, String> {
+        checked_start(serde_json::from_slice(blob).map_err(|e| e.to_string())?)
+    }
+
+    /// The settings that apply to a workload's main program.
+    pub fn settings(&self) -> ImageConfig {
+        let stated = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let health = &self.health;
+        ImageConfig {
+            entrypoint: self.entrypoint.clone(),
+            cmd: self.cmd.clone(),
+            user: stated(&self.user),
+            workdir: stated(&self.workdir),
+            stop_signal: stated(&self.stop_signal),
+            health: ImageHealthCheck::from_docker(
+                &health.test,
+                health.interval,
+                health.timeout,
+                health.start_period,
+                health.retries,
+            ),
+            volumes: self.volumes.keys().cloned().collect(),
+        }
+    }
 }
 
 fn or_empty<'de, D, T>(deserializer: D) -> Result<T, D::Error>
@@ -315,35 +366,38 @@ fn diffs<T>(source: &Source, config: &Config, layers: &[T]) -> Result<Vec<String
 }
 
 fn start(source: &Source, config: Config) -> Result<StartConfig, ImageError> {
-    let wrong = |why: String| source.wrong("image configuration", why);
+    checked_start(config).map_err(|why| source.wrong("image configuration", why))
+}
+
+fn checked_start(config: Config) -> Result<StartConfig, String> {
     let other_os = !config.os.is_empty() && config.os != "linux";
     let other_arch = !config.architecture.is_empty() && config.architecture != architecture();
     if other_os || other_arch {
         let image = format!("{}/{}", config.os, config.architecture);
         let here = architecture();
-        return Err(wrong(format!(
+        return Err(format!(
             "the image is for {image:?}, but this node is linux/{here}"
-        )));
+        ));
     }
     let start = config.config.unwrap_or_default();
     let lists = start.env.iter().chain(&start.entrypoint).chain(&start.cmd);
     if lists
         .chain([&start.workdir, &start.user])
+        .chain(&start.health.test)
+        .chain(start.volumes.keys())
         .any(|text| text.contains('\0'))
     {
-        return Err(wrong("a value contains a NUL character".to_owned()));
+        return Err("a value contains a NUL character".to_owned());
     }
     let nameless = |pair: &&String| pair.find('=').is_none_or(|at| at == 0);
     if let Some(bad) = start.env.iter().find(nameless) {
-        return Err(wrong(format!(
-            "environment entry {bad:?} is not NAME=value"
-        )));
+        return Err(format!("environment entry {bad:?} is not NAME=value"));
     }
     if !start.workdir.is_empty() && !start.workdir.starts_with('/') {
-        return Err(wrong(format!(
+        return Err(format!(
             "working directory {:?} is not absolute",
             start.workdir
-        )));
+        ));
     }
     Ok(start)
 }

@@ -8,4 +8,5 @@ mod damage;
 mod images;
 mod images_hostile;
 mod images_implied;
+mod settings;
 mod snapshots;

@@ -17,7 +17,7 @@ use crate::{Peers, Scope};
 use prism_http::retrying;
 
 const AT_ONCE: usize = 3;
-const INDEX_DEPTH_MAX: usize = 3;
+pub(super) const INDEX_DEPTH_MAX: usize = 3;
 
 /// How far a pull is, in bytes. When they are equal it is being unpacked.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub struct Progress {
 #[serde(default)]
 pub(super) struct Document {
     manifests: Vec<Descriptor>,
-    config: Option<Descriptor>,
+    pub(super) config: Option<Descriptor>,
     layers: Vec<Descriptor>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Descriptor {
 }
 
 impl Descriptor {
-    fn sha256(&self) -> &str {
+    pub(super) fn sha256(&self) -> &str {
         self.digest.trim_start_matches("sha256:")
     }
 

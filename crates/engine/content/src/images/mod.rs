@@ -2,6 +2,7 @@
 //! unpacking and is hard-linked by each user of the image. `tags` caches tag lookups.
 
 mod download;
+mod inspect;
 
 use std::fs;
 use std::io;

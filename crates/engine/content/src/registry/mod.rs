@@ -71,6 +71,19 @@ impl Reference {
         })
     }
 
+    /// The registry's host, with its port if it has one.
+    pub fn registry(&self) -> &str {
+        &self.registry
+    }
+
+    /// The user and password that `docker login` stored for the registry.
+    ///
+    /// # Errors
+    /// The credential helper failed.
+    pub fn login(&self) -> io::Result<Option<(String, String)>> {
+        docker_config::login(&self.registry)
+    }
+
     /// In its usual spelling, with its tag and without a digest.
     pub fn name(&self) -> String {
         match self.registry == HUB
@@ -130,6 +143,14 @@ impl Registries {
         })
     }
 
+    /// Whether the node may contact the image's own registry.
+    pub fn allows(&self, image: &Reference) -> bool {
+        let registry = image.registry();
+        self.allowed
+            .iter()
+            .any(|host| host == "*" || host == registry || registry.split(':').next() == Some(host))
+    }
+
     /// Where an image is asked for, in order.
     pub(crate) fn repositories(&self, image: &Reference) -> Vec<Repository> {
         let registry = image.registry.as_str();
@@ -139,11 +160,7 @@ impl Registries {
             .filter(|(of, _)| of == registry)
             .map(|(_, url)| url.clone())
             .collect();
-        if self
-            .allowed
-            .iter()
-            .any(|host| host == "*" || host == registry || registry.split(':').next() == Some(host))
-        {
+        if self.allows(image) {
             let host = if registry == HUB {
                 "registry-1.docker.io"
             } else {

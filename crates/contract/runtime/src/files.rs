@@ -4,7 +4,7 @@
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use prism_types::{Endpoint, RunId, TimeMs};
+use prism_types::{Endpoint, ImageConfig, RunId, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::RuntimeError;
@@ -63,6 +63,8 @@ pub struct ImageInfo {
     pub layers: Vec<PathBuf>,
     /// Environment variables that the image sets.
     pub env: Vec<(String, String)>,
+    /// Settings for the main program.
+    pub config: ImageConfig,
 }
 
 /// The host side of a channel.

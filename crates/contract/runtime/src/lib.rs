@@ -133,6 +133,18 @@ pub struct Program {
     pub tty: Option<(u16, u16)>,
 }
 
+/// Runs a sandboxed instance's main program by container conventions. The program and its execs
+/// can select a user with [`prism_types::with_user`], and that user cannot become root again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkloadOptions {
+    /// Sent to the main program by [`Runtime::stop`]. Its descendants get it once it has exited.
+    pub stop_signal: i32,
+    /// Whether PID 1 is an init that forwards signals and reaps orphans, or the program itself.
+    pub init: bool,
+    /// Mount paths of the volumes to fill from the image if they are empty.
+    pub seed: Vec<PathBuf>,
+}
+
 /// A request to start a task or a sandbox. A sandbox has no main program and runs until stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Launch {
@@ -159,6 +171,9 @@ pub struct Launch {
     pub scratch: Scratch,
     /// The main program, or `None` for a sandbox.
     pub program: Option<Program>,
+    /// Settings for a workload's main program.
+    #[serde(default)]
+    pub workload: Option<WorkloadOptions>,
     /// Files to create in the working directory (`program.cwd`, or `/work`).
     pub files: Vec<InlineFile>,
     /// Limits for all the run's processes together.
@@ -362,7 +377,7 @@ pub trait Runtime: Send + Sync + 'static {
     fn resize(&self, id: &RunId, rows: u16, columns: u16) -> Result<(), RuntimeError>;
 
     /// Sends SIGTERM to all processes of each run, then SIGKILL after `grace` (immediately if
-    /// zero). Stopping a sandbox also stops its execs.
+    /// zero). Stopping a sandbox also stops its execs. See also [`WorkloadOptions::stop_signal`].
     ///
     /// # Errors
     /// Fails only if the runtime is unreachable.

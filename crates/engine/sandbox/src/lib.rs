@@ -55,7 +55,7 @@ pub use reaper::reaping_supervisors;
 pub use scratch::{fresh, recycle};
 pub use slots::IDS;
 pub use supervisor::{
-    maybe_supervise, shared_service, still_runs, supervised_directories, supervisor_main,
-    take_survivors,
+    LogSegments, maybe_supervise, shared_service, still_runs, supervised_directories,
+    supervisor_main, take_survivors,
 };
 pub use work_paths::{is_in_machines_work, work_paths};

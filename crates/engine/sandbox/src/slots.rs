@@ -279,6 +279,11 @@ impl Slots {
         Ok((net, user))
     }
 
+    /// Keeps the pool full from now on, as for sandboxes.
+    pub fn expect_bursts(&mut self) {
+        self.warm = MAX_POOLED;
+    }
+
     /// Whether preparing a slot ahead would help.
     pub fn is_cold(&self) -> bool {
         self.free.len() < self.warm

@@ -19,7 +19,7 @@ use rustix::net::{
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Driver;
-use crate::child::{self, Context, ProcessLimits, SlotHandles, Stdio, WakeChannel};
+use crate::child::{self, Context, ExecTarget, SlotHandles, Stdio, WakeChannel};
 use crate::slots::Slot;
 
 /// Largest order, in bytes; what is larger (files sent along) is not for this way.
@@ -33,15 +33,15 @@ const MAX_FDS: usize = 12;
 pub enum SpawnWork<'a> {
     /// The first process of a sandbox, with ids from this number on.
     First(u32, &'a Launch),
-    /// A program in a sandbox: the number of its first process, and its limits.
-    Exec(u32, ProcessLimits, &'a Program),
+    /// A program in a sandbox.
+    Exec(ExecTarget, &'a Program),
 }
 
 /// The same as it arrives.
 #[derive(Debug, Deserialize)]
 enum ReceivedWork {
     First(u32, Box<Launch>),
-    Exec(u32, ProcessLimits, Program),
+    Exec(ExecTarget, Program),
 }
 
 /// Which descriptors an order brings, in this order.
@@ -213,7 +213,7 @@ pub struct SpawnerContext<'a> {
 const IN_MEMORY: u64 = 1 << 32;
 
 /// A record's name.
-fn tag(index: u32, in_memory: bool) -> [u8; first::TAG] {
+pub fn tag(index: u32, in_memory: bool) -> [u8; first::TAG] {
     let number = u64::from(index) | if in_memory { IN_MEMORY } else { 0 };
     let text = format!("{number:016x}");
     text.as_bytes().try_into().expect("sixteen digits")
@@ -235,10 +235,12 @@ pub fn serve(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> ! {
 }
 
 fn work(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> io::Result<()> {
+    // Every sandbox inherits a descriptor table that is sized by the highest open number.
+    stdio::place(socket.as_fd(), 0)?;
+    let socket = rustix::stdio::stdin();
     let mut kept: Vec<u32> = process::lifeline()
         .into_iter()
         .chain([
-            socket.as_fd(),
             tools.wake,
             tools.news,
             tools.programs[0],
@@ -252,7 +254,7 @@ fn work(tools: &SpawnerContext<'_>, socket: &OwnedFd) -> io::Result<()> {
     let mut stack = Stack::new()?;
     let mut buffer = vec![0; MAX_ORDER];
     stdio::close_all_but(&kept)?;
-    while let Some(order) = receive(socket.as_fd(), &mut buffer) {
+    while let Some(order) = receive(socket, &mut buffer) {
         if make(tools, &mut stack, order) == SiblingExit::Cut {
             // Killed in the middle of changing what is this process's too.
             process::exit(2);
@@ -314,8 +316,8 @@ fn prepare(
             };
             first_process(tools, &ctx, head.index, &place, &launch, stdio).map(Some)
         }
-        ReceivedWork::Exec(init, each, program) => {
-            child::enter_sandbox(&ctx, (init, each), &files, &program, stdio).map(|()| None)
+        ReceivedWork::Exec(inside, program) => {
+            child::enter_sandbox(&ctx, inside, &files, &program, stdio).map(|()| None)
         }
     };
     // Closed already, with all other numbers; they may be others' by now.

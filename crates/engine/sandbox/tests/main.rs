@@ -14,10 +14,11 @@ mod files;
 mod runtime;
 mod starts;
 
-/// Tests that write cgroup files which most hosts do not delegate to ordinary users.
+/// Tests that need cgroup files or user IDs which most hosts do not delegate to ordinary users.
 const ROOT_ONLY: &[&str] = &[
     "exhaustion::memory_by_files",
     "runtime::who_crowds_is_held",
+    "runtime::the_user_of_an_exec_has_no_capabilities",
     "runtime::nobody_keeps_off_for_the_dead",
 ];
 

@@ -56,3 +56,29 @@ fn until_over(child: u32, awaited: &libc::sigset_t) -> i32 {
         }
     }
 }
+
+fn all_signals() -> libc::sigset_t {
+    // SAFETY: a sigset_t is plain data, and the pointer is to a live local.
+    unsafe {
+        let mut all: libc::sigset_t = std::mem::zeroed();
+        libc::sigfillset(&raw mut all);
+        all
+    }
+}
+
+/// Keeps signals pending for [`forward_next_signal`] or [`crate::first::InitKind::Waiting`].
+pub fn block_all_signals() {
+    let all = all_signals();
+    // SAFETY: the pointer is to a live local.
+    unsafe { libc::sigprocmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut()) };
+}
+
+/// Waits for a signal and sends it to `child`, unless it is SIGCHLD.
+pub fn forward_next_signal(child: u32) {
+    let all = all_signals();
+    // SAFETY: the first pointer is to a live local, and the second may be null.
+    let signal = unsafe { libc::sigwaitinfo(&raw const all, std::ptr::null_mut()) };
+    if signal > 0 && signal != libc::SIGCHLD {
+        let _has_exited = process::kill(child.cast_signed(), signal);
+    }
+}

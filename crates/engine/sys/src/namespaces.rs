@@ -99,16 +99,6 @@ extern "C" fn make_network(task: *const u8) -> ! {
             );
             call(libc::SYS_close, [socket, 0, 0, 0, 0]);
             done(flag)?;
-            // Nobody in a sandbox has power over its network, so no port may need any. A container can have this read-only.
-            let ports = c"/proc/sys/net/ipv4/ip_unprivileged_port_start".as_ptr() as usize;
-            let write = (libc::O_WRONLY | libc::O_CLOEXEC).cast_unsigned() as usize;
-            if let Ok(file) = done(call(libc::SYS_openat, [at, ports, write, 0, 0])) {
-                call(
-                    libc::SYS_write,
-                    [file.cast_unsigned(), c"0".as_ptr() as usize, 1, 0, 0],
-                );
-                call(libc::SYS_close, [file.cast_unsigned(), 0, 0, 0, 0]);
-            }
             done(call(libc::SYS_openat, [at, path, open, 0, 0]))
         }
     };

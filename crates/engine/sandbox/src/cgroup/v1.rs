@@ -150,7 +150,10 @@ impl V1 {
         let dir = cpu.join(name);
         make_dir(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
         let (quota, period) = super::quota(milli);
-        write(&dir.join("cpu.cfs_period_us"), &period.to_string())?;
+        // Each write makes the kernel walk all CPU cgroups of the host.
+        if super::read_number(&dir.join("cpu.cfs_period_us")) != Some(period) {
+            write(&dir.join("cpu.cfs_period_us"), &period.to_string())?;
+        }
         write(&dir.join("cpu.cfs_quota_us"), &quota.to_string())
     }
 

@@ -104,6 +104,7 @@ impl Devices {
 /// A `/proc` that has these flags but for the folders of processes, which can be written to.
 pub fn mount_proc(at: &Path, read_only: libc::c_ulong) -> io::Result<()> {
     mounts::mount("proc", at, "proc", read_only & !libc::MS_RDONLY, "")?;
+    super::network::allow_low_ports(at);
     for entry in fs::read_dir(at)? {
         let entry = entry?;
         let (path, meta) = (entry.path(), entry.metadata()?);

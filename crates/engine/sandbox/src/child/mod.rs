@@ -11,8 +11,10 @@ mod plain;
 mod program;
 pub mod reused;
 mod root;
+mod seed;
 pub mod user;
 mod volumes;
+mod workload;
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -20,7 +22,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
 
 use harden::ProcessRole;
-use prism_runtime::{InlineFile, Isolation, Launch, Limits, Program, Scratch};
+use prism_runtime::{Image, InlineFile, Isolation, Launch, Limits, Program, Scratch};
 use prism_sys::filter::Instruction;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::sibling::NextProgram;
@@ -28,6 +30,7 @@ use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_sys::table::Entry;
 use prism_sys::{creds, first, mounts};
 use serde::{Deserialize, Serialize};
+use workload::MainProgram;
 
 use crate::cgroup;
 use crate::slots::Slot;
@@ -180,16 +183,15 @@ const UNSHARED: i32 =
     libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
 
 /// The first process of a sandbox (pid 1 inside), forked: builds it, starts the program, reaps what is left to it, and tells how
-/// the program ended. Without a program it becomes `idle` where it can, and lives until it is killed.
+/// the program ended. It executes the minimal init `keep` where it can. Without a program it lives until it is killed.
 pub fn init(
     ctx: &Context<'_>,
     place: &SlotHandles<'_>,
     launch: &Launch,
     stdio: Stdio,
-    idle: Option<BorrowedFd<'_>>,
+    keep: Option<BorrowedFd<'_>>,
 ) -> ! {
     live(ctx.entry, || {
-        let keep = idle.filter(|_| launch.program.is_none());
         let Some(pid) = begin(ctx, place, launch, stdio, keep)? else {
             if keep.is_some() {
                 // Where it cannot, it stays what it is.
@@ -197,6 +199,11 @@ pub fn init(
             }
             process::reap_for_ever()
         };
+        if let WakeChannel::News(_, tag) = ctx.wake {
+            let awaited = first::AwaitedChild { tag, pid };
+            let error = first::become_it(ctx.proof, program::KEPT, Some(awaited));
+            return Err(error).step("execute the sandbox's init process");
+        }
         wait_for(ctx, launch, pid, || false).map(drop)
     })
 }
@@ -232,8 +239,13 @@ fn begin(
     if let Some(task) = launch.id.as_task() {
         pids::begin_apart(task);
     }
-    enter(ctx, place, launch)?;
+    let new_volumes = enter(ctx, place, launch)?;
     let each = move_in(ctx, place, launch, &launch.files)?;
+    let workload = launch.program.as_ref().zip(launch.workload.as_ref());
+    let main = workload
+        .map(|(program, options)| MainProgram::prepare(program, options, &new_volumes))
+        .transpose()?;
+    drop(new_volumes);
     let Some(program) = &launch.program else {
         program::place(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
         each.set_open_files()?;
@@ -242,6 +254,7 @@ fn begin(
         ctx.wake.write();
         return Ok(None);
     };
+    let program = main.as_ref().map_or(program, |main| &main.program);
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
     program::place(ctx.wake.fd(), stdio, program.tty, keep, true)?;
@@ -249,6 +262,9 @@ fn begin(
     harden::lock(ctx, ProcessRole::task(ctx, launch))?;
     creds::umask(umask_of(launch));
     ctx.entry.await_release();
+    if let Some(main) = &main {
+        main.enter(ctx, &plan)?;
+    }
     let pid = process::spawn(ctx.proof, &plan).map_err(|e| program::why_here(program, &e))?;
     ctx.entry.running(pid);
     if !is_silent(launch) {
@@ -290,6 +306,9 @@ fn move_in(
 
 /// The mask for a task's new files.
 fn umask_of(launch: &Launch) -> u32 {
+    if launch.workload.is_some() && launch.image != Image::Host {
+        return 0o022;
+    }
     launch.volumes.first().map_or(0o022, |_| own_umask())
 }
 
@@ -315,16 +334,17 @@ pub fn is_silent(launch: &Launch) -> bool {
     launch.lanes > 0 && launch.program.is_some() && launch.isolation == Isolation::Sandboxed
 }
 
-/// Makes and enters everything that separates it but the users; its root is only built.
-fn enter(ctx: &Context<'_>, place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
+/// Makes and enters everything that separates it but the users; its root is only built. Returns the result of [`root::build`].
+fn enter(ctx: &Context<'_>, place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<Vec<OwnedFd>> {
     let sources = root::open(ctx, place, launch)?;
     network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
     unshare(ctx, UNSHARED)?;
-    root::build(ctx, place, launch, &sources)?;
-    mounts::set_hostname(&launch.hostname).step("set the host name")
+    let new_volumes = root::build(ctx, place, launch, &sources)?;
+    mounts::set_hostname(&launch.hostname).step("set the host name")?;
+    Ok(new_volumes)
 }
 
 /// Number of the supervisor's wake-up descriptor once the streams are in place.
@@ -348,7 +368,13 @@ fn wait_for(
             }))
         };
     let status = loop {
-        let end = reap(true)?.ok_or("the program disappeared without an exit status")?;
+        let forwards = launch.workload.is_some();
+        let end = reap(!forwards)?;
+        if forwards && end.is_none() {
+            prism_sys::init::forward_next_signal(pid);
+            continue;
+        }
+        let end = end.ok_or("the program disappeared without an exit status")?;
         if end.pid == pid {
             break end.status;
         }
@@ -490,10 +516,21 @@ fn limit(to: &[(creds::Resource, u64)]) -> SetupResult<()> {
     })
 }
 
-/// Starts a program in a sandbox (its first process, and its limits), as a child of the supervisor, and ends.
+/// The sandbox that a command joins.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ExecTarget {
+    /// Host PID of its first process.
+    pub init: u32,
+    /// Limits for the command.
+    pub limits: ProcessLimits,
+    /// Whether it was launched with [`prism_runtime::WorkloadOptions`].
+    pub is_workload: bool,
+}
+
+/// Starts a program in a sandbox, as a child of the supervisor, and ends.
 pub fn exec(
     ctx: &Context<'_>,
-    inside: (u32, ProcessLimits),
+    inside: ExecTarget,
     joins: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
@@ -506,17 +543,18 @@ pub fn exec(
 /// The same in a maker's memory.
 pub fn enter_sandbox(
     ctx: &Context<'_>,
-    (init, each): (u32, ProcessLimits),
+    inside: ExecTarget,
     joins: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
 ) -> SetupResult<()> {
     creds::umask(0);
     join_group(ctx.grouped, joins)?;
-    join_sandbox(ctx, init)?;
+    join_sandbox(ctx, inside.init)?;
+    let each = inside.limits;
     creds::become_root_inside(false).step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
-    let (user, program) = &user::of(program)?;
+    let (user, program) = &user::of(program, inside.is_workload)?;
     program::enter(Some(program), &[])?;
     process::set_dumpable(false);
     each.set(ctx.grouped)?;
@@ -533,6 +571,10 @@ pub fn enter_sandbox(
     program::place(ctx.wake.fd(), stdio, program.tty, None, true)?;
     each.set_open_files()?;
     match user {
+        Some(user) if inside.is_workload => {
+            harden::lock(ctx, ProcessRole::Program)?;
+            user.switch()?;
+        }
         Some(user) => harden::lock_as(ctx, user)?,
         None => harden::lock(ctx, ProcessRole::Program)?,
     }

@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use prism_sys::{mounts, process};
 
@@ -26,6 +27,14 @@ impl SocketCounter {
     }
 }
 
+/// Lets any user bind ports below 1024, since a sandbox has no capabilities over its network.
+///
+/// Pass the sandbox's own procfs if it has one. In a shared one, the dentries of all network
+/// namespaces land in one hash chain, so each lookup is linear in the number of sandboxes.
+pub fn allow_low_ports(proc: &Path) {
+    let _read_only = fs::write(proc.join("sys/net/ipv4/ip_unprivileged_port_start"), "0");
+}
+
 /// Enters it, while the host's `/proc` is still seen.
 pub fn enter(
     ctx: &Context<'_>,
@@ -37,7 +46,9 @@ pub fn enter(
     if launch.network.is_some() || SocketCounter::here().is_ok_and(|sockets| sockets.linger()) {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
-        let _read_only = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
+    }
+    if ctx.template.shares_proc {
+        allow_low_ports(Path::new("/proc"));
     }
     launch.network.as_deref().map_or(Ok(()), |dir| {
         crate::relay::join(dir, &launch.id).step("network")

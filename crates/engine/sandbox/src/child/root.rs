@@ -4,13 +4,15 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
 
 use prism_runtime::{Image, Launch, Scratch};
 use prism_sys::mounts::DetachedMount;
 use prism_sys::{creds, mounts};
 
+use super::seed::VolumeSeeder;
 use super::{Context, SetupResult, SlotHandles, StepContext, devices, volumes};
 use crate::owners::{self, OwnershipMode};
 use crate::template::MAX_LAYERS;
@@ -90,13 +92,14 @@ fn detach(
     Ok(tree)
 }
 
-/// Builds the root, in a new copy of the template's mount namespace.
+/// Builds the root, in a new copy of the template's mount namespace. Returns the empty volumes
+/// that the image has no directory for.
 pub fn build(
     ctx: &Context<'_>,
     place: &SlotHandles<'_>,
     launch: &Launch,
     sources: &RootMounts,
-) -> SetupResult<()> {
+) -> SetupResult<Vec<OwnedFd>> {
     sources.devices.add().step("mount the devices")?;
     // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
     creds::act_on_files_as(place.base, place.base)
@@ -123,7 +126,37 @@ pub fn build(
     proc_dir(ctx, launch)?;
     dev(launch)?;
     shared_memory(place, launch)?;
-    volumes::show(&sources.volumes, Path::new(MERGED))
+    let mut seeder = VolumeSeeder::default();
+    if let Some(workload) = &launch.workload {
+        let layers: Vec<PathBuf> = (0..sources.layers.len())
+            .map(|i| layer_path(i).into())
+            .collect();
+        restore_owners(&layers[launch.layers.len()..])
+            .step("apply the image's directory owners")?;
+        seeder = VolumeSeeder::open(Path::new(MERGED), &layers, &workload.seed)
+            .step("open the image's volume directories")?;
+    }
+    volumes::show(&sources.volumes, Path::new(MERGED), &mut seeder)?;
+    Ok(seeder.unowned)
+}
+
+fn layer_path(index: usize) -> String {
+    format!("../l/{index}")
+}
+
+/// The directories that [`upper`] creates hide the owners and modes that the image gives them.
+fn restore_owners(image: &[PathBuf]) -> io::Result<()> {
+    for name in ["etc", "run", "work"] {
+        let found = image
+            .iter()
+            .find_map(|layer| layer.join(name).symlink_metadata().ok());
+        if let Some(meta) = found.filter(|meta| meta.is_dir() && real_directory(name).is_ok()) {
+            let path = Path::new(MERGED).join(name);
+            lchown(&path, Some(meta.uid()), Some(meta.gid()))?;
+            fs::set_permissions(&path, meta.permissions())?;
+        }
+    }
+    Ok(())
 }
 
 /// Moves into what [`build`] has made.
@@ -228,7 +261,7 @@ fn overlay(
     };
     let mut lower = Vec::with_capacity(sources.layers.len() + 1);
     for (i, tree) in sources.layers.iter().chain(&skeleton).enumerate() {
-        let at = format!("../l/{i}");
+        let at = layer_path(i);
         tree.attach(Path::new(&at))
             .step(format_args!("mount layer {i}"))?;
         lower.push(at);
@@ -326,6 +359,10 @@ fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
         .any(|file| file == Path::new("/dev/nvidiactl"))
     {
         devices::mount_proc(&at, flags).step("mount /proc")?;
+    } else if mounts::mount("proc", &at, "proc", flags & !libc::MS_RDONLY, "").is_ok() {
+        super::network::allow_low_ports(&at);
+        mounts::mount("proc", &at, "proc", flags | libc::MS_REMOUNT, "")
+            .step("make /proc read-only")?;
     } else {
         mounts::mount("proc", &at, "proc", flags, "").step("mount /proc")?;
     }
@@ -422,7 +459,7 @@ pub fn add_terminals() -> SetupResult<()> {
 
 /// Makes inside, where no link can lead out, what an image may lack.
 pub fn finish(launch: &Launch) {
-    if launch.image != Image::Host && launch.is_instance() {
+    if launch.image != Image::Host && launch.is_instance() && launch.workload.is_none() {
         let _there_from_an_earlier_start = super::user::add_tools(Path::new("/"));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, IsTerminal, Read};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{
     DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown, lchown,
 };
@@ -35,7 +36,8 @@ pub struct User {
 }
 
 /// Whose a command is, unless it is root's, and the command with that user's name and home. Called inside, as root.
-pub fn of(asked: &Program) -> SetupResult<(Option<User>, Program)> {
+/// A workload follows Docker's rules for defaults, and its files keep their owners.
+pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Program)> {
     let (who, argv) = split_user(&asked.argv);
     let mut program = Program {
         argv: argv.to_vec(),
@@ -50,7 +52,15 @@ pub fn of(asked: &Program) -> SetupResult<(Option<User>, Program)> {
     let (users, groups) = (table("/etc/passwd", 7), table("/etc/group", 4));
     let account = users.iter().find(|row| row[0] == name || row[2] == name);
     let uid = number(account.map_or(name, |row| &row[2]), "user")?;
-    let group = group.or(account.map(|row| row[3].as_str())).unwrap_or(name);
+    let has_other_groups = !is_workload || group.is_none();
+    let (default_group, default_home) = if is_workload {
+        ("0", "/")
+    } else {
+        (name, "/tmp")
+    };
+    let group = group
+        .or(account.map(|row| row[3].as_str()))
+        .unwrap_or(default_group);
     let gid = number(
         groups
             .iter()
@@ -58,10 +68,10 @@ pub fn of(asked: &Program) -> SetupResult<(Option<User>, Program)> {
             .map_or(group, |row| &row[2]),
         "group",
     )?;
-    let (name, home) = account.map_or((name, "/tmp"), |row| (&row[0], &row[5]));
+    let (name, home) = account.map_or((name, default_home), |row| (&row[0], &row[5]));
     let others = groups
         .iter()
-        .filter(|row| row[3].split(',').any(|member| member == name));
+        .filter(|row| has_other_groups && row[3].split(',').any(|member| member == name));
     let others = others.filter_map(|row| number(&row[2], "group").ok());
     let user = User {
         uid,
@@ -76,7 +86,9 @@ pub fn of(asked: &Program) -> SetupResult<(Option<User>, Program)> {
     }
     // An account of a service, such as `nobody`, is nobody's who works here.
     let is_person = account.is_none() || home.starts_with("/home/");
-    user.make_room((home, is_person), &super::program::directory(&program));
+    if !is_workload {
+        user.make_room((home, is_person), &super::program::directory(&program));
+    }
     Ok((Some(user), program))
 }
 
@@ -97,6 +109,12 @@ fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
 
 fn number(text: &str, what: &str) -> SetupResult<u32> {
     text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535").into())
+}
+
+fn is_mounted(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
+        .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 impl User {
@@ -130,11 +148,6 @@ impl User {
     /// What was copied into a folder before any user came is root's for want of another.
     fn take_over(&self, top: &Path) {
         // What is in a volume is the machine's.
-        let is_mounted = |path: &Path| {
-            use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
-            statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-                .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
-        };
         if top
             .ancestors()
             .any(|above| above.parent().is_some() && is_mounted(above))
@@ -157,19 +170,42 @@ impl User {
         }
     }
 
-    /// Becomes it, and keeps of root's powers only that to change ids.
-    pub fn take(&self) -> SetupResult<()> {
+    /// Gives a workload's user its new volumes, and `/work` unless that has another owner.
+    pub fn claim_directories(&self, volumes: &[OwnedFd]) -> SetupResult<()> {
+        let (uid, gid) = (Some(self.uid), Some(self.gid));
+        let work = Path::new(DEFAULT_DIRECTORY);
+        let mut result = volumes
+            .iter()
+            .try_for_each(|volume| fchown(volume, uid, gid));
+        if work.symlink_metadata().is_ok_and(|meta| meta.uid() == 0) && !is_mounted(work) {
+            result = result.and_then(|()| lchown(work, uid, gid));
+        }
+        match result {
+            // The ID is not mapped, which `switch` explains.
+            Err(e) if e.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+            result => result.step("give the user its directories"),
+        }
+    }
+
+    /// Changes to this user. The kernel drops all capabilities unless asked to keep them.
+    pub fn switch(&self) -> SetupResult<()> {
         let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
         let input = rustix::stdio::stdin();
         if input.is_terminal() {
             let _ = fchown(input, Some(self.uid), None);
         }
-        thread::set_keep_capabilities(true)
-            .and_then(|()| thread::set_thread_groups(&self.groups))
+        thread::set_thread_groups(&self.groups)
             .and_then(|()| thread::set_thread_res_gid(gid, gid, gid))
             .and_then(|()| thread::set_thread_res_uid(uid, uid, uid))
             .step("sandboxes on this server support only the root user (prismctl doctor shows how to enable others)")?;
         process::set_dumpable(false);
+        Ok(())
+    }
+
+    /// Changes to this user, and keeps only the capabilities to change IDs.
+    pub fn take(&self) -> SetupResult<()> {
+        thread::set_keep_capabilities(true).step("keep the capabilities for sudo")?;
+        self.switch()?;
         let ids = CapabilitySet::SETUID | CapabilitySet::SETGID;
         thread::set_capabilities(
             None,

@@ -12,6 +12,7 @@ use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::MessageMarker;
 
 use super::program::DEFAULT_DIRECTORY;
+use super::seed::VolumeSeeder;
 use super::{Context, SetupResult, SlotHandles, StepContext};
 use crate::owners::OwnershipMode;
 use crate::slots::IDS;
@@ -152,13 +153,18 @@ fn is_open_to_all(found: &fs::Metadata) -> bool {
 }
 
 /// Mounts them in the root that is being built at `root`, over places that are made for them.
-pub fn show(sources: &[Source], root: &Path) -> SetupResult<()> {
+pub fn show(sources: &[Source], root: &Path, seeder: &mut VolumeSeeder) -> SetupResult<()> {
     let mut places = Vec::new();
     for source in sources {
         let at = &source.volume.at;
         let named = format_args!("mount {} at {}", source.volume.path.display(), at.display());
         let target = make_place(root, at, source.is_folder).step(named)?;
         source.tree.attach(&target).step(named)?;
+        // Before the mount points of nested volumes make it non-empty.
+        seeder.seed(at, root).step(format_args!(
+            "copy the image's files to the volume at {}",
+            at.display()
+        ))?;
         places.push(target);
     }
     // Outer ones first: the way to an inner one would take their place.
@@ -236,18 +242,23 @@ fn is_free(root: &Path, own: &Path, sources: &[Source]) -> bool {
         && !sources.iter().any(|other| own.starts_with(&other.volume.at))
 }
 
+/// A mount path relative to the root. Every distribution links `/var/run` to `/run`.
+pub(super) fn path_in_root(at: &Path) -> PathBuf {
+    let in_run = at
+        .strip_prefix("/var/run")
+        .map(|rest| Path::new("run").join(rest));
+    let parts = in_run.as_deref().unwrap_or(at).components();
+    parts
+        .filter(|part| matches!(part, Component::Normal(_)))
+        .collect()
+}
+
 /// Makes what is missing of a path in the root, and answers where that is.
 fn make_place(root: &Path, at: &Path, is_folder: bool) -> io::Result<PathBuf> {
     let mut target = root.to_owned();
-    // Everywhere the one is a link to the other.
-    let in_run = at
-        .strip_prefix("/var/run")
-        .map(|r| Path::new("run").join(r));
-    let mut parts = in_run.as_deref().unwrap_or(at).components().peekable();
-    while let Some(part) = parts.next() {
-        let Component::Normal(name) = part else {
-            continue;
-        };
+    let path = path_in_root(at);
+    let mut parts = path.iter().peekable();
+    while let Some(name) = parts.next() {
         target.push(name);
         let is_last = parts.peek().is_none();
         if is_last && target.is_symlink() {

@@ -196,7 +196,7 @@ impl Supervisor {
         if let Some((before, at)) = last.filter(|_| run.kind != RunKind::Sandbox) {
             crowding.held_back += held_back(run.pid, used.saturating_sub(before), now - at, milli);
         }
-        let idle = run.kind == RunKind::Sandbox && run.inner == 0;
+        let idle = run.kind == RunKind::Sandbox && run.inner.is_empty();
         let verdict = match last {
             _ if idle => CpuBehavior::Rests,
             // Its programs may have bound themselves to another task's processors, and get only a part of those.

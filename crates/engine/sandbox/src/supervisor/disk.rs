@@ -2,7 +2,7 @@
 //! stopped; sandboxes first have writes blocked. Usage can overshoot between scans, but no single
 //! file by more than [`BEYOND`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
@@ -30,6 +30,10 @@ const LATER: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs
 /// Counting takes at most one in this many parts of a processor's time.
 const SHARE: u32 = 20;
 
+/// With more active runs than this, scans are batched, because each one forks the supervisor.
+const BATCH_ABOVE: usize = 256;
+/// The longest pause between two batches.
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// Directories in directories; a tree that is deeper counts as too large, as it would hide what is in it.
 const MAX_DEPTH: usize = 1_000;
 
@@ -139,6 +143,8 @@ pub struct DiskAccounting {
     counter: Option<DiskScanner>,
     /// When to look whose time has come; `None` while no run has a limit.
     due: Option<Instant>,
+    /// The earliest start of the next scan.
+    paused_until: Instant,
 }
 
 impl DiskAccounting {
@@ -148,13 +154,16 @@ impl DiskAccounting {
         Ok(Self {
             results: table::map(MAX_RUNS).map_err(|e| format!("map the disk usage table: {e}"))?,
             counter: None,
+            paused_until: Instant::now(),
             due: None,
         })
     }
 
     /// When there is something to do.
     pub fn due(&self) -> Option<Instant> {
-        self.due.filter(|_| self.counter.is_none())
+        self.due
+            .filter(|_| self.counter.is_none())
+            .map(|due| due.max(self.paused_until))
     }
 
     /// Whether a child that ended was the counting one.
@@ -190,7 +199,7 @@ impl Supervisor {
         if self.accounts.due().is_none_or(|due| due > now) {
             return;
         }
-        let inner = self.inner_by_sandbox();
+
         let mut batch = Vec::new();
         let mut next: Option<Instant> = None;
         for (index, run) in self.runs.iter().enumerate() {
@@ -205,7 +214,9 @@ impl Supervisor {
                 next = Some(next.map_or(at, |n: Instant| n.min(at)));
                 continue;
             }
-            let programs = inner.get(&index).into_iter().flatten().copied();
+            let programs = self
+                .inner(index)
+                .filter_map(|exec| Some(self.runs[exec].as_ref()?.pid));
             let roots = programs.chain([run.pid]).filter(|pid| *pid != 0);
             batch.push(Job {
                 index,
@@ -243,28 +254,20 @@ impl Supervisor {
         }
     }
 
-    /// The programs in each sandbox that has any, by their numbers.
-    fn inner_by_sandbox(&self) -> BTreeMap<usize, Vec<u32>> {
-        let mut inner: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
-        for run in self.runs.iter().flatten() {
-            if let RunKind::Exec(sandbox) = run.kind {
-                inner.entry(sandbox).or_default().push(run.pid);
-            }
-        }
-        inner
-    }
-
     /// The counting child is done; it took so much of a processor.
     pub(super) fn disks_are_counted(&mut self, cpu_us: u64) {
         let Some(DiskScanner { whom, .. }) = self.accounts.counter.take() else {
             return;
         };
         let now = Instant::now();
-        let inner = self.inner_by_sandbox();
+
         let rest = Duration::from_micros(cpu_us) * SHARE;
+        if self.by_id.len() > BATCH_ABOVE {
+            self.accounts.paused_until = now + rest.clamp(SOON, MAX_PAUSE);
+        }
         for (index, id) in whom {
             let result = self.accounts.results[index].state();
-            let busy = inner.contains_key(&index);
+            let busy = self.inner(index).next().is_some();
             let Some(run) = self.run(index).filter(|run| run.id == id) else {
                 continue;
             };

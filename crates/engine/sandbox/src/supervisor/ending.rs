@@ -128,7 +128,7 @@ impl Supervisor {
             if report.cause == StopCause::OutOfMemory || tells_of_kill {
                 self.blame_no_other(parent);
             }
-            self.on_inner_end(parent, &report);
+            self.on_inner_end(parent, index, &report);
         }
         let mut observed = run.observed();
         observed.pid = 0;
@@ -150,7 +150,7 @@ impl Supervisor {
         if run.saves || run.kind != RunKind::Sandbox {
             self.timers.retain(|Reverse((_, id, _))| *id != run.id);
         }
-        for command in self.inner(index).take(run.inner).collect::<Vec<_>>() {
+        for command in self.inner(index).collect::<Vec<_>>() {
             if let Some(ended) = self.run(command).and_then(|run| run.over.take()) {
                 self.finish(command, ended);
             }
@@ -158,11 +158,11 @@ impl Supervisor {
     }
 
     /// A program in a sandbox is over: its use is the sandbox's, and a sandbox that is to end may be waiting for it.
-    fn on_inner_end(&mut self, parent: usize, report: &RunReport) {
+    fn on_inner_end(&mut self, parent: usize, index: usize, report: &RunReport) {
         let Some(sandbox) = self.run(parent) else {
             return;
         };
-        sandbox.inner = sandbox.inner.saturating_sub(1);
+        sandbox.inner.retain(|exec| *exec != index);
         sandbox.inner_cpu_us += report.cpu_us;
         sandbox.inner_peak = sandbox.inner_peak.max(report.memory_peak);
     }
@@ -184,15 +184,8 @@ impl Supervisor {
 
     /// The programs in a sandbox.
     pub(super) fn inner(&self, parent: usize) -> impl Iterator<Item = usize> {
-        let is_inner = move |run: &Option<Run>| {
-            run.as_ref()
-                .is_some_and(|r| r.kind == RunKind::Exec(parent))
-        };
-        self.runs
-            .iter()
-            .enumerate()
-            .filter(move |(_, run)| is_inner(run))
-            .map(|(i, _)| i)
+        let run = self.runs.get(parent).and_then(Option::as_ref);
+        run.into_iter().flat_map(|run| run.inner.iter().copied())
     }
 
     /// Reads them to their end; answers what of them waits for room on the disk.
@@ -359,7 +352,7 @@ impl Supervisor {
             return false;
         };
         let live = match run.kind {
-            RunKind::Sandbox => run.inner > 0 || !procfs::children(run.pid).is_empty(),
+            RunKind::Sandbox => !run.inner.is_empty() || !procfs::children(run.pid).is_empty(),
             RunKind::Exec(_) if !run.saves => {
                 run.left.is_some_and(|since| since.elapsed() < LAST_LINES)
                     && run.streams.iter().flatten().any(Stream::has_writers)
@@ -381,11 +374,18 @@ impl Supervisor {
     pub(super) fn program_of(&self, index: usize) -> Option<i32> {
         let run = self.runs.get(index)?.as_ref()?;
         let pid = match run.kind {
+            RunKind::Task if !self.has_init(index) => run.pid,
             RunKind::Task => procfs::child_named(run.pid, self.table[index].pid())?,
             RunKind::Sandbox => return None,
             RunKind::Exec(_) | RunKind::Plain => run.pid,
         };
         i32::try_from(pid).ok().filter(|pid| *pid > 0)
+    }
+
+    /// Whether a run's first process is Prism's init and not its program.
+    pub(super) fn has_init(&self, index: usize) -> bool {
+        let kind = self.runs[index].as_ref().map(|run| run.kind);
+        matches!(kind, Some(RunKind::Task | RunKind::Sandbox)) && self.table[index].pid() != 1
     }
 
     /// Does what is due.

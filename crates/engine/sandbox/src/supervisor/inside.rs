@@ -12,7 +12,7 @@ use super::shortage::{NOT_STARTED, PendingStart};
 use super::state::{Supervisor, now};
 use super::streams::{StreamEnds, streams};
 use crate::cgroup::{Driver, Group};
-use crate::child::{self, ProcessLimits};
+use crate::child::{self, ExecTarget};
 use crate::slots::{Slot, group_name};
 use crate::spawner::{SpawnFds, SpawnWork};
 
@@ -88,8 +88,11 @@ impl Supervisor {
         if !matches!(sandbox.kind, RunKind::Sandbox | RunKind::Task) || has_ended {
             return Err(format!("{} is not a running sandbox", exec.inside));
         }
-        let each = super::write_blocking::limits_in(sandbox);
-        let init = sandbox.pid;
+        let inside = ExecTarget {
+            init: sandbox.pid,
+            limits: super::write_blocking::limits_in(sandbox),
+            is_workload: sandbox.stop_signal.is_some(),
+        };
         let driver = self.driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
         let open = open.filter(|group| group.is_open());
@@ -106,7 +109,7 @@ impl Supervisor {
         let index = self
             .place()
             .ok_or("too many tasks and sandboxes are running on this node")?;
-        let begun = self.start_inside((index, parent), (init, each), made.as_ref(), exec);
+        let begun = self.start_inside((index, parent), inside, made.as_ref(), exec);
         let (ends, pid) = match begun {
             Ok(begun) => begun,
             Err(e) => {
@@ -116,7 +119,7 @@ impl Supervisor {
         };
         self.keep_group(parent, made);
         if let Some(sandbox) = self.run(parent) {
-            sandbox.inner += 1;
+            sandbox.inner.push(index);
         }
         let limits = Limits {
             timeout: exec.timeout,
@@ -136,7 +139,7 @@ impl Supervisor {
     fn start_inside(
         &mut self,
         (index, parent): (usize, usize),
-        inside: (u32, ProcessLimits),
+        inside: ExecTarget,
         made: Option<&Group>,
         exec: &Exec,
     ) -> std::io::Result<(StreamEnds, u32)> {
@@ -156,7 +159,7 @@ impl Supervisor {
             into: grouped.and_then(|(driver, group)| driver.clone_into(group)),
             joins: grouped.map_or_else(Vec::new, |(driver, group)| driver.joins(group)),
         };
-        let work = SpawnWork::Exec(inside.0, inside.1, &exec.program);
+        let work = SpawnWork::Exec(inside, &exec.program);
         if let Some(n) = spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
             self.ordered(n, index, &exec.id);
             return Ok((ends, 0));

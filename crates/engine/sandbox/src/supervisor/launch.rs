@@ -210,6 +210,7 @@ impl Supervisor {
             run.scratch = Some(dir.clone());
         }
         run.apart = apart;
+        run.stop_signal = launch.workload.as_ref().map(|options| options.stop_signal);
         if launch.lanes > 0 && run.kind == RunKind::Task {
             self.in_lanes.push(index);
         }
@@ -232,6 +233,9 @@ impl Supervisor {
         {
             self.queue.note_reused(&launch.id);
             return Ok((slot, Some(sandbox)));
+        }
+        if launch.workload.is_some() {
+            self.slots.expect_bursts();
         }
         let needs = SlotNeeds {
             namespaces: launch.isolation == Isolation::Sandboxed,
@@ -271,7 +275,9 @@ impl Supervisor {
             *reusable = Some(sandbox);
             Fork::Parent(pid)
         } else if sandboxed {
-            let spawner = self.free_spawner();
+            // A program that replaces the first process would leak its arguments in a spawner.
+            let has_init = launch.workload.as_ref().is_none_or(|options| options.init);
+            let spawner = has_init.then(|| self.free_spawner()).flatten();
             let brought = SpawnFds::of(self.driver.as_deref(), slot);
             let work = SpawnWork::First(slot.base, launch);
             match spawner.filter(|n| self.order(*n, index, work, &brought, &stdio)) {
@@ -326,7 +332,7 @@ impl Supervisor {
 
     /// The life of a forked child.
     fn child(&self, index: usize, launch: &Launch, slot: &Slot, stdio: Stdio) -> ! {
-        let (ctx, place) = (
+        let (mut ctx, place) = (
             self.context(index),
             SlotHandles::of(self.driver.as_deref(), slot),
         );
@@ -338,8 +344,17 @@ impl Supervisor {
                 stdio,
             )
         }
-        let idle = self.programs.as_ref().map(|[idle, _]| idle.as_fd());
-        child::init(&ctx, &place, launch, stdio, idle)
+        let init = match (&self.programs, u32::try_from(index)) {
+            (Some([idle, _]), _) if launch.program.is_none() => Some(idle.as_fd()),
+            (Some([_, waiting]), Ok(index)) if launch.workload.is_some() => {
+                let in_memory = matches!(launch.scratch, Scratch::Memory { .. });
+                let tag = crate::spawner::tag(index, in_memory);
+                ctx.wake = WakeChannel::News(self.news[1].as_fd(), tag);
+                Some(waiting.as_fd())
+            }
+            _ => None,
+        };
+        child::init(&ctx, &place, launch, stdio, init)
     }
 
     pub(super) fn context(&self, index: usize) -> Context<'_> {
@@ -464,7 +479,8 @@ pub(super) fn fresh(
         over: None,
         sessions: std::collections::BTreeSet::new(),
         limits: limits.clone(),
-        inner: 0,
+        inner: Vec::new(),
+        stop_signal: None,
         inner_cpu_us: 0,
         inner_peak: 0,
         account: None,
@@ -487,6 +503,9 @@ fn check(launch: &Launch) -> Result<(), String> {
         check_program(program)?;
     } else if launch.isolation == Isolation::Plain {
         return Err("an unsandboxed task needs a program".into());
+    }
+    if launch.workload.is_some() && !(kind_of(launch) == RunKind::Task && launch.is_instance()) {
+        return Err("workload options need a sandboxed instance with a main program".into());
     }
     let host_ok = launch.hostname.len() <= 64 && !launch.hostname.contains('\0');
     if !host_ok {

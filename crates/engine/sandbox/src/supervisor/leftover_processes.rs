@@ -23,10 +23,25 @@ impl Supervisor {
     pub(super) fn note_left(&mut self, index: usize) {
         // From now on its output is read: what waits for its reader would never end.
         self.begin(index, 0);
+        let pid = self.run(index).map_or(0, |run| run.pid);
+        let is_reaped = !self.by_pid.contains_key(&pid);
         let Some(run) = self.run(index) else {
             return;
         };
-        if run.ending.is_none() && run.left.is_none() {
+        if let Some(signal) = run.stop_signal.filter(|_| run.left.is_none() && !is_reaped) {
+            run.left = Some(Instant::now());
+            let rest = procfs::descendants(run.pid);
+            if run.saves {
+                // A wrapper script died of the stop signal; its children get the remaining grace.
+                self.signal_all(&rest, signal);
+                return;
+            }
+            if !rest.is_empty() {
+                run.trouble
+                    .get_or_insert((RunNote::LeftRunning.into(), told(&rest)));
+            }
+            self.kill(index);
+        } else if run.ending.is_none() && run.left.is_none() {
             run.left = Some(Instant::now());
             let id = run.id.clone();
             self.alarm(id, QUIET, TimerAction::Left);

@@ -51,6 +51,7 @@ mod waiting;
 mod write_blocking;
 
 pub use discovery::supervised_directories;
+pub use output::Segments as LogSegments;
 pub use survivors::take_survivors;
 
 pub(crate) use bootstrap::{COMMAND, instance};

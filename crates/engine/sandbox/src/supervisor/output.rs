@@ -46,20 +46,7 @@ impl Stream {
     pub fn new(source: OwnedFd, dir: &Path, name: &'static str, keep: u64) -> Self {
         Self {
             source: source.into(),
-            segments: Segments {
-                dir: dir.to_owned(),
-                name,
-                keep,
-                file: None,
-                offset: 0,
-                first_offset: 0,
-                must_resume: false,
-                starts: VecDeque::new(),
-                held: Vec::new(),
-                trouble: None,
-                reader_comes: None,
-                waits_for_reader: false,
-            },
+            segments: Segments::new(dir, name, keep),
         }
     }
 
@@ -70,7 +57,12 @@ impl Stream {
 
     /// Until then output is kept for a reader that is about to come: of a command that somebody has asked for just now.
     pub fn expect_reader(&mut self, until: Instant) {
-        self.segments.reader_comes = Some(until);
+        self.segments.expect_reader(until);
+    }
+
+    /// Closes the current segment file until more output arrives.
+    pub fn close_file(&mut self) {
+        self.segments.must_reopen |= self.segments.file.take().is_some();
     }
 
     /// Whether it is stuck because a reader has not got yet what would have to be dropped.
@@ -211,6 +203,8 @@ pub struct Segments {
     first_offset: u64,
     /// Whether existing segments must be loaded before the first write.
     must_resume: bool,
+    /// Whether the newest segment was closed to save a descriptor.
+    must_reopen: bool,
     starts: VecDeque<u64>,
     held: Vec<u8>,
     trouble: Option<String>,
@@ -219,6 +213,46 @@ pub struct Segments {
 }
 
 impl Segments {
+    fn new(dir: &Path, name: &'static str, keep: u64) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            name,
+            keep,
+            file: None,
+            offset: 0,
+            first_offset: 0,
+            must_resume: false,
+            must_reopen: false,
+            starts: VecDeque::new(),
+            held: Vec::new(),
+            trouble: None,
+            reader_comes: None,
+            waits_for_reader: false,
+        }
+    }
+
+    /// Opens the stream `name` in `dir` for appending. It retains `keep` bytes, or all for 0.
+    ///
+    /// # Errors
+    /// The existing segments cannot be opened.
+    pub fn open(dir: &Path, name: &'static str, keep: u64) -> io::Result<Self> {
+        let mut segments = Self::new(dir, name, keep);
+        if dir.exists() {
+            segments.resume()?;
+        }
+        Ok(segments)
+    }
+
+    /// The offset of the next byte.
+    pub fn end(&self) -> u64 {
+        self.offset + self.held.len() as u64
+    }
+
+    /// Retains all output until `until`, for a reader that has not registered yet.
+    pub fn expect_reader(&mut self, until: Instant) {
+        self.reader_comes = Some(until);
+    }
+
     /// Whether what is held waits for a reader, and not for the disk.
     pub fn waits_for_reader(&self) -> bool {
         self.waits_for_reader
@@ -236,7 +270,7 @@ impl Segments {
     }
 
     /// Keeps output. While the disk is full it stays in memory; what cannot be written for another reason is counted and dropped.
-    fn write(&mut self, bytes: &[u8]) {
+    pub fn write(&mut self, bytes: &[u8]) {
         if !self.held.is_empty() {
             self.held.extend_from_slice(bytes);
             self.save();
@@ -332,6 +366,14 @@ impl Segments {
         }
         if self.must_resume {
             return self.resume();
+        }
+        if let Some(&newest) = self.starts.back().filter(|_| self.must_reopen) {
+            self.file = match File::options().append(true).open(self.path(newest)) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+                opened => Some(opened?),
+            };
+            self.must_reopen = false;
+            return Ok(());
         }
         let drops = self.to_drop();
         self.waits_for_reader = drops > 0 && self.wants_before(self.end_of(drops - 1));
@@ -488,20 +530,19 @@ mod tests {
     use super::*;
 
     fn segments(dir: &Path, keep: u64) -> Segments {
-        Segments {
-            dir: dir.join("logs"),
-            name: "stdout",
-            keep,
-            file: None,
-            offset: 0,
-            first_offset: 0,
-            must_resume: false,
-            starts: VecDeque::new(),
-            held: Vec::new(),
-            trouble: None,
-            reader_comes: None,
-            waits_for_reader: false,
+        Segments::new(&dir.join("logs"), "stdout", keep)
+    }
+
+    #[test]
+    fn a_closed_segment_is_continued() {
+        let dir = tempfile::tempdir().unwrap();
+        let source = File::open("/dev/null").unwrap();
+        let mut stream = Stream::new(source.into(), dir.path(), "stdout", 0);
+        for part in [b"a", b"b"] {
+            stream.segments.write(part);
+            stream.close_file();
         }
+        assert_eq!(fs::read(stream.segments.path(0)).unwrap(), b"ab");
     }
 
     #[test]

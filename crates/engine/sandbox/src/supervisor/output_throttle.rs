@@ -51,6 +51,9 @@ impl Supervisor {
         let stream = run.streams[n].as_mut()?;
         let before = stream.bytes();
         let flow = stream.pump(&mut self.buffer);
+        if self.by_id.len() > super::started::PARK_ABOVE {
+            stream.close_file();
+        }
         let brought = stream.bytes() - before;
         let stuck = stream.is_stuck();
         if stuck {

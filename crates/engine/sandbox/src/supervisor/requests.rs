@@ -316,13 +316,13 @@ impl Supervisor {
     fn usage(&mut self, id: &RunId) -> Result<Usage, RuntimeError> {
         let index = self.by_id.get(id).copied().unwrap_or(usize::MAX);
         let run = self.live(id)?;
-        let (kind, pid, before) = (run.kind, run.pid, run.inner_cpu_us);
+        let (pid, before) = (run.pid, run.inner_cpu_us);
         let group = run
             .slot
             .as_ref()
             .and_then(|slot| Some(slot.group.as_ref()?.name.clone()));
         let mut pids = procfs::descendants(pid);
-        if kind != RunKind::Sandbox && kind != RunKind::Task {
+        if !self.has_init(index) {
             pids.push(pid);
         }
         for program in self.inner(index).collect::<Vec<_>>() {
@@ -343,7 +343,7 @@ impl Supervisor {
             let counted = driver.usage(&name);
             usage.memory = counted.memory;
             let mut all = driver.processes(&name);
-            if kind != RunKind::Plain {
+            if self.has_init(index) {
                 // Our own first process is none of the run's.
                 all.retain(|p| p.unsigned_abs() != pid);
             }

@@ -103,8 +103,10 @@ pub struct Run {
     pub sessions: std::collections::BTreeSet<u32>,
     /// Its limits, for programs that are started in it.
     pub limits: Limits,
-    /// How many programs are live in it.
-    pub inner: usize,
+    /// Indexes of its active execs.
+    pub inner: Vec<usize>,
+    /// Set for a launch with [`prism_runtime::WorkloadOptions`].
+    pub stop_signal: Option<i32>,
     /// Processor time of programs that were started in it and are over.
     pub inner_cpu_us: u64,
     /// Largest resident size of them.

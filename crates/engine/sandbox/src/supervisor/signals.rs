@@ -30,10 +30,7 @@ impl Supervisor {
         let Some(run) = self.runs[sandbox].as_ref().filter(|run| run.pid != 0) else {
             return Vec::new();
         };
-        let commands = self
-            .inner(sandbox)
-            .take(run.inner)
-            .filter_map(|i| self.runs[i].as_ref());
+        let commands = self.inner(sandbox).filter_map(|i| self.runs[i].as_ref());
         let live = commands.filter(|c| c.pid != 0 && c.over.is_none());
         live.flat_map(|c| with_descendants(c.pid))
             .chain(procfs::descendants(run.pid))
@@ -75,13 +72,22 @@ impl Supervisor {
         }
     }
 
-    /// Asks all in a sandbox to end.
+    /// Asks an instance to exit. A workload's main program stops its own children: a database
+    /// must not lose its workers before it has shut down.
     pub(super) fn terminate_sandbox(&mut self, index: usize) {
-        send(&self.all_in(index), libc::SIGTERM);
-        let Some((count, cause)) = self.run(index).map(|run| (run.inner, run.ending)) else {
+        let Some(run) = self.runs[index].as_ref() else {
             return;
         };
-        for command in self.inner(index).take(count).collect::<Vec<_>>() {
+        let (cause, stop_signal) = (run.ending, run.stop_signal);
+        match stop_signal {
+            // An init forwards the signal, even if it arrives before the program has started.
+            Some(signal) => send(&[run.pid], signal),
+            None => send(&self.all_in(index), libc::SIGTERM),
+        }
+        for command in self.inner(index).collect::<Vec<_>>() {
+            if stop_signal.is_some() {
+                self.signal_command(command, libc::SIGTERM);
+            }
             if let Some(command) = self.run(command) {
                 command.ending = command.ending.or(cause);
                 command.saves = true;

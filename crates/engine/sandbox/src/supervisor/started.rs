@@ -15,7 +15,7 @@ use super::token::{Token, unwatch, watch};
 
 /// Above this many live runs, the descriptors of a slot are given up while a task runs, or at once for a sandbox, which may live
 /// long. Below, the next run has the slot as it is.
-const PARK_ABOVE: usize = 1_000;
+pub(super) const PARK_ABOVE: usize = 1_000;
 const PARK_SANDBOXES_ABOVE: usize = 200;
 
 impl Supervisor {

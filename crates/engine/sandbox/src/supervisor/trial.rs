@@ -390,6 +390,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
             timeout: None,
             log_bytes: 0,
         },
+        workload: None,
         hostname: "trial".into(),
         logs: at.join("logs"),
         lanes: 0,

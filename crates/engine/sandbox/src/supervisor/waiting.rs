@@ -352,6 +352,7 @@ mod tests {
                 timeout: None,
                 log_bytes: 0,
             },
+            workload: None,
             hostname: String::new(),
             logs: "/".into(),
             lanes,

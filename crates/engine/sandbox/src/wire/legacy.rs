@@ -49,6 +49,8 @@ impl<'a> LegacyLaunch<'a> {
             network,
             scratch,
             program,
+            // Workloads are never sent to a version 4 supervisor.
+            workload: _,
             files,
             limits,
             hostname,

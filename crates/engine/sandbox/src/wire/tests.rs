@@ -57,6 +57,7 @@ fn launch() -> Launch {
             timeout: Some(Millis(6)),
             log_bytes: 7,
         },
+        workload: None,
         hostname: "h".into(),
         logs: "/o".into(),
         lanes: 8,

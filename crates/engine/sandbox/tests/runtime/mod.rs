@@ -1,6 +1,7 @@
 //! Runtime tests against the real kernel, as root and as a non-root user.
 
 mod bounds;
+mod containers;
 mod everyday;
 mod lives;
 mod neighbours;
@@ -21,9 +22,10 @@ pub fn maybe_run_helper() {
     }
 }
 
-const BY_SUBJECT: [&[support::Case]; 6] = [
+const BY_SUBJECT: [&[support::Case]; 7] = [
     reuse::CASES,
     bounds::CASES,
+    containers::CASES,
     everyday::CASES,
     neighbours::CASES,
     scarce::CASES,

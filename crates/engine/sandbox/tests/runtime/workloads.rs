@@ -25,11 +25,11 @@ pub const CASES: &[Case] = cases![
     a_workload_overlay_is_not_volatile,
 ];
 
-const NAME: &str = "s.workload";
+pub const NAME: &str = "s.workload";
 const SERVICE: &str = "echo content >file; echo ready; exec sleep 600";
 const ISOLATIONS: [Isolation; 2] = [Isolation::Sandboxed, Isolation::Plain];
 
-fn workload(node: &Node, isolation: Isolation, script: &str) -> Launch {
+pub fn workload(node: &Node, isolation: Isolation, script: &str) -> Launch {
     let mut launch = node.task(NAME, Isolation::Sandboxed, script);
     launch.isolation = isolation;
     launch.scratch = Scratch::Disk {
@@ -55,7 +55,7 @@ fn exec(node: &Node, script: &str) {
 }
 
 /// Runs a finished workload again, until it exits.
-fn relaunch(node: &Node, launch: Launch) -> RunReport {
+pub fn relaunch(node: &Node, launch: Launch) -> RunReport {
     let seen = node.events().len();
     node.rt().forget(&[id(NAME)]).unwrap();
     node.rt().launch(vec![launch]).unwrap();

@@ -157,6 +157,7 @@ impl Node {
                 timeout: None,
                 log_bytes: 16 << 20,
             },
+            workload: None,
             hostname: "inside".into(),
             logs: self.logs(name),
         }

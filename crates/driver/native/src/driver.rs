@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prism_driver::{
     DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet,
-    Fingerprint, ObservedRun, SnapshotFacet, StagedInstance, Usage,
+    Fingerprint, InventoryEntry, ObservedRun, SnapshotFacet, StagedInstance, Usage,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
 use prism_types::{Endpoint, InstanceId, Millis, RunId};
@@ -37,7 +37,10 @@ impl Driver for NativeDriver {
             if !self.host.runtime.supports_workloads() {
                 kinds.remove(ProcessSpec::KIND);
             }
-            Ok(Fingerprint { kinds })
+            Ok(Fingerprint {
+                kinds,
+                ..Fingerprint::default()
+            })
         })
     }
 
@@ -57,6 +60,10 @@ impl Driver for NativeDriver {
             host.remove_disks_except(&keep);
             Ok(())
         })
+    }
+
+    fn inventory(&self) -> DriverFuture<'_, Option<BTreeMap<InstanceId, InventoryEntry>>> {
+        self.blocking(|host| host.runtime.observe().map(crate::events::inventory))
     }
 
     fn prepare<'a>(

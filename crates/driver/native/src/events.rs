@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use prism_driver::{DriverError, DriverEvent, DriverResult, EventSink, ObservedRun};
-use prism_runtime::{Launch, RunEvent, Runtime};
+use prism_driver::{
+    DriverError, DriverEvent, DriverResult, EventSink, InventoryEntry, ObservedRun,
+};
+use prism_runtime::{Launch, RunEvent, RunObservation, Runtime};
 use prism_types::{InstanceId, RunId, RunReport, StopCause, TimeMs};
 
 use crate::lock;
@@ -233,6 +235,27 @@ impl EventRouter {
             self.emit(DriverEvent::Instance { id, run });
         }
     }
+}
+
+/// The runs of instances, or `None` while one is queued: it is neither running nor missing.
+pub(crate) fn inventory(runs: Vec<RunObservation>) -> Option<BTreeMap<InstanceId, InventoryEntry>> {
+    let mut entries = BTreeMap::new();
+    for found in runs {
+        let event = to_event(&found.id, found.started, found.exited.as_ref());
+        if let Some(DriverEvent::Instance { id, run }) = event {
+            if found.pid == 0 && found.exited.is_none() {
+                return None;
+            }
+            entries.insert(
+                id,
+                InventoryEntry {
+                    run,
+                    generation: None,
+                },
+            );
+        }
+    }
+    Some(entries)
 }
 
 /// The event for the run of an instance or an exec; `None` for a task.

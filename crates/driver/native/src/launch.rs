@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use prism_driver::{DriverError, DriverResult, ExecCommand, StagedInstance};
-use prism_runtime::{Image, Isolation, Launch, Limits, Program, Scratch, TOOLS};
+use prism_runtime::{Image, Isolation, Launch, Limits, Program, Scratch, TOOLS, WorkloadOptions};
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, of_its_share};
 use prism_types::{
     Bytes, DISK_VARIABLE, Env, GRACE, GRACE_VARIABLE, InstanceId, RunId, grace_text, split_user,
+    with_user,
 };
 
 use crate::NativeHost;
@@ -26,7 +27,7 @@ impl NativeHost {
         &self,
         id: InstanceId,
         spec: &InstanceSpec,
-        staged: StagedInstance,
+        mut staged: StagedInstance,
     ) -> DriverResult<(Launch, Option<ImageRef>)> {
         let (program, pids) = self.main_program(spec, &staged)?;
         let (image, pinned_image) = match staged.image.as_ref().unwrap_or(spec.image()) {
@@ -48,6 +49,22 @@ impl NativeHost {
                 bytes: disk_limit(spec),
             },
         };
+        let workload = program.is_some().then(|| WorkloadOptions {
+            stop_signal: spec.stop_signal(),
+            init: spec.wants_init(),
+            seed: std::mem::take(&mut staged.seed),
+        });
+        if workload.is_some() {
+            // An image's volume must not cover a mount beneath it.
+            staged
+                .volumes
+                .sort_by_key(|volume| volume.at.components().count());
+        }
+        let hostname = match (&spec.name, &workload) {
+            (Some(name), _) => name.to_string(),
+            (None, Some(_)) => id.to_string(),
+            (None, None) => "sandbox".to_owned(),
+        };
         let launch = Launch {
             id: RunId::sandbox(id),
             isolation: Isolation::Sandboxed,
@@ -60,10 +77,8 @@ impl NativeHost {
             program,
             files: Vec::new(),
             limits,
-            hostname: spec
-                .name
-                .as_ref()
-                .map_or_else(|| "sandbox".to_owned(), ToString::to_string),
+            hostname,
+            workload,
             logs: staged.logs.dir,
             lanes: 0,
             lease: None,
@@ -77,23 +92,35 @@ impl NativeHost {
         spec: &InstanceSpec,
         staged: &StagedInstance,
     ) -> DriverResult<(Option<Program>, u32)> {
-        match &spec.kind {
-            KindSpec::Container(container) => Ok((None, container.pids)),
-            KindSpec::Process(process) if self.runtime.supports_workloads() => {
-                // The supervisor reads this variable when it shuts down.
-                let grace = grace_text(spec.grace.unwrap_or(GRACE));
-                let command = ExecCommand {
-                    env: vec![(GRACE_VARIABLE.to_owned(), grace)],
-                    staged_env: staged.env.clone(),
-                    ..ExecCommand::new(String::new(), process.command.clone(), staged.logs.clone())
-                };
-                Ok((Some(self.build_program(spec, command)?), process.pids))
+        let supported = self.runtime.supports_workloads();
+        let pids = match &spec.kind {
+            KindSpec::Container(container) if container.program.is_none() => {
+                return Ok((None, container.pids));
             }
-            other => Err(DriverError::Unsupported(format!(
-                "this node's supervisor cannot run the kind {:?}",
-                other.name()
-            ))),
+            KindSpec::Container(container) if supported => container.pids,
+            KindSpec::Process(process) if supported => process.pids,
+            other => {
+                return Err(DriverError::Unsupported(format!(
+                    "this node's supervisor cannot run the kind {:?}",
+                    other.name()
+                )));
+            }
+        };
+        let argv = spec.main_command();
+        if argv.is_empty() {
+            return Err(DriverError::Invalid(
+                "the image has no ENTRYPOINT or CMD; set `command`".to_owned(),
+            ));
         }
+        // The supervisor reads this variable when it shuts down.
+        let grace = grace_text(spec.grace.unwrap_or(GRACE));
+        let command = ExecCommand {
+            image: staged.image.clone(),
+            env: vec![(GRACE_VARIABLE.to_owned(), grace)],
+            staged_env: staged.env.clone(),
+            ..ExecCommand::new(String::new(), argv, staged.logs.clone())
+        };
+        Ok((Some(self.build_program(spec, command)?), pids))
     }
 
     /// Variables take effect in this order: defaults, image, spec, staged, command.
@@ -112,12 +139,19 @@ impl NativeHost {
         let disk = spec.resources.disk.0;
         env.extend(of_its_share(spec.resources.cpu));
         env.extend((disk > 0).then_some((DISK_VARIABLE, disk)));
+        let has_own_user = split_user(&command.argv).0.is_some();
+        let user = spec.user().filter(|_| !has_own_user);
+        if user.is_some() {
+            // The runtime looks these up, unless the image sets them for its user.
+            env.remove("HOME");
+            env.remove("USER");
+        }
         match command.image.as_ref().unwrap_or(spec.image()) {
             ImageRef::Named(name) => env.extend(self.files.image(name)?.env),
             ImageRef::Host if *HAS_LOCAL_GIT => env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig"),
             ImageRef::Host => {}
         }
-        if split_user(&command.argv).0.is_some() {
+        if has_own_user {
             // The runtime looks these up inside the sandbox.
             env.remove("HOME");
             env.remove("USER");
@@ -133,16 +167,14 @@ impl NativeHost {
         if command.tty.is_some() {
             env.set_default("TERM", "xterm");
         }
-        let workdir = match &spec.kind {
-            KindSpec::Process(process) => process.workdir.as_deref(),
-            _ => None,
-        };
+        let workdir = spec.workdir().unwrap_or(match spec.image() {
+            ImageRef::Named(_) if spec.program().is_some() => "/",
+            _ => TASK_DIR,
+        });
         Ok(Program {
-            argv: command.argv,
+            argv: with_user(user.map(str::to_owned), command.argv),
             env,
-            cwd: command
-                .cwd
-                .unwrap_or_else(|| workdir.unwrap_or(TASK_DIR).to_owned()),
+            cwd: command.cwd.unwrap_or_else(|| workdir.to_owned()),
             stdin: command.stdin,
             tty: command.tty,
         })

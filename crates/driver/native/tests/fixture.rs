@@ -10,7 +10,7 @@ use prism_driver_kit::{TestProgram, test_spec};
 use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_runtime::Runtime;
 use prism_sandbox::{Config, ProcessRuntime};
-use prism_spec::{InstanceSpec, KindSpec, ProcessSpec};
+use prism_spec::{InstanceSpec, KindSpec, ProcessSpec, ProgramSpec};
 use prism_types::{Bytes, InstanceId};
 
 use crate::directories::{Scratch, scratch};
@@ -51,8 +51,10 @@ impl DriverFixture for NativeFixture {
 
     fn spec(&self, program: TestProgram) -> InstanceSpec {
         let process = ProcessSpec {
-            command: vec!["/bin/sh".to_owned(), "-c".to_owned(), script(program)],
-            workdir: None,
+            program: ProgramSpec {
+                command: Some(vec!["/bin/sh".to_owned(), "-c".to_owned(), script(program)]),
+                ..ProgramSpec::default()
+            },
             pids: 64,
         };
         test_spec(KindSpec::Process(process), Bytes::mib(256))

@@ -1,5 +1,7 @@
 //! Scheduler inputs other than the state: weights, limits and each node's latest report.
 
+use crate::Utilization;
+
 /// What the leader has heard from a node; not replicated.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct NodeView {
@@ -20,6 +22,10 @@ pub struct NodeView {
     pub leases: bool,
     /// Whether its version knows projects, networks, secrets and the like.
     pub stages: bool,
+    /// Whether its session protocol (10 or later) supports `constraints` and `preempt`.
+    pub current: bool,
+    /// Measured usage, which affects only workloads.
+    pub utilization: Utilization,
 }
 
 impl Default for NodeView {
@@ -33,6 +39,8 @@ impl Default for NodeView {
             reliability: 1.0,
             leases: true,
             stages: true,
+            current: true,
+            utilization: Utilization::default(),
         }
     }
 }
@@ -78,8 +86,10 @@ pub struct Config {
     pub instances_max: u32,
     /// Most jobs that one plan places tasks of. Default [`JOBS_MAX`].
     pub jobs_max: usize,
-    /// Nodes that are scored for one job or instance, of those with room. Default 128.
+    /// Nodes that are scored for one job, of those with room. Default 128.
     pub sample: usize,
+    /// Nodes that are examined for one instance, unless none of them fits. Default 32.
+    pub instance_sample: usize,
 }
 
 impl Default for Config {
@@ -90,6 +100,7 @@ impl Default for Config {
             instances_max: 2_000,
             jobs_max: JOBS_MAX,
             sample: 128,
+            instance_sample: 32,
         }
     }
 }

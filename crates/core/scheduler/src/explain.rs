@@ -1,14 +1,15 @@
-//! Explains why a job or instance is waiting or where it runs, with a verdict for each node.
+//! Explains why a job is waiting, with a verdict for each node.
 
 use std::collections::BTreeMap;
 
-use prism_state::{InstanceRecord, Job, Node, NodeMisfit, State};
+use prism_state::{Job, Node, NodeMisfit, State, Usage};
 use prism_types::{
-    FailureCause, InstanceState, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
+    FailureCause, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
 };
 
+use crate::claims::Claimant;
 use crate::holders::{CapacityRequester, ResourceKind, holders};
-use crate::pool::{PlacementNeeds, closed};
+use crate::pool::{PlacementNeeds, Pool, closed, port_misfit};
 use crate::{Config, NodeView, Score};
 
 /// Nodes named in a sentence.
@@ -43,6 +44,13 @@ pub enum NodeFit {
     Dropped(NodeMisfit),
 }
 
+/// The work that the remaining quota of a job's namespace is reserved for.
+#[derive(Default)]
+struct ReservedQuota {
+    job: Option<JobId>,
+    for_instance: bool,
+}
+
 /// Explains a job.
 pub fn explain_job(
     state: &State,
@@ -57,10 +65,20 @@ pub fn explain_job(
     };
     let mut nodes = verdicts(state, views, config, &PlacementNeeds::of(state, job), asks);
     let kept = match state.is_queued(job) {
-        true => crate::kept(state, views, config, job),
-        false => crate::ReservedCapacity::default(),
+        true => crate::round(state, views, config, |outcome| {
+            name_claims(
+                outcome.pool,
+                Claimant::Job(job.id()),
+                &spec.namespace,
+                &mut nodes,
+            );
+            ReservedQuota {
+                job: outcome.quotas.kept_for(job),
+                for_instance: outcome.quotas.is_kept_for_instance(&spec.namespace),
+            }
+        }),
+        false => ReservedQuota::default(),
     };
-    name_claims(state, &kept.nodes, job, &mut nodes);
     let mut sentence = job_sentence(state, job, &nodes, &kept);
     if spec.single_instance && !job.record().state.is_final() {
         sentence.push_str("; ");
@@ -69,60 +87,42 @@ pub fn explain_job(
     Explanation { sentence, nodes }
 }
 
-/// Explains an instance.
-pub fn explain_instance(
-    state: &State,
-    views: &BTreeMap<NodeId, NodeView>,
-    config: &Config,
-    instance: &InstanceRecord,
-) -> Explanation {
-    let spec = &instance.spec;
-    let need = PlacementNeeds::of_instance(spec);
-    let asks = CapacityRequester {
-        namespace: &spec.namespace,
-        job: None,
-    };
-    let nodes = verdicts(state, views, config, &need, asks);
-    let place = instance.node.and_then(|id| state.node(id));
-    let sentence = match (instance.state, place) {
-        (InstanceState::Pending, _) => quota_sentence(state, &spec.namespace, &spec.resources, 0)
-            .unwrap_or_else(|| wait_sentence(&spec.resources, &nodes)),
-        (_, Some(node)) if instance.next_restart.is_some() => {
-            format!("RESTARTING on {}", node.record().name)
-        }
-        (_, Some(node)) => format!("{} on {}", instance.state, node.record().name),
-        (_, None) => instance.state.to_string(),
-    };
-    let sentence = match instance.message.is_empty() {
-        true => sentence,
-        false => format!("{sentence}: {}", instance.message),
-    };
-    Explanation { sentence, nodes }
-}
-
-/// Says of each node whom the planner keeps its room for.
-fn name_claims(
-    state: &State,
-    claims: &BTreeMap<NodeId, JobId>,
-    job: &Job,
+/// Adds to each verdict the work that the planner reserves the node for.
+pub(crate) fn name_claims(
+    pool: &Pool<'_>,
+    own: Claimant,
+    namespace: &Name,
     nodes: &mut [NodeVerdict],
 ) {
+    let state = pool.state;
     for node in nodes {
-        let Some(claimant) = claims.get(&node.node).and_then(|id| state.job(*id)) else {
+        let slot = state
+            .node(node.node)
+            .and_then(|n| pool.slot_of(n.record().no));
+        let Some(slot) = slot.map(|n| &pool.slots[n]) else {
             continue;
         };
-        let whom = match claimant.spec() {
-            _ if claimant.id() == job.id() => "this job".to_owned(),
-            spec if spec.namespace == job.spec().namespace => format!("job {}", spec.name),
-            _ => "another job".to_owned(),
+        let Some(claimant) = slot.claimed else {
+            continue;
+        };
+        let whom = match claimant == own {
+            true => format!("this {}", own.noun()),
+            false => claimant.describe(state, namespace),
         };
         match &mut node.verdict {
-            NodeFit::Dropped(why) => why
-                .message
-                .push_str(&format!(" (freed capacity is reserved for {whom})")),
-            NodeFit::Fits(_) if claimant.id() == job.id() => {}
+            NodeFit::Dropped(why) if slot.is_preempting => {
+                why.message += &format!(" (tasks are being preempted for {whom})");
+            }
+            NodeFit::Dropped(why) => {
+                why.message += &format!(" (freed capacity is reserved for {whom})");
+            }
+            NodeFit::Fits(_) if claimant == own => {}
             fits @ NodeFit::Fits(_) => {
-                let needs = amount(claimant.each());
+                let needs = match claimant {
+                    Claimant::Job(id) => state.job(id).map(|job| amount(job.each())),
+                    Claimant::Workload(_) | Claimant::Sandbox(_) => None,
+                };
+                let needs = needs.as_deref().unwrap_or("capacity");
                 *fits = NodeFit::Dropped(NodeMisfit::other(format!(
                     "is reserved for {whom}, which is waiting for {needs}"
                 )));
@@ -138,12 +138,7 @@ fn bound() -> String {
     )
 }
 
-fn job_sentence(
-    state: &State,
-    job: &Job,
-    nodes: &[NodeVerdict],
-    kept: &crate::ReservedCapacity,
-) -> String {
+fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &ReservedQuota) -> String {
     let r = job.record();
     let counts = job.counts();
     if r.state.is_final() || r.cancel.is_some() {
@@ -191,16 +186,17 @@ fn job_sentence(
     // No quota is the reason where no node could run it.
     let need = PlacementNeeds::of(state, job);
     if state.nodes().any(|node| need.fits_empty(node, None)) {
-        if let Some(quota) = quota_sentence(state, &spec.namespace, job.each(), 1) {
+        let used = state.usage(&spec.namespace);
+        if let Some(quota) = quota_sentence(state, &spec.namespace, &used, job.each(), 1) {
             return format!("{waiting}: {quota}");
         }
-        if kept.quota_for_instance {
+        if kept.for_instance {
             let mut sandboxes = state.sandboxes_pending();
             let is_sandbox = sandboxes.any(|s| s.spec.namespace == spec.namespace);
             let holder = if is_sandbox { "sandbox" } else { "workload" };
             return format!("{waiting}: the remaining namespace quota is reserved for a {holder}");
         }
-        if let Some(first) = kept.quota.and_then(|id| state.job(id)) {
+        if let Some(first) = kept.job.and_then(|id| state.job(id)) {
             let (namespace, name, needs) =
                 (&spec.namespace, &first.spec().name, amount(first.each()));
             return format!(
@@ -213,19 +209,25 @@ fn job_sentence(
 }
 
 /// Such as `quota of namespace team: cpu 4 of 4 in use`, if that is what something waits for.
-fn quota_sentence(state: &State, namespace: &Name, need: &Resources, tasks: u32) -> Option<String> {
+pub(crate) fn quota_sentence(
+    state: &State,
+    namespace: &Name,
+    used: &Usage,
+    need: &Resources,
+    tasks: u32,
+) -> Option<String> {
     let quota = &state.namespace(namespace)?.quota;
     if let Some(never) = quota.never(need, tasks) {
         return Some(format!(
             "the quota of namespace {namespace} is too small: it needs {never}"
         ));
     }
-    let lacks = quota.used_up(&state.usage(namespace), need, tasks)?;
+    let lacks = quota.used_up(used, need, tasks)?;
     Some(format!("quota of namespace {namespace}: {lacks}"))
 }
 
 /// Such as `needs 2 cpu, 4Gi memory: n1 has 1.2Gi memory free: job fit holds 6Gi memory; n3 cordoned`.
-fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
+pub(crate) fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
     let needs = format!("needs {}", amount(need));
     if nodes.is_empty() {
         return format!("{needs}: the cluster has no nodes");
@@ -256,7 +258,7 @@ fn wait_sentence(need: &Resources, nodes: &[NodeVerdict]) -> String {
     format!("{needs}: {}", parts.join(between))
 }
 
-fn verdicts(
+pub(crate) fn verdicts(
     state: &State,
     views: &BTreeMap<NodeId, NodeView>,
     config: &Config,
@@ -317,6 +319,10 @@ fn dropped(
     }
     if let Some(why) = need.infeasible_reason(node, view).or(too_small) {
         return Some(why);
+    }
+    let taken = need.ports.iter().find(|port| node.port_in_use(port));
+    if let Some(port) = taken.filter(|_| need.instance.is_some()) {
+        return Some(port_misfit(port));
     }
     let wants = need.resources;
     if wants.fits(&node.free()) {

@@ -12,6 +12,8 @@ use crate::share::JobAllocation;
 pub(crate) struct FairShare {
     pub lanes: u32,
     pub fair: u32,
+    /// The share rounded down, which takes nothing from any other job's share.
+    pub guaranteed: u32,
 }
 
 /// The part of each job. Only nodes that it can run on count.
@@ -40,7 +42,14 @@ pub(crate) fn parts(
         let usable = usable.fold(0, u32::saturating_add);
         let among = namespaces.saturating_mul(jobs[&share.job.spec().namespace]);
         let (lanes, fair) = (share.lanes, usable.div_ceil(among).max(1));
-        (share.job.id(), FairShare { lanes, fair })
+        (
+            share.job.id(),
+            FairShare {
+                lanes,
+                fair,
+                guaranteed: usable / among,
+            },
+        )
     };
     class.iter().map(part).collect()
 }
@@ -48,13 +57,29 @@ pub(crate) fn parts(
 /// On each node, the room that is free or held by jobs that are not more urgent.
 fn rooms(state: &State, pool: &Pool<'_>, class: &[JobAllocation<'_>]) -> Vec<Resources> {
     let priority = class.first().map_or(i32::MIN, |s| pool.urgency.of(s.job));
-    let on = |slot: &CandidateNode<'_>| {
-        let jobs = slot.node.lanes().keys().filter_map(|id| state.job(*id));
-        let held = |job: &Job| job.granted_on(slot.node.record().no);
-        jobs.filter(|job| pool.urgency.of(job) <= priority)
-            .fold(slot.free, |room, job| room.plus(&held(job), 1))
-    };
-    pool.slots.iter().map(on).collect()
+    pool.slots
+        .iter()
+        .map(|slot| room_without(state, slot, |job| pool.urgency.of(job) <= priority))
+        .collect()
+}
+
+/// The free capacity of a node once the tasks of the selected jobs have finished.
+pub(crate) fn room_without(
+    state: &State,
+    slot: &CandidateNode<'_>,
+    selects: impl Fn(&Job) -> bool,
+) -> Resources {
+    let jobs = slot.node.lanes().keys().filter_map(|id| state.job(*id));
+    jobs.filter(|job| selects(job))
+        .fold(slot.free, |room, job| {
+            room.plus(&job.granted_on(slot.node.record().no), 1)
+        })
+}
+
+/// The larger of the CPU share and the memory share, as a fixed-point number.
+pub(crate) fn dominant_share(held: &Resources, all: &Resources) -> u128 {
+    let part = |held: u64, all: u64| (u128::from(held) << 32) / u128::from(all.max(1));
+    part(held.cpu.0.into(), all.cpu.0.into()).max(part(held.memory.0, all.memory.0))
 }
 
 /// A namespace in the round.
@@ -79,8 +104,12 @@ impl FairQueue {
         // the oldest, because the class is in that order and the sort is stable.
         let mut order: Vec<usize> = (0..class.len()).collect();
         order.sort_by_key(|n| match class[*n].lanes {
-            0 => (0, class[*n].job.seen().ticket()),
-            lanes => (lanes, 0),
+            0 => (
+                0,
+                !class[*n].job.spec().attached.placement.preempt,
+                class[*n].job.seen().ticket(),
+            ),
+            lanes => (lanes, false, 0),
         });
         let (mut teams, mut numbers) = (Vec::new(), BTreeMap::new());
         for n in order {
@@ -113,14 +142,11 @@ impl FairQueue {
         }
     }
 
-    /// A namespace stands by the larger of its parts of all processors and all memory.
     fn line_up(&mut self, n: usize) {
         let team = &self.teams[n];
-        let part = |held: u64, all: u64| (u128::from(held) << 32) / u128::from(all.max(1));
-        let cpu = part(team.held.cpu.0.into(), self.all.cpu.0.into());
-        let memory = part(team.held.memory.0, self.all.memory.0);
         if !team.jobs.is_empty() {
-            self.waiting.insert((cpu.max(memory), team.rested, n));
+            self.waiting
+                .insert((dominant_share(&team.held, &self.all), team.rested, n));
         }
     }
 }

@@ -7,27 +7,35 @@
 mod claims;
 mod config;
 mod explain;
+mod explain_instance;
 mod fair;
 mod holders;
-mod instances;
+mod node_search;
 mod pool;
+mod preemption;
+mod pressure;
+mod preview;
 mod queue;
 mod quota;
 mod recalls;
+mod sandboxes;
 mod score;
 mod share;
 mod tasks;
 mod urgency;
+mod workload_share;
+mod workloads;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use prism_state::{Job, Plan, State};
-use prism_types::{JobId, NodeId};
+use prism_state::{Plan, State};
+use prism_types::{NodeId, WorkloadId};
 
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
-pub use explain::{
-    Explanation, NodeFit, NodeVerdict, exceeding, explain_instance, explain_job, lacking,
-};
+pub use explain::{Explanation, NodeFit, NodeVerdict, exceeding, explain_job, lacking};
+pub use explain_instance::explain_instance;
+pub use pressure::Utilization;
+pub use preview::{InstancePreview, preview_instances};
 pub use score::Score;
 
 /// Whether anything may want a place. Without it there is nothing to plan, however many nodes there are.
@@ -46,53 +54,51 @@ pub fn is_cut(state: &State, plan: &Plan, config: &Config) -> bool {
             || state.queue().nth(config.jobs_max).is_some())
 }
 
-/// Plans placements for what waits: instances first (someone is waiting for them), then tasks by priority and age, fairly
-/// between the namespaces and jobs of one priority. Nodes without a view are not used.
+/// Plans placements: sandboxes first, then workloads and tasks by priority and fair share. Nodes without a view are not used.
 ///
-/// Costs the number of nodes once, and then what it places; a task's cost does not grow with nodes or with the job.
+/// A round with queued jobs reads every node once. A round with only instances reads a sample, unless nothing in it fits.
 pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) -> Plan {
-    round(state, views, config, |plan, _, _| plan)
+    round(state, views, config, |outcome| outcome.plan)
 }
 
-/// Whom the plan that would be made now keeps room for.
-#[derive(Default)]
-struct ReservedCapacity {
-    nodes: BTreeMap<NodeId, JobId>,
-    /// Of the quota of the job that asks.
-    quota: Option<JobId>,
-    /// Or for an instance.
-    quota_for_instance: bool,
+/// A plan and the decisions behind it, which `explain` reports.
+struct RoundOutcome<'r, 'a> {
+    plan: Plan,
+    pool: &'r pool::Pool<'a>,
+    quotas: &'r quota::Quotas<'a>,
+    /// Workloads whose namespace has reached its fair share.
+    over_share: BTreeSet<WorkloadId>,
 }
 
-fn kept(
-    state: &State,
-    views: &BTreeMap<NodeId, NodeView>,
-    config: &Config,
-    job: &Job,
-) -> ReservedCapacity {
-    let claim = |slot: &pool::CandidateNode<'_>| Some((slot.node.record().id, slot.claimed?));
-    round(state, views, config, |_, pool, quotas| ReservedCapacity {
-        nodes: pool.slots.iter().filter_map(claim).collect(),
-        quota: quotas.kept_for(job),
-        quota_for_instance: quotas.is_kept_for_instance(&job.spec().namespace),
-    })
-}
-
-/// Plans, and lets `read` take what it needs of the plan and of the nodes as it leaves them.
 fn round<T>(
     state: &State,
     views: &BTreeMap<NodeId, NodeView>,
     config: &Config,
-    read: impl FnOnce(Plan, &pool::Pool<'_>, &quota::Quotas<'_>) -> T,
+    read: impl FnOnce(RoundOutcome<'_, '_>) -> T,
 ) -> T {
     let mut pool = pool::Pool::new(state, views, config);
     let quotas = quota::Quotas::new(state);
-    let instances = instances::plan(state, &mut pool, &quotas, config);
-    let (placements, recalls) = tasks::plan(state, &mut pool, &quotas, config);
-    let plan = Plan {
-        placements,
-        instances,
-        recalls,
-    };
-    read(plan, &pool, &quotas)
+    let mut plan = Plan::default();
+    if state.queue().next().is_some() {
+        pool.load_all();
+    }
+    // This sets the priority offsets, which also rank workloads.
+    let lines = queue::ShapeQueues::new(state, &mut pool);
+    sandboxes::plan(&mut pool, &quotas, config, &mut plan);
+    let mut workloads = workloads::WorkloadQueue::new(&pool, config);
+    tasks::plan(lines, &mut workloads, &mut pool, &quotas, config, &mut plan);
+    // After a cut, free capacity may be due to jobs that the next round reaches.
+    if plan.placements.is_empty() || !is_cut(state, &plan, config) {
+        workloads.plan_down_to(i32::MIN, &mut pool, &quotas, &mut plan);
+        workloads.plan_over_share(&mut pool, &quotas, &mut plan);
+    }
+    plan.preemptions = std::mem::take(&mut pool.preemptions);
+    plan.recalls.sort_unstable();
+    plan.recalls.dedup();
+    read(RoundOutcome {
+        plan,
+        pool: &pool,
+        quotas: &quotas,
+        over_share: workloads.over_share(),
+    })
 }

@@ -1,12 +1,15 @@
 //! Tracks the free capacity of nodes during one scheduling round. Nodes are indexed by free CPU, so full ones are
-//! skipped, and only a sample of a large cluster is scored.
+//! skipped, and only a sample of a large cluster is scored. Without queued jobs, nodes are loaded on demand.
 
 use std::collections::BTreeMap;
 
-use prism_spec::InstanceSpec;
-use prism_state::{DrainStage, Job, Node, NodeMisfit, State, infeasible_reason, instance_misfit};
-use prism_types::{FailureCause, JobId, NodeId, NodeNo, Resources, TimeMs};
+use prism_spec::{InstanceSpec, PlacementRules};
+use prism_state::{
+    DrainStage, Job, Node, NodeMisfit, Preemption, State, infeasible_reason, instance_misfit,
+};
+use prism_types::{FailureCause, JobId, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
 
+use crate::claims::Claimant;
 use crate::{Config, NodeView, Score, Weights};
 
 /// A node in the round.
@@ -19,7 +22,13 @@ pub(crate) struct CandidateNode<'a> {
     /// Tasks it may run at once, this round's included.
     pub lanes: u32,
     /// Who waits for room on it that others hold.
-    pub claimed: Option<JobId>,
+    pub claimed: Option<Claimant>,
+    /// Whether the claimant is waiting for preempted tasks to stop.
+    pub is_preempting: bool,
+    /// Ports assigned in this round, and whether a workload got each.
+    pub ports: Vec<(PublishedPort, bool)>,
+    /// Ports that a preview treats as free.
+    pub released_ports: Vec<PublishedPort>,
     /// Who is more urgent than a task here, and takes its place if that ends before the claimed one: so nothing is to wait here.
     pub awaited_by: Option<JobId>,
     /// What others may have of its free room then.
@@ -27,18 +36,44 @@ pub(crate) struct CandidateNode<'a> {
 }
 
 impl CandidateNode<'_> {
-    /// The room that a job may take here.
-    pub fn free_for(&self, job: Option<JobId>) -> &Resources {
-        if self.is_for(job) {
+    /// The capacity that `claimant` may take here.
+    pub fn free_for(&self, claimant: Option<Claimant>) -> &Resources {
+        if self.is_for(claimant) {
             &self.free
         } else {
             &self.spare
         }
     }
 
-    /// Whether no other job has a claim here.
-    pub fn is_for(&self, job: Option<JobId>) -> bool {
-        self.claimed.is_none() || self.claimed == job
+    /// Whether no other work has a claim here.
+    pub fn is_for(&self, claimant: Option<Claimant>) -> bool {
+        self.claimed.is_none() || self.claimed == claimant
+    }
+
+    /// The first needed port that is taken. A job yields only to the ports of workloads.
+    pub fn taken_port<'p>(&self, need: &PlacementNeeds<'p>) -> Option<&'p PublishedPort> {
+        let is_instance = need.instance.is_some();
+        need.ports.iter().find(|port| {
+            let is_released = self.released_ports.iter().any(|p| p.conflicts_with(port));
+            let mut assigned = self.ports.iter();
+            assigned.any(|(p, of_workload)| (is_instance || *of_workload) && p.conflicts_with(port))
+                || (is_instance && !is_released && self.node.port_in_use(port))
+        })
+    }
+
+    /// Whether the node could run the work, given enough free capacity.
+    pub fn suits(&self, need: &PlacementNeeds<'_>) -> bool {
+        need.fits_empty(self.node, Some(&self.view)) && self.taken_port(need).is_none()
+    }
+
+    /// Allocates resources and ports for `count` tasks or instances.
+    pub fn allocate(&mut self, need: &PlacementNeeds<'_>, count: u32) {
+        self.free = self.free.minus(need.resources, count);
+        self.spare = self.spare.minus(need.resources, count);
+        if count > 0 {
+            self.ports
+                .extend(need.ports.iter().map(|port| (*port, need.is_workload)));
+        }
     }
 }
 
@@ -51,6 +86,14 @@ pub(crate) struct PlacementNeeds<'a> {
     /// Whether it may run once only.
     pub single: bool,
     pub is_staged: bool,
+    /// Whether the spec sets `constraints` or `preempt`.
+    pub has_rules: bool,
+    pub is_workload: bool,
+    pub ports: &'a [PublishedPort],
+    /// The owner of the claims that it may use.
+    pub claimant: Option<Claimant>,
+    /// Set for a job that publishes ports, to look up the ports of workloads.
+    pub port_owners: Option<&'a State>,
     /// The job, if it is one's.
     pub job: Option<&'a Job>,
     /// The spec, if an instance is being scheduled.
@@ -61,8 +104,11 @@ pub(crate) struct PlacementNeeds<'a> {
 
 impl<'a> PlacementNeeds<'a> {
     /// What each task of a job needs.
-    pub(crate) fn of(state: &State, job: &'a Job) -> Self {
+    pub(crate) fn of(state: &'a State, job: &'a Job) -> Self {
+        let ports = job.spec().attached.publish.as_slice();
         let mut need = Self {
+            ports,
+            port_owners: (!ports.is_empty()).then_some(state),
             avoids_failing_nodes: Some(state.time()),
             ..Self::of_line(job)
         };
@@ -81,20 +127,30 @@ impl<'a> PlacementNeeds<'a> {
             resources: job.each(),
             limit: job.each(),
             instance: None,
+            has_rules: spec.attached.placement != PlacementRules::default(),
+            is_workload: false,
+            ports: &[],
+            claimant: Some(Claimant::Job(job.id())),
+            port_owners: None,
             single: spec.single_instance,
             is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
         }
     }
 
-    /// What an instance needs.
-    pub(crate) fn of_instance(spec: &'a InstanceSpec) -> Self {
+    /// What an instance needs. A previewed workload has no claimant.
+    pub(crate) fn of_instance(spec: &'a InstanceSpec, claimant: Option<Claimant>) -> Self {
         Self {
             job: None,
             instance: Some(spec),
             resources: &spec.requests,
             limit: &spec.resources,
             single: false,
+            has_rules: spec.attached.placement != PlacementRules::default(),
+            is_workload: !matches!(claimant, Some(Claimant::Sandbox(_))),
+            ports: &spec.attached.publish,
+            claimant,
+            port_owners: None,
             is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
         }
@@ -121,6 +177,22 @@ impl<'a> PlacementNeeds<'a> {
                 "runs an older version that does not support every field of this spec",
             ));
         }
+        if self.has_rules && view.is_some_and(|view| !view.current) {
+            return Some(NodeMisfit::other(
+                "runs an older version that does not support `constraints` or `preempt`",
+            ));
+        }
+        if self.is_workload
+            && let Some(why) = view.and_then(|view| view.utilization.misfit())
+        {
+            return Some(why);
+        }
+        if let Some(port) = self
+            .port_owners
+            .and_then(|state| workload_port(state, node, self.ports))
+        {
+            return Some(port_misfit(port));
+        }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
         if let Some(why) = avoiding.and_then(|(job, now)| left_out(node, job, now)) {
@@ -133,10 +205,34 @@ impl<'a> PlacementNeeds<'a> {
     }
 }
 
+/// The first of `ports` that a workload publishes on a node.
+fn workload_port<'p>(
+    state: &State,
+    node: &Node,
+    ports: &'p [PublishedPort],
+) -> Option<&'p PublishedPort> {
+    ports
+        .iter()
+        .filter(|port| node.port_in_use(port))
+        .find(|port| {
+            let instances = node.instances().iter().filter_map(|id| state.instance(*id));
+            instances
+                .filter(|instance| !instance.is_sandbox())
+                .flat_map(|instance| &instance.spec.attached.publish)
+                .any(|held| held.conflicts_with(port))
+        })
+}
+
+pub(crate) fn port_misfit(port: &PublishedPort) -> NodeMisfit {
+    NodeMisfit::other(format!("already publishes port {}", port.outside.port()))
+}
+
 pub(crate) struct Pool<'a> {
+    pub state: &'a State,
+    pub preemptions: Vec<Preemption>,
     pub slots: Vec<CandidateNode<'a>>,
     pub urgency: crate::urgency::PriorityOffsets<'a>,
-    views: &'a BTreeMap<NodeId, NodeView>,
+    pub views: &'a BTreeMap<NodeId, NodeView>,
     by_no: BTreeMap<NodeNo, usize>,
     /// Slots by free processor time at the start of the round, least first.
     by_cpu: Vec<(u32, usize)>,
@@ -191,40 +287,65 @@ fn left_out(node: &Node, job: &Job, now: TimeMs) -> Option<String> {
 }
 
 impl<'a> Pool<'a> {
+    /// A pool with no nodes loaded.
     pub fn new(state: &'a State, views: &'a BTreeMap<NodeId, NodeView>, config: &Config) -> Self {
-        let mut slots = Vec::with_capacity(views.len());
-        let mut by_no = BTreeMap::new();
-        for (id, view) in views {
-            let Some(node) = state.node(*id) else {
-                continue;
-            };
-            if closed(node, Some(view)).is_none() {
-                by_no.insert(node.record().no, slots.len());
-                slots.push(CandidateNode {
-                    node,
-                    view: *view,
-                    free: node.free(),
-                    tasks: node.tasks(),
-                    lanes: node.lanes().values().sum(),
-                    claimed: None,
-                    awaited_by: None,
-                    spare: Resources::default(),
-                });
-            }
-        }
-        let cpu = |(i, s): (usize, &CandidateNode<'_>)| (s.free.cpu.0, i);
-        let mut by_cpu: Vec<(u32, usize)> = slots.iter().enumerate().map(cpu).collect();
-        by_cpu.sort_unstable();
         Self {
-            slots,
+            state,
+            preemptions: Vec::new(),
+            slots: Vec::new(),
             urgency: crate::urgency::PriorityOffsets::default(),
             views,
-            by_no,
-            by_cpu,
+            by_no: BTreeMap::new(),
+            by_cpu: Vec::new(),
             sample: config.sample.max(1),
             weights: config.weights,
             turn: 0,
         }
+    }
+
+    /// Loads and indexes every open node, which scheduling tasks requires.
+    pub fn load_all(&mut self) {
+        let views = self.views;
+        self.slots.reserve(views.len());
+        for (id, view) in views {
+            self.load_with(*id, view);
+        }
+        let cpu = |(i, s): (usize, &CandidateNode<'_>)| (s.free.cpu.0, i);
+        self.by_cpu = self.slots.iter().enumerate().map(cpu).collect();
+        self.by_cpu.sort_unstable();
+    }
+
+    /// The slot of a node, or `None` if the node accepts no work.
+    pub fn load(&mut self, id: NodeId) -> Option<usize> {
+        let views = self.views;
+        self.load_with(id, views.get(&id)?)
+    }
+
+    fn load_with(&mut self, id: NodeId, view: &NodeView) -> Option<usize> {
+        let node = self.state.node(id)?;
+        if closed(node, Some(view)).is_some() {
+            return None;
+        }
+        let slot = *self
+            .by_no
+            .entry(node.record().no)
+            .or_insert(self.slots.len());
+        if slot == self.slots.len() {
+            self.slots.push(CandidateNode {
+                node,
+                view: *view,
+                free: node.free(),
+                tasks: node.tasks(),
+                lanes: node.lanes().values().sum(),
+                claimed: None,
+                is_preempting: false,
+                ports: Vec::new(),
+                released_ports: Vec::new(),
+                awaited_by: None,
+                spare: Resources::default(),
+            });
+        }
+        Some(slot)
     }
 
     /// Whether a node hears what it is told, though it may take nothing new.
@@ -259,10 +380,10 @@ impl<'a> Pool<'a> {
         found.into_iter().map(|(_, slot)| slot).collect()
     }
 
-    fn takes(&self, slot: usize, need: &PlacementNeeds<'_>) -> bool {
+    /// Whether a slot can run the work now.
+    pub fn takes(&self, slot: usize, need: &PlacementNeeds<'_>) -> bool {
         let slot = &self.slots[slot];
-        let room = need.resources.fits(slot.free_for(need.job.map(Job::id)));
-        room && need.fits_empty(slot.node, Some(&slot.view))
+        need.resources.fits(slot.free_for(need.claimant)) && slot.suits(need)
     }
 
     /// Whether some node has room for one of it.
@@ -273,7 +394,7 @@ impl<'a> Pool<'a> {
         rest.any(|(_, slot)| self.takes(*slot, need))
     }
 
-    /// Whether some node could run one of it if it were the only one there.
+    /// Whether some loaded node could run one of it if it were the only one there.
     pub fn could_run(&self, need: &PlacementNeeds<'_>) -> bool {
         let mut slots = self.slots.iter();
         slots.any(|slot| need.fits_empty(slot.node, Some(&slot.view)))

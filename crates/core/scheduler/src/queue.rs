@@ -87,6 +87,13 @@ impl<'a> ShapeQueues<'a> {
         }
     }
 
+    /// The normalised priority of the next class.
+    pub fn next_priority(&self) -> Option<i32> {
+        let heads = self.lines.iter().filter_map(|line| Some(line.head()?.0));
+        let first = heads.chain(self.running.keys().next().copied()).min()?;
+        Some(first.0)
+    }
+
     /// The jobs of the next priority, oldest first; at most `places` that begin something, of which the namespaces take one in turn.
     pub fn next_class(
         &mut self,
@@ -94,13 +101,7 @@ impl<'a> ShapeQueues<'a> {
         quotas: &Quotas<'a>,
         places: &mut usize,
     ) -> Option<Vec<&'a Job>> {
-        let first = |line: &ShapeQueue<'a>| line.head().map(|(priority, _)| priority);
-        let priority = self
-            .lines
-            .iter()
-            .filter_map(first)
-            .chain(self.running.keys().next().copied())
-            .min()?;
+        let priority = Reverse(self.next_priority()?);
         let mut class = self.running.remove(&priority).unwrap_or_default();
         for line in &mut self.lines {
             (line.has_room, line.waiting) = (None, 0);

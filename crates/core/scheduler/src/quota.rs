@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use prism_state::{Job, QuotaHeadroom, State};
 use prism_types::{JobId, Name, Resources};
 
+use crate::pool::{PlacementNeeds, Pool};
+
 /// Who is served first within a quota is greater: the more urgent, then who has been without a place for longer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QuotaRank {
@@ -76,15 +78,25 @@ impl<'a> Quotas<'a> {
             .map_or(most, |left| left.room.lanes(each, most))
     }
 
-    /// Whether an instance of a namespace may have so much.
-    pub fn holds(&self, namespace: &Name, need: &Resources) -> bool {
+    /// How many more instances of `each` a namespace may have, at most `most`.
+    pub fn instances(&self, namespace: &Name, each: &Resources, most: u32) -> u32 {
         let left = self.0.borrow();
         left.get(namespace)
-            .is_none_or(|left| need.fits(&left.room.resources))
+            .map_or(most, |left| each.times_in(&left.room.resources, most))
+    }
+
+    /// Whether the quota allows another instance. If not, reserves the quota that tasks release.
+    pub fn admits(&self, pool: &Pool<'_>, namespace: &Name, need: &PlacementNeeds<'_>) -> bool {
+        let admits = self.instances(namespace, need.limit, 1) > 0;
+        let has_jobs = pool.state.queue().next().is_some();
+        if !admits && has_jobs && !self.is_kept_for_instance(namespace) && pool.could_run(need) {
+            self.keep_for_instance(pool.state, namespace, need.limit);
+        }
+        admits
     }
 
     /// Keeps what comes free for an instance that has no room in the quota, if it has once tasks have ended.
-    pub fn keep_for_instance(&self, state: &State, namespace: &Name, need: &Resources) {
+    fn keep_for_instance(&self, state: &State, namespace: &Name, need: &Resources) {
         if let Some(left) = self.0.borrow_mut().get_mut(namespace) {
             let reckon = || room_without_tasks(state, namespace).unwrap_or(left.room);
             left.instance_waits |=

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use prism_state::{Job, State};
 use prism_types::{JobId, NodeId, TaskState};
 
+use crate::claims::Claimant;
 use crate::pool::{CandidateNode, PlacementNeeds, Pool};
 use crate::share::JobAllocation;
 
@@ -14,18 +15,23 @@ pub(crate) fn for_claims(state: &State, pool: &Pool<'_>, claimant: JobId) -> Vec
     let claimed = pool
         .slots
         .iter()
-        .filter(|s| s.claimed.or(s.awaited_by) == Some(claimant));
-    let waits = |slot: &CandidateNode<'_>, job: &Job, lanes: u32| {
-        job.id() != claimant && job.placed_on(slot.node.record().no) > lanes
-    };
-    let of = |slot: &CandidateNode<'_>| {
-        let jobs = slot.node.lanes().iter();
-        let jobs = jobs.filter_map(|(id, lanes)| Some((state.job(*id)?, *lanes)));
-        let waiting = jobs.filter(|(job, lanes)| waits(slot, job, *lanes));
-        let node = slot.node.record().id;
-        waiting.map(|(job, _)| (job.id(), node)).collect::<Vec<_>>()
-    };
-    claimed.flat_map(of).collect()
+        .filter(|s| s.claimed.or(s.awaited_by.map(Claimant::Job)) == Some(Claimant::Job(claimant)));
+    claimed
+        .flat_map(|slot| on_node(state, slot, |job| job.id() != claimant))
+        .collect()
+}
+
+/// The selected jobs that have tasks waiting on a node.
+pub(crate) fn on_node(
+    state: &State,
+    slot: &CandidateNode<'_>,
+    selects: impl Fn(&Job) -> bool,
+) -> Vec<(JobId, NodeId)> {
+    let node = slot.node.record();
+    let jobs = slot.node.lanes().keys().filter_map(|id| state.job(*id));
+    jobs.filter(|job| selects(job) && job.placed_on(node.no) > job.lanes_on(node.no))
+        .map(|job| (job.id(), node.id))
+        .collect()
 }
 
 /// Nodes where tasks of a job wait although it has come to be left out there.

@@ -30,7 +30,7 @@ pub(crate) struct JobAllocation<'a> {
 }
 
 impl<'a> JobAllocation<'a> {
-    pub fn new(state: &State, job: &'a Job, quotas: &'a Quotas<'a>, stranded: u32) -> Self {
+    pub fn new(state: &'a State, job: &'a Job, quotas: &'a Quotas<'a>, stranded: u32) -> Self {
         Self {
             job,
             need: PlacementNeeds::of(state, job),
@@ -107,8 +107,7 @@ impl<'a> JobAllocation<'a> {
         self.reserved += reserved;
         let resources = *self.resources();
         let target = &mut pool.slots[slot];
-        target.free = target.free.minus(&resources, lanes + reserved);
-        target.spare = target.spare.minus(&resources, lanes + reserved);
+        target.allocate(&self.need, lanes + reserved);
         target.lanes += lanes;
         self.lanes += lanes + reserved;
         let namespace = &self.job.spec().namespace;

@@ -2,28 +2,35 @@
 //! has tasks on the node. Each round grants slots up to the fair share, distributes the remaining capacity, then queues
 //! further tasks on nodes that ask for them.
 
-use prism_state::{Placement, State};
-use prism_types::{JobId, NodeId};
+use prism_state::{Plan, State};
 
 use crate::claims::claim;
 use crate::fair::{self, FairQueue};
 use crate::pool::Pool;
+use crate::preemption::{Preemptor, preempt};
 use crate::queue::ShapeQueues;
 use crate::quota::Quotas;
 use crate::share::JobAllocation;
+use crate::workloads::WorkloadQueue;
 use crate::{Config, recalls};
 
+/// Plans each priority in turn: its workloads, then its jobs.
 pub(crate) fn plan<'a>(
-    state: &'a State,
+    mut lines: ShapeQueues<'a>,
+    workloads: &mut WorkloadQueue<'a>,
     pool: &mut Pool<'a>,
     quotas: &'a Quotas<'a>,
     config: &Config,
-) -> (Vec<Placement>, Vec<(JobId, NodeId)>) {
-    let (mut placements, mut recalls) = (Vec::new(), Vec::new());
+    plan: &mut Plan,
+) {
+    let state = pool.state;
     let mut left = config.tasks_max;
     let mut places = config.jobs_max;
-    let mut lines = ShapeQueues::new(state, pool);
-    while left > 0 && places > 0 {
+    while left > 0
+        && places > 0
+        && let Some(priority) = lines.next_priority()
+    {
+        workloads.plan_down_to(priority.min(0), pool, quotas, plan);
         let Some(class) = lines.next_class(pool, quotas, &mut places) else {
             break;
         };
@@ -31,6 +38,7 @@ pub(crate) fn plan<'a>(
             |job| JobAllocation::new(state, job, quotas, recalls::stranded(state, pool, job));
         let mut class: Vec<JobAllocation<'a>> = class.into_iter().map(share).collect();
         plan_class(state, pool, quotas, &mut class, &mut left);
+        let recalls = &mut plan.recalls;
         for share in class {
             recalls.extend(recalls::for_claims(state, pool, share.job.id()));
             recalls.extend(recalls::left_out(state, pool, share.job));
@@ -38,12 +46,9 @@ pub(crate) fn plan<'a>(
             if quotas.gives_way(share.job) {
                 recalls.extend(recalls::all(state, pool, share.job));
             }
-            placements.extend(share.into_placements(pool));
+            plan.placements.extend(share.into_placements(pool));
         }
     }
-    recalls.sort_unstable();
-    recalls.dedup();
-    (placements, recalls)
 }
 
 /// Plans the jobs of one priority.
@@ -55,19 +60,33 @@ fn plan_class<'a>(
     left: &mut u32,
 ) {
     let parts = fair::parts(state, pool, class);
+    // A preemptor takes its guaranteed share first, so that its equals do not get the capacity that it freed.
+    let mut freeing = vec![0; class.len()];
+    for (share, freeing) in class.iter_mut().zip(&mut freeing) {
+        if share.job.spec().attached.placement.preempt {
+            let guaranteed = parts[&share.job.id()].guaranteed;
+            widen(pool, share, guaranteed.saturating_sub(share.lanes), left);
+            let lacks = guaranteed.saturating_sub(share.lanes).min(share.wants());
+            *freeing = preempt_for(pool, share, lacks.min(*left));
+        }
+    }
     let mut turns = FairQueue::new(state, pool, class);
     let mut order = Vec::with_capacity(class.len());
     while let Some(n) = turns.next() {
         let share = &mut class[n];
-        let (fair, before) = (parts[&share.job.id()].fair, share.lanes);
+        let part = &parts[&share.job.id()];
+        let (fair, before) = (part.fair, part.lanes);
         widen(pool, share, fair.saturating_sub(share.lanes), left);
         let lacks = match fair.saturating_sub(share.lanes).min(share.wants()) {
             // One that has nothing yet begins with one place, which may be a whole node.
             lacks if share.lanes == 0 => lacks.min(1),
             lacks => lacks,
         };
-        if lacks > 0 && *left > 0 {
-            claim(state, pool, share, &parts, lacks);
+        if part.guaranteed == 0 {
+            freeing[n] = preempt_for(pool, share, lacks.min(*left));
+        }
+        if lacks > freeing[n] && *left > 0 {
+            claim(state, pool, share, &parts, lacks - freeing[n]);
         }
         if share.lanes > 0 && share.wants_without_quota() > 0 {
             quotas.note_short(share.job, share.lanes);
@@ -84,6 +103,22 @@ fn plan_class<'a>(
             send_ahead(pool, share, left);
         }
     }
+}
+
+/// Returns how many of the missing lanes preemption frees.
+fn preempt_for(pool: &mut Pool<'_>, share: &JobAllocation<'_>, lacks: u32) -> u32 {
+    let spec = share.job.spec();
+    if lacks == 0 || !spec.attached.placement.preempt {
+        return 0;
+    }
+    let preemptor = Preemptor {
+        need: share.need(),
+        namespace: &spec.namespace,
+        priority: spec.priority,
+        urgency: pool.urgency.of(share.job),
+    };
+    let slots = 0..pool.slots.len();
+    preempt(pool, &preemptor, slots, lacks)
 }
 
 /// Gives a job more lanes. What failed on a node goes to another if there is room.
@@ -104,9 +139,12 @@ fn widen_once(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, most: u32, lef
     }
     let need = share.need();
     for slot in pool.candidates(&need) {
+        if is_preempted_on(pool, share, slot) {
+            continue;
+        }
         let lanes = need
             .resources
-            .times_in(pool.slots[slot].free_for(Some(share.job.id())), more);
+            .times_in(pool.slots[slot].free_for(need.claimant), more);
         let before = share.lanes;
         let tasks = share.widen(pool, slot, lanes);
         *left = left.saturating_sub(tasks);
@@ -133,7 +171,11 @@ fn send_ahead(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, left: &mut u32
             .need()
             .infeasible_reason(target.node, Some(&target.view))
             .is_none();
-        if !fits || target.awaited_by.is_some() || !target.is_for(Some(share.job.id())) {
+        if !fits
+            || is_preempted_on(pool, share, slot)
+            || target.awaited_by.is_some()
+            || !target.is_for(share.need().claimant)
+        {
             continue;
         }
         let waiting = target.tasks.saturating_sub(target.lanes);
@@ -142,4 +184,10 @@ fn send_ahead(pool: &mut Pool<'_>, share: &mut JobAllocation<'_>, left: &mut u32
         let given = share.give(pool, slot, wanted.min(room).min(*left));
         *left -= given;
     }
+}
+
+/// The state refuses new tasks of a job on a node until its preempted tasks there have stopped.
+fn is_preempted_on(pool: &Pool<'_>, share: &JobAllocation<'_>, slot: usize) -> bool {
+    let node = pool.slots[slot].node.record().id;
+    pool.state.preempting(node, share.job.id()) > 0
 }

@@ -23,6 +23,12 @@ impl<'a> PriorityOffsets<'a> {
         self.0.get(&job.spec().namespace).copied().unwrap_or(0)
     }
 
+    /// The priority of a workload among the jobs of all namespaces.
+    pub fn of_workload(&self, namespace: &Name, priority: i32) -> i32 {
+        let offset = self.0.get(namespace).copied().unwrap_or(0);
+        priority.saturating_sub(offset).min(0)
+    }
+
     /// Its priority among the jobs of all namespaces.
     pub fn of(&self, job: &Job) -> i32 {
         let lowered = job.spec().priority.saturating_sub(self.offset(job));

@@ -5,7 +5,12 @@
 #[path = "../../state/tests/common/mod.rs"]
 mod common;
 mod rounds;
+mod workloads;
 
 mod instances;
+mod node_choice;
 mod plan;
+mod preemption;
+mod preview;
 mod promises;
+mod sharing;

@@ -1,0 +1,124 @@
+//! Explains why an instance is on its node, or why it is waiting.
+
+use std::collections::BTreeMap;
+
+use prism_spec::InstanceSpec;
+use prism_state::{InstanceRecord, NodeMisfit, State};
+use prism_types::{InstanceState, NodeId, Resources};
+
+use crate::claims::Claimant;
+use crate::explain::{name_claims, quota_sentence, verdicts, wait_sentence};
+use crate::holders::CapacityRequester;
+use crate::node_search::required_node;
+use crate::pool::{PlacementNeeds, Pool};
+use crate::{Config, Explanation, NodeFit, NodeVerdict, NodeView};
+
+/// Explains an instance.
+pub fn explain_instance(
+    state: &State,
+    views: &BTreeMap<NodeId, NodeView>,
+    config: &Config,
+    instance: &InstanceRecord,
+) -> Explanation {
+    let spec = &instance.spec;
+    let need = PlacementNeeds::of_instance(spec, Some(Claimant::of(instance)));
+    let asks = CapacityRequester {
+        namespace: &spec.namespace,
+        job: None,
+    };
+    let mut nodes = verdicts(state, views, config, &need, asks);
+    if let Some(required) = required_node(instance.affinity) {
+        for other in nodes.iter_mut().filter(|n| n.node != required) {
+            other.verdict = NodeFit::Dropped(NodeMisfit::other(
+                "is not the node that the instance is pinned to",
+            ));
+        }
+    }
+    let own = nodes.iter_mut().find(|n| Some(n.node) == instance.node);
+    let mut sentence = match (instance.state, own) {
+        (InstanceState::Pending, _) => pending_sentence(state, views, config, instance, &mut nodes),
+        (_, Some(own)) => {
+            // The instance's own resources and ports must not count against its node.
+            let mut pool = Pool::new(state, views, config);
+            if let Some(slot) = pool.load(own.node).filter(|_| !instance.state.is_final()) {
+                own.verdict = NodeFit::Fits(pool.score(slot, &Resources::default()));
+            }
+            placed_sentence(instance, &own.name)
+        }
+        (_, None) => instance.state.to_string(),
+    };
+    if !instance.message.is_empty() {
+        sentence += &format!(": {}", instance.message);
+    }
+    Explanation { sentence, nodes }
+}
+
+fn placed_sentence(instance: &InstanceRecord, node: &str) -> String {
+    let mut sentence = match instance.next_restart {
+        Some(_) => format!("RESTARTING on {node}"),
+        None => format!("{} on {node}", instance.state),
+    };
+    if instance.disconnected {
+        sentence += ", which is offline";
+    } else if !instance.placement_note.is_empty() {
+        sentence += &format!(" ({})", instance.placement_note);
+    }
+    sentence
+}
+
+fn pending_sentence(
+    state: &State,
+    views: &BTreeMap<NodeId, NodeView>,
+    config: &Config,
+    instance: &InstanceRecord,
+    nodes: &mut [NodeVerdict],
+) -> String {
+    let (spec, namespace) = (&instance.spec, &instance.spec.namespace);
+    let used = state.usage(namespace);
+    if let Some(quota) = quota_sentence(state, namespace, &used, &spec.resources, 0) {
+        return quota;
+    }
+    let is_over_share = crate::round(state, views, config, |outcome| {
+        if outcome
+            .plan
+            .instances
+            .iter()
+            .any(|(id, _)| *id == instance.id)
+        {
+            return false;
+        }
+        name_claims(outcome.pool, Claimant::of(instance), namespace, nodes);
+        instance
+            .parent
+            .workload()
+            .is_some_and(|id| outcome.over_share.contains(&id))
+    });
+    let wait = no_node_sentence(spec, required_node(instance.affinity), nodes);
+    match is_over_share {
+        true => format!(
+            "namespace {namespace} has reached its fair share while jobs of other namespaces wait; {wait}"
+        ),
+        false => wait,
+    }
+}
+
+/// Why no node takes an instance. For a pinned instance, only its node is named.
+pub(crate) fn no_node_sentence(
+    spec: &InstanceSpec,
+    required: Option<NodeId>,
+    nodes: &[NodeVerdict],
+) -> String {
+    let Some(required) = required else {
+        return wait_sentence(&spec.resources, nodes);
+    };
+    let Some(node) = nodes.iter().find(|n| n.node == required) else {
+        return format!("pinned to node {required}, which was removed");
+    };
+    let data = if spec.has_node_data() {
+        ", which has its data"
+    } else {
+        ""
+    };
+    let wait = wait_sentence(&spec.resources, std::slice::from_ref(node));
+    format!("waiting for node {}{data}; {wait}", node.name)
+}

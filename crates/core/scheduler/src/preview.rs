@@ -1,0 +1,139 @@
+//! Predicts where the instances of a workload spec would run, using the planner's own node search.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_spec::{InstanceSpec, WorkloadSpec};
+use prism_state::{NodeAffinity, NodeMisfit, State, Usage, instance_misfit};
+use prism_types::{Id, InstanceId, Name, NodeId};
+
+use crate::explain::{lacking, quota_sentence, verdicts};
+use crate::explain_instance::no_node_sentence;
+use crate::holders::CapacityRequester;
+use crate::node_search::{NodeSearch, Spread};
+use crate::pool::{PlacementNeeds, Pool, port_misfit};
+use crate::{Config, NodeFit, NodeView};
+
+/// Where new instances would run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InstancePreview {
+    /// The node of each instance that fits now.
+    pub nodes: Vec<NodeId>,
+    /// The number of instances that would wait.
+    pub unplaced: u32,
+    /// Why the first of those would wait.
+    pub reason: Option<String>,
+}
+
+/// Previews `count` new instances, as if the `released` instances had stopped. Other waiting work and preemption are
+/// not considered.
+pub fn preview_instances(
+    state: &State,
+    views: &BTreeMap<NodeId, NodeView>,
+    config: &Config,
+    spec: &WorkloadSpec,
+    count: u32,
+    released: &[InstanceId],
+) -> InstancePreview {
+    let (instance, namespace) = (&*spec.instance, &spec.instance.namespace);
+    let mut pool = Pool::new(state, views, config);
+    pool.load_all();
+    let mut used = release(&mut pool, namespace, released);
+    let existing = state.workload_named(namespace, &spec.name);
+    // Existing replicas count for spreading only if they stay.
+    let scaled = existing.map(|workload| workload.id).filter(|id| {
+        released.is_empty()
+            && state
+                .workload_spec(*id)
+                .is_some_and(|old| old.same_meaning(instance))
+    });
+    let kept: u32 = scaled.map_or(0, |id| state.replicas_by_node(id).map(|(_, n)| n).sum());
+    let pins = existing.filter(|_| instance.has_node_data() && !spec.policy.per_node);
+    let can_run = |id: &NodeId| {
+        state
+            .node(*id)
+            .is_some_and(|node| instance_misfit(node.record(), instance).is_none())
+    };
+    let need = PlacementNeeds::of_instance(instance, None);
+    let mut search = NodeSearch::new(&pool, config, need, Spread::of(&spec.policy), scaled, Id(0));
+    let mut preview = InstancePreview {
+        unplaced: count,
+        ..InstancePreview::default()
+    };
+    for replica in kept..kept.saturating_add(count) {
+        if let Some(quota) = quota_sentence(state, namespace, &used, &instance.resources, 0) {
+            preview.reason.get_or_insert(quota);
+            break;
+        }
+        let required = pins
+            .and_then(|w| w.data_nodes.get(&replica).copied())
+            .filter(can_run);
+        let found = search.find(&mut pool, required.map(NodeAffinity::Required));
+        if let Some(slot) =
+            found.filter(|slot| !spec.policy.per_node || search.replicas_on(&pool, *slot) == 0)
+        {
+            preview.nodes.push(search.place(&mut pool, slot));
+            preview.unplaced -= 1;
+            used.resources = used.resources.plus(&instance.resources, 1);
+            continue;
+        }
+        preview
+            .reason
+            .get_or_insert_with(|| wait_reason(&pool, config, instance, required));
+        if required.is_none() {
+            break;
+        }
+    }
+    preview
+}
+
+/// Frees the resources and ports of instances, and returns the namespace's usage without them.
+fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Usage {
+    let state = pool.state;
+    let mut used = state.usage(namespace);
+    let released: BTreeSet<_> = released.iter().collect();
+    for instance in released.into_iter().filter_map(|id| state.instance(*id)) {
+        let Some(node) = instance.node.filter(|_| !instance.state.is_final()) else {
+            continue;
+        };
+        let spec = &instance.spec;
+        if spec.namespace == *namespace && !instance.disconnected {
+            used.resources = used.resources.minus(&spec.resources, 1);
+        }
+        if let Some(slot) = pool.load(node) {
+            let slot = &mut pool.slots[slot];
+            slot.free = slot.free.plus(&spec.requests, 1);
+            slot.released_ports.extend(&spec.attached.publish);
+        }
+    }
+    used
+}
+
+/// Why no node takes another instance after those that the preview has placed.
+fn wait_reason(
+    pool: &Pool<'_>,
+    config: &Config,
+    spec: &InstanceSpec,
+    required: Option<NodeId>,
+) -> String {
+    let need = PlacementNeeds::of_instance(spec, None);
+    let asks = CapacityRequester {
+        namespace: &spec.namespace,
+        job: None,
+    };
+    let mut nodes = verdicts(pool.state, pool.views, config, &need, asks);
+    for (verdict, node) in nodes.iter_mut().zip(pool.state.nodes()) {
+        let slot = pool.slot_of(node.record().no).map(|n| &pool.slots[n]);
+        let Some(slot) = slot.filter(|slot| need.fits_empty(node, Some(&slot.view))) else {
+            continue;
+        };
+        verdict.verdict = NodeFit::Dropped(match slot.taken_port(&need) {
+            Some(port) => port_misfit(port),
+            None if need.resources.fits(&slot.free) => NodeMisfit::other("already has a replica"),
+            None => NodeMisfit::other(format!(
+                "would have {} free",
+                lacking(need.resources, &slot.free)
+            )),
+        });
+    }
+    no_node_sentence(spec, required, &nodes)
+}

@@ -1,0 +1,77 @@
+//! Schedules pending sandboxes. They go before all other work, because a user is waiting for each.
+
+use prism_spec::InstanceSpec;
+use prism_state::{InstanceRecord, Plan};
+
+use crate::Config;
+use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
+use crate::node_search::{NodeSearch, Spread};
+use crate::pool::{PlacementNeeds, Pool};
+use crate::quota::Quotas;
+
+/// A round stops after this many different specs that fit nowhere.
+const NO_ROOM_MAX: usize = 16;
+
+pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config, plan: &mut Plan) {
+    let state = pool.state;
+    let mut no_room: Vec<&InstanceRecord> = Vec::new();
+    let mut last: Option<(&InstanceSpec, NodeSearch<'a>)> = None;
+    for sandbox in state.sandboxes_pending() {
+        if plan.instances.len() >= config.instances_max as usize || no_room.len() == NO_ROOM_MAX {
+            break;
+        }
+        let (spec, need) = (&*sandbox.spec, needs_of(sandbox));
+        if no_room
+            .iter()
+            .any(|failed| needs_at_least(spec, &failed.spec))
+            || !quotas.admits(pool, &spec.namespace, &need)
+        {
+            continue;
+        }
+        // A burst of equal sandboxes shares one search.
+        last = last.filter(|(other, _)| needs_at_least(spec, other) && needs_at_least(other, spec));
+        let (_, search) = last.get_or_insert_with(|| {
+            (
+                spec,
+                NodeSearch::new(pool, config, need, Spread::Off, None, sandbox.id.0),
+            )
+        });
+        match search.find(pool, None) {
+            Some(slot) => {
+                plan.instances.push((sandbox.id, search.place(pool, slot)));
+                quotas.take_instance(&spec.namespace, &spec.resources);
+            }
+            None => no_room.push(sandbox),
+        }
+    }
+    for sandbox in no_room {
+        let claim = InstanceClaim {
+            need: needs_of(sandbox),
+            since: sandbox.created,
+            urgency: 0,
+            count: 1,
+            one_per_node: true,
+        };
+        let slots = 0..pool.slots.len();
+        claim_for_instances(pool, &claim, slots, plan);
+    }
+}
+
+fn needs_of(sandbox: &InstanceRecord) -> PlacementNeeds<'_> {
+    PlacementNeeds::of_instance(&sandbox.spec, Some(Claimant::of(sandbox)))
+}
+
+/// Whether every node that refuses `other` also refuses `spec`.
+fn needs_at_least(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
+    let (own, others) = (&spec.attached, &other.attached);
+    other.resources.fits(&spec.resources)
+        && other.requests.fits(&spec.requests)
+        && other.kind.name() == spec.kind.name()
+        && other.image() == spec.image()
+        && (spec.needs_staging() || !other.needs_staging())
+        && (others.paths.is_empty() || !own.paths.is_empty())
+        && others.placement == own.placement
+        && others.publish.iter().all(|p| own.publish.contains(p))
+        && others.volumes.iter().all(|v| own.volumes.contains(v))
+        && others.devices.iter().all(|d| own.devices.contains(d))
+}

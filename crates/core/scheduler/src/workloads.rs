@@ -1,0 +1,143 @@
+//! Orders pending workload instances. The namespace that holds least places the next one, from its workload with the
+//! highest priority. Workloads of equal priority take turns.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_state::Plan;
+use prism_types::{Name, Resources, WorkloadId};
+
+use crate::Config;
+use crate::fair::dominant_share;
+use crate::pool::Pool;
+use crate::quota::Quotas;
+use crate::workload_share::Competition;
+
+mod group;
+
+use group::PendingGroup;
+
+pub(crate) struct WorkloadQueue<'a> {
+    config: Config,
+    /// By normalised priority.
+    waiting: BTreeMap<i32, Vec<PendingGroup<'a>>>,
+    /// Groups that may only use the capacity that jobs leave free.
+    over_share: Vec<PendingGroup<'a>>,
+}
+
+/// One namespace while its groups take turns.
+#[derive(Default)]
+struct NamespaceTurns {
+    /// Reserved for its instances in these turns.
+    taken: Resources,
+    /// The limits of those instances, which is what namespace usage counts.
+    limits: Resources,
+    /// Groups by priority, preemptors first, then by turns taken and by index.
+    groups: BTreeSet<(Reverse<i32>, bool, u32, usize)>,
+}
+
+impl<'a> WorkloadQueue<'a> {
+    pub fn new(pool: &Pool<'a>, config: &Config) -> Self {
+        let mut waiting: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        for group in PendingGroup::all(pool, config) {
+            waiting.entry(group.urgency).or_default().push(group);
+        }
+        Self {
+            config: *config,
+            waiting,
+            over_share: Vec::new(),
+        }
+    }
+
+    /// Plans the workloads with at least this normalised priority, up to their fair share.
+    pub fn plan_down_to(
+        &mut self,
+        urgency: i32,
+        pool: &mut Pool<'a>,
+        quotas: &Quotas<'_>,
+        plan: &mut Plan,
+    ) {
+        let due = self.waiting.split_off(&urgency);
+        for mut groups in due.into_values().rev() {
+            let mut competitions = BTreeMap::new();
+            for group in &mut groups {
+                let workload = group.workload;
+                let competition = competitions
+                    .entry(&workload.namespace)
+                    .or_insert_with(|| Competition::new(pool, quotas, &workload.namespace));
+                group.share = competition.share(pool, &group.search.need, group.urgency);
+            }
+            take_turns(&mut groups, &self.config, pool, quotas, plan);
+            self.over_share
+                .extend(groups.into_iter().filter(|group| group.is_over_share));
+        }
+    }
+
+    /// Gives the capacity that jobs neither took nor claimed to the workloads above their share.
+    pub fn plan_over_share(&mut self, pool: &mut Pool<'a>, quotas: &Quotas<'_>, plan: &mut Plan) {
+        take_turns(&mut self.over_share, &self.config, pool, quotas, plan);
+    }
+
+    pub fn over_share(&self) -> BTreeSet<WorkloadId> {
+        self.over_share
+            .iter()
+            .map(|group| group.workload.id)
+            .collect()
+    }
+}
+
+fn take_turns<'a>(
+    groups: &mut [PendingGroup<'a>],
+    config: &Config,
+    pool: &mut Pool<'a>,
+    quotas: &Quotas<'_>,
+    plan: &mut Plan,
+) {
+    if groups.is_empty() {
+        return;
+    }
+    let state = pool.state;
+    let mut namespaces: BTreeMap<&'a Name, NamespaceTurns> = BTreeMap::new();
+    for (n, group) in groups.iter().enumerate() {
+        let workload = group.workload;
+        let turns = namespaces.entry(&workload.namespace).or_default();
+        turns
+            .groups
+            .insert((Reverse(workload.policy.priority), !group.preempts, 0, n));
+    }
+    // Ordering needs only the cluster's ratio of CPU to memory, so a sample is enough.
+    let nodes = state.nodes().take(config.instance_sample);
+    let capacity = nodes.fold(Resources::default(), |sum, node| {
+        sum.plus(&node.record().capacity, 1)
+    });
+    let key = |name: &'a Name, turns: &NamespaceTurns| {
+        let held = state.usage(name).resources.plus(&turns.limits, 1);
+        (dominant_share(&held, &capacity), name)
+    };
+    let mut order: BTreeMap<_, _> = namespaces
+        .into_iter()
+        .map(|(name, turns)| (key(name, &turns), turns))
+        .collect();
+    let mut taken = Resources::default();
+    while plan.instances.len() < config.instances_max as usize
+        && let Some(((_, name), mut turns)) = order.pop_first()
+    {
+        let Some((priority, waits, turn, n)) = turns.groups.pop_first() else {
+            continue;
+        };
+        let group = &mut groups[n];
+        let allowed = group.allowance(&turns.taken, &taken);
+        if allowed == 0 {
+            group.is_over_share = true;
+        } else if let Some(count) = group.take_turn(allowed, pool, quotas, plan) {
+            let need = &group.search.need;
+            taken = taken.plus(need.resources, count);
+            turns.taken = turns.taken.plus(need.resources, count);
+            turns.limits = turns.limits.plus(need.limit, count);
+            if !group.is_done() {
+                turns.groups.insert((priority, waits, turn + 1, n));
+            }
+        }
+        order.insert(key(name, &turns), turns);
+    }
+}

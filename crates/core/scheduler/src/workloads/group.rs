@@ -1,0 +1,154 @@
+//! Places the pending instances of one revision and role, or claims capacity for them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use prism_state::{InstanceRecord, Plan, WorkloadRecord};
+use prism_types::{InstanceRole, Resources, TimeMs};
+
+use crate::Config;
+use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
+use crate::node_search::{NodeSearch, Spread, required_node};
+use crate::pool::{PlacementNeeds, Pool};
+use crate::preemption::{Preemptor, preempt};
+use crate::quota::Quotas;
+use crate::workload_share::WorkloadShare;
+
+/// Pending instances that share a spec.
+pub(super) struct PendingGroup<'a> {
+    pub workload: &'a WorkloadRecord,
+    /// The normalised priority.
+    pub urgency: i32,
+    pub preempts: bool,
+    pub search: NodeSearch<'a>,
+    pub share: Option<WorkloadShare>,
+    pub is_over_share: bool,
+    /// Whether the revision has no replica yet. Its first instance is exempt from the fair share.
+    is_first: bool,
+    /// Instances with a required node come first, then those with a preferred one.
+    instances: VecDeque<&'a InstanceRecord>,
+}
+
+impl<'a> PendingGroup<'a> {
+    pub fn all(pool: &Pool<'a>, config: &Config) -> Vec<Self> {
+        let mut groups = Vec::new();
+        for revision in pool.state.pending_groups() {
+            let mut pending: Vec<_> = revision.take_while(|i| !i.is_sandbox()).collect();
+            pending.sort_by_key(|i| {
+                (
+                    i.role as u8,
+                    required_node(i.affinity).is_none(),
+                    i.affinity.is_none(),
+                )
+            });
+            let roles = pending.chunk_by(|a, b| a.role == b.role);
+            groups.extend(roles.filter_map(|instances| Self::new(pool, config, instances)));
+        }
+        groups
+    }
+
+    fn new(pool: &Pool<'a>, config: &Config, instances: &[&'a InstanceRecord]) -> Option<Self> {
+        let (state, first) = (pool.state, *instances.first()?);
+        let workload = state.workload(first.parent.workload()?)?;
+        let need = PlacementNeeds::of_instance(&first.spec, Some(Claimant::of(first)));
+        let spread = match first.role {
+            InstanceRole::Replica => Spread::of(&workload.policy),
+            InstanceRole::Hook | InstanceRole::Prefetch => Spread::Default,
+        };
+        let is_first = state.replicas_by_node(workload.id).next().is_none();
+        Some(Self {
+            workload,
+            urgency: pool
+                .urgency
+                .of_workload(&workload.namespace, workload.policy.priority),
+            preempts: first.spec.attached.placement.preempt,
+            search: NodeSearch::new(pool, config, need, spread, Some(workload.id), first.id.0),
+            share: None,
+            is_over_share: false,
+            is_first,
+            instances: instances.iter().copied().collect(),
+        })
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    /// How many more instances the group may place; see [`WorkloadShare::allows`].
+    pub fn allowance(&self, own: &Resources, all: &Resources) -> u32 {
+        match &self.share {
+            Some(share) if !self.is_over_share => share
+                .allows(self.search.need.resources, own, all)
+                .max(u32::from(self.is_first)),
+            _ => u32::MAX,
+        }
+    }
+
+    /// Places the next instance, or claims capacity for up to `allowed`. Returns how many instances got either, or
+    /// `None` if the group cannot continue.
+    pub fn take_turn(
+        &mut self,
+        allowed: u32,
+        pool: &mut Pool<'a>,
+        quotas: &Quotas<'_>,
+        plan: &mut Plan,
+    ) -> Option<u32> {
+        let instance = self.instances.pop_front()?;
+        let (spec, affinity) = (&instance.spec, instance.affinity);
+        if !quotas.admits(pool, &spec.namespace, &self.search.need) {
+            return None;
+        }
+        let count = if let Some(slot) = self.search.find(pool, affinity) {
+            plan.instance_notes
+                .insert(instance.id, self.search.note(pool, slot, affinity));
+            plan.instances
+                .push((instance.id, self.search.place(pool, slot)));
+            quotas.take_instance(&spec.namespace, &spec.resources);
+            1
+        } else if let Some(node) = required_node(affinity) {
+            let slots = pool.load(node).map_or(0..0, |slot| slot..slot + 1);
+            self.claim(pool, slots, 1, instance.created, plan)
+        } else {
+            // No remaining instance is pinned, so none of them fits either.
+            let waiting = u32::try_from(self.instances.len() + 1).unwrap_or(u32::MAX);
+            self.instances.clear();
+            let count = quotas.instances(&spec.namespace, &spec.resources, waiting.min(allowed));
+            let slots = 0..pool.slots.len();
+            self.claim(pool, slots, count, instance.created, plan)
+        };
+        self.is_first &= count == 0;
+        Some(count)
+    }
+
+    fn claim(
+        &self,
+        pool: &mut Pool<'a>,
+        slots: Range<usize>,
+        count: u32,
+        since: TimeMs,
+        plan: &mut Plan,
+    ) -> u32 {
+        if self.is_over_share {
+            return 0;
+        }
+        let (need, urgency, policy) = (self.search.need, self.urgency, &self.workload.policy);
+        let preemptor = Preemptor {
+            need,
+            namespace: &self.workload.namespace,
+            priority: policy.priority,
+            urgency,
+        };
+        let freeing = match self.preempts {
+            true => preempt(pool, &preemptor, slots.clone(), count),
+            false => 0,
+        };
+        let claim = InstanceClaim {
+            need,
+            since,
+            urgency,
+            count: count - freeing,
+            one_per_node: !need.ports.is_empty() || policy.spread.is_some(),
+        };
+        freeing + claim_for_instances(pool, &claim, slots, plan)
+    }
+}

@@ -70,8 +70,9 @@ impl State {
             Change::InstanceRemoved(id) => self.take_instance(*id),
             Change::Workload(record) => self.put_workload(record),
             Change::WorkloadRemoved(id) => self.take_workload(*id),
-            Change::Revision(id, revision, spec) => {
-                self.revisions.insert((*id, *revision), Arc::clone(spec));
+            Change::Revision(id, revision) => {
+                self.revisions
+                    .insert((*id, revision.number), (**revision).clone());
             }
             Change::RevisionRemoved(id, revision) => {
                 self.revisions.remove(&(*id, *revision));
@@ -421,7 +422,7 @@ fn caller_of(key: &str) -> Arc<str> {
     key.split_once(':').map_or("", |(caller, _)| caller).into()
 }
 
-/// Counts, ready queue and retry timer.
+/// Counts, ready queue, preemptions and retry timer.
 fn move_cell(
     job: &mut Job,
     due: &mut BTreeSet<(TimeMs, JobId, u32)>,
@@ -438,6 +439,16 @@ fn move_cell(
         (true, false) => job.ready.remove(index),
         (false, true) => job.ready.insert(index),
         _ => {}
+    }
+    if old.is_preempted()
+        && let Some(no) = old.node()
+    {
+        remove_from(&mut job.preempted, &no, &index);
+    }
+    if new.is_preempted()
+        && let Some(no) = new.node()
+    {
+        job.preempted.entry(no).or_default().insert(index);
     }
     if let Some(at) = old.due() {
         due.remove(&(at, id, index));
@@ -473,6 +484,7 @@ fn move_place(
             node.tasks -= 1;
             if last {
                 node.jobs.remove(&id);
+                node.ports.remove(id.0, &job.spec.attached.publish);
             }
         }
     }
@@ -483,6 +495,7 @@ fn move_place(
             node.tasks += 1;
             if tasks.len() == 1 {
                 node.jobs.insert(id);
+                node.ports.insert(id.0, &job.spec.attached.publish);
             }
         }
     }

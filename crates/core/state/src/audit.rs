@@ -215,13 +215,15 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::StopSandbox { id }
         | Command::StartSandbox { id }
         | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
-        Command::ApplyWorkload { id, spec } => {
+        Command::ApplyWorkload { id, spec, .. } => {
             let namespace = &spec.instance.namespace;
             let existing = state.workload_named(namespace, &spec.name);
             let id = existing.map_or(*id, |workload| workload.id);
             (Subject::Workload(id), Some(namespace.clone()))
         }
-        Command::DeleteWorkload { id } => with_namespace(state, Subject::Workload(*id)),
+        Command::DeleteWorkload { id, .. } | Command::ChangeWorkload { id, .. } => {
+            with_namespace(state, Subject::Workload(*id))
+        }
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::LabelNode { id, .. }

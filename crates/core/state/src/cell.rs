@@ -90,6 +90,19 @@ impl Cell {
         }
     }
 
+    /// Still placed, and to be stopped and requeued. The layout is fixed, so a reason marks this.
+    pub(crate) fn preempted(self) -> Self {
+        Self {
+            reason: Some(Reason::NoPlacement),
+            ..self
+        }
+    }
+
+    /// Whether it is being stopped for work of a higher priority.
+    pub fn is_preempted(&self) -> bool {
+        self.reason == Some(Reason::NoPlacement) && self.is_placed()
+    }
+
     /// Why it alone is to be stopped, if it is.
     pub(crate) fn stop_reason(&self) -> Option<Reason> {
         self.reason

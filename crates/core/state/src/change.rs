@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use prism_spec::{InstanceSpec, JobSpec};
+use prism_spec::JobSpec;
 use prism_types::{
     Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, TaskRef, TokenId, WorkloadId,
 };
@@ -92,11 +92,11 @@ pub enum Change {
     /// `sandboxes/ID` removed.
     InstanceRemoved(InstanceId),
     /// `workloads/ID`.
-    Workload(crate::WorkloadRecord),
+    Workload(Box<crate::WorkloadRecord>),
     /// `workloads/ID` removed.
     WorkloadRemoved(WorkloadId),
     /// `revisions/WORKLOAD/NUMBER`.
-    Revision(WorkloadId, u64, Arc<InstanceSpec>),
+    Revision(WorkloadId, Box<crate::RevisionRecord>),
     /// `revisions/WORKLOAD/NUMBER` removed.
     RevisionRemoved(WorkloadId, u64),
     /// `tokens/ID`.

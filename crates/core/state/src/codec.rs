@@ -332,9 +332,7 @@ impl Change {
             Self::InstanceRemoved(id) => delete(key::instance(*id)),
             Self::Workload(r) => put(key::workload(r.id), encode_named(r)),
             Self::WorkloadRemoved(id) => delete(key::workload(*id)),
-            Self::Revision(id, revision, spec) => {
-                put(key::revision(*id, *revision), encode_named(spec))
-            }
+            Self::Revision(id, r) => put(key::revision(*id, r.number), encode_named(r)),
             Self::RevisionRemoved(id, revision) => delete(key::revision(*id, *revision)),
             Self::Token(r) => put(key::token(r.id), format.encode(r, pack_token)),
             Self::TokenRemoved(id) => delete(key::token(*id)),

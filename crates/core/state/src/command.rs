@@ -2,17 +2,20 @@
 //! commands to `decide`.
 
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_spec::{JobSpec, SandboxSpec, WorkloadSpec};
 use prism_types::{
-    Id, InstanceId, InstanceStatus, JobId, Labels, Millis, Name, NodeId, NodeOffers, NodeState,
-    Outcome, Reason, Resources, RunReport, Scope, TaskRef, TimeMs, TokenId, WorkloadId,
+    DesiredState, DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Millis, Name, NodeId,
+    NodeOffers, NodeState, Outcome, Reason, Resources, RunReport, Scope, TaskRef, TimeMs, TokenId,
+    WorkloadId,
 };
 
 use crate::{
-    DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, NodeFacts, Origin,
-    OutputRef, Quota, RemovedRecord, Retention, Role, RootRecord, Subject,
+    DenyTarget, ExpectedVersion, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole,
+    NewInstance, NodeFacts, Origin, OutputRef, Quota, RemovedRecord, Retention, Role, RolloutStep,
+    RootRecord, Subject, WorkloadChange,
 };
 
 /// Longest result of a task in bytes; longer ones are refused as a whole and the task has none.
@@ -296,18 +299,65 @@ pub enum Command {
         id: WorkloadId,
         /// The desired spec.
         spec: Arc<WorkloadSpec>,
+        /// A precondition. A mismatch is a conflict that is not retryable.
+        expected: Option<ExpectedVersion>,
+        /// Stops or starts the workload. `None` leaves it as it is, and starts a new one.
+        stopped: Option<bool>,
+    },
+    /// Scales, stops, starts, restarts or rolls back a workload.
+    ChangeWorkload {
+        /// The workload.
+        id: WorkloadId,
+        /// A precondition, as for [`Command::ApplyWorkload`].
+        expected: Option<ExpectedVersion>,
+        /// The change.
+        change: WorkloadChange,
+    },
+    /// Sets the replica count of a workload that has a scale policy.
+    AutoscaleWorkload {
+        /// The workload.
+        id: WorkloadId,
+        /// The new count, within the policy's range.
+        replicas: u32,
+        /// The measurement behind the decision, for the event.
+        message: String,
+    },
+    /// Records a step of a rollout.
+    AdvanceRollout {
+        /// The workload.
+        workload: WorkloadId,
+        /// The step is refused unless this is still the target revision.
+        revision: u64,
+        /// The step.
+        step: RolloutStep,
     },
     /// Marks a workload as deleting. Its controller then deletes the instances.
     DeleteWorkload {
         /// The workload.
         id: WorkloadId,
+        /// Whether its volumes are to be removed too.
+        volumes: bool,
     },
-    /// Adds a pending instance of a workload's current revision.
-    CreateInstance {
+    /// Adds pending instances of a workload's target revision: all of them, or none.
+    CreateInstances {
         /// The workload.
         workload: WorkloadId,
-        /// The replica number, below the workload's `replicas`.
-        slot: u32,
+        /// The instances.
+        instances: Vec<NewInstance>,
+    },
+    /// Stops a workload instance and keeps its files, or schedules a finished one on its node again.
+    SetInstanceDesired {
+        /// The instance.
+        id: InstanceId,
+        /// The state to reach.
+        desired: DesiredState,
+    },
+    /// Records an event for a difference that a worker found between its orders and its runtime.
+    RecordDrift {
+        /// The reporting node.
+        node: NodeId,
+        /// The difference.
+        report: DriftReport,
     },
     /// Stops a workload instance and removes its files.
     DeleteInstance {
@@ -562,12 +612,29 @@ pub struct Plan {
     pub instances: Vec<(InstanceId, NodeId)>,
     /// Jobs whose tasks that wait on a node are called back from it: the place is another's.
     pub recalls: Vec<(JobId, NodeId)>,
+    /// Why each of `instances` goes to its node.
+    pub instance_notes: BTreeMap<InstanceId, String>,
+    /// Tasks to stop and requeue.
+    pub preemptions: Vec<Preemption>,
+}
+
+/// Tasks of one job that must free their capacity on a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Preemption {
+    /// The node.
+    pub node: NodeId,
+    /// The job.
+    pub job: JobId,
+    /// How many tasks to stop, in addition to those that are already stopping.
+    pub tasks: u32,
+    /// The work that needs the capacity, for the job's events.
+    pub by: String,
 }
 
 impl Plan {
     /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
-        !self.places() && self.recalls.is_empty()
+        !self.places() && self.recalls.is_empty() && self.preemptions.is_empty()
     }
 
     /// Whether it places anything.

@@ -1,9 +1,12 @@
 //! Checks whether a node can run a job or instance, ignoring free capacity. Used by both the scheduler and `decide`.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, JobSpec};
+use prism_spec::{
+    Attachments, Constraint, DockerSpec, ImageRef, InstanceSpec, IsolationSpec, JobSpec,
+};
 
 use prism_types::{FailureCause, VolumeAccess};
 
@@ -67,20 +70,74 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
             NO_SANDBOXES,
         ));
     }
-    let kind = spec.kind.name();
-    if !node.offers.kinds.contains(kind) {
+    driver_misfit(node, spec)
+        .or_else(|| lacks_image(node, spec.image()))
+        .or_else(|| lacks_attached(node, &spec.attached))
+}
+
+fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let (kind, required) = (spec.kind.name(), spec.required_kind());
+    let driver = node.offers.drivers.get(required);
+    if let Some(error) = driver.and_then(|driver| driver.error.as_ref()) {
+        return Some(NodeMisfit::other(format!(
+            "cannot use its {kind} driver: {error}"
+        )));
+    }
+    if !node.offers.kinds.contains(required) {
         return Some(NodeMisfit::other(format!(
             "has no driver for the kind {kind}"
         )));
     }
-    lacks_image(node, spec.image()).or_else(|| lacks_attached(node, &spec.attached))
+    if spec.is_privileged() && driver.is_none_or(|driver| !driver.privileged) {
+        return Some(NodeMisfit::new(
+            FailureCause::NodePolicy,
+            "does not allow privileged containers",
+        ));
+    }
+    // Nodes copy Prism's own images from each other, but not those of a Docker engine.
+    if kind == DockerSpec::KIND
+        && spec.resolved.local_image
+        && let Some(id) = spec.resolved.image.as_ref().and_then(ImageRef::digest)
+        && driver.is_none_or(|driver| !driver.local_images.contains(id))
+    {
+        let name = spec.written_image().unwrap_or(id);
+        let message = format!(
+            "lacks the local Docker image {name} (load it there, or push it to a registry)"
+        );
+        return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
+    }
+    None
+}
+
+/// The value of a constraint or spread key: `node.name`, `node.id`, `node.arch` or a label.
+pub fn node_value<'a>(node: &'a NodeRecord, key: &str) -> Option<Cow<'a, str>> {
+    Some(match key {
+        "node.name" => Cow::Borrowed(node.name.as_str()),
+        "node.id" => Cow::Owned(node.id.to_string()),
+        "node.arch" => Cow::Borrowed(node.facts.arch.as_str()),
+        label => Cow::Borrowed(node.labels.get(label)?.as_str()),
+    })
+}
+
+/// The first constraint that `node` does not meet.
+pub fn unmet_constraint<'a>(
+    node: &NodeRecord,
+    attached: &'a Attachments,
+) -> Option<&'a Constraint> {
+    let mut constraints = attached.placement.constraints.iter();
+    constraints.find(|constraint| !constraint.matches(node_value(node, &constraint.key).as_deref()))
 }
 
 const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
 const NO_FOLDERS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
 
-/// Which of these volumes and devices `node` does not give, for people.
+/// The first constraint, volume or device that rules out `node`.
 pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeMisfit> {
+    if let Some(constraint) = unmet_constraint(node, attached) {
+        return Some(NodeMisfit::other(format!(
+            "does not meet the constraint {constraint}"
+        )));
+    }
     if !attached.paths.is_empty() && !node.allow_plain {
         return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }

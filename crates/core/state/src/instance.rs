@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use prism_spec::InstanceSpec;
+use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{
-    Bytes, DesiredState, Health, InstanceId, InstanceState, Millis, NodeId, Reason, TimeMs,
-    WorkloadId,
+    Bytes, DesiredState, Health, InstanceId, InstanceRole, InstanceState, Millis, NodeId, Reason,
+    TimeMs, WorkloadId, WorkloadReason, is_default,
 };
 use serde::{Deserialize, Serialize};
 
@@ -40,12 +40,34 @@ impl Parent {
         self.revision_key().map(|(id, _)| id)
     }
 
+    /// The identity that the worker passes to a workload instance.
+    pub fn replica(self) -> Option<ReplicaIdentity> {
+        match self {
+            Self::Sandbox => None,
+            Self::Workload { id, slot, revision } => Some(ReplicaIdentity {
+                workload: id,
+                slot,
+                revision,
+            }),
+        }
+    }
+
     pub(crate) fn revision_key(self) -> Option<RevisionKey> {
         match self {
             Self::Sandbox => None,
             Self::Workload { id, revision, .. } => Some((id, revision)),
         }
     }
+}
+
+/// Ties a pending instance to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeAffinity {
+    /// The instance waits for this node.
+    Required(NodeId),
+    /// The instance goes elsewhere only if this node cannot take it.
+    Preferred(NodeId),
 }
 
 /// Why a run of a workload instance finished or failed to start.
@@ -64,7 +86,7 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     pub id: InstanceId,
     /// The resource that the instance belongs to.
     pub parent: Parent,
-    /// What to run. All instances of a workload revision share it.
+    /// What to run. All replicas of a workload revision share it.
     pub spec: Spec,
     /// The state to reach. It stays `Running` for a workload instance that exits or is lost.
     pub desired: DesiredState,
@@ -95,6 +117,27 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// The latest exit of a workload instance. `None` if the leader missed its report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_exit: Option<Box<LastExit>>,
+    /// The purpose of a workload instance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub role: InstanceRole,
+    /// Where the scheduler must or should place the instance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub affinity: Option<NodeAffinity>,
+    /// The node that keeps the files of a stopped instance that is pending again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk_node: Option<NodeId>,
+    /// Whether the instance is active on an offline node. It then uses no quota.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disconnected: bool,
+    /// Since when a workload instance has been ready, by the leader's clock.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ready_since: Option<TimeMs>,
+    /// The cause of a workload instance's latest failure.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cause: Option<WorkloadReason>,
+    /// Why the scheduler chose the node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placement_note: String,
 }
 
 impl InstanceRecord {
@@ -113,9 +156,10 @@ impl InstanceRecord {
         self.desired == DesiredState::Running
             && self.state == InstanceState::Running
             && self.health.is_ready()
+            && !self.disconnected
     }
 
-    /// Whether the cluster stopped this workload instance, so that its controller replaces it.
+    /// Whether the cluster stopped or lost this workload instance, rather than its program exiting.
     pub fn is_evicted(&self) -> bool {
         let by_cluster = matches!(
             self.reason,
@@ -127,6 +171,13 @@ impl InstanceRecord {
     /// Whether the instance has finished and its node keeps its files.
     pub fn is_kept(&self) -> bool {
         self.state.is_final() && self.node.is_some() && self.started.is_some() && !self.is_deleted()
+    }
+
+    /// The node on which this counts as an active, undeleted replica, with its revision.
+    pub(crate) fn replica_location(&self) -> Option<(RevisionKey, NodeId)> {
+        let counts =
+            self.role == InstanceRole::Replica && !self.state.is_final() && !self.is_deleted();
+        self.parent.revision_key().zip(self.node).filter(|_| counts)
     }
 
     /// The disk quota that the instance uses while it is not running.

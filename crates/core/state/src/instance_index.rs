@@ -16,6 +16,8 @@ pub(crate) struct InstanceIndex {
     /// Sandboxes that hold their name, by name and then by namespace.
     pub sandbox_by_name: BTreeMap<Name, BTreeMap<Name, InstanceId>>,
     pub by_revision: BTreeMap<RevisionKey, BTreeSet<InstanceId>>,
+    /// The number of instances with each [`InstanceRecord::replica_location`].
+    pub replicas: BTreeMap<RevisionKey, BTreeMap<NodeId, u32>>,
     /// Unscheduled instances by revision. Sandboxes have none, so they sort first.
     pub pending: BTreeMap<Option<RevisionKey>, BTreeSet<InstanceId>>,
     /// Instances by [`InstanceRecord::due`].
@@ -39,6 +41,15 @@ impl InstanceIndex {
             }
             None => self.sandbox_count += 1,
         }
+        if let Some((revision, node)) = record.replica_location() {
+            *self
+                .replicas
+                .entry(revision)
+                .or_default()
+                .entry(node)
+                .or_default() += 1;
+        }
+        self.kept.extend(record.disk_node.map(|node| (node, id)));
         let on_node = record.node.map(|node| (node, id));
         self.kept.extend(on_node.filter(|_| record.is_kept()));
         self.deleted.extend(on_node.filter(|_| record.is_deleted()));
@@ -59,7 +70,17 @@ impl InstanceIndex {
             None => self.sandbox_count -= 1,
         }
         remove_from(&mut self.pending, &revision, &id);
-        if let Some(node) = record.node {
+        if let Some((revision, node)) = record.replica_location()
+            && let Some(counts) = self.replicas.get_mut(&revision)
+        {
+            if let Some(count @ 2..) = counts.remove(&node) {
+                counts.insert(node, count - 1);
+            }
+            if counts.is_empty() {
+                self.replicas.remove(&revision);
+            }
+        }
+        if let Some(node) = record.node.or(record.disk_node) {
             self.kept.remove(&(node, id));
             self.deleted.remove(&(node, id));
         }
@@ -87,7 +108,8 @@ impl State {
                 Some(node) => {
                     node.instances.insert(id);
                     node.reserved = node.reserved.plus(&spec.reserves(), 1);
-                    placed = 1;
+                    node.ports.insert(id.0, &spec.attached.publish);
+                    placed = u32::from(!record.disconnected);
                 }
                 None => {
                     let pending = &mut self.index.instances.pending;
@@ -117,7 +139,8 @@ impl State {
             && node.instances.remove(&id)
         {
             node.reserved = node.reserved.minus(&old.spec.reserves(), 1);
-            placed = 1;
+            node.ports.remove(id.0, &old.spec.attached.publish);
+            placed = u32::from(!old.disconnected);
         }
         self.index.used(&old.spec.namespace, |usage| {
             usage.sandboxes -= u32::from(old.counts_as_sandbox());

@@ -17,7 +17,7 @@ impl State {
         self.instances.values()
     }
 
-    /// The instances of a workload, oldest first, including recently deleted ones.
+    /// The instances of a workload by revision and then by age, including recently deleted ones.
     pub fn instances_of(&self, id: WorkloadId) -> impl DoubleEndedIterator<Item = &InstanceRecord> {
         let revisions = self
             .index
@@ -27,6 +27,11 @@ impl State {
         revisions
             .flat_map(|(_, ids)| ids)
             .filter_map(|id| self.instance(*id))
+    }
+
+    /// The active instances on a node.
+    pub fn instances_on<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = &'a InstanceRecord> {
+        node.instances.iter().filter_map(|id| self.instance(*id))
     }
 
     /// Instances that wait to be scheduled, sandboxes first.
@@ -40,7 +45,7 @@ impl State {
         groups.map(move |ids| ids.iter().filter_map(move |id| self.instance(*id)))
     }
 
-    /// Finished instances whose files a node must keep.
+    /// Finished or pending instances whose files a node must keep.
     pub fn instances_kept(&self, node: NodeId) -> impl Iterator<Item = InstanceId> {
         of_node(&self.index.instances.kept, node)
     }

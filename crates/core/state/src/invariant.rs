@@ -1,6 +1,8 @@
 //! State invariants, checked by tests and the simulation.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod workloads;
+
+use std::collections::BTreeMap;
 
 use prism_spec::JobSpec;
 use prism_types::{JobState, Name, NodeId, Resources, TaskState};
@@ -14,7 +16,7 @@ impl State {
     /// What does not hold, and where.
     pub fn check_invariants(&self) -> Result<(), String> {
         self.check_usage()?;
-        self.check_revisions()?;
+        self.check_workloads()?;
         let mut granted: BTreeMap<NodeId, Resources> = BTreeMap::new();
         for job in self.jobs.values() {
             self.check_job(job)?;
@@ -56,21 +58,6 @@ impl State {
         }
     }
 
-    /// Exactly the revisions that are current or have instances are stored.
-    fn check_revisions(&self) -> Result<(), String> {
-        let current = self.workloads().map(|w| (w.id, w.revision));
-        let used = self.instances().filter_map(|i| i.parent.revision_key());
-        let needed: BTreeSet<_> = current.chain(used).collect();
-        let stored = self.revisions.keys();
-        if !needed.iter().eq(stored.clone()) {
-            return Err(format!("revisions needed {needed:?}, stored {stored:?}"));
-        }
-        match self.orphaned_revision() {
-            Some((id, _)) => Err(format!("{id}: an instance of an unknown workload")),
-            None => Ok(()),
-        }
-    }
-
     /// Counted anew, the usage of every namespace is what the index says.
     fn check_usage(&self) -> Result<(), String> {
         let mut counted: BTreeMap<Name, Usage> = BTreeMap::new();
@@ -86,7 +73,7 @@ impl State {
             let usage = counted.entry(instance.spec.namespace.clone()).or_default();
             usage.sandboxes += u32::from(instance.counts_as_sandbox());
             let placed = instance.node.is_some_and(|id| self.nodes.contains_key(&id));
-            let lanes = u32::from(placed && !instance.state.is_final());
+            let lanes = u32::from(placed && !instance.state.is_final() && !instance.disconnected);
             usage.resources = usage.resources.plus(&instance.spec.resources, lanes);
             usage.resources.disk.0 += instance.kept_disk().0;
         }

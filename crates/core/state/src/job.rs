@@ -20,6 +20,8 @@ pub struct Job {
     pub(crate) ready: Ranges,
     /// Placed tasks by node.
     pub(crate) on: BTreeMap<NodeNo, Ranges>,
+    /// Preempted tasks that are still stopping, by node.
+    pub(crate) preempted: BTreeMap<NodeNo, BTreeSet<u32>>,
     pub(crate) lanes: BTreeMap<NodeNo, u32>,
     pub(crate) lanes_total: u32,
     pub(crate) sweep: Option<Box<Sweep>>,
@@ -47,6 +49,7 @@ impl Job {
             blocks: BTreeMap::new(),
             counts,
             on: BTreeMap::new(),
+            preempted: BTreeMap::new(),
             lanes: BTreeMap::new(),
             lanes_total: 0,
             sweep,

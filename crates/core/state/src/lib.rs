@@ -32,10 +32,12 @@ mod namespace;
 mod node;
 mod node_failures;
 mod owner;
+mod ports;
 pub mod quorum;
 mod ranges;
 mod record;
 mod retention;
+mod revision;
 mod rotation;
 mod secret;
 mod state;
@@ -44,6 +46,8 @@ mod view;
 mod visibility;
 mod webhook;
 mod workload;
+mod workload_command;
+mod workload_view;
 
 pub use audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
@@ -57,16 +61,20 @@ pub use codec::{
 };
 pub use command::{
     Command, Expiry, IdempotencyKey, IncompleteBeams, Join, METRIC_LINE_MAX, Metric, Placement,
-    Plan, Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult,
+    Plan, Preemption, Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, ServerSeen, Submission,
+    TaskResult,
 };
 pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, RestoredRecords,
-    answered, decide, is_restorable, propose, reaches_node, restore,
+    answered, decide, instance_reaches_node, is_restorable, propose, reaches_node, restore,
 };
 pub use failed_attempt::FailedAttempt;
-pub use fit::{NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached};
+pub use fit::{
+    NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached, node_value,
+    unmet_constraint,
+};
 pub use history::{HistoryRecord, RemovedEvents};
-pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, Parent};
+pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent};
 pub use job::Job;
 pub use job_stats::JobStats;
 pub use key::{
@@ -85,6 +93,7 @@ pub use record::{
     SweepRecord, TokenRecord,
 };
 pub use retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
+pub use revision::{REVISIONS_KEPT, RevisionRecord, Rollout, RolloutFailure};
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
 pub use secret::SecretRecord;
 pub use state::{QueueKey, State};
@@ -92,4 +101,5 @@ pub use sweep::Sweep;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};
 pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};
-pub use workload::WorkloadRecord;
+pub use workload::{WorkloadRecord, replicas_after_apply};
+pub use workload_command::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};

@@ -206,9 +206,14 @@ impl State {
                 out.extend(beams.map(|(i, b)| Change::Beam(*id, *i, b.clone())));
             }
         }
-        out.extend(self.workloads().cloned().map(Change::Workload));
-        for ((id, revision), spec) in &self.revisions {
-            out.push(Change::Revision(*id, *revision, Arc::clone(spec)));
+        out.extend(
+            self.workloads()
+                .cloned()
+                .map(Box::new)
+                .map(Change::Workload),
+        );
+        for ((id, _), revision) in &self.revisions {
+            out.push(Change::Revision(*id, Box::new(revision.clone())));
         }
         out.extend(self.instances.values().cloned().map(Change::Instance));
         out.extend(self.tokens.values().cloned().map(Change::Token));
@@ -344,8 +349,11 @@ impl LoadedChanges {
 fn decode_revision(key: &[u8], rest: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
     let (id, number) = rest.split_once('/').unwrap_or((rest, ""));
     let number = u64::from_str_radix(number, 16).map_err(|e| corrupt(key, e))?;
-    let spec = decode_named(key, value)?;
-    Ok(Change::Revision(id_of(key, id)?, number, spec))
+    let revision: Box<crate::RevisionRecord> = decode_named(key, value)?;
+    if revision.number != number {
+        return Err(corrupt(key, "its number does not match its key"));
+    }
+    Ok(Change::Revision(id_of(key, id)?, revision))
 }
 
 fn id_of<T: FromStr>(key: &[u8], text: &str) -> Result<T, CorruptRecord>

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{InstanceId, JobId, NodeState, Resources};
+use prism_types::{InstanceId, JobId, NodeState, PublishedPort, Resources};
 
 use crate::NodeRecord;
 use crate::node_failures::NodeFailures;
+use crate::ports::PortTable;
 
 /// A node.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,6 +18,7 @@ pub struct Node {
     pub(crate) jobs: BTreeSet<JobId>,
     pub(crate) tasks: u32,
     pub(crate) instances: BTreeSet<InstanceId>,
+    pub(crate) ports: PortTable,
     pub(crate) failures: NodeFailures,
 }
 
@@ -29,6 +31,7 @@ impl Node {
             jobs: BTreeSet::new(),
             tasks: 0,
             instances: BTreeSet::new(),
+            ports: PortTable::default(),
             failures: NodeFailures::default(),
         }
     }
@@ -66,6 +69,16 @@ impl Node {
     /// Active instances on the node.
     pub fn instances(&self) -> &BTreeSet<InstanceId> {
         &self.instances
+    }
+
+    /// Whether an active instance, or a job with tasks here, publishes a conflicting port.
+    pub fn port_in_use(&self, port: &PublishedPort) -> bool {
+        self.ports.conflicts(port, |_| true)
+    }
+
+    /// Whether the node has no work, apart from disconnected instances.
+    pub fn is_idle(&self) -> bool {
+        self.tasks == 0 && (self.instances.is_empty() || self.record.state == NodeState::Offline)
     }
 
     /// Whether anything new may be placed on it.

@@ -22,7 +22,7 @@ pub struct State {
     pub(crate) jobs: BTreeMap<JobId, Job>,
     pub(crate) instances: BTreeMap<InstanceId, InstanceRecord>,
     pub(crate) workloads: BTreeMap<WorkloadId, crate::WorkloadRecord>,
-    pub(crate) revisions: BTreeMap<crate::workload::RevisionKey, Arc<prism_spec::InstanceSpec>>,
+    pub(crate) revisions: BTreeMap<crate::workload::RevisionKey, crate::RevisionRecord>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
     pub(crate) namespaces: Namespaces,
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,
@@ -55,7 +55,9 @@ pub(crate) struct TaskShape {
     single: bool,
     sees_host: bool,
     is_staged: bool,
-    /// One whose last task needs another amount, or that names volumes or devices, is like no other.
+    constraints: Vec<prism_spec::Constraint>,
+    preempt: bool,
+    /// One whose last task needs another amount, or that names volumes, ports or devices, is like no other.
     alone: Option<JobId>,
 }
 
@@ -70,8 +72,11 @@ impl TaskShape {
             single: spec.single_instance,
             sees_host: !spec.volumes.is_empty(),
             is_staged: spec.needs_staging(),
+            constraints: spec.attached.placement.constraints.clone(),
+            preempt: spec.attached.placement.preempt,
             alone: (spec.aggregate_resources.is_some()
                 || !spec.attached.volumes.is_empty()
+                || !spec.attached.publish.is_empty()
                 || !spec.attached.devices.is_empty())
             .then(|| job.id()),
         }

@@ -174,6 +174,14 @@ impl State {
         self.index.queue.contains(&entry)
     }
 
+    /// How many preempted tasks of a job are still stopping on a node.
+    pub fn preempting(&self, node: NodeId, job: JobId) -> u32 {
+        let tasks = self
+            .job(job)
+            .and_then(|job| job.preempted.get(&self.node(node)?.record.no));
+        tasks.map_or(0, |tasks| u32::try_from(tasks.len()).unwrap_or(u32::MAX))
+    }
+
     /// One task.
     pub fn task(&self, job: JobId, index: u32) -> Option<TaskView> {
         let cell = self.jobs.get(&job)?.cell(index)?;
@@ -374,7 +382,7 @@ impl State {
         let key = i.key_timer.first().map(|(at, _)| *at);
         let join = i.join_token_timer.first().map(|(at, _)| *at);
         let draining = i.draining.iter().filter_map(|id| self.nodes.get(id));
-        let drain = crate::decide::next_drain(draining);
+        let drain = crate::decide::next_drain(self, draining);
         let budget = i.budgets.first().map(|(at, _)| *at);
         [due, budget, instance, key, join, drain]
             .into_iter()
@@ -394,7 +402,7 @@ impl State {
         let jobs = jobs.map(|job| DesiredJob {
             job: job.id(),
             lanes: job.lanes_on(no),
-            recall: job.record.paused || node.record.cordoned,
+            recall: job.record.paused || node.record.cordoned || job.preempted.contains_key(&no),
             tasks: job
                 .tasks_on(no)
                 .filter_map(|i| desired_task(job, i, drained))
@@ -417,7 +425,10 @@ fn desired_task(job: &Job, index: u32, drained: Option<Reason>) -> Option<Desire
         index,
         attempt: cell.attempt,
         started: cell.state == TaskState::Running,
-        stop: job.stop_reason(index).or(drained),
+        stop: job
+            .stop_reason(index)
+            .or(drained)
+            .or(cell.is_preempted().then_some(Reason::Cancelled)),
     })
 }
 

@@ -1,12 +1,13 @@
-//! Workload records, their revisions and queries on them.
+//! Workload records and queries on them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::InstanceSpec;
-use prism_types::{Name, Reason, Rejection, TimeMs, WorkloadId};
+use prism_spec::{Attachments, InstanceSpec, WorkloadPolicy, WorkloadSpec};
+use prism_types::{Name, NodeId, Reason, Rejection, TimeMs, WorkloadId, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{DataFormat, State};
+use crate::{DataFormat, InstanceRecord, Rollout, State};
 
 /// A workload and one of its revision numbers.
 pub(crate) type RevisionKey = (WorkloadId, u64);
@@ -20,9 +21,9 @@ pub struct WorkloadRecord {
     pub name: Name,
     /// The namespace that owns the workload.
     pub namespace: Name,
-    /// The current revision, from 1. Raised when the instance spec changes.
+    /// The target revision, from 1. A rollback sets it to an earlier number.
     pub revision: u64,
-    /// The desired number of instances.
+    /// The desired number of instances. Unused with `per_node`.
     pub replicas: u32,
     /// The counter from which the next instance id is derived.
     pub next_instance: u64,
@@ -32,6 +33,42 @@ pub struct WorkloadRecord {
     pub created: TimeMs,
     /// When a request last changed the workload.
     pub updated: TimeMs,
+    /// Rules for placement, updates and scaling. They belong to no revision.
+    pub policy: WorkloadPolicy,
+    /// Whether a user stopped the workload.
+    pub stopped: bool,
+    /// Raised by each user change and each rollback.
+    pub version: u64,
+    /// The highest revision number so far.
+    pub last_revision: u64,
+    /// The `revision_id` of the last applied spec.
+    pub revision_id: Option<String>,
+    /// The revision whose rollout completed last.
+    pub stable_revision: Option<u64>,
+    /// When `replicas` last changed.
+    pub scaled: TimeMs,
+    /// The node that holds each slot's data. Unused with `per_node`.
+    pub data_nodes: BTreeMap<u32, NodeId>,
+    /// Whether the delete request includes the workload's volumes.
+    pub remove_volumes: bool,
+    /// Progress towards the target revision.
+    pub rollout: Rollout,
+}
+
+impl WorkloadRecord {
+    /// Whether `spec` repeats the last applied `revision_id`, so that applying it is skipped.
+    pub fn has_applied(&self, spec: &WorkloadSpec) -> bool {
+        spec.revision_id.is_some() && spec.revision_id == self.revision_id
+    }
+}
+
+/// The replica count that applying `spec` sets. `current` is `None` for a new workload.
+pub fn replicas_after_apply(current: Option<u32>, spec: &WorkloadSpec) -> u32 {
+    let wanted = spec.replicas.or(current);
+    match &spec.policy.scale {
+        Some(scale) => wanted.unwrap_or(0).max(scale.min).min(scale.max),
+        None => wanted.unwrap_or(1),
+    }
 }
 
 impl State {
@@ -40,11 +77,25 @@ impl State {
     /// # Errors
     /// A retryable `wrong_state` until all servers are upgraded.
     pub fn check_workload_support(&self) -> Result<(), Rejection> {
+        self.require_named_format("workloads")
+    }
+
+    /// Older servers cannot read a spec with placement rules.
+    pub(crate) fn check_placement_support(&self, attached: &Attachments) -> Result<(), Rejection> {
+        match is_default(&attached.placement) {
+            true => Ok(()),
+            false => self.require_named_format("`constraints` and `preempt`"),
+        }
+    }
+
+    fn require_named_format(&self, features: &str) -> Result<(), Rejection> {
         match self.data_format() {
             DataFormat::Named => Ok(()),
             DataFormat::Legacy => Err(Rejection::retryable(
                 Reason::WrongState,
-                "workloads need a newer data format than this cluster uses; upgrade all servers and try again",
+                format!(
+                    "{features} need a newer data format than this cluster uses; upgrade all servers and try again"
+                ),
             )),
         }
     }
@@ -73,9 +124,14 @@ impl State {
         self.workload(*self.index.workload_by_name.get(name)?.get(namespace)?)
     }
 
-    /// The instance spec of a workload's current revision.
+    /// The instance spec of a workload's target revision.
     pub fn workload_spec(&self, id: WorkloadId) -> Option<&Arc<InstanceSpec>> {
-        self.revisions.get(&(id, self.workload(id)?.revision))
+        Some(&self.revision(id, self.workload(id)?.revision)?.spec)
+    }
+
+    /// The workload that an instance belongs to.
+    pub fn workload_of(&self, instance: &InstanceRecord) -> Option<&WorkloadRecord> {
+        self.workload(instance.parent.workload()?)
     }
 
     #[inline(never)]

@@ -14,6 +14,7 @@ mod jobs;
 mod members;
 mod namespaces;
 mod offers;
+mod preemption;
 mod random;
 mod restore;
 mod retention;

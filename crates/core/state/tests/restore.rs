@@ -160,6 +160,28 @@ fn a_workload_is_restored_with_its_instances_lost() {
 }
 
 #[test]
+fn a_restore_releases_slots_from_the_old_nodes() {
+    let mut old = World::for_workloads();
+    let mut spec = process_spec("database");
+    spec.attached.paths.push(prism_spec::VolumeSpec {
+        path: "/srv/data".into(),
+        at: "/data".into(),
+        read_only: false,
+    });
+    let mut node = registration(0, 2);
+    node.offers.kinds.insert("process".into());
+    node.allow_plain = true;
+    old.ok(Command::RegisterNode(node));
+    old.ok(apply_workload(1, 1, spec));
+    let id = old.add_instance(1, 0);
+    old.run_instance(id);
+    let waiting = old.add_instance(1, 0);
+    let (w, _) = restored(&old, &new());
+    assert!(w.state.workloads().all(|it| it.data_nodes.is_empty()));
+    assert_eq!(w.instance(waiting).reason, Some(Reason::Lost));
+}
+
+#[test]
 fn a_restore_keeps_the_newer_data_format() {
     for upgraded in 0..2 {
         let mut worlds = [old(), new()];

@@ -1,5 +1,12 @@
 //! Tests workloads, their revisions and their instances.
 
+mod changes;
+mod nodes;
+mod placement;
+mod random;
+mod rollouts;
+mod support;
+
 use prism_state::*;
 use prism_types::*;
 
@@ -81,12 +88,14 @@ fn a_spec_is_stored_once_per_revision() {
 #[test]
 fn an_old_revision_is_dropped_with_its_last_instance() {
     let (mut w, id) = running();
-    w.ok(apply_workload(1, 1, process_spec("second")));
+    for n in 0..REVISIONS_KEPT {
+        w.ok(apply_workload(1, 1, process_spec(&format!("v{n}"))));
+    }
     w.ok(delete(id));
     w.report_phase(id, 2, InstancePhase::Gone);
-    assert_eq!(stored(&w, "revisions/"), 2);
+    assert_eq!(stored(&w, "revisions/"), 11);
     w.pass(HOUR);
-    assert_eq!(stored(&w, "revisions/"), 1);
+    assert_eq!(stored(&w, "revisions/"), 10);
     w.check();
 }
 
@@ -200,14 +209,14 @@ fn a_finished_instance_keeps_its_outcome_until_it_is_deleted() {
 }
 
 #[test]
-fn a_deleted_lost_instance_is_listed_for_its_node_to_destroy() {
+fn a_deleted_disconnected_instance_is_listed_for_its_node_to_destroy() {
     let (mut w, id) = running();
     w.ok(Command::SetNodeState {
         id: node_id(0),
         state: NodeState::Offline,
     });
     w.ok(delete(id));
-    assert_eq!(w.instance(id).reason, Some(Reason::Lost));
+    assert_eq!(w.instance(id).state, InstanceState::Stopped);
     assert_eq!(Vec::from_iter(w.state.instances_deleted(node_id(0))), [id]);
     w.check();
 }
@@ -215,7 +224,10 @@ fn a_deleted_lost_instance_is_listed_for_its_node_to_destroy() {
 #[test]
 fn a_deleting_workload_keeps_its_name() {
     let (mut w, _) = running();
-    w.ok(Command::DeleteWorkload { id: workload_id(1) });
+    w.ok(Command::DeleteWorkload {
+        id: workload_id(1),
+        volumes: false,
+    });
     let why = w.err(apply_workload(1, 1, process_spec("first")));
     assert_eq!((why.reason, why.retryable), (Reason::Conflict, true));
 }
@@ -225,7 +237,10 @@ fn removal_waits_for_the_instances_and_leaves_nothing() {
     let (mut w, id) = running();
     let remove = Command::RemoveWorkload { id: workload_id(1) };
     w.ok(apply_workload(1, 1, process_spec("second")));
-    w.ok(Command::DeleteWorkload { id: workload_id(1) });
+    w.ok(Command::DeleteWorkload {
+        id: workload_id(1),
+        volumes: false,
+    });
     w.ok(delete(id));
     assert_eq!(w.err(remove.clone()).reason, Reason::WrongState);
     w.report_phase(id, 2, InstancePhase::Gone);
@@ -332,7 +347,10 @@ fn an_instance_on_an_offline_node_outlives_its_workload_for_an_hour() {
         id: node_id(0),
         state: NodeState::Offline,
     });
-    w.ok(Command::DeleteWorkload { id: workload_id(1) });
+    w.ok(Command::DeleteWorkload {
+        id: workload_id(1),
+        volumes: false,
+    });
     w.ok(delete(id));
     w.ok(Command::RemoveWorkload { id: workload_id(1) });
     assert_eq!(stored(&w, "workloads/"), 0);

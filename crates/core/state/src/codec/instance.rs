@@ -1,8 +1,9 @@
-//! The stored form of an instance. A workload instance omits its spec, which its revision holds.
+//! The stored form of an instance. A replica omits its spec, which its revision holds.
 
 use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
+use prism_types::InstanceRole;
 
 use super::{CorruptRecord, DataFormat, corrupt, legacy_sandbox};
 use crate::{InstanceRecord, State, key};
@@ -15,7 +16,8 @@ pub(super) fn encode(record: &InstanceRecord, format: DataFormat) -> Vec<u8> {
     {
         return bytes;
     }
-    let spec = record.is_sandbox().then(|| Arc::clone(&record.spec));
+    let has_own_spec = record.is_sandbox() || record.role != InstanceRole::Replica;
+    let spec = has_own_spec.then(|| Arc::clone(&record.spec));
     super::format::encode_named(&with_spec(record.clone(), spec))
 }
 
@@ -29,7 +31,10 @@ pub(crate) fn resolve(
     state: &State,
 ) -> Result<InstanceRecord, CorruptRecord> {
     let spec = match stored.parent.revision_key() {
-        Some(revision) => state.revisions.get(&revision).cloned(),
+        Some(revision) => state
+            .revisions
+            .get(&revision)
+            .map(|revision| Arc::clone(stored.spec.as_ref().unwrap_or(&revision.spec))),
         None => stored.spec.clone(),
     };
     match spec {
@@ -60,5 +65,12 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         health: record.health,
         next_restart: record.next_restart,
         last_exit: record.last_exit,
+        role: record.role,
+        affinity: record.affinity,
+        disk_node: record.disk_node,
+        disconnected: record.disconnected,
+        ready_since: record.ready_since,
+        cause: record.cause,
+        placement_note: record.placement_note,
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use prism_spec::{Attachments, InstanceSpec, SandboxSpec};
 use prism_types::{
-    DesiredState, Health, InstanceId, InstanceState, Keyed, NodeId, Reason, TimeMs, is_default,
+    DesiredState, Health, InstanceId, InstanceRole, InstanceState, Keyed, NodeId, Reason, TimeMs,
+    is_default,
 };
 use serde::{Deserialize, Serialize};
 
@@ -84,5 +85,12 @@ pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         health: Health::Unchecked,
         next_restart: None,
         last_exit: None,
+        role: InstanceRole::Replica,
+        affinity: None,
+        disk_node: None,
+        disconnected: false,
+        ready_since: None,
+        cause: None,
+        placement_note: String::new(),
     })
 }

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::PointChooser;
-use prism_types::{InstanceId, InstanceState, JobState, NodeId, TaskState};
+use prism_types::{InstanceId, InstanceState, JobState, NodeId, PublishedPort, TaskState};
 
 use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use crate::{
-    Action, InstanceRecord, Node, Placement, Plan, Reply, Subject, infeasible_reason,
-    instance_misfit,
+    Action, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply, State, Subject,
+    infeasible_reason, instance_misfit,
 };
 
 /// Most tasks that one node holds.
@@ -28,7 +28,8 @@ pub(super) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
     }
     let mut started = BTreeSet::new();
     for (id, node) in &plan.instances {
-        let placed = !started.contains(id) && place_instance(d, *id, *node);
+        let note = plan.instance_notes.get(id).map_or("", String::as_str);
+        let placed = !started.contains(id) && place_instance(d, *id, *node, note);
         if placed {
             started.insert(*id);
         }
@@ -39,11 +40,26 @@ pub(super) fn assign(d: &mut ChangeBuilder<'_>, plan: &Plan) -> Reply {
         let (job, node) = (*job, *node);
         d.actions.push(Action::Recall { node, job });
     }
+    for preemption in &plan.preemptions {
+        super::preempt::preempt(d, preemption);
+    }
     Reply::Assigned { accepted, dropped }
 }
 
 fn open_node<'a>(d: &ChangeBuilder<'a>, id: NodeId) -> Option<&'a Node> {
     d.state.nodes.get(&id).filter(|n| n.is_open())
+}
+
+/// A job waits only for the ports of workloads, which it could otherwise take during a restart.
+fn workload_has_port(state: &State, node: &Node, ports: &[PublishedPort]) -> bool {
+    let is_workload = |holder| {
+        state
+            .instance(InstanceId(holder))
+            .is_some_and(|i| !i.is_sandbox())
+    };
+    ports
+        .iter()
+        .any(|port| node.ports.conflicts(port, is_workload))
 }
 
 /// How many tasks were placed.
@@ -65,6 +81,9 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
     let more = p.lanes.saturating_sub(before).min(job.lanes_left());
     let more = each.times_in(&free, more);
     let spec = Arc::clone(spec);
+    if workload_has_port(d.state, node, &spec.attached.publish) {
+        return 0;
+    }
     let more = d.quota_lanes(&spec.namespace, &each, more);
     let Some(job) = d.job(p.job) else { return 0 };
     let most = before + more;
@@ -89,6 +108,7 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
     d.set_lanes(p.job, no, lanes);
     let taken = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
     if taken > 0 {
+        d.take_ports(node, p.job.0, &spec.attached.publish);
         mark_running(d, p);
         d.actions.push(Action::Assign {
             node: p.node,
@@ -137,12 +157,14 @@ fn mark_running(d: &mut ChangeBuilder<'_>, p: &Placement) {
     }
 }
 
-fn place_instance(d: &mut ChangeBuilder<'_>, id: InstanceId, node: NodeId) -> bool {
+fn place_instance(d: &mut ChangeBuilder<'_>, id: InstanceId, node: NodeId, note: &str) -> bool {
     let instance = d.state.instances.get(&id);
     let Some(instance) = instance.filter(|s| s.state == InstanceState::Pending) else {
         return false;
     };
-    start_instance(d, instance, node).is_ok()
+    let needs_other =
+        matches!(instance.affinity, Some(NodeAffinity::Required(required)) if required != node);
+    !needs_other && start_instance(d, instance, node, note).is_ok()
 }
 
 /// Starts an instance on a node, or says what is wrong with the node.
@@ -150,11 +172,15 @@ pub(super) fn start_instance(
     d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
     node_id: NodeId,
+    note: &str,
 ) -> Result<(), String> {
     let (id, spec) = (instance.id, &instance.spec);
     let node = open_node(d, node_id).ok_or("is unavailable, cordoned or drained")?;
     if let Some(why) = instance_misfit(&node.record, spec) {
         return Err(why.message);
+    }
+    if let Some(port) = d.taken_port(node, &spec.attached.publish) {
+        return Err(format!("already publishes port {}", port.outside.port()));
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);
     if !reserved.fits(&node.record.capacity) || !spec.resources.fits(&node.record.capacity) {
@@ -176,9 +202,15 @@ pub(super) fn start_instance(
     }
     d.use_resources(&spec.namespace, &more);
     d.set_reserved(node, reserved);
+    d.take_ports(node, id.0, &spec.attached.publish);
     let record = InstanceRecord {
         state: InstanceState::Starting,
         node: Some(node_id),
+        disk_node: None,
+        placement_note: match d.meta.data_format {
+            DataFormat::Legacy => String::new(),
+            DataFormat::Named => note.to_owned(),
+        },
         ..instance.clone()
     };
     super::instance::send_order(d, &record);

@@ -5,7 +5,7 @@ use prism_types::{Millis, Reason, TimeMs};
 use super::draft::ChangeBuilder;
 use crate::{
     Change, Drain, DrainStage, InstanceRecord, JoinTokenRecord, NodeRecord, Reply, Subject,
-    TokenRecord,
+    TokenRecord, WorkloadRecord,
 };
 
 /// Moves budgets, lifetimes and drains, each by as much as `by` says for the latest time in its record.
@@ -33,7 +33,15 @@ fn move_limits(d: &mut ChangeBuilder<'_>, by: impl Fn(TimeMs) -> i64) {
         let mut has_timer = instance.due().is_some() || instance.expires.is_some();
         if !instance.is_sandbox() {
             // Controllers measure their waits from these times, so none may lie in the future.
-            latest = latest.max(instance.started.unwrap_or_default());
+            latest = latest.max(
+                instance
+                    .started
+                    .max(instance.ready_since)
+                    .unwrap_or_default(),
+            );
+            has_timer |= state
+                .workload_of(instance)
+                .is_some_and(|w| w.rollout.is_active());
             has_timer |= latest > now || instance.next_restart.is_some();
         }
         let by = by(latest);
@@ -44,6 +52,7 @@ fn move_limits(d: &mut ChangeBuilder<'_>, by: impl Fn(TimeMs) -> i64) {
                 started: instance.started.map(moved),
                 finished: instance.finished.map(moved),
                 expires: instance.expires.map(moved),
+                ready_since: instance.ready_since.map(moved),
                 next_restart: instance.next_restart.map(moved),
                 ..instance.clone()
             }));
@@ -69,9 +78,28 @@ fn move_limits(d: &mut ChangeBuilder<'_>, by: impl Fn(TimeMs) -> i64) {
     }
 }
 
+fn move_workloads(d: &mut ChangeBuilder<'_>, adjust: impl Fn(&mut WorkloadRecord)) {
+    let state = d.state;
+    for old in state.workloads() {
+        let mut new = old.clone();
+        adjust(&mut new);
+        if new != *old {
+            super::workload::store(d, new);
+        }
+    }
+}
+
 pub(super) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
     move_retries(d, |at, _| at.stepped(by));
     move_limits(d, |_| by);
+    move_workloads(d, |workload| {
+        workload.scaled = workload.scaled.stepped(by);
+        let rollout = &mut workload.rollout;
+        if rollout.is_active() {
+            rollout.started = rollout.started.stepped(by);
+            rollout.progressed = rollout.progressed.stepped(by);
+        }
+    });
     if by < 0 {
         shorten_tokens(d, by);
     }
@@ -112,6 +140,16 @@ pub(super) fn bound_waits(d: &mut ChangeBuilder<'_>) {
     let now = d.now;
     move_retries(d, |at, longest| at.min(now.after(longest)));
     move_limits(d, |latest| -latest.since(now).0.cast_signed());
+    move_workloads(d, |workload| {
+        workload.scaled = workload.scaled.min(now);
+        workload.updated = workload.updated.min(now);
+        let rollout = &mut workload.rollout;
+        if rollout.is_active() {
+            rollout.started = rollout.started.min(now);
+            // A rollout cannot progress without a leader, so the outage must not fail it.
+            rollout.progressed = now;
+        }
+    });
 }
 
 /// `to` is given the due time, and the longest wait of the task's job.

@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_types::{JobId, Name, NodeId, NodeNo, Outcome, Reason, Rejection, Resources, TimeMs};
+use prism_types::{
+    Id, JobId, Name, NodeId, NodeNo, Outcome, PublishedPort, Reason, Rejection, Resources, TimeMs,
+};
 
 use super::job_draft::JobDraft;
 use super::settle;
 use crate::codec::encode_event;
+use crate::ports::PortTable;
 use crate::{
     AUDIT_PREFIX, Action, Audit, Change, Changes, Command, EventRecord, Job, Node, Origin, Reply,
     State, Subject, Usage, audit_digest,
@@ -33,6 +36,8 @@ pub(crate) struct ChangeBuilder<'a> {
     jobs: BTreeMap<JobId, JobDraft<'a>>,
     /// What is granted on the nodes that this decision touches.
     reserved: BTreeMap<NodeNo, Resources>,
+    /// The ports that this decision grants.
+    ports: BTreeMap<NodeNo, PortTable>,
     /// What is in use in the namespaces that this decision touches.
     used: BTreeMap<Name, Usage>,
 }
@@ -53,6 +58,7 @@ impl<'a> ChangeBuilder<'a> {
             ages_events: false,
             jobs: BTreeMap::new(),
             reserved: BTreeMap::new(),
+            ports: BTreeMap::new(),
             used: BTreeMap::new(),
         }
     }
@@ -184,6 +190,23 @@ impl<'a> ChangeBuilder<'a> {
 
     pub fn set_reserved(&mut self, node: &Node, reserved: Resources) {
         self.reserved.insert(node.record.no, reserved);
+    }
+
+    /// The first of `ports` that is in use on a node so far.
+    pub fn taken_port(&self, node: &Node, ports: &[PublishedPort]) -> Option<PublishedPort> {
+        let granted = self.ports.get(&node.record.no);
+        ports.iter().copied().find(|port| {
+            node.port_in_use(port) || granted.is_some_and(|table| table.conflicts(port, |_| true))
+        })
+    }
+
+    pub fn take_ports(&mut self, node: &Node, holder: Id, ports: &[PublishedPort]) {
+        if !ports.is_empty() {
+            self.ports
+                .entry(node.record.no)
+                .or_default()
+                .insert(holder, ports);
+        }
     }
 
     /// Sets the lanes of a job on a node, and what they reserve there.

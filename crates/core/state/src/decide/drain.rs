@@ -1,11 +1,14 @@
 //! Drains a node, like Nomad's `node drain`: unstarted tasks are requeued at once, and running work may continue until
-//! the deadline. A task is rescheduled only after the node confirms that it stopped.
+//! the deadline. A task is rescheduled only after the node confirms that it stopped. Replicas that cannot move
+//! are stopped as soon as nothing else is left.
 
-use prism_types::{Millis, NodeId, Reason, Rejection, TaskRef, TimeMs};
+use prism_types::{
+    InstanceRole, InstanceState, Millis, NodeId, Reason, Rejection, TaskRef, TimeMs,
+};
 
 use super::draft::ChangeBuilder;
 use super::instance;
-use crate::{Action, Drain, DrainStage, Node, NodeRecord, Reply, Subject};
+use crate::{Action, Drain, DrainStage, InstanceRecord, Node, NodeRecord, Reply, State, Subject};
 
 pub(super) fn begin(
     d: &mut ChangeBuilder<'_>,
@@ -47,21 +50,41 @@ pub(super) fn begin(
 }
 
 /// The next moment at which a draining node has to be looked at.
-pub(crate) fn next<'a>(nodes: impl Iterator<Item = &'a Node>) -> Option<TimeMs> {
-    nodes.filter_map(due).min()
+pub(crate) fn next<'a>(state: &State, nodes: impl Iterator<Item = &'a Node>) -> Option<TimeMs> {
+    nodes.filter_map(|node| due(state, node)).min()
 }
 
-fn due(node: &Node) -> Option<TimeMs> {
+fn due(state: &State, node: &Node) -> Option<TimeMs> {
     let drain = node.record.drain.filter(|d| d.phase != DrainStage::Done)?;
     match drain.phase {
-        _ if is_empty(node) => Some(TimeMs(0)),
+        _ if node.is_idle() => Some(TimeMs(0)),
+        DrainStage::Waiting if only_bound_replicas_run(state, node) => Some(TimeMs(0)),
         DrainStage::Waiting => drain.deadline,
         DrainStage::Stopping | DrainStage::Done => None,
     }
 }
 
-fn is_empty(node: &Node) -> bool {
-    node.tasks == 0 && node.instances.is_empty()
+fn only_bound_replicas_run(state: &State, node: &Node) -> bool {
+    let is_bound = |instance: &InstanceRecord| {
+        instance.role == InstanceRole::Replica
+            && state
+                .workload_of(instance)
+                .is_some_and(|workload| workload.policy.per_node || instance.spec.has_node_data())
+    };
+    node.tasks == 0
+        && state.instances_on(node).all(is_bound)
+        && state
+            .instances_on(node)
+            .any(|i| i.state != InstanceState::Stopping)
+}
+
+/// The drain of a node that registers. It is not done if the node brings instances back.
+pub(super) fn after_registration(node: &Node) -> Option<Drain> {
+    let mut drain = node.record.drain?;
+    if drain.phase == DrainStage::Done && !node.instances.is_empty() {
+        drain.phase = DrainStage::Waiting;
+    }
+    Some(drain)
 }
 
 /// Moves every draining node on whose time has come.
@@ -69,12 +92,21 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
     let (state, now) = (d.state, d.now);
     let draining = state.index.draining.iter();
     for node in draining.filter_map(|id| state.nodes.get(id)) {
-        if due(node).is_none_or(|at| at > now) {
+        if due(state, node).is_none_or(|at| at > now) {
             continue;
         }
-        if is_empty(node) {
-            let message = format!("node {} is drained and can be removed", node.record.name);
+        if node.is_idle() {
+            let name = &node.record.name;
+            let message = match state.workloads_with_data_on(node.record.id).next() {
+                Some(workload) => format!(
+                    "node {name} is drained, but holds data of workload {}",
+                    workload.name
+                ),
+                None => format!("node {name} is drained and can be removed"),
+            };
             go_on(d, node, DrainStage::Done, "node.drained", message);
+        } else if only_bound_replicas_run(state, node) {
+            stop_instances(d, node);
         } else {
             stop(d, node);
         }
@@ -116,10 +148,14 @@ fn stop(d: &mut ChangeBuilder<'_>, node: &Node) {
             reason,
         });
     }
+    stop_instances(d, node);
+}
+
+fn stop_instances(d: &mut ChangeBuilder<'_>, node: &Node) {
     let why = format!("its node {} was drained", node.record.name);
     for id in &node.instances {
         let living = d.state.instances.get(id);
-        if let Some(living) = living.filter(|s| s.state != prism_types::InstanceState::Stopping) {
+        if let Some(living) = living.filter(|s| s.state != InstanceState::Stopping) {
             instance::stop(d, living, Some(Reason::Cancelled), &why);
         }
     }

@@ -47,14 +47,19 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
                 objective::note_more_time(job, index);
             }
         }
-        // Stopped so that its node can go: no fault of the task, nor of the node.
-        (Some(Reason::Cancelled), None) if drains(d, no) => {
+        // Stopped by a drain or a preemption: no fault of the task, nor of the node.
+        (Some(Reason::Cancelled), None) if cell.is_preempted() || drains(d, no) => {
             keep_reached(d, r, &kept);
             if let Some(job) = d.job(id) {
                 job.set(index, cell.queued());
                 if r.report.notes.has(RunNote::GraceExceeded) && job.record().message.is_empty() {
+                    let by = if cell.is_preempted() {
+                        "preemption"
+                    } else {
+                        "drain"
+                    };
                     job.record_mut().set_warning(&format!(
-                        "a drain stopped attempt {} of task {index}, and {}",
+                        "a {by} stopped attempt {} of task {index}, and {}",
                         cell.attempt,
                         MessageMarker::GraceExceeded
                     ));

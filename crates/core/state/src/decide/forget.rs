@@ -13,15 +13,20 @@ const OF_REMOVED_SERVER: Millis = Millis(600_000);
 const AT_ONCE: usize = 500;
 
 impl State {
-    /// Workers that are away for longer than `after`, and nodes of servers that were taken out; not those with the files of a stopped sandbox.
+    /// Workers that are away for longer than `after`, and nodes of servers that were taken out; not those with the files of a stopped sandbox
+    /// or the data of a workload.
     pub fn long_gone(&self, after: Option<Millis>, now: TimeMs) -> impl Iterator<Item = NodeId> {
         let workers = self.members().filter(|m| m.role == MemberRole::Worker);
         let workers = workers.filter_map(move |m| Some((m.id, after?)));
         let servers = self.gone_servers().map(|s| (s.id, OF_REMOVED_SERVER));
         workers.chain(servers).filter_map(move |(id, limit)| {
             let is_due = self.away_since(id)?.after(limit) <= now;
-            (is_due && !self.has_parked(id)).then_some(id)
+            (is_due && !self.has_parked(id) && !self.has_workload_data(id)).then_some(id)
         })
+    }
+
+    fn has_workload_data(&self, id: NodeId) -> bool {
+        self.workloads_with_data_on(id).next().is_some()
     }
 
     fn away_since(&self, id: NodeId) -> Option<TimeMs> {
@@ -61,6 +66,9 @@ pub(super) fn give_way(d: &mut ChangeBuilder<'_>, other: &MemberRecord) -> Resul
         MemberRole::Worker if !is_away => "try again when that node is OFFLINE".to_owned(),
         MemberRole::Worker if d.state.has_parked(*id) => {
             format!("remove that node and its stopped sandboxes: prismctl node rm {name}")
+        }
+        MemberRole::Worker if d.state.has_workload_data(*id) => {
+            format!("remove that node and abandon its workload data: prismctl node rm {name}")
         }
         MemberRole::Worker => return forget(d, *id, "another node joined with the same name"),
     };

@@ -6,25 +6,26 @@
 //!    +-> STOPPED (deleted or expired before it was placed)
 //! RUNNING -> STARTING (in backoff before a restart)
 //! STOPPED or FAILED -> STARTING (a sandbox whose files were kept)
+//! STOPPED or FAILED -> PENDING (a workload instance that is started again)
 //! ```
 
 use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
-use prism_types::{DesiredState, Health, InstanceId, InstanceState, Reason};
+use prism_types::{DesiredState, Health, InstanceId, InstanceRole, InstanceState, Reason};
 
 use super::draft::ChangeBuilder;
 use crate::{Action, Change, DataFormat, InstanceRecord, Parent, Subject};
 
-/// Adds a pending instance.
-pub(super) fn create(
-    d: &mut ChangeBuilder<'_>,
+/// The record of a new instance.
+pub(super) fn pending(
+    d: &ChangeBuilder<'_>,
     id: InstanceId,
     parent: Parent,
     spec: Arc<InstanceSpec>,
 ) -> InstanceRecord {
     let lifetime = spec.timeout.filter(|_| parent == Parent::Sandbox);
-    let record = InstanceRecord {
+    InstanceRecord {
         id,
         parent,
         spec,
@@ -42,9 +43,26 @@ pub(super) fn create(
         health: Health::Unchecked,
         next_restart: None,
         last_exit: None,
-    };
-    enter_state(d, record.clone(), "accepted".to_owned());
-    record
+        role: InstanceRole::Replica,
+        affinity: None,
+        disk_node: None,
+        disconnected: false,
+        ready_since: None,
+        cause: None,
+        placement_note: String::new(),
+    }
+}
+
+/// Adds a pending instance.
+pub(super) fn accept(d: &mut ChangeBuilder<'_>, record: InstanceRecord) {
+    enter_state(d, record, "accepted".to_owned());
+}
+
+/// Stores a record, and updates its `ready_since`.
+pub(super) fn store(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord) {
+    let is_ready = !record.is_sandbox() && record.is_ready();
+    record.ready_since = is_ready.then_some(record.ready_since.unwrap_or(d.now));
+    d.changes.push(Change::Instance(record));
 }
 
 /// The legacy format cannot store a generation.
@@ -83,7 +101,7 @@ pub(super) fn enter_state(d: &mut ChangeBuilder<'_>, record: InstanceRecord, mes
         false => of_workload,
     };
     emit(d, &record, kind, message);
-    d.changes.push(Change::Instance(record));
+    store(d, record);
 }
 
 /// Emits an event about the instance's parent, with the instance's reason.
@@ -93,12 +111,17 @@ pub(super) fn emit(
     kind: &str,
     message: String,
 ) {
+    let noun = match instance.role {
+        InstanceRole::Replica => "instance",
+        InstanceRole::Hook => "hook instance",
+        InstanceRole::Prefetch => "prefetch instance",
+    };
     let (subject, message) = match instance.parent {
         Parent::Sandbox => (Subject::Sandbox(instance.id), message),
         Parent::Workload { id, slot, revision } => (
             Subject::Workload(id),
             format!(
-                "instance {} (slot {slot}, revision {revision}): {message}",
+                "{noun} {} (slot {slot}, revision {revision}): {message}",
                 instance.id
             ),
         ),
@@ -142,7 +165,9 @@ fn begin_stop(
     why: &str,
 ) {
     record.message = why.to_owned();
-    if record.node.is_none() {
+    if record.node.is_none() || record.disconnected {
+        record.node = record.node.or(record.disk_node.take());
+        send_order(d, &record);
         return end(d, &record, InstanceState::Stopped, reason, why.to_owned());
     }
     record.state = InstanceState::Stopping;
@@ -169,6 +194,7 @@ pub(super) fn end(
         false => instance.clone(),
     };
     record.state = state;
+    record.disconnected = false;
     record.reason = reason;
     record.started = instance.started.or(instance.finished);
     record.finished = Some(d.now);
@@ -180,6 +206,15 @@ pub(super) fn end(
     if instance.is_sandbox() && instance.is_deleted() {
         super::sandbox::emit_deleted(d, instance.id);
     }
+}
+
+/// Finishes an instance without a report from its node. Unless it was stopping, it is lost.
+pub(super) fn abandon(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord, why: String) {
+    let (state, reason) = match instance.state {
+        InstanceState::Stopping => (InstanceState::Stopped, instance.reason),
+        _ => (InstanceState::Failed, Some(Reason::Lost)),
+    };
+    end(d, instance, state, reason, why);
 }
 
 /// Removes the record of a finished instance, and its files and logs on its node.

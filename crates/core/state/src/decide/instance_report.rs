@@ -1,13 +1,14 @@
 //! Applies the status that a worker reports for an instance.
 
 use prism_types::{
-    ExitStatus, Health, InstanceId, InstancePhase, InstanceState, InstanceStatus, NodeId, Reason,
-    RunReport, StopCause, TimeMs, exit_text, signal_text,
+    DriftReport, ExitStatus, Health, InstanceId, InstancePhase, InstanceState, InstanceStatus,
+    NodeId, Reason, Rejection, RunReport, StopCause, TimeMs, WorkloadReason, exit_text,
+    signal_text,
 };
 
 use super::draft::ChangeBuilder;
-use super::instance::{emit, end, enter_state};
-use crate::{Change, InstanceRecord, LastExit, Reply};
+use super::instance::{emit, end, enter_state, store};
+use crate::{InstanceRecord, LastExit, Reply, Subject};
 
 /// Maximum number of characters kept of a worker's explanation.
 const DETAIL_MAX: usize = 300;
@@ -25,11 +26,50 @@ pub(super) fn report(
         && (status.generation == 0 || status.generation >= instance.generation)
     {
         apply_status(d, instance, status);
+        if has_run(status) {
+            super::workload::data::bind(d, instance);
+        }
     }
     let accepted = d.changes.len() > changes_before;
     Reply::Recorded {
         accepted: u32::from(accepted),
         duplicates: u32::from(!accepted),
+    }
+}
+
+/// Drift of an instance that the node should not have is an event of the node.
+pub(super) fn drift(
+    d: &mut ChangeBuilder<'_>,
+    node: NodeId,
+    report: &DriftReport,
+) -> Result<Reply, Rejection> {
+    let name = &d.known_node(node)?.record.name;
+    let message = with_detail(
+        format!("drift on node {name} ({})", report.kind),
+        &report.detail,
+    );
+    match d
+        .state
+        .instance(report.instance)
+        .filter(|i| i.node == Some(node))
+    {
+        Some(instance) => emit(d, instance, "instance.drift", message),
+        None => {
+            let message = format!("instance {}: {message}", report.instance);
+            d.event("instance.drift", Subject::Node(node), None, message);
+        }
+    }
+    Ok(Reply::Ok)
+}
+
+/// Whether the status shows that the program has started, so that it may have written data.
+fn has_run(status: &InstanceStatus) -> bool {
+    match &status.phase {
+        InstancePhase::Running { .. } => true,
+        InstancePhase::Backoff { last, .. } | InstancePhase::Exited(last) => {
+            last.cause != StopCause::StartFailed
+        }
+        InstancePhase::Gone => false,
     }
 }
 
@@ -67,6 +107,7 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
     let mut new = InstanceRecord {
         restarts: status.restarts,
         health: status.health,
+        cause: status.cause.or(old.cause),
         reason: None,
         message: String::new(),
         ..old.clone()
@@ -88,7 +129,7 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
             if is_new_run {
                 begin_run(d, new.clone(), now);
             } else if new != *old {
-                d.changes.push(Change::Instance(new.clone()));
+                store(d, new.clone());
             }
             if new.health == Health::Healthy && (restarted || old.health != Health::Healthy) {
                 emit(
@@ -109,7 +150,7 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
                 emit(d, &new, "instance.restarting", message);
             }
             if new != *old {
-                d.changes.push(Change::Instance(new));
+                store(d, new);
             }
         }
         InstancePhase::Exited(report) => {
@@ -119,7 +160,13 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
             }
             exit(d, &new, report, replica_exit_message(report, new.health));
         }
-        InstancePhase::Gone => lose(d, old, "no longer running on its node"),
+        InstancePhase::Gone => {
+            let missing = InstanceRecord {
+                cause: Some(WorkloadReason::Missing),
+                ..old.clone()
+            };
+            lose(d, &missing, "no longer running on its node");
+        }
     }
 }
 
@@ -141,6 +188,7 @@ fn begin_run(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord, since: TimeM
     record.state = InstanceState::Running;
     record.started = Some(since);
     record.finished = None;
+    record.ready_since = None;
     record.next_restart = None;
     enter_state(d, record, "runs".to_owned());
 }

@@ -341,11 +341,7 @@ pub(super) fn leave(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Reje
     d.changes.push(Change::MemberRemoved(id));
     if member.role == MemberRole::Server {
         // One with work is forgotten when its lease is over and that was given to others.
-        if d.state
-            .nodes
-            .get(&id)
-            .is_some_and(|node| node.tasks == 0 && node.instances.is_empty())
-        {
+        if d.state.nodes.get(&id).is_some_and(crate::Node::is_idle) {
             super::node::remove(d, id)?;
         }
         // What it has signed stays good: others hold that. Itself it is known to have gone.

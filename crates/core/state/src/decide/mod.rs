@@ -5,6 +5,7 @@ mod assign;
 mod best_of;
 mod clock;
 mod data_format;
+mod disconnect;
 mod diverged;
 mod draft;
 mod drain;
@@ -24,6 +25,7 @@ mod labels;
 mod namespace;
 mod node;
 mod objective;
+mod preempt;
 mod progress;
 mod recover;
 mod remove;
@@ -54,7 +56,7 @@ use draft::ChangeBuilder;
 pub use restore::{
     BACKUP_PREFIXES, BackupOf, RESTORED_FIRST, RestoredRecords, is_empty as is_restorable, restore,
 };
-pub use token::reaches_node;
+pub use token::{instance_reaches_node, reaches_node};
 
 pub(crate) use drain::next as next_drain;
 
@@ -158,10 +160,35 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::InstanceReport { node, id, status } => {
             Ok(instance_report::report(d, *node, *id, status))
         }
-        Command::ApplyWorkload { id, spec } => workload::apply(d, *id, spec),
-        Command::DeleteWorkload { id } => workload::delete(d, *id),
+        Command::RecordDrift { node, report } => instance_report::drift(d, *node, report),
+        Command::ApplyWorkload {
+            id,
+            spec,
+            expected,
+            stopped,
+        } => workload::apply(d, *id, spec, *expected, *stopped),
+        Command::ChangeWorkload {
+            id,
+            expected,
+            change,
+        } => workload::change(d, *id, *expected, change),
+        Command::AutoscaleWorkload {
+            id,
+            replicas,
+            message,
+        } => workload::autoscale(d, *id, *replicas, message),
+        Command::AdvanceRollout {
+            workload,
+            revision,
+            step,
+        } => workload::advance_rollout(d, *workload, *revision, step),
+        Command::DeleteWorkload { id, volumes } => workload::delete(d, *id, *volumes),
         Command::RemoveWorkload { id } => workload::remove(d, *id),
-        Command::CreateInstance { workload, slot } => replica::create(d, *workload, *slot),
+        Command::CreateInstances {
+            workload,
+            instances,
+        } => replica::create(d, *workload, instances),
+        Command::SetInstanceDesired { id, desired } => replica::set_desired(d, *id, *desired),
         Command::DeleteInstance {
             id,
             reason,

@@ -91,9 +91,10 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
         },
         cordoned: old.is_some_and(|n| n.record.cordoned),
         registered: old.map_or(d.now, |n| n.record.registered),
-        drain: old.and_then(|n| n.record.drain),
+        drain: old.and_then(super::drain::after_registration),
     };
     if let Some(node) = old {
+        super::disconnect::node_registered(d, node);
         make_room(d, node, capacity);
     }
     if !was_healthy {
@@ -198,11 +199,7 @@ pub(super) fn set_state(
         NodeState::Offline => (
             "node.offline",
             Some(Reason::Lost),
-            format!(
-                "node {name} is offline; {} tasks will be rescheduled and {} are lost",
-                node.tasks,
-                d.state.describe_instances(node)
-            ),
+            offline_message(d.state, node),
         ),
     };
     d.event(kind, Subject::Node(id), reason, message);
@@ -217,7 +214,19 @@ pub(super) fn set_state(
     Ok(Reply::Ok)
 }
 
-/// Gives up everything that a node has.
+fn offline_message(state: &crate::State, node: &Node) -> String {
+    let sandboxes = state.sandbox_count_on(node);
+    let lost = format!(
+        "node {} is offline; {} tasks will be rescheduled and {sandboxes} sandboxes are lost",
+        node.record.name, node.tasks
+    );
+    match node.instances.len() - sandboxes {
+        0 => lost,
+        others => format!("{lost}; {others} workload instances are disconnected"),
+    }
+}
+
+/// Reschedules a node's tasks, loses its sandboxes and disconnects its workload instances.
 pub(super) fn lose(d: &mut ChangeBuilder<'_>, node: &Node) {
     let no = node.record.no;
     for id in &node.jobs {
@@ -228,17 +237,7 @@ pub(super) fn lose(d: &mut ChangeBuilder<'_>, node: &Node) {
             give_back(d, *id, index, GiveBack::Lost);
         }
     }
-    for id in &node.instances {
-        let Some(instance) = d.state.instances.get(id) else {
-            continue;
-        };
-        let (state, reason) = match instance.state {
-            InstanceState::Stopping => (InstanceState::Stopped, instance.reason),
-            _ => (InstanceState::Failed, Some(Reason::Lost)),
-        };
-        let why = format!("its node {} is offline", node.record.name);
-        super::instance::end(d, instance, state, reason, why);
-    }
+    super::disconnect::node_offline(d, node);
 }
 
 pub(super) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<Reply, Rejection> {
@@ -269,8 +268,7 @@ pub(super) fn cordon(d: &mut ChangeBuilder<'_>, id: NodeId, on: bool) -> Result<
 
 pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rejection> {
     let node = d.known_node(id)?;
-    let busy = node.tasks > 0 || !node.instances.is_empty();
-    if busy {
+    if !node.is_idle() {
         return Err(Rejection::retryable(
             Reason::WrongState,
             format!(
@@ -282,7 +280,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: NodeId) -> Result<Reply, Rej
         ));
     }
     super::sandbox::leave_with(d, &node.record)?;
-    super::replica::release_files(d, id);
+    super::disconnect::node_removed(d, node);
     super::job::leave_with(d, &node.record);
     let message = format!("node {} removed", node.record.name);
     d.event("node.removed", Subject::Node(id), None, message);

@@ -1,34 +1,87 @@
-//! Creates and deletes workload instances for the workload controller.
+//! Creates, stops, starts and deletes workload instances for the workload controller.
 
 use std::sync::Arc;
 
-use prism_types::{DesiredState, InstanceId, NodeId, Reason, Rejection, WorkloadId};
+use prism_spec::InstanceSpec;
+use prism_types::{
+    DesiredState, Health, InstanceId, InstanceRole, InstanceState, NodeNo, Reason, Rejection,
+    WorkloadId,
+};
 use sha2::{Digest, Sha256};
 
 use super::draft::ChangeBuilder;
 use super::instance;
-use crate::{Change, INSTANCES_MAX, InstanceRecord, Parent, Reply, WorkloadRecord};
+use crate::{
+    INSTANCES_MAX, InstanceRecord, NewInstance, NodeAffinity, Parent, Reply, State, WorkloadRecord,
+};
 
 pub(super) fn create(
     d: &mut ChangeBuilder<'_>,
     id: WorkloadId,
-    slot: u32,
+    instances: &[NewInstance],
 ) -> Result<Reply, Rejection> {
-    let workload = super::workload::known(d.state, id)?;
-    let has_slot = !workload.deleting && slot < workload.replicas;
-    let Some(spec) = d.state.workload_spec(id).filter(|_| has_slot) else {
-        let message = format!("workload {} has no slot {slot}", workload.name);
-        return Err(Rejection::new(Reason::WrongState, message));
-    };
-    enforce_limit(d);
-    d.changes.push(Change::Workload(WorkloadRecord {
-        next_instance: workload.next_instance + 1,
-        ..workload.clone()
-    }));
-    let revision = workload.revision;
-    let parent = Parent::Workload { id, slot, revision };
-    instance::create(d, next_id(workload), parent, Arc::clone(spec));
+    let state = d.state;
+    let mut workload = super::workload::known(state, id)?.clone();
+    let target = super::workload::target(state, &workload)?;
+    if workload.deleting {
+        return Err(wrong_state(&workload, "is being deleted"));
+    }
+    enforce_limit(d, instances.len());
+    for new in instances {
+        let spec = match (new.role, &target.before) {
+            (InstanceRole::Replica, _) => Arc::clone(&target.spec),
+            (InstanceRole::Prefetch, _) => Arc::new(target.spec.for_prefetch()),
+            (InstanceRole::Hook, Some(command)) => Arc::new(target.spec.for_hook(command)),
+            (InstanceRole::Hook, None) => return Err(wrong_state(&workload, "has no hook")),
+        };
+        let affinity = affinity_of(state, &workload, new, &spec)?;
+        let parent = Parent::Workload {
+            id,
+            slot: new.slot,
+            revision: target.number,
+        };
+        let record = InstanceRecord {
+            role: new.role,
+            affinity,
+            ..instance::pending(d, next_id(&workload), parent, spec)
+        };
+        instance::accept(d, record);
+        workload.next_instance += 1;
+    }
+    if !instances.is_empty() {
+        super::workload::store(d, workload);
+    }
     Ok(Reply::Ok)
+}
+
+/// Checks the slot. If it is bound to a node, that overrides the requested affinity.
+fn affinity_of(
+    state: &State,
+    workload: &WorkloadRecord,
+    new: &NewInstance,
+    spec: &InstanceSpec,
+) -> Result<Option<NodeAffinity>, Rejection> {
+    let no_slot = || wrong_state(workload, &format!("has no slot {}", new.slot));
+    let bound = match (new.role, workload.policy.per_node) {
+        (InstanceRole::Replica, true) => Some(state.node_id(NodeNo(new.slot)).ok_or_else(no_slot)?),
+        (InstanceRole::Replica, false) if new.slot >= workload.replicas => return Err(no_slot()),
+        (_, false) if spec.has_node_data() => workload.data_nodes.get(&new.slot).copied(),
+        _ => None,
+    };
+    match bound.map(NodeAffinity::Required).or(new.affinity) {
+        Some(NodeAffinity::Required(node)) if state.node(node).is_none() => Err(wrong_state(
+            workload,
+            &format!("cannot use the removed node {node}"),
+        )),
+        affinity => Ok(affinity),
+    }
+}
+
+fn wrong_state(workload: &WorkloadRecord, problem: &str) -> Rejection {
+    Rejection::new(
+        Reason::WrongState,
+        format!("workload {} {problem}", workload.name),
+    )
 }
 
 /// Ids count up, so a workload's instances sort by age. They start from a hash, because workloads
@@ -46,16 +99,18 @@ fn next_id(workload: &WorkloadRecord) -> InstanceId {
     )
 }
 
-/// At the limit, forgets the oldest deleted instance early. Only instances that are still stopping
+/// At the limit, forgets the oldest deleted instances early. Only instances that are still stopping
 /// can exceed the limit, and node capacity bounds those.
-fn enforce_limit(d: &mut ChangeBuilder<'_>) {
+fn enforce_limit(d: &mut ChangeBuilder<'_>, added: usize) {
     let state = d.state;
     let index = &state.index.instances;
-    if state.instances.len() - index.sandbox_count >= INSTANCES_MAX
-        && let Some(oldest) = index
-            .retired
-            .first()
-            .and_then(|(_, id)| state.instance(*id))
+    let excess =
+        (state.instances.len() - index.sandbox_count + added).saturating_sub(INSTANCES_MAX);
+    for oldest in index
+        .retired
+        .iter()
+        .take(excess)
+        .filter_map(|(_, id)| state.instance(*id))
     {
         instance::forget(d, oldest);
     }
@@ -68,35 +123,88 @@ pub(super) fn delete(
     reason: Option<Reason>,
     message: &str,
 ) -> Result<Reply, Rejection> {
-    let Some(old) = d.state.instance(id).filter(|i| !i.is_sandbox()) else {
-        let message = format!("there is no workload instance {id}");
-        return Err(Rejection::new(Reason::NotFound, message));
-    };
-    if old.is_deleted() {
+    let old = known(d.state, id)?;
+    if old.is_deleted() && !old.disconnected {
         return Ok(Reply::Ok);
     }
     if old.state.is_final() {
         let mut record = instance::with_desired(d, old, DesiredState::Deleted);
         record.finished = Some(d.now);
         instance::send_order(d, &record);
-        d.changes.push(Change::Instance(record));
+        instance::store(d, record);
     } else {
         instance::delete(d, old, reason, message);
     }
     Ok(Reply::Ok)
 }
 
-/// Releases the disk quota of finished instances on a removed node. Their outcome is unchanged, so
-/// the controller does not run them again.
-pub(super) fn release_files(d: &mut ChangeBuilder<'_>, node: NodeId) {
-    let state = d.state;
-    let kept = state
-        .instances_kept(node)
-        .filter_map(|id| state.instance(id));
-    for old in kept.filter(|i| !i.is_sandbox()) {
-        d.changes.push(Change::Instance(InstanceRecord {
-            node: None,
-            ..old.clone()
-        }));
+pub(super) fn set_desired(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    desired: DesiredState,
+) -> Result<Reply, Rejection> {
+    let old = known(d.state, id)?;
+    let refuse =
+        |problem: &str| Rejection::new(Reason::WrongState, format!("instance {id} {problem}"));
+    match desired {
+        DesiredState::Deleted => return delete(d, id, Some(Reason::Cancelled), "deleted"),
+        _ if old.is_deleted() => return Err(refuse("was deleted")),
+        DesiredState::Running if old.state.is_final() => start_again(d, old)?,
+        _ if old.desired == desired => {}
+        DesiredState::Running => return Err(refuse("is still stopping")),
+        DesiredState::Stopped if old.state.is_final() => {
+            let record = instance::with_desired(d, old, desired);
+            instance::send_order(d, &record);
+            instance::store(d, record);
+        }
+        DesiredState::Stopped if old.message.is_empty() => instance::stop(d, old, None, "stopped"),
+        // The message says why the instance was failing.
+        DesiredState::Stopped => instance::stop(d, old, None, &old.message),
     }
+    Ok(Reply::Ok)
+}
+
+fn start_again(d: &mut ChangeBuilder<'_>, old: &InstanceRecord) -> Result<(), Rejection> {
+    let state = d.state;
+    let disk_node = old.node.filter(|id| state.node(*id).is_some());
+    let mut affinity = disk_node.map(NodeAffinity::Required);
+    if affinity.is_none()
+        && let Parent::Workload { id, slot, .. } = old.parent
+    {
+        let new = NewInstance {
+            slot,
+            role: old.role,
+            affinity: None,
+        };
+        affinity = affinity_of(state, super::workload::known(state, id)?, &new, &old.spec)?;
+    }
+    let record = InstanceRecord {
+        state: InstanceState::Pending,
+        node: None,
+        disk_node,
+        affinity,
+        started: None,
+        // Until the next run, `finished` shows that there are files to keep.
+        finished: old.finished.filter(|_| old.is_kept()),
+        reason: None,
+        message: String::new(),
+        restarts: 0,
+        health: Health::Unchecked,
+        last_exit: None,
+        cause: None,
+        placement_note: String::new(),
+        ..instance::with_desired(d, old, DesiredState::Running)
+    };
+    instance::store(d, record);
+    Ok(())
+}
+
+fn known(state: &State, id: InstanceId) -> Result<&InstanceRecord, Rejection> {
+    let found = state.instance(id).filter(|i| !i.is_sandbox());
+    found.ok_or_else(|| {
+        Rejection::new(
+            Reason::NotFound,
+            format!("there is no workload instance {id}"),
+        )
+    })
 }

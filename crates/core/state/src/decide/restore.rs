@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{InstanceState, NodeNo, Outcome, Reason, Rejection, TimeMs};
+use prism_types::{NodeNo, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::ChangeBuilder;
 use super::node::lose;
@@ -213,17 +213,17 @@ impl RestoreBuilder {
                     "it was running on node {} of cluster {} when the restored backup was taken",
                     node.record.name, of.cluster
                 );
-                let (state, reason) = match instance.state {
-                    InstanceState::Stopping => (InstanceState::Stopped, instance.reason),
-                    _ => (InstanceState::Failed, Some(Reason::Lost)),
-                };
-                super::instance::end(&mut draft, instance, state, reason, why);
+                super::instance::abandon(&mut draft, instance, why);
             }
             let without = Node {
                 instances: std::collections::BTreeSet::new(),
                 ..node.clone()
             };
             lose(&mut draft, &without);
+            let changes = draft.finish(Reply::Ok).changes;
+            self.take(changes);
+            let mut draft = ChangeBuilder::new(&self.state, self.now);
+            super::disconnect::node_removed(&mut draft, &without);
             let changes = draft.finish(Reply::Ok).changes;
             self.take(changes);
             self.take(vec![Change::NodeRemoved(node.record.id)]);

@@ -25,8 +25,9 @@ pub(super) fn create(
         let message = format!("sandbox {id} already exists");
         return Err(Rejection::new(Reason::Conflict, message));
     }
-    super::token::may_attach(d, &spec.attached)?;
+    d.state.check_placement_support(&spec.attached)?;
     let spec = Arc::new(InstanceSpec::from(spec));
+    super::token::may_start(d, &spec)?;
     admit(d, &spec)?;
     if d.state.index.instances.sandbox_count >= INSTANCES_MAX {
         return Err(Rejection::retryable(
@@ -36,7 +37,8 @@ pub(super) fn create(
             ),
         ));
     }
-    let record = instance::create(d, id, Parent::Sandbox, spec);
+    let record = instance::pending(d, id, Parent::Sandbox, spec);
+    instance::accept(d, record.clone());
     if let Some(node) = on {
         place_by_files(d, &record, node)?;
     }
@@ -80,7 +82,7 @@ fn place_by_files(
     sandbox: &InstanceRecord,
     node: NodeId,
 ) -> Result<(), Rejection> {
-    super::assign::start_instance(d, sandbox, node).map_err(|why| {
+    super::assign::start_instance(d, sandbox, node, "its files are on this node").map_err(|why| {
         let name = d
             .state
             .nodes

@@ -155,6 +155,7 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
     if s.spec.concurrency == Some(0) {
         return invalid("concurrency is 0; expected 1 or more, or omit it for no limit".to_owned());
     }
+    state.check_placement_support(&s.spec.attached)?;
     super::namespace::admit_job(state, &s.spec)?;
     let missing = files_of(&s.spec).find(|file| {
         let sent = s.blobs.iter().any(|(sha, _)| *sha == file.sha256);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{Attachments, IsolationSpec, JobSpec, VolumeSpec};
+use prism_spec::{Attachments, InstanceSpec, IsolationSpec, JobSpec, VolumeSpec};
 use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 
 use super::draft::ChangeBuilder;
@@ -70,8 +70,16 @@ pub(super) fn may_run(d: &ChangeBuilder<'_>, spec: &JobSpec) -> Result<(), Rejec
 }
 
 /// The same for a sandbox or workload.
-pub(super) fn may_attach(d: &ChangeBuilder<'_>, attached: &Attachments) -> Result<(), Rejection> {
-    needs_plain(d, reaches_node(IsolationSpec::Sandbox, &[], attached))
+pub(super) fn may_start(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
+    needs_plain(d, instance_reaches_node(spec))
+}
+
+/// Why starting an instance, or running a command in it, needs a token with `--allow-plain`.
+pub fn instance_reaches_node(spec: &InstanceSpec) -> Option<String> {
+    let by_kind = spec
+        .needs_host_access()
+        .map(|what| format!("{what} gives access to the node"));
+    by_kind.or_else(|| reaches_node(IsolationSpec::Sandbox, &[], &spec.attached))
 }
 
 /// How some work reaches its machine itself, if it does.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_spec::{InstanceSpec, KindSpec, ProcessSpec, WorkloadSpec};
+use prism_spec::{InstanceSpec, KindSpec, ProcessSpec, ProgramSpec, WorkloadSpec};
 use prism_state::*;
 use prism_types::*;
 
@@ -15,8 +15,10 @@ pub fn workload_id(n: u32) -> WorkloadId {
 pub fn process_spec(program: &str) -> InstanceSpec {
     InstanceSpec {
         kind: KindSpec::Process(ProcessSpec {
-            command: vec![program.into()],
-            workdir: None,
+            program: ProgramSpec {
+                command: Some(vec![program.into()]),
+                ..ProgramSpec::default()
+            },
             pids: 64,
         }),
         timeout: None,
@@ -25,16 +27,22 @@ pub fn process_spec(program: &str) -> InstanceSpec {
 }
 
 /// Applies the workload named `w{n}`.
-pub fn apply_workload(n: u32, replicas: u32, mut instance: InstanceSpec) -> Command {
+pub fn apply_workload(n: u32, replicas: u32, instance: InstanceSpec) -> Command {
+    apply_spec(n, workload_spec(n, replicas, instance))
+}
+
+pub fn workload_spec(n: u32, replicas: u32, mut instance: InstanceSpec) -> WorkloadSpec {
     let name = name(&format!("w{n}"));
     instance.name = Some(name.clone());
+    WorkloadSpec::new(name, replicas, Arc::new(instance))
+}
+
+pub fn apply_spec(n: u32, spec: WorkloadSpec) -> Command {
     Command::ApplyWorkload {
         id: workload_id(n),
-        spec: Arc::new(WorkloadSpec {
-            name,
-            replicas,
-            instance: Arc::new(instance),
-        }),
+        spec: Arc::new(spec),
+        expected: None,
+        stopped: None,
     }
 }
 
@@ -51,8 +59,20 @@ impl World {
 
     pub fn add_instance(&mut self, n: u32, slot: u32) -> InstanceId {
         let workload = workload_id(n);
-        self.ok(Command::CreateInstance { workload, slot });
-        self.state.instances_of(workload).next_back().unwrap().id
+        let instances = vec![NewInstance {
+            slot,
+            role: InstanceRole::Replica,
+            affinity: None,
+        }];
+        self.ok(Command::CreateInstances {
+            workload,
+            instances,
+        });
+        self.state
+            .instances_of(workload)
+            .map(|i| i.id)
+            .max()
+            .unwrap()
     }
 
     /// Schedules a pending instance on node 0 and reports it as running.

@@ -1,0 +1,134 @@
+//! Creates a workload from a spec, or updates it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_spec::WorkloadSpec;
+use prism_types::{Reason, Rejection, RevisionCause, RolloutPhase, WorkloadId};
+
+use super::{admission, change, revision};
+use crate::decide::draft::ChangeBuilder;
+use crate::decide::token::may_start;
+use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, WorkloadRecord};
+
+const WORKLOADS_MAX: usize = 10_000;
+
+pub(in crate::decide) fn apply(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+    expected: Option<ExpectedVersion>,
+    stopped: Option<bool>,
+) -> Result<Reply, Rejection> {
+    d.state.check_workload_support()?;
+    may_start(d, &spec.instance)?;
+    let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
+        if let Some(expected) = expected {
+            let message = format!(
+                "workload {} does not exist, but the request expects revision {}; apply it without a precondition",
+                spec.name, expected.revision
+            );
+            return Err(Rejection::new(Reason::Conflict, message));
+        }
+        return create(d, id, spec, stopped.unwrap_or(false));
+    };
+    admission::check_changeable(old, expected)?;
+    let mut new = old.clone();
+    let mut target = &super::target(d.state, old)?.spec;
+    if !old.has_applied(spec) {
+        target = &spec.instance;
+        update(d, &mut new, spec);
+    }
+    if new != *old {
+        announce(d, &new, "workload.updated");
+    }
+    change::set_stopped(d, &mut new, stopped.unwrap_or(old.stopped));
+    super::commit(d, old, new, target)
+}
+
+fn create(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+    stopped: bool,
+) -> Result<Reply, Rejection> {
+    if d.state.revisions_of(id).next().is_some() {
+        let message = format!("workload {id} already exists");
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    if d.state.workloads.len() >= WORKLOADS_MAX {
+        let message =
+            format!("the limit of {WORKLOADS_MAX} workloads has been reached; delete some first");
+        return Err(Rejection::new(Reason::Overloaded, message));
+    }
+    let rollout = match spec.policy.update.before {
+        Some(_) => Rollout::begin(RolloutPhase::Fetching, false, d.now),
+        None => Rollout::begin(RolloutPhase::Rolling, true, d.now),
+    };
+    let record = WorkloadRecord {
+        id,
+        name: spec.name.clone(),
+        namespace: spec.instance.namespace.clone(),
+        revision: 1,
+        replicas: crate::replicas_after_apply(None, spec),
+        next_instance: 0,
+        deleting: false,
+        created: d.now,
+        updated: d.now,
+        policy: spec.policy.clone(),
+        stopped,
+        version: 1,
+        last_revision: 1,
+        revision_id: spec.revision_id.clone(),
+        stable_revision: None,
+        scaled: d.now,
+        data_nodes: BTreeMap::new(),
+        remove_volumes: false,
+        rollout,
+    };
+    admission::check_limits(d.state, &record, &spec.instance)?;
+    let first = applied_revision(d, 1, spec);
+    revision::store(d, id, first);
+    announce(d, &record, "workload.created");
+    super::store(d, record);
+    Ok(Reply::WorkloadApplied {
+        id,
+        revision: 1,
+        changed: true,
+    })
+}
+
+fn update(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, spec: &WorkloadSpec) {
+    match d.state.matching_revision(workload, spec) {
+        Some(same) if same.number == workload.revision => {}
+        Some(stable) => revision::return_to(d, workload, stable),
+        None => {
+            let next = applied_revision(d, workload.last_revision + 1, spec);
+            revision::advance_to(d, workload, next);
+        }
+    }
+    workload.replicas = crate::replicas_after_apply(Some(workload.replicas), spec);
+    workload.policy.clone_from(&spec.policy);
+    workload.revision_id.clone_from(&spec.revision_id);
+}
+
+fn applied_revision(d: &ChangeBuilder<'_>, number: u64, spec: &WorkloadSpec) -> RevisionRecord {
+    RevisionRecord {
+        before: spec.policy.update.before.clone(),
+        revision_id: spec.revision_id.clone(),
+        ..revision::new(d, number, Arc::clone(&spec.instance), RevisionCause::Apply)
+    }
+}
+
+fn announce(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, kind: &str) {
+    let replicas = match workload.policy.per_node {
+        true => "per_node".to_owned(),
+        false => workload.replicas.to_string(),
+    };
+    super::emit(
+        d,
+        workload,
+        kind,
+        &format!("revision {}, replicas {replicas}", workload.revision),
+    );
+}

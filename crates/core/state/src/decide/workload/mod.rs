@@ -1,0 +1,134 @@
+//! Handles the commands that change a workload's record.
+
+mod admission;
+mod apply;
+mod change;
+pub(super) mod data;
+mod revision;
+mod rollout;
+
+use prism_spec::InstanceSpec;
+use prism_types::{InstanceState, NodeState, Reason, Rejection, WorkloadId};
+
+use super::draft::ChangeBuilder;
+use crate::{Change, Reply, RevisionRecord, State, Subject, WorkloadRecord};
+
+pub(super) use apply::apply;
+pub(super) use change::{autoscale, change};
+pub(super) use revision::unused_revisions;
+pub(super) use rollout::advance_rollout;
+
+/// Admits and stores a user's change, if there is one. `target` is the spec of `new.revision`.
+fn commit(
+    d: &mut ChangeBuilder<'_>,
+    old: &WorkloadRecord,
+    mut new: WorkloadRecord,
+    target: &InstanceSpec,
+) -> Result<Reply, Rejection> {
+    let (id, revision, changed) = (new.id, new.revision, new != *old);
+    if changed {
+        admission::check_change(d, old, &new, target)?;
+        new.version += 1;
+        new.updated = d.now;
+        if new.replicas != old.replicas {
+            new.scaled = d.now;
+        }
+        if new.rollout.is_active() {
+            new.rollout.progressed = d.now;
+        }
+        store(d, new);
+    }
+    Ok(Reply::WorkloadApplied {
+        id,
+        revision,
+        changed,
+    })
+}
+
+pub(super) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {
+    d.changes.push(Change::Workload(Box::new(record)));
+}
+
+fn emit(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, kind: &str, message: &str) {
+    let message = format!("workload {}: {message}", workload.name);
+    d.event_in(
+        &workload.namespace,
+        kind,
+        Subject::Workload(workload.id),
+        message,
+    );
+}
+
+pub(super) fn delete(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    volumes: bool,
+) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let workload = known(state, id)?;
+    if workload.deleting && (workload.remove_volumes || !volumes) {
+        return Ok(Reply::Ok);
+    }
+    let with = if volumes { ", with its volumes" } else { "" };
+    let message = format!(
+        "workload {} is being deleted {}{with}",
+        workload.name,
+        d.by_whom()
+    );
+    d.event("workload.deleting", Subject::Workload(id), None, message);
+    let record = WorkloadRecord {
+        deleting: true,
+        remove_volumes: volumes,
+        version: workload.version + 1,
+        updated: d.now,
+        ..workload.clone()
+    };
+    store(d, record);
+    for instance in state
+        .instances_of(id)
+        .filter(|i| i.disconnected && i.state == InstanceState::Stopping)
+    {
+        super::instance::abandon(d, instance, "its node is offline".to_owned());
+    }
+    Ok(Reply::Ok)
+}
+
+pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let workload = known(state, id)?;
+    if !workload.deleting || state.instances_of(id).any(|i| !i.state.is_final()) {
+        let message = format!("workload {} is still active", workload.name);
+        return Err(Rejection::new(Reason::WrongState, message));
+    }
+    for instance in state.instances_of(id) {
+        let node = instance.node.and_then(|node| state.node(node));
+        // On an unreachable node the record stays, so that the node removes the files on its return.
+        if !instance.is_deleted() || node.is_none_or(|n| n.record.state == NodeState::Healthy) {
+            super::instance::forget(d, instance);
+        }
+    }
+    d.changes.push(Change::WorkloadRemoved(id));
+    let message = format!("workload {} deleted", workload.name);
+    d.event("workload.deleted", Subject::Workload(id), None, message);
+    Ok(Reply::Ok)
+}
+
+pub(super) fn known(state: &State, id: WorkloadId) -> Result<&WorkloadRecord, Rejection> {
+    let workload = state.workload(id);
+    workload.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no workload {id}")))
+}
+
+pub(super) fn target<'a>(
+    state: &'a State,
+    workload: &WorkloadRecord,
+) -> Result<&'a RevisionRecord, Rejection> {
+    state
+        .revision(workload.id, workload.revision)
+        .ok_or_else(|| {
+            let message = format!(
+                "revision {} of workload {} is missing",
+                workload.revision, workload.name
+            );
+            Rejection::new(Reason::Internal, message)
+        })
+}

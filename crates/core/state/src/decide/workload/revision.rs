@@ -1,0 +1,126 @@
+//! Changes a workload's target revision, and drops revisions that are no longer needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prism_spec::InstanceSpec;
+use prism_types::{RevisionCause, RolloutPhase, WorkloadId};
+
+use crate::decide::draft::ChangeBuilder;
+use crate::workload::RevisionKey;
+use crate::{Change, RevisionRecord, Rollout, State, WorkloadRecord};
+
+pub(super) fn new(
+    d: &ChangeBuilder<'_>,
+    number: u64,
+    spec: Arc<InstanceSpec>,
+    cause: RevisionCause,
+) -> RevisionRecord {
+    RevisionRecord {
+        number,
+        spec,
+        before: None,
+        revision_id: None,
+        cause,
+        created: d.now,
+        author: d.asked_by.clone(),
+        completed: false,
+        failure: None,
+        released_data_nodes: BTreeMap::new(),
+    }
+}
+
+pub(super) fn store(d: &mut ChangeBuilder<'_>, id: WorkloadId, revision: RevisionRecord) {
+    if d.state.revision(id, revision.number) != Some(&revision) {
+        d.changes.push(Change::Revision(id, Box::new(revision)));
+    }
+}
+
+/// Begins a rollout to a new revision.
+pub(super) fn advance_to(
+    d: &mut ChangeBuilder<'_>,
+    workload: &mut WorkloadRecord,
+    next: RevisionRecord,
+) {
+    let hook_done = next.before.is_none();
+    workload.last_revision = next.number;
+    retarget(d, workload, next, hook_done);
+}
+
+/// Begins a rollout to a retained revision, without its hook.
+pub(super) fn return_to(
+    d: &mut ChangeBuilder<'_>,
+    workload: &mut WorkloadRecord,
+    earlier: &RevisionRecord,
+) {
+    let target = RevisionRecord {
+        failure: None,
+        ..earlier.clone()
+    };
+    retarget(d, workload, target, true);
+}
+
+fn retarget(
+    d: &mut ChangeBuilder<'_>,
+    workload: &mut WorkloadRecord,
+    target: RevisionRecord,
+    hook_done: bool,
+) {
+    if let Some(left) = d.state.revision(workload.id, workload.revision) {
+        let failure = workload
+            .rollout
+            .failure
+            .take()
+            .filter(|failure| failure.revision == left.number);
+        let left = RevisionRecord {
+            released_data_nodes: super::data::rebind(d.state, workload, left, &target),
+            failure: failure.or_else(|| left.failure.clone()),
+            ..left.clone()
+        };
+        store(d, workload.id, left);
+    }
+    workload.revision = target.number;
+    workload.rollout = Rollout::begin(RolloutPhase::Fetching, hook_done, d.now);
+    store(d, workload.id, target);
+}
+
+/// Removes the revisions that, after `changes`, have no instances and are not retained.
+pub(in crate::decide) fn unused_revisions(state: &State, changes: &[Change]) -> Vec<Change> {
+    let mut removed: BTreeMap<RevisionKey, usize> = BTreeMap::new();
+    let mut workloads: BTreeMap<WorkloadId, Option<&WorkloadRecord>> = BTreeMap::new();
+    for change in changes {
+        match change {
+            Change::InstanceRemoved(id) => {
+                if let Some(key) = state.instance(*id).and_then(|i| i.parent.revision_key()) {
+                    *removed.entry(key).or_default() += 1;
+                    workloads
+                        .entry(key.0)
+                        .or_insert_with(|| state.workload(key.0));
+                }
+            }
+            Change::Workload(record) => {
+                workloads.insert(record.id, Some(&**record));
+            }
+            Change::WorkloadRemoved(id) => {
+                workloads.insert(*id, None);
+            }
+            _ => {}
+        }
+    }
+    let mut unused = Vec::new();
+    for (id, workload) in workloads {
+        for number in state.revisions_of(id).map(|revision| revision.number) {
+            let instances = state
+                .index
+                .instances
+                .by_revision
+                .get(&(id, number))
+                .map_or(0, BTreeSet::len);
+            let is_used = instances > removed.get(&(id, number)).copied().unwrap_or(0);
+            if !is_used && workload.is_none_or(|workload| !workload.retains(number)) {
+                unused.push(Change::RevisionRemoved(id, number));
+            }
+        }
+    }
+    unused
+}

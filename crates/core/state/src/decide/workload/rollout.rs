@@ -1,0 +1,109 @@
+//! Records the steps of a rollout, and rolls a failed one back.
+
+use prism_types::{Reason, Rejection, RolloutPhase, WorkloadId};
+
+use super::{emit, known, revision};
+use crate::decide::draft::ChangeBuilder;
+use crate::{Reply, RevisionRecord, RolloutFailure, RolloutStep, WorkloadRecord};
+
+pub(in crate::decide) fn advance_rollout(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    revision: u64,
+    step: &RolloutStep,
+) -> Result<Reply, Rejection> {
+    let old = known(d.state, id)?;
+    if old.deleting || old.revision != revision {
+        let message = format!(
+            "workload {} is no longer rolling out revision {revision}",
+            old.name
+        );
+        return Err(Rejection::new(Reason::WrongState, message));
+    }
+    let target = super::target(d.state, old)?;
+    let mut new = old.clone();
+    new.rollout.progressed = d.now;
+    match (old.rollout.phase, step) {
+        (RolloutPhase::Complete | RolloutPhase::RolledBack, _)
+        | (RolloutPhase::Failed, RolloutStep::Fail(_)) => return Ok(Reply::Ok),
+        (_, RolloutStep::Phase(phase)) => {
+            new.rollout.phase = *phase;
+            if !new.rollout.is_active() {
+                let message = format!("a rollout reaches {phase} only by completing or failing");
+                return Err(Rejection::new(Reason::Invalid, message));
+            }
+        }
+        (_, RolloutStep::HookDone) => new.rollout.hook_done = true,
+        (_, RolloutStep::Progress) => {}
+        (_, RolloutStep::Complete) => complete(d, &mut new, target),
+        (_, RolloutStep::Fail(failure)) => fail(d, &mut new, target, failure),
+    }
+    if new != *old {
+        super::store(d, new);
+    }
+    Ok(Reply::Ok)
+}
+
+fn complete(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, target: &RevisionRecord) {
+    let rollout = &mut workload.rollout;
+    rollout
+        .failure
+        .take_if(|failure| failure.revision == target.number);
+    rollout.phase = match rollout.failure {
+        Some(_) => RolloutPhase::RolledBack,
+        None => RolloutPhase::Complete,
+    };
+    workload.stable_revision = Some(target.number);
+    revision::store(
+        d,
+        workload.id,
+        RevisionRecord {
+            completed: true,
+            failure: None,
+            ..target.clone()
+        },
+    );
+    let message = format!("the rollout of revision {} completed", target.number);
+    emit(d, workload, "workload.rollout_completed", &message);
+}
+
+fn fail(
+    d: &mut ChangeBuilder<'_>,
+    workload: &mut WorkloadRecord,
+    target: &RevisionRecord,
+    failure: &RolloutFailure,
+) {
+    let (state, number) = (d.state, target.number);
+    let message = format!(
+        "the rollout of revision {number} failed ({}): {}",
+        failure.reason, failure.message
+    );
+    emit(d, workload, "workload.rollout_failed", &message);
+    // If a rollback fails too, the rollout keeps the failure that caused it.
+    if workload.rollout.phase != RolloutPhase::RollingBack {
+        workload.rollout.failure = Some(failure.clone());
+    }
+    let stable = workload
+        .stable_revision
+        .filter(|stable| *stable != number && workload.policy.update.rollback);
+    let Some(stable) = stable.and_then(|stable| state.revision(workload.id, stable)) else {
+        workload.rollout.phase = RolloutPhase::Failed;
+        return revision::store(
+            d,
+            workload.id,
+            RevisionRecord {
+                failure: Some(failure.clone()),
+                ..target.clone()
+            },
+        );
+    };
+    revision::return_to(d, workload, stable);
+    workload.rollout.phase = RolloutPhase::RollingBack;
+    workload.rollout.failure = Some(failure.clone());
+    workload.version += 1;
+    let message = format!(
+        "rolled back from revision {number} to {} automatically",
+        stable.number
+    );
+    emit(d, workload, "workload.rolled_back", &message);
+}

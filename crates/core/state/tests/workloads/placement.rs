@@ -1,0 +1,91 @@
+//! Tests the revalidation of ports, constraints and drivers.
+
+use prism_state::*;
+use prism_types::*;
+
+use super::support::*;
+use crate::common::*;
+
+fn constrained_job(node: &str) -> prism_spec::JobSpec {
+    let mut spec = array(1);
+    spec.attached.0.placement.constraints = only_on(node);
+    spec
+}
+
+fn server() -> prism_spec::InstanceSpec {
+    let mut spec = process_spec("a");
+    spec.attached.publish.push("8080".parse().unwrap());
+    spec
+}
+
+#[test]
+fn a_port_is_granted_once_per_node() {
+    let (mut w, _) = deployed(server());
+    w.ok(change(WorkloadChange::Scale(3)));
+    let ids = [w.add_instance(1, 1), w.add_instance(1, 2)];
+    w.ok(assign(&ids, 0));
+    w.ok(assign(&ids, 1));
+    assert!(
+        w.state
+            .replicas_by_node(workload_id(1))
+            .eq([(node_id(0), 1), (node_id(1), 1)])
+    );
+}
+
+#[test]
+fn a_job_avoids_a_workloads_port_and_holds_its_own_while_it_has_tasks() {
+    let (mut w, _) = deployed(server());
+    let mut spec = array(1);
+    spec.attached.0 = server().attached;
+    let port = spec.attached.publish[0];
+    let in_use = |w: &World| w.state.node(node_id(1)).unwrap().port_in_use(&port);
+    let job = w.submit(1, spec);
+    assert_eq!((w.place(job, 0, [0]), w.place(job, 1, [0])), (0, 1));
+    assert!(in_use(&w));
+    w.check();
+    w.finish(job, 1, 0, success());
+    assert!(!in_use(&w));
+}
+
+#[test]
+fn a_placement_that_breaks_a_constraint_is_dropped() {
+    let (mut w, _) = deployed(process_spec("a"));
+    let job = w.submit(1, constrained_job("n1"));
+    assert_eq!((w.place(job, 0, [0]), w.place(job, 1, [0])), (0, 1));
+}
+
+#[test]
+fn jobs_with_different_constraints_queue_separately() {
+    let mut w = World::for_workloads();
+    for (n, node) in [(1, "n0"), (2, "n1"), (3, "n1")] {
+        w.submit(n, constrained_job(node));
+    }
+    assert_eq!(w.state.queued_alike().count(), 2);
+}
+
+#[test]
+fn the_legacy_format_refuses_constraints() {
+    let why = World::new(1, 2).err(submission(1, constrained_job("n0")));
+    assert_eq!((why.reason, why.retryable), (Reason::WrongState, true));
+}
+
+#[test]
+fn a_driver_error_excludes_only_nodes_without_a_replica() {
+    let (mut w, _) = deployed(process_spec("a"));
+    for n in 0..2 {
+        let mut node = registration(n, 4);
+        node.offers.kinds.insert("process".into());
+        let status = DriverStatus {
+            error: Some("unreachable".into()),
+            ..DriverStatus::default()
+        };
+        node.offers.drivers.insert("process".into(), status);
+        w.ok(Command::RegisterNode(node));
+    }
+    assert!(
+        w.state
+            .eligible_nodes(workload(&w))
+            .map(|node| node.record().id)
+            .eq([node_id(0)])
+    );
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_spec::{HealthProbe, ImageRef, InstanceSpec};
-use prism_types::{InstanceId, InstanceStatus, Millis};
+use prism_types::{DriftReport, InstanceId, InstanceStatus, Millis};
 
 use crate::SavedInstance;
 
@@ -68,7 +68,8 @@ pub enum Effect {
     /// Exactly these instances are unknown to the cluster. Track how long each has been unknown,
     /// and send [`crate::Input::UnknownExpired`] after the retention time.
     MarkUnknown(BTreeSet<InstanceId>),
-    /// Kill and destroy a run that has no saved record, before opening a session. Emitted only by
-    /// recovery, and has no completion.
+    /// Stop and release a run that has no record. Has no completion.
     RemoveOrphan(InstanceId),
+    /// Report a repair to the leader. Also emitted without a session.
+    Drift(DriftReport),
 }

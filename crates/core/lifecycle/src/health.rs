@@ -80,8 +80,20 @@ impl HealthMonitor {
             }
             Err(error) => self.on_failure(record, &error, now),
         }
+        self.schedule(record.health, now);
+    }
+
+    /// Ends the probe in flight without a pass or a failure.
+    pub(crate) fn on_skipped(&mut self, health: Health, token: u64, now: BootMs) {
+        if self.in_flight == Some(token) {
+            self.in_flight = None;
+            self.schedule(health, now);
+        }
+    }
+
+    fn schedule(&mut self, health: Health, now: BootMs) {
         self.startup_delay = Millis(self.startup_delay.0 * 2).min(MAX_STARTUP_DELAY);
-        self.due = now.after(match record.health {
+        self.due = now.after(match health {
             Health::Starting => self.startup_delay.min(self.check.interval),
             _ => self.check.interval,
         });

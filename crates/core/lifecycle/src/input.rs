@@ -1,6 +1,6 @@
 //! Inputs of the instance manager.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{ImageRef, InstanceOrder};
 use prism_types::{BootMs, InstanceId, RunReport, TimeMs};
@@ -35,6 +35,15 @@ impl ObservedRun {
     }
 }
 
+/// An unreleased run in a driver's inventory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InventoryEntry {
+    /// The state of the run, with the same start time as in its events.
+    pub run: ObservedRun,
+    /// The generation that the run was started with, if the runtime records it.
+    pub generation: Option<u64>,
+}
+
 /// An event that the instance manager reacts to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
@@ -67,6 +76,27 @@ pub enum Input {
         /// The error of a `Start` becomes the detail of a `start_failed` report.
         result: Result<(), String>,
     },
+    /// Completes a `Start` that could not get its image, in place of [`Input::Completed`].
+    PullFailed {
+        /// The instance.
+        id: InstanceId,
+        /// The detail of the report.
+        error: String,
+    },
+    /// A driver that was unreachable at startup has listed its runs.
+    DriverRecovered {
+        /// The driver's kinds.
+        kinds: Vec<String>,
+        /// Its unreleased runs.
+        runs: BTreeMap<InstanceId, ObservedRun>,
+    },
+    /// A driver's complete inventory. A difference is repaired once two in a row show it.
+    Inventory {
+        /// The driver's kinds.
+        kinds: Vec<String>,
+        /// Its unreleased runs.
+        runs: BTreeMap<InstanceId, InventoryEntry>,
+    },
     /// An event from a driver.
     Observed {
         /// The instance.
@@ -82,6 +112,13 @@ pub enum Input {
         token: u64,
         /// The error is shown to users as the health detail.
         result: Result<(), String>,
+    },
+    /// A health probe says nothing about the instance, because its driver is unreachable.
+    ProbeSkipped {
+        /// The instance.
+        id: InstanceId,
+        /// The token of the `Probe` effect.
+        token: u64,
     },
     /// Fires the timers that are due.
     Tick,

@@ -7,7 +7,10 @@
 //! # Obligations of the executor
 //!
 //! - **Startup.** Call [`InstanceManager::recover`] with the last saved record of each instance and
-//!   the runs that the drivers know. Do not pass an unreachable driver's runs as missing.
+//!   the runs that the drivers know. If a driver is unreachable, use
+//!   [`InstanceManager::recover_except`], and hold its events until [`Input::DriverRecovered`].
+//! - **Drift.** Send each driver's [`Input::Inventory`] periodically, and again soon while
+//!   [`InstanceManager::suspects_drift`]. Take an inventory only after stepping the previous one.
 //! - **Time.** Send [`Input::Tick`] at [`InstanceManager::next_wake`]. Keep stepping without a
 //!   session, so that restarts survive a partition. Stop stepping before shutting down a driver.
 //! - **Journal.** Begin effects in order, and write a `Save` before the effects that follow it.
@@ -16,7 +19,8 @@
 //!   other failed writes later.
 //! - **Operations.** Answer each `Start`, `Stop`, `Release` and `Destroy` with exactly one
 //!   [`Input::Completed`], even after a panic. An instance has at most one operation in flight. All
-//!   but `Start` must be idempotent, and are retried until they succeed.
+//!   but `Start` must be idempotent, and are retried until they succeed. The `Start` of a
+//!   `fetch_only` spec fetches its inputs and starts no run.
 //! - **Sessions.** Send [`Input::SessionOpened`] and read [`InstanceManager::holdings`] for the
 //!   greeting, with no step in between. Queue later `Report`s behind the handshake, in order. When
 //!   the session ends, drop the queue and send [`Input::SessionClosed`].
@@ -39,6 +43,7 @@
 #![forbid(unsafe_code)]
 
 mod backoff;
+mod claims;
 mod effect;
 mod health;
 mod input;
@@ -47,6 +52,6 @@ mod manager;
 mod record;
 
 pub use effect::{Effect, StartRequest};
-pub use input::{Input, NodeTime, ObservedRun};
+pub use input::{Input, InventoryEntry, NodeTime, ObservedRun};
 pub use manager::{ExecAdmission, InstanceManager};
 pub use record::SavedInstance;

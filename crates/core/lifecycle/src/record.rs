@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
-use prism_spec::{ImageRef, InstanceSpec, RestartMode, SandboxSpec};
-use prism_types::{DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, TimeMs};
+use prism_spec::{
+    ImageRef, InstanceSpec, NamedVolume, ReplicaIdentity, RestartMode, SandboxSpec,
+    image_volume_name,
+};
+use prism_types::{
+    DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, TimeMs, WorkloadReason,
+};
 use serde::{Deserialize, Serialize};
 
 /// The journal record of an instance. Encode it with field names.
@@ -25,6 +30,15 @@ pub struct SavedInstance {
     /// The exact image under that disk.
     #[serde(default)]
     pub pinned_image: Option<ImageRef>,
+    /// The workload, slot and revision of a workload's instance.
+    #[serde(default)]
+    pub replica: Option<ReplicaIdentity>,
+    /// The generation that the latest run was started with.
+    #[serde(default)]
+    pub(crate) run_generation: Option<u64>,
+    /// Why the last run ended unexpectedly or failed to start.
+    #[serde(default)]
+    pub(crate) cause: Option<WorkloadReason>,
     /// `None` from a start order until its first run starts or fails.
     #[serde(default)]
     pub(crate) phase: Option<InstancePhase>,
@@ -57,6 +71,9 @@ impl SavedInstance {
             desired: DesiredState::Running,
             has_disk: false,
             pinned_image: None,
+            replica: None,
+            run_generation: None,
+            cause: None,
             phase: None,
             restarts: 0,
             backoff_steps: 0,
@@ -86,6 +103,7 @@ impl SavedInstance {
             restarts: self.restarts,
             health: self.health,
             health_detail: self.health_detail.clone(),
+            cause: self.cause,
         })
     }
 
@@ -104,18 +122,47 @@ impl SavedInstance {
         self.pinned_image.as_ref().unwrap_or(self.spec.image())
     }
 
+    /// The mount point and managed volume key of each of the image's `VOLUME` paths, parents first.
+    pub fn image_volumes(&self) -> Vec<(&str, String)> {
+        let (Some(workload), Some(replica)) = (&self.spec.name, &self.replica) else {
+            return Vec::new();
+        };
+        let mut volumes = Vec::new();
+        for path in self.spec.image_volumes() {
+            let name = image_volume_name(workload, replica.slot, path);
+            volumes.push((path, NamedVolume::key(&self.spec.namespace, &name, None)));
+        }
+        volumes.sort();
+        volumes
+    }
+
+    /// The mount point and key of each writable managed volume, including the image's.
+    pub fn managed_volumes(&self) -> Vec<(&str, String)> {
+        let mut volumes = self.image_volumes();
+        for volume in &self.spec.attached.volumes {
+            if let Some(key) = &volume.managed
+                && volume.read_only != Some(true)
+            {
+                volumes.push((volume.at.as_str(), key.clone()));
+            }
+        }
+        volumes
+    }
+
     /// Whether the journal needs this record, given the record of the previous `Save`. Skipping the
     /// others leaves two writes for a sandbox that is created and deleted.
     pub fn needs_write(&self, previous: Option<&Self>) -> bool {
+        // Recovery repeats a deletion from its beginning.
+        let continues_deletion = previous
+            .is_some_and(|previous| [previous.desired, self.desired] == [DesiredState::Deleted; 2]);
         if self.spec.restart.policy != RestartMode::Never {
-            return true;
+            return !continues_deletion;
         }
         // Without a disk there is nothing to recover, and the leader repeats its order.
         let Some(previous) = previous.filter(|previous| previous.has_disk) else {
             return self.has_disk;
         };
-        // Recovery repeats a deletion from its beginning.
-        if [previous.desired, self.desired] == [DesiredState::Deleted; 2] {
+        if continues_deletion {
             return false;
         }
         // Recovery learns of a start from the driver.
@@ -132,7 +179,7 @@ impl SavedInstance {
     }
 
     pub(crate) fn reset_health(&mut self) {
-        self.health = match self.spec.health {
+        self.health = match self.spec.health_check() {
             Some(_) => Health::Starting,
             None => Health::Unchecked,
         };

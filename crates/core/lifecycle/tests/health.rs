@@ -1,8 +1,10 @@
 //! Health checks.
 
-use prism_types::Health;
+use prism_lifecycle::Input;
+use prism_spec::InstanceSpec;
+use prism_types::{Health, ImageHealthCheck, WorkloadReason};
 
-use crate::node::{TestNode, workload};
+use crate::node::{ID, TestNode, workload};
 
 fn checked(start_period: &str) -> TestNode {
     let health = format!("health: {{tcp: 80, retries: 2, start_period: {start_period}}}");
@@ -60,6 +62,7 @@ fn an_unhealthy_run_restarts_even_if_it_exits_cleanly() {
     node.wake();
     node.settle();
     assert!(node.is_running());
+    assert_eq!(node.status().cause, Some(WorkloadReason::Unhealthy));
     assert_eq!(
         (node.status().restarts, node.status().health),
         (1, Health::Starting)
@@ -87,4 +90,26 @@ fn a_result_for_an_earlier_run_is_ignored() {
     node.probe = Some(stale);
     node.answer_probe(true);
     assert_eq!(node.status().health, Health::Starting);
+}
+
+#[test]
+fn the_check_of_an_image_passes_long_before_its_first_interval() {
+    let mut spec = InstanceSpec::clone(&workload("image: web"));
+    let test = ["CMD", "true"].map(str::to_owned);
+    spec.resolved.image_config.health = ImageHealthCheck::from_docker(&test, 0, 0, 0, 1);
+    let mut node = TestNode::running(spec.into());
+    let delays = [false, true, true].map(|passes| probe(&mut node, passes));
+    assert_eq!(delays, [50, 100, 30_000]);
+}
+
+#[test]
+fn skipped_probes_are_not_failures() {
+    let mut node = checked("0s");
+    probe(&mut node, true);
+    for _ in 0..5 {
+        node.wake();
+        let token = node.probe.take().unwrap();
+        node.step(Input::ProbeSkipped { id: ID, token });
+    }
+    assert_eq!(node.status().health, Health::Healthy);
 }

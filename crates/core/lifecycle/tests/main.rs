@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod claims;
+mod drift;
 mod events;
 mod health;
 mod node;

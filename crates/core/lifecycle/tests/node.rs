@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_lifecycle::{Effect, Input, InstanceManager, NodeTime, ObservedRun, SavedInstance};
+use prism_lifecycle::{
+    Effect, Input, InstanceManager, InventoryEntry, NodeTime, ObservedRun, SavedInstance,
+};
 use prism_spec::{InstanceOrder, InstanceSpec, parse_sandbox_wire, parse_workload_file};
 use prism_types::{
-    BootMs, DesiredState, ExitStatus, GRACE, Id, InstanceId, InstanceStatus, RunReport, StopCause,
-    TimeMs, named,
+    BootMs, DesiredState, DriftKind, ExitStatus, GRACE, Id, InstanceId, InstanceStatus, RunReport,
+    StopCause, TimeMs, named,
 };
 
 pub const ID: InstanceId = InstanceId(Id(1));
@@ -81,7 +83,10 @@ impl TestNode {
                     self.begin(&effect);
                 }
                 Effect::Stop { .. } | Effect::Release(_) => self.begin(&effect),
-                Effect::CancelStart(_) | Effect::MarkUnknown(_) | Effect::RemoveOrphan(_) => {}
+                Effect::CancelStart(_)
+                | Effect::MarkUnknown(_)
+                | Effect::RemoveOrphan(_)
+                | Effect::Drift(_) => {}
             }
             self.effects.push(effect);
         }
@@ -105,6 +110,7 @@ impl TestNode {
             id: ID,
             generation,
             desired,
+            replica: None,
             spec,
         }));
     }
@@ -218,6 +224,48 @@ impl TestNode {
         self.in_flight = None;
         self.probe = None;
         self.execute(effects);
+    }
+
+    pub fn kinds(&self) -> Vec<String> {
+        vec![self.spec.kind.name().to_owned()]
+    }
+
+    pub fn restart_without_driver(&mut self) {
+        let (manager, effects) = InstanceManager::recover_except(
+            &self.kinds(),
+            GRACE,
+            self.journal.clone(),
+            [].into(),
+            self.now,
+        );
+        self.manager = manager;
+        self.execute(effects);
+    }
+
+    pub fn recover_driver(&mut self) {
+        let runs = self.run.iter().map(|run| (ID, run.clone())).collect();
+        self.step(Input::DriverRecovered {
+            kinds: self.kinds(),
+            runs,
+        });
+    }
+
+    pub fn inventory(&mut self, run: Option<ObservedRun>, generation: Option<u64>) {
+        let runs = run.map(|run| (ID, InventoryEntry { run, generation }));
+        self.step(Input::Inventory {
+            kinds: self.kinds(),
+            runs: runs.into_iter().collect(),
+        });
+    }
+
+    pub fn drift(&self) -> Vec<DriftKind> {
+        self.effects
+            .iter()
+            .filter_map(|effect| match effect {
+                Effect::Drift(report) => Some(report.kind),
+                _ => None,
+            })
+            .collect()
     }
 
     pub fn reboot(&mut self) {

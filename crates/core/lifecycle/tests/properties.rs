@@ -23,7 +23,14 @@ impl SeededRandom {
 
 fn disturb(node: &mut TestNode, random: &mut SeededRandom) {
     let mut last_exit = None;
+    let mut listed = None;
     for step in 1..STEPS {
+        // Each inventory is three steps old when it arrives, and must never be taken for drift.
+        if step.is_multiple_of(3) {
+            node.inventory(listed, None);
+            assert!(node.drift().is_empty(), "{:?}", node.effects);
+            listed = node.run.clone();
+        }
         match random.below(20) {
             0..=2 => {
                 let generation = step.saturating_sub(random.below(10));

@@ -70,3 +70,14 @@ fn an_unversioned_exit_is_in_the_greeting_only_if_it_was_not_sent() {
         assert_eq!(node.manager.holdings().is_empty(), connected);
     }
 }
+
+#[test]
+fn a_wanted_instance_is_untouched_by_a_long_partition() {
+    let mut node = TestNode::running(workload(""));
+    let before = node.run.clone();
+    node.step(Input::SessionClosed);
+    node.wait(3_600_000);
+    node.connect(&[ID]);
+    node.apply(1, Running);
+    assert_eq!(node.run, before);
+}

@@ -1,12 +1,13 @@
 //! The state machine of one instance. Input handlers only change state; `advance` then derives
 //! the effects from that state.
 
+mod drift;
 mod operations;
 mod orders;
 mod recovery;
 mod runs;
 
-use prism_types::{BootMs, DesiredState, InstanceStatus, Millis};
+use prism_types::{BootMs, DesiredState, InstanceStatus, Millis, TimeMs};
 
 use crate::health::HealthMonitor;
 use crate::manager::SessionState;
@@ -36,7 +37,15 @@ pub(crate) struct ManagedInstance {
     pub(crate) wake: Option<BootMs>,
     /// Set when nothing is left and the manager must drop the instance.
     pub(crate) destroyed: bool,
+    /// The driver has been unreachable since startup, so the state of the run is unknown.
+    pub(crate) awaits_driver: bool,
+    /// A stopping instance holds a volume or port that the next start needs.
+    pub(crate) start_blocked: bool,
+    /// The last inventory differed, and no operation or event has happened since.
+    pub(crate) drift_suspected: bool,
     run: RunState,
+    /// Start time of the current run, once the driver has reported it.
+    run_since: Option<TimeMs>,
     in_flight: Option<DriverOperation>,
     /// Consecutive failures of a stop, release or destroy.
     failed_attempts: u32,
@@ -57,7 +66,11 @@ impl ManagedInstance {
             reported: None,
             wake: None,
             destroyed: false,
+            awaits_driver: false,
+            start_blocked: false,
+            drift_suspected: false,
             run: RunState::Idle,
+            run_since: None,
             in_flight: None,
             failed_attempts: 0,
             retry_at: BootMs(0),
@@ -95,6 +108,12 @@ impl ManagedInstance {
         }
     }
 
+    pub(crate) fn on_probe_skipped(&mut self, token: u64, now: BootMs) {
+        if let Some(monitor) = &mut self.monitor {
+            monitor.on_skipped(self.record.health, token, now);
+        }
+    }
+
     fn poll_health(&mut self, now: BootMs) -> Option<Effect> {
         let probe = self.monitor.as_mut()?.poll(&mut self.record, now);
         if self.must_stop() {
@@ -107,13 +126,8 @@ impl ManagedInstance {
     fn take_report(&mut self, session: SessionState) -> Option<Effect> {
         // The leader reassigns GPUs and ports as soon as it learns of an exit, so the report waits
         // for the first attempt to release them.
-        let releasing =
-            self.run == RunState::Finished || self.in_flight == Some(DriverOperation::Release);
         let is_stopping = self.record.desired != DesiredState::Running && self.record.is_active();
-        if session == SessionState::Closed
-            || is_stopping
-            || (releasing && self.failed_attempts == 0)
-        {
+        if session == SessionState::Closed || is_stopping || self.awaits_first_release() {
             return None;
         }
         // The leader could mistake a repeated unversioned exit for the exit of a later start. After
@@ -132,6 +146,27 @@ impl ManagedInstance {
             id: self.record.id,
             status,
         })
+    }
+
+    fn awaits_first_release(&self) -> bool {
+        self.failed_attempts == 0
+            && (self.run == RunState::Finished || self.in_flight == Some(DriverOperation::Release))
+    }
+
+    /// Whether a run that is no longer wanted may still use its volumes and ports.
+    pub(crate) fn is_vacating(&self) -> bool {
+        let is_unwanted = self.record.desired != DesiredState::Running || self.record.run_abandoned;
+        is_unwanted && (self.has_run() || self.awaits_first_release())
+    }
+
+    pub(crate) fn awaits_start(&self) -> bool {
+        self.run == RunState::Idle && self.in_flight.is_none() && self.record.is_active()
+    }
+
+    pub(crate) fn has_kind(&self, kinds: &[String]) -> bool {
+        kinds
+            .iter()
+            .any(|kind| kind == self.record.spec.kind.name())
     }
 
     fn has_run(&self) -> bool {

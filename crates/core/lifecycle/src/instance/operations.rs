@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_spec::{ImageRef, RestartMode};
-use prism_types::{BootMs, DesiredState, Millis, RunReport};
+use prism_types::{BootMs, DesiredState, ExitStatus, Millis, RunReport, StopCause, WorkloadReason};
 
 use super::{ManagedInstance, RunState};
 use crate::{Effect, NodeTime, StartRequest, backoff};
@@ -34,9 +34,11 @@ impl ManagedInstance {
             return None;
         }
         self.in_flight = Some(operation);
+        self.drift_suspected = false;
         Some(match operation {
             DriverOperation::Start { .. } => {
                 self.run = RunState::Active;
+                self.record.run_generation = Some(self.record.generation);
                 Effect::Start(StartRequest {
                     id,
                     generation: self.record.generation,
@@ -63,14 +65,14 @@ impl ManagedInstance {
 
     /// The operation that the instance needs, and the earliest time for it.
     fn next_operation(&self, now: NodeTime) -> Option<(DriverOperation, BootMs)> {
-        if self.in_flight.is_some() || self.destroyed {
+        if self.in_flight.is_some() || self.destroyed || self.awaits_driver {
             return None;
         }
         let operation = match self.run {
             RunState::Active if self.must_stop() => DriverOperation::Stop,
             RunState::Finished => DriverOperation::Release,
             RunState::Idle if self.must_destroy() => DriverOperation::Destroy,
-            RunState::Idle if self.record.is_active() => {
+            RunState::Idle if self.record.is_active() && !self.start_blocked => {
                 // With the previous run's start time, the new run's events would look like replays.
                 let gap = Millis(u64::from(self.record.finished_run == Some(now.wall)));
                 let due = self.start_at.max(now.boot.after(gap));
@@ -97,15 +99,30 @@ impl ManagedInstance {
 
     pub(crate) fn on_completed(&mut self, result: Result<(), String>, now: NodeTime) {
         match (self.in_flight.take(), result) {
-            (Some(operation), Ok(())) => self.on_success(operation),
+            (Some(operation), Ok(())) => self.on_success(operation, now),
             (Some(operation), Err(error)) => self.on_failure(operation, error, now),
             (None, _) => {}
         }
     }
 
-    fn on_success(&mut self, operation: DriverOperation) {
+    pub(crate) fn on_pull_failed(&mut self, error: String, now: NodeTime) {
+        self.on_completed(Err(error), now);
+        if self.record.cause == Some(WorkloadReason::StartFailed) {
+            self.record.cause = Some(WorkloadReason::ImagePullFailed);
+        }
+    }
+
+    fn on_success(&mut self, operation: DriverOperation, now: NodeTime) {
         self.reset_attempts();
         match operation {
+            DriverOperation::Start { .. } if self.record.spec.fetch_only => {
+                let report = RunReport {
+                    exit: ExitStatus::Code(0),
+                    cause: StopCause::None,
+                    ..RunReport::not_started(now.wall, "")
+                };
+                self.finish_run(report, now);
+            }
             DriverOperation::Start { .. } => self.record.has_disk = true,
             DriverOperation::Stop if self.has_run() => self.run = RunState::Stopping,
             DriverOperation::Stop | DriverOperation::Release => {}

@@ -10,6 +10,7 @@ impl ManagedInstance {
         if order.desired == DesiredState::Running && self.needs_new_start(order.generation) {
             self.record.run_abandoned = self.has_run();
             self.record.phase = None;
+            self.record.cause = None;
             self.record.restarts = 0;
             self.record.backoff_steps = 0;
             self.record.exit_unconfirmed = false;
@@ -18,6 +19,9 @@ impl ManagedInstance {
                 self.record.spec = spec;
             }
             self.record.reset_health();
+        }
+        if order.replica.is_some() {
+            self.record.replica = order.replica;
         }
         self.record.generation = order.generation;
         self.record.desired = order.desired;

@@ -6,7 +6,17 @@ use super::{ManagedInstance, RunState};
 use crate::{NodeTime, ObservedRun, backoff};
 
 impl ManagedInstance {
+    /// Assumes that an active instance still has a run, until `recover` shows the truth.
+    pub(crate) fn defer_recovery(&mut self) {
+        self.awaits_driver = true;
+        if self.record.is_active() || self.record.run_abandoned {
+            self.run = RunState::Active;
+        }
+    }
+
     pub(crate) fn recover(&mut self, observed: Option<ObservedRun>, now: NodeTime) {
+        self.awaits_driver = false;
+        self.run = RunState::Idle;
         if let Some(InstancePhase::Backoff { retry_at, .. }) = &self.record.phase {
             // The cap covers a wall clock that was set back.
             let remaining = retry_at.since(now.wall).min(backoff::MAX_DELAY);

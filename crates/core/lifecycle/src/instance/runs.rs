@@ -1,6 +1,8 @@
 //! Handles the start and exit of a run, and applies the restart policy.
 
-use prism_types::{DesiredState, InstancePhase, Millis, RunReport, StopCause, TimeMs};
+use prism_types::{
+    DesiredState, InstancePhase, Millis, RunReport, StopCause, TimeMs, WorkloadReason,
+};
 
 use super::{ManagedInstance, RunState};
 use crate::backoff::{self, STABLE_RUN};
@@ -9,6 +11,7 @@ use crate::{NodeTime, ObservedRun};
 
 impl ManagedInstance {
     pub(crate) fn on_observed(&mut self, run: ObservedRun, now: NodeTime) {
+        self.drift_suspected = false;
         let is_replay = self.is_replay(&run);
         match run {
             // The driver still remembers a finished run, so release it again.
@@ -22,7 +25,8 @@ impl ManagedInstance {
                 self.finish_run(report, now);
             }
             // A start that was reported as failed took effect. Its attachments are already released.
-            ObservedRun::Running { .. } if !self.has_run() => {
+            ObservedRun::Running { since } if !self.has_run() => {
+                self.run_since = Some(since);
                 self.run = RunState::Active;
                 self.record.run_abandoned = true;
             }
@@ -39,6 +43,7 @@ impl ManagedInstance {
         if self.stable_at.is_some() {
             return;
         }
+        self.run_since = Some(since);
         self.stable_at = Some(now.boot.after(Millis(STABLE_RUN.0.saturating_sub(age.0))));
         if self.record.run_abandoned {
             return;
@@ -50,12 +55,13 @@ impl ManagedInstance {
             self.record.phase = phase;
             self.record.reset_health();
         }
-        let check = self.record.spec.health.clone();
+        let check = self.record.spec.health_check();
         self.monitor = check.map(|check| Box::new(HealthMonitor::new(check, age, now.boot)));
     }
 
     pub(super) fn finish_run(&mut self, mut report: RunReport, now: NodeTime) {
         self.run = RunState::Finished;
+        self.run_since = None;
         self.monitor = None;
         self.reset_attempts();
         let stable_at = self.stable_at.take();
@@ -65,6 +71,7 @@ impl ManagedInstance {
         if report.wall >= STABLE_RUN || stable_at.is_some_and(|at| at <= now.boot) {
             self.record.backoff_steps = 0;
         }
+        self.record.cause = self.cause_of(&report).or(self.record.cause);
         if self.record.is_unhealthy() {
             // The run has failed, even if it handled the stop signal and exited cleanly.
             if matches!(report.cause, StopCause::None | StopCause::Requested) {
@@ -82,13 +89,27 @@ impl ManagedInstance {
         }
     }
 
+    /// `None` for an ordered stop and for a final success.
+    fn cause_of(&self, report: &RunReport) -> Option<WorkloadReason> {
+        Some(match report.cause {
+            StopCause::OutOfMemory => WorkloadReason::OutOfMemory,
+            StopCause::DiskExceeded => WorkloadReason::DiskFull,
+            _ if self.record.is_unhealthy() => WorkloadReason::Unhealthy,
+            _ if self.record.desired != DesiredState::Running => return None,
+            StopCause::StartFailed => WorkloadReason::StartFailed,
+            StopCause::Lost | StopCause::LeaseExpired => WorkloadReason::Missing,
+            _ if report.failure().is_none() && !self.may_restart(false) => return None,
+            _ => WorkloadReason::Exited,
+        })
+    }
+
     pub(super) fn may_restart(&self, failed: bool) -> bool {
         let record = &self.record;
         record.desired == DesiredState::Running
             && record.spec.restart.allows_restart(failed, record.restarts)
     }
 
-    fn schedule_restart(&mut self, last: RunReport, now: NodeTime) {
+    pub(super) fn schedule_restart(&mut self, last: RunReport, now: NodeTime) {
         let record = &mut self.record;
         let delay = backoff::delay(record.backoff_steps);
         record.backoff_steps = record.backoff_steps.saturating_add(1);

@@ -1,5 +1,6 @@
 //! Routes inputs to instances and keeps their timers.
 
+mod drift;
 mod session;
 mod views;
 
@@ -7,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_types::{BootMs, InstanceId, Millis};
 
+use crate::claims::StoppingClaims;
 use crate::instance::ManagedInstance;
 use crate::{Effect, Input, NodeTime, ObservedRun, SavedInstance};
+use drift::InventoryFindings;
 use session::LeaderSession;
 
 pub(crate) use session::SessionState;
@@ -20,6 +23,9 @@ pub struct InstanceManager {
     instances: BTreeMap<InstanceId, Box<ManagedInstance>>,
     timers: BTreeSet<(BootMs, InstanceId)>,
     session: LeaderSession,
+    claims: StoppingClaims,
+    /// By the kinds of each driver.
+    findings: BTreeMap<Vec<String>, InventoryFindings>,
     default_grace: Millis,
     /// Effects of the current step.
     effects: Vec<Effect>,
@@ -32,6 +38,8 @@ impl InstanceManager {
             instances: BTreeMap::new(),
             timers: BTreeSet::new(),
             session: LeaderSession::default(),
+            claims: StoppingClaims::default(),
+            findings: BTreeMap::new(),
             default_grace,
             effects: Vec::new(),
         }
@@ -39,6 +47,18 @@ impl InstanceManager {
 
     /// Rebuilds the manager from one saved record per instance and the runs that the drivers know.
     pub fn recover(
+        default_grace: Millis,
+        records: impl IntoIterator<Item = SavedInstance>,
+        observed: BTreeMap<InstanceId, ObservedRun>,
+        now: NodeTime,
+    ) -> (Self, Vec<Effect>) {
+        Self::recover_except(&[], default_grace, records, observed, now)
+    }
+
+    /// Like [`Self::recover`], but instances of the `unreachable` kinds keep their saved status and
+    /// get no operations or probes until [`Input::DriverRecovered`].
+    pub fn recover_except(
+        unreachable: &[String],
         default_grace: Millis,
         records: impl IntoIterator<Item = SavedInstance>,
         mut observed: BTreeMap<InstanceId, ObservedRun>,
@@ -49,14 +69,18 @@ impl InstanceManager {
             let id = record.id;
             let run = observed.remove(&id);
             manager.insert(record);
-            manager.update(id, now, |instance| instance.recover(run, now));
+            manager.update(id, now, |instance| match instance.has_kind(unreachable) {
+                true => instance.defer_recovery(),
+                false => instance.recover(run, now),
+            });
         }
-        let mut effects = std::mem::take(&mut manager.effects);
-        effects.extend(observed.into_keys().map(Effect::RemoveOrphan));
+        manager.on_unclaimed_runs(observed, now);
+        let effects = std::mem::take(&mut manager.effects);
         (manager, effects)
     }
 
-    /// Handles one input in O(log n) per affected instance. Only the handshake affects them all.
+    /// Handles one input in O(log n) per affected instance. Only the handshake and a driver's
+    /// list of runs affect them all.
     #[must_use]
     pub fn step(&mut self, input: Input, now: NodeTime) -> Vec<Effect> {
         match input {
@@ -80,6 +104,16 @@ impl InstanceManager {
                     instance.on_probed(token, result, now.boot)
                 });
             }
+            Input::ProbeSkipped { id, token } => {
+                self.update(id, now, |instance| {
+                    instance.on_probe_skipped(token, now.boot)
+                });
+            }
+            Input::PullFailed { id, error } => {
+                self.update(id, now, |instance| instance.on_pull_failed(error, now));
+            }
+            Input::DriverRecovered { kinds, runs } => self.on_driver_recovered(&kinds, runs, now),
+            Input::Inventory { kinds, runs } => self.on_inventory(kinds, &runs, now),
             Input::Tick => self.on_tick(now),
         }
         std::mem::take(&mut self.effects)
@@ -93,12 +127,13 @@ impl InstanceManager {
     fn on_tick(&mut self, now: NodeTime) {
         let due = self.timers.iter().take_while(|(at, _)| *at <= now.boot);
         let due: Vec<InstanceId> = due.map(|(_, id)| *id).collect();
-        for id in due {
-            self.update(id, now, |_| {});
-        }
+        self.advance_all(due, now);
     }
 
     fn insert(&mut self, record: SavedInstance) {
+        for findings in self.findings.values_mut() {
+            findings.orphans.remove(&record.id);
+        }
         self.instances
             .insert(record.id, Box::new(ManagedInstance::new(record)));
     }
@@ -114,6 +149,13 @@ impl InstanceManager {
         }
         let saved = instance.record.clone();
         change(instance);
+        let unblocked = if instance.is_vacating() {
+            self.claims.hold(&instance.record);
+            Vec::new()
+        } else {
+            self.claims.release(id)
+        };
+        instance.start_blocked = instance.awaits_start() && self.claims.enqueue(&instance.record);
         instance.advance(
             &saved,
             self.session.state,
@@ -128,6 +170,13 @@ impl InstanceManager {
             self.instances.remove(&id);
         } else if let Some(at) = instance.wake {
             self.timers.insert((at, id));
+        }
+        self.advance_all(unblocked, now);
+    }
+
+    fn advance_all(&mut self, ids: Vec<InstanceId>, now: NodeTime) {
+        for id in ids {
+            self.update(id, now, |_| {});
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_lifecycle::ObservedRun;
-use prism_types::InstanceId;
+use prism_types::{DriftReport, InstanceId};
 
 /// A start or an exit. The events of one instance arrive in order and may be repeated. The start
 /// time identifies a run, so its two events must carry the same one.
@@ -25,6 +25,9 @@ pub enum DriverEvent {
         /// The new state.
         run: ObservedRun,
     },
+    /// A run was removed, paused, stopped or started from outside. Precedes the resulting exit
+    /// event. The worker only records it; the driver resumes or ends a paused run itself.
+    Drift(DriftReport),
 }
 
 /// Receives events on any thread. Never blocks or calls the driver.

@@ -16,11 +16,11 @@ use std::os::fd::OwnedFd;
 use std::pin::Pin;
 
 use prism_spec::{ImageRef, InstanceSpec};
-use prism_types::{InstanceId, Millis};
+use prism_types::{DriverStatus, InstanceId, Millis, ResolvedImage};
 
 pub use event::{DriverEvent, EventSink};
 pub use facets::{ExecCommand, ExecFacet, FilesFacet, SnapshotFacet};
-pub use prism_lifecycle::ObservedRun;
+pub use prism_lifecycle::{InventoryEntry, ObservedRun};
 pub use prism_runtime::{
     Entry, EntryKind, OpenedChannel, RuntimeError as DriverError, SnapshotSize, Usage, Volume,
 };
@@ -37,6 +37,8 @@ pub type DriverFuture<'a, T> = Pin<Box<dyn Future<Output = DriverResult<T>> + Se
 pub struct Fingerprint {
     /// The subset of [`Driver::kinds`] that can start now.
     pub kinds: BTreeSet<String>,
+    /// Shown on the node for each of the driver's kinds, unless it is the default.
+    pub status: DriverStatus,
 }
 
 /// Runs the instances of some kinds. Runs outlive the driver object and the daemon.
@@ -45,14 +47,50 @@ pub trait Driver: Debug + Send + Sync + 'static {
     fn kinds(&self) -> Vec<String>;
 
     /// Checks which kinds can start. Called at every heartbeat; after an error none is offered.
+    /// The error is shown on the node, and failed health probes do not count while it lasts.
     fn fingerprint(&self) -> DriverFuture<'_, Fingerprint>;
 
     /// The first call. Returns the runs that are not yet released, and sends all later events to
-    /// `events`. Execs that are not yet released are replayed as events.
+    /// `events`. Execs that are not yet released are replayed as events. After `Unavailable` or a
+    /// timeout, the worker leaves the driver's instances as they are and calls this again.
     fn recover(&self, events: EventSink) -> DriverFuture<'_, BTreeMap<InstanceId, ObservedRun>>;
 
     /// Removes the files of all instances outside `keep`. Called once, before any `prepare`.
     fn remove_leftovers(&self, _keep: BTreeSet<InstanceId>) -> DriverFuture<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// The unreleased runs as the runtime sees them now, including those that this process did not
+    /// start, or `None` if the driver cannot list them. Called every reconcile interval. An error
+    /// means that the runs are unknown, never that they are gone.
+    fn inventory(&self) -> DriverFuture<'_, Option<BTreeMap<InstanceId, InventoryEntry>>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Whether the driver resolves, fetches and stores its own images.
+    fn manages_images(&self) -> bool {
+        false
+    }
+
+    /// Whether the driver connects its instances and publishes their ports without the relay.
+    fn manages_network(&self) -> bool {
+        false
+    }
+
+    /// Pins an image name and reads the image's settings. May take as long as a pull.
+    fn resolve_image<'a>(&'a self, name: &'a str) -> DriverFuture<'a, ResolvedImage> {
+        let problem = format!("this driver cannot resolve the image {name}");
+        Box::pin(async move { Err(DriverError::Unsupported(problem)) })
+    }
+
+    /// Makes the spec's image available. Called before each `prepare`, and dropped if the start is
+    /// cancelled.
+    fn fetch_image<'a>(&'a self, _spec: &'a InstanceSpec) -> DriverFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Lets the driver remove the images that it pulled, except for these pinned references.
+    fn retain_images(&self, _keep: BTreeSet<String>) -> DriverFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 

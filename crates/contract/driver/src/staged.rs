@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use prism_runtime::Volume;
-use prism_spec::ImageRef;
+use prism_spec::{ImageRef, ReplicaIdentity};
 use prism_types::Env;
 
 /// The disk that a run starts with.
@@ -27,7 +27,7 @@ pub struct LogTarget {
     pub max_bytes: u64,
 }
 
-/// Environment variables for secrets and GPUs.
+/// Environment variables for secrets, GPUs and the replica identity.
 #[derive(Clone, Debug, Default)]
 pub struct StagedEnv {
     /// Variables that override those of the image and the spec.
@@ -66,6 +66,11 @@ pub struct StagedInstance {
     pub network: Option<PathBuf>,
     /// Variables for the main program.
     pub env: StagedEnv,
+    /// The workload, slot and revision of a workload's instance.
+    pub replica: Option<ReplicaIdentity>,
+    /// Mount points of the writable managed volumes. The driver fills an empty one with the image's
+    /// files, owner and mode at that path, or gives it to the program's user if the image lacks it.
+    pub seed: Vec<PathBuf>,
 }
 
 impl StagedInstance {
@@ -80,6 +85,8 @@ impl StagedInstance {
             devices: Vec::new(),
             network: None,
             env: StagedEnv::default(),
+            replica: None,
+            seed: Vec::new(),
         }
     }
 }

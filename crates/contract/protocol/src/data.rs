@@ -1,9 +1,11 @@
 //! RPCs for content, images, volumes and keys, and a worker's requests to the leader. Since
 //! protocol version 9. Append new variants to keep the encoding compatible.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes as Blob;
-use prism_spec::ContentRange;
-use prism_types::{Bytes, Id, JobId, Name, TaskRef};
+use prism_spec::{ContentRange, ImageRef, InstanceSpec};
+use prism_types::{Bytes, Id, InstanceId, JobId, Name, ResolvedImage, TaskRef};
 use serde::{Deserialize, Serialize};
 
 /// Bytes that are redacted in logs.
@@ -23,6 +25,44 @@ pub enum ContentQuery {
     Size(String),
     /// Reads a batch of ranges and returns [`DataAnswer::Bytes`].
     Read(Vec<ContentRange>),
+}
+
+/// The images and trees that the retained revisions of all workloads need.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetainedInputs {
+    /// Pinned references of any kind, as `NAME@sha256:HEX`.
+    pub images: BTreeSet<String>,
+    /// Namespaces and tree digests.
+    pub trees: BTreeSet<(Name, String)>,
+}
+
+impl RetainedInputs {
+    /// Adds the image and the trees of a spec.
+    pub fn add(&mut self, spec: &InstanceSpec) {
+        if let Some(ImageRef::Named(reference)) = &spec.resolved.image {
+            self.images.insert(reference.clone());
+        }
+        for tree in &spec.project.trees {
+            self.trees
+                .insert((spec.namespace.clone(), tree.sha256.clone()));
+        }
+    }
+}
+
+/// The resource usage of a running instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstanceUsage {
+    /// The instance.
+    pub id: InstanceId,
+    /// Time of the reading, in milliseconds on the node's boot clock.
+    pub sampled_ms: u64,
+    /// CPU time of the current run in microseconds. A restart resets it.
+    pub cpu_us: u64,
+    /// Memory use in bytes.
+    pub memory: u64,
+    /// Number of processes.
+    pub pids: u32,
 }
 
 /// A call to a node.
@@ -58,6 +98,20 @@ pub enum DataCall {
     Key(u64),
     /// Stores a secret encryption key on a server.
     KeepKey(u64, RedactedBytes),
+    /// Resolves a workload's image anew, without changing the digest that jobs get. Returns
+    /// [`DataAnswer::Resolved`] or [`DataAnswer::StillPulling`]. Since protocol version 10.
+    ResolveImage {
+        /// The instance kind that will run the image.
+        kind: String,
+        /// The image name as written in the spec.
+        name: String,
+    },
+    /// Returns [`DataAnswer::InstanceUsage`] for those of the instances that are running and can
+    /// be read within a few seconds. Since protocol version 10.
+    InstanceUsage(Vec<InstanceId>),
+    /// Replaces the images and trees that cleanup spares. Fetches nothing. Since protocol
+    /// version 10.
+    Retain(RetainedInputs),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -75,6 +129,12 @@ pub enum DataAnswer {
     Image(String),
     /// Names, each with current and total bytes.
     Usage(Vec<(String, u64, u64)>),
+    /// A pinned image and its settings. Since protocol version 10.
+    Resolved(Box<ResolvedImage>),
+    /// The node is still resolving the image; repeat the call. Since protocol version 10.
+    StillPulling,
+    /// The usage of instances. Since protocol version 10.
+    InstanceUsage(Vec<InstanceUsage>),
 }
 
 impl DataAnswer {

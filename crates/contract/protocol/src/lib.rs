@@ -12,7 +12,9 @@ mod readings;
 pub mod resume;
 
 pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
-pub use data::{ContentQuery, DataAnswer, DataCall, DataRequest, RedactedBytes};
+pub use data::{
+    ContentQuery, DataAnswer, DataCall, DataRequest, InstanceUsage, RedactedBytes, RetainedInputs,
+};
 pub use message::{
     AssignedTask, ControlEnd, Hello, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,
     TaskPhase, ToControl, ToWorker, WorkerEnd, pair,

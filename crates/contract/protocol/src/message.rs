@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes as Blob;
 use prism_spec::{InstanceOrder, JobSpec};
 use prism_types::{
-    Id, InstanceId, InstanceStatus, JobId, Labels, Name, NodeId, NodeOffers, Resources, RunReport,
-    TaskRef, TimeMs,
+    DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Name, NodeId, NodeOffers,
+    Resources, RunReport, TaskRef, TimeMs,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -155,6 +155,9 @@ pub enum ToControl {
     /// A numbered request. The response is [`ToWorker::Given`] with the same number. Since protocol
     /// version 9.
     Want(u64, crate::DataRequest),
+    /// An instance differed from its record, and the node is repairing it. Since protocol
+    /// version 10.
+    Drift(DriftReport),
 }
 
 /// A job's spec and file contents, sent to each worker once.

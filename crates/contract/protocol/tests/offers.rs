@@ -38,6 +38,7 @@ fn typed_hello() -> Hello {
             managed_volumes: [("team.cache".to_owned(), Bytes::mib(64))].into(),
             devices: [("fpga".parse().unwrap(), 3)].into(),
             kinds: ["container".to_owned()].into(),
+            ..NodeOffers::default()
         },
         ..labelled_hello(&[("zone", "a")])
     }

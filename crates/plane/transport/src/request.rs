@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes as Blob;
-use prism_protocol::{ChannelCall, ExecRequest, LogOf, SnapshotCall, Stream};
+use prism_protocol::{ChannelCall, DataCall, ExecRequest, LogOf, SnapshotCall, Stream};
 use prism_types::InstanceId;
 use serde::{Deserialize, Serialize};
 
@@ -99,7 +99,7 @@ pub(crate) enum Request {
         sandbox: InstanceId,
     },
     Data {
-        call: prism_protocol::DataCall,
+        call: DataCall,
     },
 }
 
@@ -107,6 +107,10 @@ impl Request {
     /// The first version of the session that has it.
     pub(crate) fn since(&self) -> u16 {
         match self {
+            Self::Data {
+                call:
+                    DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_),
+            } => versions::NAMED,
             Self::Data { .. }
             | Self::Channel { .. }
             | Self::SnapshotCall { .. }

@@ -156,6 +156,7 @@ fn start_orders(specs: SandboxSpecs) -> Current {
         generation: 0,
         desired: DesiredState::Running,
         spec: Some(Arc::new(InstanceSpec::from(&*spec))),
+        replica: None,
     });
     Current::Apply(orders.collect())
 }
@@ -166,6 +167,7 @@ fn stop_orders(ids: Vec<InstanceId>, desired: DesiredState) -> Current {
         generation: 0,
         desired,
         spec: None,
+        replica: None,
     });
     Current::Apply(orders.collect())
 }

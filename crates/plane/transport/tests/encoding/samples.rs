@@ -162,6 +162,7 @@ pub fn order(desired: DesiredState) -> InstanceOrder {
         generation: 0,
         desired,
         spec: None,
+        replica: None,
     }
 }
 

@@ -74,3 +74,19 @@ async fn version_9_is_not_asked_for_instance_logs() {
         .output(LogOf::Instance(SANDBOX), Stream::Stdout, 0, 64, None);
     assert_eq!(output.await.unwrap_err().reason, Reason::Unsupported);
 }
+
+#[tokio::test]
+async fn version_9_is_not_sent_workload_calls() {
+    let (link, _stream, _carried) = raw_worker_at(9, 4096).await;
+    for call in [
+        DataCall::ResolveImage {
+            kind: "docker".into(),
+            name: "web".into(),
+        },
+        DataCall::InstanceUsage(vec![SANDBOX]),
+        DataCall::Retain(Default::default()),
+    ] {
+        let rejection = link.node.data(call).await.unwrap_err();
+        assert_eq!(rejection.reason, Reason::Unsupported);
+    }
+}

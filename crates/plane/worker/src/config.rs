@@ -61,6 +61,8 @@ pub struct Config {
     pub grace: Millis,
     /// Time between heartbeats.
     pub heartbeat: Millis,
+    /// Time between comparisons of the instances with their drivers' inventories.
+    pub reconcile_interval: Millis,
     /// Maximum number of instances on this node, including stopped ones.
     pub sandboxes_max: u32,
 }
@@ -89,6 +91,7 @@ impl Config {
             logs_total: Bytes(4 << 30),
             grace: prism_types::GRACE,
             heartbeat: Millis(2_000),
+            reconcile_interval: Millis(30_000),
             sandboxes_max: 20_000,
         }
     }

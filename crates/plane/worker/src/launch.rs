@@ -255,5 +255,6 @@ pub(crate) fn task(
         id,
         lanes,
         lease,
+        workload: None,
     })
 }

@@ -56,6 +56,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
         managed_volumes: crate::staging::volumes::list(&shared.config),
         kinds: shared.drivers.offered_kinds(),
+        drivers: shared.drivers.statuses(),
         ..present
     }
 }
@@ -107,4 +108,13 @@ pub(crate) fn look(shared: &WorkerShared) {
 /// [`NodeOffers::gpu_piece`], as of the last [`look`].
 pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
     shared.present.lock().ok()?.gpu_piece
+}
+
+/// Announces the volumes that starts create, at a limited rate: each greeting lists all volumes.
+pub(crate) async fn announce_volumes(shared: std::sync::Arc<WorkerShared>) {
+    loop {
+        shared.volume_created.notified().await;
+        shared.offers_changed.notify_one();
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
 }

@@ -10,8 +10,9 @@ use bytes::Bytes as Blob;
 use prism_driver::{Entry, EntryKind, ExecCommand, ExecFacet, FilesFacet};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::{
-    BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind,
-    LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, not_found,
+    BoxFuture, ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest,
+    FileEntry, FileKind, LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream,
+    not_found,
 };
 use prism_runtime::RuntimeError;
 use prism_spec::InstanceSpec;
@@ -25,8 +26,10 @@ mod data;
 mod followers;
 mod output;
 mod snapshots;
+mod workloads;
 
 pub(crate) use snapshots::{snapshot_image, sweep_snapshots, unpinned, use_snapshot};
+pub(crate) use workloads::ImageLookups;
 
 /// How long an exec may take to be started before the answer says that it is not known.
 const START_WAIT: Duration = Duration::from_secs(30);
@@ -190,6 +193,13 @@ pub(crate) fn running(
 ) -> Result<SavedInstance, NodeError> {
     match shared.table.get(sandbox) {
         Some(record) if record.is_running() => Ok(record),
+        Some(record) if !record.spec.is_sandbox() => Err(Rejection {
+            retryable: record.is_active(),
+            ..Rejection::new(
+                Reason::WrongState,
+                format!("instance {sandbox} is not running"),
+            )
+        }),
         Some(record) if !record.is_active() => Err(gone(sandbox)),
         Some(_) => Err(Rejection::retryable(
             Reason::WrongState,
@@ -480,8 +490,13 @@ impl NodeRpc for Service {
         })
     }
 
-    fn data(&self, call: prism_protocol::DataCall) -> NodeFuture<'_, prism_protocol::DataAnswer> {
-        self.blocking(move |s| data::answer(s, call))
+    fn data(&self, call: DataCall) -> NodeFuture<'_, DataAnswer> {
+        match call {
+            DataCall::ResolveImage { kind, name } => Box::pin(self.resolve_image(kind, name)),
+            DataCall::InstanceUsage(ids) => Box::pin(self.instance_usage(ids)),
+            DataCall::Retain(retained) => Box::pin(self.retain(retained)),
+            call => self.blocking(move |s| data::answer(s, call)),
+        }
     }
 }
 

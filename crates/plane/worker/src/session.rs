@@ -89,11 +89,16 @@ pub(crate) struct WorkerShared {
     pub(crate) drivers: DriverSet,
     pub(crate) gpus: staging::gpus::Gpus,
     pub(crate) pulls: staging::images::Pulls,
+    pub(crate) lookups: service::ImageLookups,
     pub(crate) wants: staging::wants::DataRequester,
     pub(crate) readers: crate::instances::Readers,
     pub(crate) channels: crate::channels::Channels,
     /// Told when its images or volumes have changed.
     pub(crate) offers_changed: tokio::sync::Notify,
+    /// Notified when a start creates a volume. A burst of these shares one greeting.
+    pub(crate) volume_created: tokio::sync::Notify,
+    /// Limits the threads that remove the staged files of instances.
+    pub(crate) cleanups: tokio::sync::Semaphore,
     /// Wakes those who follow the output of tasks.
     pub(crate) task_ended: tokio::sync::Notify,
     /// The offers that held at the last look.
@@ -133,6 +138,8 @@ pub struct Worker {
     offered_disk: u64,
     /// What the last greeting knew of [`Config::granted`].
     granted: Option<prism_types::Resources>,
+    /// Reused by later greetings, because a busy supervisor would hold up the heartbeats.
+    capabilities: Vec<prism_runtime::Capability>,
     meter: Meter,
     pressure: bool,
     /// When to look again what this node can do, if the last greeting says that it can make no sandbox.
@@ -176,6 +183,13 @@ fn adapt(config: &mut Config, runtime: &dyn Runtime) {
     }
     config.refuses_memory = facts::lacks_groups(&capabilities);
     config.files_on_disk = facts::keeps_files_on_disk(&capabilities);
+}
+
+fn load_table(dir: &Path) -> Result<InstanceTable, WorkerError> {
+    InstanceTable::load(dir).map_err(|e| match e.kind() {
+        io::ErrorKind::InvalidData => WorkerError::Damaged(e),
+        _ => directory_error(dir, e),
+    })
 }
 
 fn make_directories(config: &Config) -> Result<(), WorkerError> {
@@ -227,11 +241,7 @@ impl Worker {
         // Before anything is taken for a leftover.
         let observed = runtime.observe().map_err(WorkerError::Runtime)?;
         adapt(&mut config, &*runtime);
-        let table = config.data_dir.join("sandboxes");
-        let table = InstanceTable::load(&table).map_err(|e| match e.kind() {
-            io::ErrorKind::InvalidData => WorkerError::Damaged(e),
-            _ => directory_error(&table, e),
-        })?;
+        let table = load_table(&config.data_dir.join("sandboxes"))?;
         let _then_untested = std::fs::File::create(config.data_dir.join(facts::WRITABLE));
         let meter = Meter::new(
             &config.data_dir,
@@ -242,6 +252,7 @@ impl Worker {
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
             pulls: Default::default(),
+            lookups: service::ImageLookups::default(),
             wants,
             config,
             runtime,
@@ -251,6 +262,8 @@ impl Worker {
             readers: crate::instances::Readers::default(),
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
+            volume_created: tokio::sync::Notify::new(),
+            cleanups: tokio::sync::Semaphore::new(4),
             present: Default::default(),
             task_ended: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
@@ -279,6 +292,7 @@ impl Worker {
             group: None,
             offered_disk: 0,
             granted: None,
+            capabilities: Vec::new(),
             meter,
             pressure: false,
         })
@@ -489,11 +503,8 @@ impl Worker {
         let mut readings = self.meter.last();
         readings.running = running;
         readings.waiting = waiting;
-        let sandboxes = self
-            .shared
-            .table
-            .select(|r| (r.is_active() && r.spec.is_sandbox()).then_some(()));
-        readings.sandboxes = u32::try_from(sandboxes.len()).unwrap_or(u32::MAX);
+        let sandboxes = self.shared.table.active_sandboxes();
+        readings.sandboxes = u32::try_from(sandboxes).unwrap_or(u32::MAX);
         let credits = if readings.pressure {
             0
         } else {

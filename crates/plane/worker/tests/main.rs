@@ -2,4 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod recording_driver;
 mod session;
+mod workloads;

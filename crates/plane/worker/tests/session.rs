@@ -68,6 +68,7 @@ fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
         generation: 1,
         desired: DesiredState::Running,
         spec: Some(spec),
+        replica: None,
     }])
 }
 

@@ -1,11 +1,21 @@
 //! The node's drivers, by the kinds that they handle.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use prism_driver::{Driver, DriverError, DriverResult, ExecFacet, FilesFacet, SnapshotFacet};
+use prism_driver::{
+    Driver, DriverError, DriverFuture, DriverResult, ExecFacet, FilesFacet, Fingerprint,
+    SnapshotFacet,
+};
 use prism_spec::InstanceSpec;
-use tokio::sync::Semaphore;
+use prism_types::DriverStatus;
+use tokio::sync::{Semaphore, watch};
+
+use super::fetch::FetchQueue;
+
+pub(super) const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Concurrent operations per driver and queue. More would only compete for the same disk.
 const CONCURRENCY: usize = 4;
@@ -14,29 +24,71 @@ const CONCURRENCY: usize = 4;
 pub(super) struct RegisteredDriver {
     pub(super) driver: Arc<dyn Driver>,
     pub(super) quick_starts: Semaphore,
-    /// Starts that may pull an image or restore a snapshot.
+    /// Sandbox starts that may pull an image or restore a snapshot.
     pub(super) slow_starts: Semaphore,
     /// Other starts that wait for secrets from the leader.
     pub(super) secret_starts: Semaphore,
     pub(super) removals: Semaphore,
-    kinds: Vec<String>,
-    offered: Mutex<BTreeSet<String>>,
+    pub(super) fetches: FetchQueue,
+    pub(super) kinds: Vec<String>,
+    /// Whether [`Driver::recover`] has succeeded. Other calls must wait for that.
+    pub(super) recovered: AtomicBool,
+    fingerprint: watch::Sender<Fingerprint>,
+}
+
+/// Fails a driver call with `Unavailable` after `limit`.
+pub(crate) async fn with_timeout<T>(limit: Duration, call: DriverFuture<'_, T>) -> DriverResult<T> {
+    tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
+        Err(DriverError::Unavailable(format!(
+            "the driver did not respond within {limit:?}"
+        )))
+    })
 }
 
 impl RegisteredDriver {
     /// Takes a new fingerprint and returns whether it differs from the last.
     pub(super) async fn refresh(&self) -> bool {
-        let kinds = match self.driver.fingerprint().await {
-            Ok(fingerprint) => fingerprint.kinds,
-            Err(e) => {
-                tracing::debug!(kinds = ?self.kinds, error = %e, "a driver is unavailable");
-                BTreeSet::new()
+        self.set_fingerprint(with_timeout(FINGERPRINT_TIMEOUT, self.driver.fingerprint()).await)
+    }
+
+    /// Returns whether the fingerprint has changed.
+    pub(super) fn set_fingerprint(&self, result: DriverResult<Fingerprint>) -> bool {
+        let new = result.unwrap_or_else(|e| Fingerprint {
+            kinds: BTreeSet::new(),
+            status: DriverStatus {
+                error: Some(e.to_string()),
+                ..DriverStatus::default()
+            },
+        });
+        self.fingerprint.send_if_modified(|current| {
+            let kinds = &self.kinds;
+            match (&current.status.error, &new.status.error) {
+                (None, Some(error)) => tracing::warn!(?kinds, %error, "a driver is unavailable"),
+                (Some(_), None) => tracing::info!(?kinds, "a driver is available again"),
+                _ => {}
             }
-        };
-        let mut offered = self.offered.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = *offered != kinds;
-        *offered = kinds;
-        changed
+            let changed = *current != new;
+            *current = new;
+            changed
+        })
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        self.fingerprint.borrow().status.error.is_none()
+    }
+
+    pub(super) async fn until_reachable(&self) {
+        let mut changes = self.fingerprint.subscribe();
+        while !self.is_reachable() && changes.changed().await.is_ok() {}
+    }
+
+    /// The driver, or the reason why it has not recovered yet.
+    pub(super) fn ready(&self) -> DriverResult<&Arc<dyn Driver>> {
+        if self.recovered.load(Ordering::Acquire) {
+            return Ok(&self.driver);
+        }
+        let error = self.fingerprint.borrow().status.error.clone();
+        Err(DriverError::Unavailable(error.unwrap_or_default()))
     }
 }
 
@@ -53,7 +105,9 @@ impl DriverSet {
             secret_starts: Semaphore::new(CONCURRENCY),
             // One large disk can take minutes to remove.
             removals: Semaphore::new(4 * CONCURRENCY),
-            offered: Mutex::default(),
+            fetches: FetchQueue::new(4 * CONCURRENCY),
+            recovered: AtomicBool::new(false),
+            fingerprint: watch::Sender::default(),
         };
         Self(drivers.into_iter().map(register).map(Arc::new).collect())
     }
@@ -62,8 +116,42 @@ impl DriverSet {
         &self.0
     }
 
+    /// The kinds for which the driver with this index is the first.
+    pub(super) fn kinds_of(&self, index: usize) -> Vec<String> {
+        let mut kinds = self.0[index].kinds.clone();
+        kinds.retain(|kind| !self.0[..index].iter().any(|d| d.kinds.contains(kind)));
+        kinds
+    }
+
     pub(super) fn find(&self, spec: &InstanceSpec) -> DriverResult<&Arc<RegisteredDriver>> {
-        let kind = spec.kind.name();
+        self.find_kind(spec.kind.name())
+    }
+
+    /// The driver for a kind, if it has recovered.
+    pub(crate) fn ready(&self, kind: &str) -> DriverResult<&Arc<dyn Driver>> {
+        self.find_kind(kind)?.ready()
+    }
+
+    /// Takes a new fingerprint of a recovered driver, and returns whether it has changed.
+    pub(crate) async fn refresh(&self, kind: &str) -> bool {
+        match self.find_kind(kind) {
+            Ok(registered) => registered.refresh().await,
+            Err(_) => false,
+        }
+    }
+
+    /// The reachable drivers that store their own images.
+    pub(crate) fn image_managers(&self) -> Vec<Arc<dyn Driver>> {
+        let managers = self
+            .0
+            .iter()
+            .filter(|d| d.is_reachable() && d.driver.manages_images());
+        managers
+            .map(|registered| registered.driver.clone())
+            .collect()
+    }
+
+    fn find_kind(&self, kind: &str) -> DriverResult<&Arc<RegisteredDriver>> {
         let found = self.0.iter().find(|d| d.kinds.iter().any(|k| k == kind));
         found.ok_or_else(|| {
             DriverError::Unsupported(format!("this node has no driver for the kind {kind:?}"))
@@ -72,13 +160,30 @@ impl DriverSet {
 
     /// The kinds of the latest fingerprints.
     pub(crate) fn offered_kinds(&self) -> BTreeSet<String> {
-        let each = self.0.iter().map(|registered| registered.offered.lock());
-        each.flat_map(|kinds| kinds.unwrap_or_else(PoisonError::into_inner).clone())
+        self.0
+            .iter()
+            .flat_map(|registered| registered.fingerprint.borrow().kinds.clone())
             .collect()
     }
 
+    /// The latest status of each kind whose driver reports one.
+    pub(crate) fn statuses(&self) -> BTreeMap<String, DriverStatus> {
+        let mut statuses = BTreeMap::new();
+        for registered in self.0.iter().rev() {
+            let status = registered.fingerprint.borrow().status.clone();
+            statuses.extend(
+                registered
+                    .kinds
+                    .iter()
+                    .map(|kind| (kind.clone(), status.clone())),
+            );
+        }
+        statuses.retain(|_, status| *status != DriverStatus::default());
+        statuses
+    }
+
     pub(crate) fn exec(&self, spec: &InstanceSpec) -> DriverResult<&dyn ExecFacet> {
-        let facet = self.find(spec)?.driver.exec();
+        let facet = self.find(spec)?.ready()?.exec();
         facet.ok_or_else(|| unsupported(spec, "commands"))
     }
 

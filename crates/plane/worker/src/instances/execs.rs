@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_driver::{Driver, DriverError, DriverResult, ExecCommand};
-use prism_lifecycle::{Input, SavedInstance};
+use prism_lifecycle::SavedInstance;
 use prism_types::{InstanceId, RunReport};
 
 use super::handle::ExecutorInbox;
@@ -19,11 +19,13 @@ pub(crate) fn base_command(
     argv: Vec<String>,
 ) -> DriverResult<ExecCommand> {
     let (id, spec) = (record.id, &*record.spec);
-    let values = secrets::variables(&shared.config, id.0, &spec.attached).map_err(|e| {
+    let noun = super::noun(spec);
+    let mut values = secrets::variables(&shared.config, id.0, &spec.attached).map_err(|e| {
         DriverError::Unavailable(format!(
-            "cannot read the sandbox's secrets: {e}; stop the sandbox and start it again"
+            "cannot read the {noun}'s secrets: {e}; stop the {noun} and start it again"
         ))
     })?;
+    super::start::add_replica_variables(record, &mut values);
     let logs = log_target(&shared.config, id, &exec);
     Ok(ExecCommand {
         image: record.pinned_image.clone(),
@@ -54,7 +56,10 @@ pub(super) fn on_exit(
         let surplus = match probe {
             Some(token) => {
                 let result = probes::command_result(&shared.config, id, &exec, &report);
-                inbox.input(Input::Probed { id, token, result });
+                let driver = driver.clone();
+                tokio::spawn(async move {
+                    inbox.input(probes::verdict(&*driver, id, token, result).await);
+                });
                 vec![exec.clone()]
             }
             None => shared.table.surplus(id, shared.config.log_bytes),

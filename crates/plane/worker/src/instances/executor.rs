@@ -1,23 +1,28 @@
 //! Feeds the instance manager and dispatches its effects.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod reconcile;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use prism_driver::{DriverEvent, DriverResult};
+use prism_driver::DriverEvent;
 use prism_lifecycle::{
     Effect, Input, InstanceManager, NodeTime, ObservedRun, SavedInstance, StartRequest,
 };
 use prism_protocol::ToControl;
-use prism_types::{DesiredState, InstanceId, InstancePhase, Millis, StopCause};
+use prism_spec::InstanceSpec;
+use prism_types::{
+    BootMs, DesiredState, DriftReport, InstanceId, InstancePhase, Millis, StopCause,
+};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
+use super::operations::OperationError;
 use super::{execs, operations, probes, start, unknown};
 use crate::lease::boot_now;
 use crate::session::{WorkerShared, now};
@@ -32,8 +37,13 @@ pub(super) struct InstanceExecutor {
     session: Option<mpsc::Sender<ToControl>>,
     /// Cancels the starts in flight.
     starts: BTreeMap<InstanceId, CancellationToken>,
-    /// Runs that were killed for overfilling a volume, with the explanation.
-    volume_kills: BTreeMap<InstanceId, String>,
+    /// Runs that were stopped for overfilling a volume, with the explanation and the kill time.
+    volume_kills: BTreeMap<InstanceId, (String, BootMs)>,
+    /// Events of the drivers that have not recovered yet, by driver index.
+    held_events: BTreeMap<usize, Vec<DriverEvent>>,
+    /// Drift reports that wait for a session.
+    unsent_drift: VecDeque<DriftReport>,
+    last_spec: Option<Arc<InstanceSpec>>,
     /// The starts that wait for a handshake. `Some` while the node is out of its cluster.
     suspended: Option<Vec<StartRequest>>,
 }
@@ -45,62 +55,13 @@ fn node_time() -> NodeTime {
     }
 }
 
-async fn watch_fingerprint(shared: Arc<WorkerShared>, registered: Arc<RegisteredDriver>) {
-    loop {
-        tokio::time::sleep(Duration::from_millis(shared.config.heartbeat.0)).await;
-        if registered.refresh().await {
-            shared.offers_changed.notify_one();
-        }
-    }
-}
-
 impl InstanceExecutor {
-    pub(super) async fn recover(
-        shared: Arc<WorkerShared>,
-        inbox: ExecutorInbox,
-    ) -> DriverResult<Self> {
-        let records = shared.table.select(|record| Some(record.clone()));
-        let known: BTreeSet<InstanceId> = records.iter().map(|record| record.id).collect();
-        let mut observed = BTreeMap::new();
-        for (index, registered) in shared.drivers.all().iter().enumerate() {
-            let (driver, events) = (&registered.driver, inbox.clone());
-            let sink = move |event: DriverEvent| events.send(ExecutorMessage::Event(index, event));
-            let mut keep = known.clone();
-            for (id, run) in driver.recover(Arc::new(sink)).await? {
-                if matches!(run, ObservedRun::Running { .. }) {
-                    keep.insert(id);
-                }
-                match known.contains(&id) {
-                    true => drop(observed.insert(id, run)),
-                    false => operations::end_orphan(Arc::clone(driver), id, run).await,
-                }
-            }
-            driver.remove_leftovers(keep).await?;
-            registered.refresh().await;
-            tokio::spawn(watch_fingerprint(shared.clone(), registered.clone()));
-        }
-        let (manager, effects) =
-            InstanceManager::recover(shared.config.grace, records, observed, node_time());
-        let mut executor = Self {
-            shared,
-            inbox,
-            manager,
-            session: None,
-            starts: BTreeMap::new(),
-            volume_kills: BTreeMap::new(),
-            suspended: None,
-        };
-        effects
-            .into_iter()
-            .for_each(|effect| executor.execute(effect));
-        Ok(executor)
-    }
-
     pub(super) async fn run(
         mut self,
         mut messages: mpsc::Receiver<ExecutorMessage>,
         stop: CancellationToken,
     ) {
+        tokio::spawn(crate::offers::announce_volumes(self.shared.clone()));
         let mut upkeep =
             tokio::time::interval(Duration::from_millis(self.shared.config.heartbeat.0));
         upkeep.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -145,9 +106,14 @@ impl InstanceExecutor {
             ExecutorMessage::Input(input @ Input::Wanted(_)) => {
                 self.step(input);
                 self.resume_starts();
+                self.send_drift();
+            }
+            ExecutorMessage::Input(Input::Order(mut order)) => {
+                order.spec = order.spec.map(|spec| self.share_spec(spec));
+                self.step(Input::Order(order));
             }
             ExecutorMessage::Input(input) => {
-                if let Input::Completed { id, .. } = &input {
+                if let Input::Completed { id, .. } | Input::PullFailed { id, .. } = &input {
                     self.starts.remove(id);
                 }
                 self.step(input);
@@ -162,20 +128,45 @@ impl InstanceExecutor {
                 self.step(Input::SessionOpened);
                 drop(reply.send(self.manager.holdings()));
             }
-            ExecutorMessage::VolumeFull(id, why) => {
-                if let Some(record) = self.manager.record(id).filter(|record| record.is_running()) {
-                    tokio::spawn(operations::stop(
-                        self.shared.clone(),
-                        record.clone(),
-                        Millis(0),
-                    ));
-                    self.volume_kills.insert(id, why);
-                }
+            ExecutorMessage::VolumeFull(id, why) => self.stop_for_volume(id, why),
+            ExecutorMessage::Recovered(index, runs) => self.on_recovered(index, runs),
+            ExecutorMessage::Inventory(index, runs, reply) => {
+                let _gone_at_shutdown = reply.send(self.on_inventory(index, runs));
             }
         }
     }
 
+    /// Orders from the network each carry a copy of the spec, which replicas can share.
+    fn share_spec(&mut self, spec: Arc<InstanceSpec>) -> Arc<InstanceSpec> {
+        self.last_spec.take_if(|last| *last != spec);
+        self.last_spec.get_or_insert(spec).clone()
+    }
+
+    fn stop_for_volume(&mut self, id: InstanceId, why: String) {
+        let Some(record) = self.manager.record(id).filter(|record| record.is_running()) else {
+            return;
+        };
+        // A service gets its grace period, so that a database can shut down cleanly.
+        let grace = match record.spec.is_sandbox() {
+            true => Millis(0),
+            false => record.spec.grace.unwrap_or(self.shared.config.grace),
+        };
+        // Many programs treat a second signal as a demand to exit at once.
+        let now = boot_now();
+        if self
+            .volume_kills
+            .get(&id)
+            .is_none_or(|(_, deadline)| *deadline <= now)
+        {
+            tokio::spawn(operations::stop(self.shared.clone(), record.clone(), grace));
+            self.volume_kills.insert(id, (why, now.after(grace)));
+        }
+    }
+
     fn on_event(&mut self, index: usize, event: DriverEvent) {
+        if let Some(held) = self.held_events.get_mut(&index) {
+            return held.push(event);
+        }
         let driver = Arc::clone(&self.shared.drivers.all()[index].driver);
         match event {
             DriverEvent::Instance { id, run } if self.manager.record(id).is_none() => {
@@ -183,7 +174,7 @@ impl InstanceExecutor {
             }
             DriverEvent::Instance { id, mut run } => {
                 if let ObservedRun::Exited(report) = &mut run
-                    && let Some(why) = self.volume_kills.remove(&id)
+                    && let Some((why, _)) = self.volume_kills.remove(&id)
                 {
                     report.cause = StopCause::DiskExceeded;
                     report.replace_detail(why);
@@ -191,6 +182,7 @@ impl InstanceExecutor {
                 self.step(Input::Observed { id, run });
                 self.stop_if_suspended(id);
             }
+            DriverEvent::Drift(report) => self.report_drift(report),
             DriverEvent::Exec { id, exec, run } => match run {
                 ObservedRun::Running { since } => self.shared.table.exec_started(id, &exec, since),
                 ObservedRun::Exited(report) => {
@@ -243,7 +235,10 @@ impl InstanceExecutor {
             Effect::Stop { id, grace } => {
                 self.begin(id, |shared, record| operations::stop(shared, record, grace));
             }
-            Effect::Release(id) => self.begin(id, operations::release),
+            Effect::Release(id) => {
+                self.volume_kills.remove(&id);
+                self.begin(id, operations::release);
+            }
             Effect::Destroy(id) => self.begin(id, operations::destroy),
             Effect::Probe {
                 id,
@@ -267,7 +262,8 @@ impl InstanceExecutor {
                     tracing::warn!(error = %e, "could not mark the sandboxes that are unknown to the cluster; keeping their files");
                 }
             }
-            // `recover` ends orphans itself, because only it knows their drivers.
+            Effect::Drift(report) => self.report_drift(report),
+            // `reconcile` ends orphans itself, because only it knows their drivers.
             Effect::RemoveOrphan(_) => {}
         }
     }
@@ -295,33 +291,42 @@ impl InstanceExecutor {
         let (id, limit) = (request.id, self.shared.config.sandboxes_max);
         if request.fresh && self.manager.records().len() > limit as usize {
             let result = Err(format!(
-                "this node has reached its limit of {limit} sandboxes; delete some"
+                "this node has reached its limit of {limit} sandboxes and workload instances; delete some"
             ));
             return self.inbox.input(Input::Completed { id, result });
         }
         let (cancel, inbox) = (CancellationToken::new(), self.inbox.clone());
         self.starts.insert(id, cancel.clone());
         self.begin(id, |shared, record| {
-            let is_restart = record.status().is_some_and(|status| status.restarts > 0);
-            start::run(shared, inbox, request, is_restart, cancel)
+            start::run(shared, inbox, request, record, cancel)
         });
     }
 
     /// Runs an operation and reports its completion, even after a panic.
-    fn begin<F>(
+    fn begin<F, E>(
         &self,
         id: InstanceId,
         operation: impl FnOnce(Arc<WorkerShared>, SavedInstance) -> F,
     ) where
-        F: Future<Output = Result<(), String>> + Send + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<OperationError> + Send + 'static,
     {
         let record = self.manager.record(id).expect("an operation has a record");
         let work = AssertUnwindSafe(operation(self.shared.clone(), record.clone()));
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
-            let result = work.catch_unwind().await;
-            let result = result.unwrap_or_else(|_| Err(operations::PANICKED.to_owned()));
-            inbox.input(Input::Completed { id, result });
+            let result: Result<(), OperationError> = match work.catch_unwind().await {
+                Ok(result) => result.map_err(Into::into),
+                Err(_) => Err(operations::PANICKED.to_owned().into()),
+            };
+            inbox.input(match result {
+                Ok(()) => Input::Completed { id, result: Ok(()) },
+                Err(OperationError::Pull(error)) => Input::PullFailed { id, error },
+                Err(OperationError::Other(error)) => Input::Completed {
+                    id,
+                    result: Err(error),
+                },
+            });
         });
     }
 }

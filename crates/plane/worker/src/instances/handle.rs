@@ -1,11 +1,12 @@
 //! Starts and stops the executor's thread, and carries messages to it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use prism_driver::{DriverError, DriverEvent, DriverResult};
-use prism_lifecycle::Input;
+use prism_lifecycle::{Input, InventoryEntry};
 use prism_protocol::ToControl;
 use prism_spec::ImageRef;
 use prism_types::{InstanceId, InstanceStatus};
@@ -13,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::executor::InstanceExecutor;
+use super::monitor::DriverRuns;
 use crate::session::WorkerShared;
 
 /// Senders cannot wait, so this is far above the few messages that each instance has outstanding.
@@ -29,6 +31,14 @@ pub(super) enum ExecutorMessage {
     Input(Input),
     /// An event from the driver with this index.
     Event(usize, DriverEvent),
+    /// The driver with this index has become reachable for the first time.
+    Recovered(usize, DriverRuns),
+    /// A driver's inventory. The reply is whether a difference needs confirmation.
+    Inventory(
+        usize,
+        BTreeMap<InstanceId, InventoryEntry>,
+        oneshot::Sender<bool>,
+    ),
     /// A start has created the disk. The reply is the result of saving the record.
     Prepared(
         InstanceId,
@@ -36,7 +46,7 @@ pub(super) enum ExecutorMessage {
         oneshot::Sender<Result<(), String>>,
     ),
     OpenSession(mpsc::Sender<ToControl>, oneshot::Sender<InstanceHoldings>),
-    /// Kill a run that overfills a volume, with this explanation.
+    /// Stop a run that overfills a volume, with this explanation.
     VolumeFull(InstanceId, String),
     /// Stop all runs, and start none until the next handshake.
     Suspend,
@@ -89,7 +99,7 @@ fn start_failed(e: impl std::fmt::Display) -> DriverError {
 }
 
 impl ExecutorHandle {
-    /// Starts the executor and waits until it has recovered all instances.
+    /// Starts the executor and waits until it has recovered the instances of all reachable drivers.
     pub(crate) fn start(shared: Arc<WorkerShared>) -> DriverResult<Self> {
         let (sender, messages) = mpsc::channel(QUEUE_LIMIT);
         let (inbox, stop) = (ExecutorInbox(sender), CancellationToken::new());
@@ -106,13 +116,9 @@ impl ExecutorHandle {
                 Ok(runtime) => runtime,
                 Err(e) => return drop(ready.send(Err(start_failed(e)))),
             };
-            match runtime.block_on(InstanceExecutor::recover(shared, own_inbox)) {
-                Ok(executor) => {
-                    drop(ready.send(Ok(())));
-                    runtime.block_on(executor.run(messages, stopped));
-                }
-                Err(e) => drop(ready.send(Err(e))),
-            }
+            let executor = runtime.block_on(InstanceExecutor::recover(shared, own_inbox));
+            drop(ready.send(Ok(())));
+            runtime.block_on(executor.run(messages, stopped));
             runtime.shutdown_timeout(SHUTDOWN_WAIT);
         };
         let thread = std::thread::Builder::new().name("instances".to_owned());

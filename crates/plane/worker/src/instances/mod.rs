@@ -4,7 +4,9 @@
 mod drivers;
 mod execs;
 mod executor;
+mod fetch;
 mod handle;
+mod monitor;
 mod operations;
 mod probes;
 mod readers;
@@ -15,7 +17,7 @@ mod unknown;
 use prism_driver::LogTarget;
 use prism_types::InstanceId;
 
-pub(crate) use drivers::DriverSet;
+pub(crate) use drivers::{DriverSet, with_timeout};
 pub(crate) use execs::base_command;
 pub(crate) use handle::{ExecutorHandle, InstanceHoldings};
 pub(crate) use readers::Readers;
@@ -29,5 +31,14 @@ pub(crate) fn log_target(config: &crate::Config, id: InstanceId, name: &str) -> 
     LogTarget {
         dir: crate::launch::exec_logs(&config.data_dir, id, name),
         max_bytes: config.log_bytes,
+    }
+}
+
+/// The word for an instance in messages to users.
+pub(crate) fn noun(spec: &prism_spec::InstanceSpec) -> &'static str {
+    if spec.is_sandbox() {
+        "sandbox"
+    } else {
+        "instance"
     }
 }

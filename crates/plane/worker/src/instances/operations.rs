@@ -13,6 +13,18 @@ use crate::staging::{self, secrets};
 
 pub(super) const PANICKED: &str = "internal error: an operation on the instance panicked";
 
+pub(super) enum OperationError {
+    /// A start could not get its image.
+    Pull(String),
+    Other(String),
+}
+
+impl From<String> for OperationError {
+    fn from(message: String) -> Self {
+        Self::Other(message)
+    }
+}
+
 pub(super) async fn blocking<T: Send + 'static>(
     shared: &Arc<WorkerShared>,
     work: impl FnOnce(&WorkerShared) -> T + Send + 'static,
@@ -34,15 +46,11 @@ pub(super) async fn stop(
     record: SavedInstance,
     grace: Millis,
 ) -> Result<(), String> {
-    let registered = shared
+    let driver = shared
         .drivers
-        .find(&record.spec)
+        .ready(record.spec.kind.name())
         .map_err(|e| e.to_string())?;
-    logged(
-        record.id,
-        "stop",
-        registered.driver.stop(record.id, grace).await,
-    )
+    logged(record.id, "stop", driver.stop(record.id, grace).await)
 }
 
 pub(super) async fn release(
@@ -64,7 +72,10 @@ pub(super) async fn release(
         secrets::remove(&shared.config, id.0);
     }
     match shared.drivers.find(&record.spec) {
-        Ok(registered) => logged(id, "release", registered.driver.release(id).await),
+        Ok(registered) => {
+            let driver = registered.ready().map_err(|e| e.to_string())?;
+            logged(id, "release", driver.release(id).await)
+        }
         Err(_no_driver_has_a_run) => Ok(()),
     }
 }
@@ -85,11 +96,22 @@ pub(super) async fn destroy(
     let mut removed = Ok(());
     // A driver that is registered again later removes the files as leftovers.
     if let Ok(registered) = shared.drivers.find(&record.spec) {
+        let driver = registered.ready().map_err(|e| e.to_string())?;
         let _permit = registered.removals.acquire().await;
-        removed = registered.driver.destroy(id).await;
+        removed = driver.destroy(id).await;
     }
-    if staging::kept(&shared.config, id.0).exists() {
-        blocking(&shared, move |shared| staging::forget(shared, id.0)).await?;
+    let kept = staging::kept(&shared.config, id.0);
+    if kept.exists() {
+        let is_sandbox = record.spec.is_sandbox();
+        let forget = move |shared: &WorkerShared| {
+            // A workload's instance owns no volumes or outputs to search for.
+            if is_sandbox || std::fs::remove_dir_all(kept).is_err() {
+                staging::forget(shared, id.0);
+            }
+        };
+        // Without the limit, a mass deletion would start hundreds of threads.
+        let _permit = shared.cleanups.acquire().await;
+        blocking(&shared, forget).await?;
     }
     logged(id, "remove", removed)
 }

@@ -1,10 +1,9 @@
 //! Runs health probes through an instance's driver.
 
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_driver::DriverResult;
+use prism_driver::{Driver, DriverResult};
 use prism_lifecycle::{Input, SavedInstance};
 use prism_protocol::Stream;
 use prism_spec::HealthProbe;
@@ -12,6 +11,7 @@ use prism_types::{ExitStatus, InstanceId, Millis, RunReport, StopCause};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
+use super::drivers::{FINGERPRINT_TIMEOUT, with_timeout};
 use super::handle::ExecutorInbox;
 use super::operations::blocking;
 use super::{base_command, log_target};
@@ -29,6 +29,25 @@ pub(super) fn token_of(exec: &str) -> Option<u64> {
     exec.strip_prefix(EXEC_PREFIX)?.parse().ok()
 }
 
+async fn responds(driver: &dyn Driver, limit: Duration) -> bool {
+    let fingerprint = with_timeout(limit, driver.fingerprint()).await;
+    fingerprint.is_ok_and(|fingerprint| fingerprint.status.error.is_none())
+}
+
+/// A failure counts only if the driver responds, since otherwise the instance was never reached.
+pub(super) async fn verdict(
+    driver: &dyn Driver,
+    id: InstanceId,
+    token: u64,
+    result: Result<(), String>,
+) -> Input {
+    if result.is_ok() || responds(driver, FINGERPRINT_TIMEOUT).await {
+        Input::Probed { id, token, result }
+    } else {
+        Input::ProbeSkipped { id, token }
+    }
+}
+
 /// Sends no result after a timeout, which the manager detects itself.
 pub(super) async fn run(
     shared: Arc<WorkerShared>,
@@ -38,16 +57,20 @@ pub(super) async fn run(
     probe: HealthProbe,
     timeout: Millis,
 ) {
-    let id = record.id;
+    let (id, limit) = (record.id, Duration::from_millis(timeout.0));
+    let driver = match shared.drivers.find(&record.spec) {
+        Ok(registered) if registered.is_reachable() => &*registered.driver,
+        _ => return inbox.input(Input::ProbeSkipped { id, token }),
+    };
     let answer = |result| inbox.input(Input::Probed { id, token, result });
     let work = async {
         match probe {
             HealthProbe::Tcp { port } => {
-                connect(&shared, &record, port).await?;
+                driver.connect(id, port).await.map_err(|e| e.to_string())?;
                 answer(Ok(()));
             }
             HealthProbe::Http { port, path } => {
-                let socket = connect(&shared, &record, port).await?;
+                let socket = driver.connect(id, port).await.map_err(|e| e.to_string())?;
                 let mut stream = TcpStream::from_std(socket.into()).map_err(|e| e.to_string())?;
                 let result = http_get(&mut stream, port, &path).await;
                 answer(result.map_err(|e| format!("GET {path} on port {port}: {e}")));
@@ -55,7 +78,6 @@ pub(super) async fn run(
                 let mut rest = stream.take(MAX_RESPONSE_BYTES);
                 drop(tokio::io::copy(&mut rest, &mut tokio::io::sink()).await);
             }
-            // The command's exit event carries the result.
             HealthProbe::Command(argv) => {
                 let record = record.clone();
                 let spawn = move |shared: &WorkerShared| -> DriverResult<()> {
@@ -63,32 +85,32 @@ pub(super) async fn run(
                     let mut command = base_command(shared, &record, exec, argv)?;
                     command.timeout = Some(timeout);
                     command.logs.max_bytes = MAX_OUTPUT_BYTES;
-                    shared
-                        .drivers
-                        .exec(&record.spec)?
-                        .spawn(id, &record.spec, command)
+                    let facet = shared.drivers.exec(&record.spec)?;
+                    facet.spawn(id, &record.spec, command)
                 };
                 blocking(&shared, spawn).await?.map_err(|e| e.to_string())?;
+                // The command's exit event carries the result. Keep watching the driver meanwhile.
+                std::future::pending::<()>().await;
             }
         }
         Ok::<(), String>(())
     };
-    if let Ok(Err(error)) = tokio::time::timeout(Duration::from_millis(timeout.0), work).await {
-        answer(Err(error));
+    let attempt = async {
+        if let Err(error) = work.await {
+            inbox.input(verdict(driver, id, token, Err(error)).await);
+        }
+    };
+    // A hung driver must be noticed before the manager counts the timeout against the instance.
+    let watchdog = async {
+        tokio::time::sleep(limit / 4).await;
+        if !responds(driver, limit / 2).await {
+            inbox.input(Input::ProbeSkipped { id, token });
+        }
+    };
+    tokio::select! {
+        () = attempt => {}
+        _ = futures::future::join(watchdog, tokio::time::sleep(limit)) => {}
     }
-}
-
-async fn connect(
-    shared: &WorkerShared,
-    record: &SavedInstance,
-    port: u16,
-) -> Result<OwnedFd, String> {
-    let registered = shared
-        .drivers
-        .find(&record.spec)
-        .map_err(|e| e.to_string())?;
-    let socket = registered.driver.connect(record.id, port).await;
-    socket.map_err(|e| e.to_string())
 }
 
 async fn http_get(

@@ -3,54 +3,66 @@
 use std::sync::Arc;
 
 use prism_driver::{DiskSource, StagedInstance};
-use prism_lifecycle::StartRequest;
+use prism_lifecycle::{SavedInstance, StartRequest};
 use prism_spec::ImageRef;
-use tokio::sync::oneshot;
+use prism_types::Env;
+use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
-use super::operations::blocking;
-use super::{MAIN_LOG, log_target};
+use super::operations::{OperationError, blocking};
+use super::{MAIN_LOG, fetch, log_target};
 use crate::service::{snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
+use crate::staging::{self, StagedInputs, volumes};
 
 pub(super) async fn run(
     shared: Arc<WorkerShared>,
     inbox: ExecutorInbox,
     request: StartRequest,
-    is_restart: bool,
+    record: SavedInstance,
     cancel: CancellationToken,
-) -> Result<(), String> {
+) -> Result<(), OperationError> {
     let (id, spec) = (request.id, &*request.spec);
+    let cancelled = || format!("the {} was stopped before it started", super::noun(spec));
     let registered = shared.drivers.find(spec).map_err(|e| e.to_string())?;
-    let source = match is_restart && secrets::are_staged(&shared.config, id.0, &spec.attached) {
-        true => SecretSource::Staged,
-        false => SecretSource::Leader,
-    };
-    let queue = if request.fresh && (spec.snapshot().is_some() || spec.image().digest().is_some()) {
-        &registered.slow_starts
-    } else if source == SecretSource::Leader && !spec.attached.secrets.is_empty() {
-        &registered.secret_starts
-    } else {
-        &registered.quick_starts
-    };
+    // An outage of the driver must not use up the instance's retries.
+    if !registered.is_reachable() {
+        let reachable = cancel.run_until_cancelled(registered.until_reachable());
+        reachable.await.ok_or_else(cancelled)?;
+    }
+    let mut trees = StagedInputs::default();
+    if !spec.is_sandbox() {
+        let fetched =
+            cancel.run_until_cancelled(Box::pin(fetch::run(&shared, registered, &record)));
+        trees = fetched.await.ok_or_else(cancelled)??;
+    }
+    if spec.fetch_only {
+        return Ok(());
+    }
+    let (source, queue) = choose_queue(&shared, registered, &record);
     let needs_io = spec.needs_staging() || spec.snapshot().is_some();
-    let (permit, staged) = if needs_io {
-        let permit = cancel.run_until_cancelled(queue.acquire()).await;
-        let permit = permit.ok_or("the sandbox was stopped before it started")?;
-        let request = request.clone();
-        (
-            permit,
-            blocking(&shared, move |shared| stage(shared, &request, source)).await??,
-        )
+    let permit = if needs_io || !spec.is_sandbox() {
+        let permit = cancel.run_until_cancelled(queue.acquire());
+        permit.await.ok_or_else(cancelled)?
     } else {
         // Not cancelled, so that a sandbox that is stopped at once has a disk to start from.
-        (
-            queue.acquire().await,
-            without_attachments(&shared, &request),
-        )
+        queue.acquire().await
     };
+    let mut staged = without_attachments(&shared, &request);
+    if needs_io {
+        let record = record.clone();
+        staged = blocking(&shared, move |shared| {
+            stage(shared, &record, staged, source)
+        })
+        .await??;
+    }
+    staged.layers.extend(trees.layers);
+    staged.volumes.extend(trees.volumes);
+    add_replica_variables(&record, &mut staged.env.values);
+    staged.replica = record.replica;
     let prepared = registered.driver.prepare(id, spec, &staged).await;
     let pinned_image = prepared.map_err(|e| e.to_string())?;
     drop(permit);
@@ -58,10 +70,42 @@ pub(super) async fn run(
         let (reply, saved) = oneshot::channel();
         inbox.send(ExecutorMessage::Prepared(id, pinned_image, reply));
         let saved = saved.await.map_err(|e| e.to_string())?;
-        saved.map_err(|e| format!("cannot save the sandbox record: {e}"))?;
+        saved.map_err(|e| format!("cannot save the {} record: {e}", super::noun(spec)))?;
     }
     let started = registered.driver.start(id, request.generation).await;
-    started.map_err(|e| e.to_string())
+    started.map_err(|e| OperationError::Other(e.to_string()))
+}
+
+fn choose_queue<'a>(
+    shared: &WorkerShared,
+    registered: &'a RegisteredDriver,
+    record: &SavedInstance,
+) -> (SecretSource, &'a Semaphore) {
+    let (id, spec) = (record.id, &record.spec);
+    let is_restart = record.status().is_some_and(|status| status.restarts > 0);
+    let source = match is_restart && secrets::are_staged(&shared.config, id.0, &spec.attached) {
+        true => SecretSource::Staged,
+        false => SecretSource::Leader,
+    };
+    let may_pull = spec.is_sandbox() && spec.image().digest().is_some();
+    let queue = if !record.has_disk && (spec.snapshot().is_some() || may_pull) {
+        &registered.slow_starts
+    } else if source == SecretSource::Leader && !spec.attached.secrets.is_empty() {
+        &registered.secret_starts
+    } else {
+        &registered.quick_starts
+    };
+    (source, queue)
+}
+
+/// Adds the variables that identify a workload's instance.
+pub(super) fn add_replica_variables(record: &SavedInstance, env: &mut Env) {
+    if let (Some(workload), Some(replica)) = (&record.spec.name, &record.replica) {
+        env.set("PRISM_WORKLOAD", workload);
+        env.set("PRISM_SLOT", replica.slot);
+        env.set("PRISM_REVISION", replica.revision);
+        env.set("PRISM_INSTANCE", record.id);
+    }
 }
 
 fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedInstance {
@@ -83,12 +127,12 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
 /// Blocking, for as long as a pull or the leader takes.
 fn stage(
     shared: &WorkerShared,
-    request: &StartRequest,
+    record: &SavedInstance,
+    mut base: StagedInstance,
     source: SecretSource,
 ) -> Result<StagedInstance, String> {
-    let (id, spec, data_dir) = (request.id, &*request.spec, &shared.config.data_dir);
-    let mut base = without_attachments(shared, request);
-    if let Some(snapshot) = spec.snapshot().filter(|_| request.fresh) {
+    let (id, spec, data_dir) = (record.id, &*record.spec, &shared.config.data_dir);
+    if let Some(snapshot) = spec.snapshot().filter(|_| base.disk == DiskSource::Empty) {
         let archive = use_snapshot(data_dir, snapshot)
             .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))?;
         base.disk = DiskSource::Snapshot(archive);
@@ -102,8 +146,30 @@ fn stage(
         .as_ref()
         .filter(|_| spec.image().digest().is_some());
     let image = exact.unwrap_or(spec.image());
-    let mut staged = crate::staging::stage(shared, id.0, image, &spec.attached, source)?;
-    let has_image = *image != ImageRef::Host;
+    if spec.is_sandbox() {
+        staging::fetch_image(shared, id.0, image)?;
+    } else {
+        let writable = record.managed_volumes().into_iter();
+        base.seed = writable.map(|(at, _)| at.into()).collect();
+    }
+    let mut attached = spec.attached.clone();
+    if shared
+        .drivers
+        .find(spec)
+        .is_ok_and(|found| found.driver.manages_network())
+    {
+        attached.publish.clear();
+    }
+    // The image's volumes come first, because other mounts may lie inside them.
+    let mut staged = StagedInputs::default();
+    volumes::stage_image_volumes(shared, record, &mut staged)
+        .map_err(|e| format!("cannot create the image's volumes: {e}"))?;
+    staging::stage(shared, id.0, (image, &attached), source, &mut staged)?;
+    let has_image = *image != ImageRef::Host || spec.resolved.image.is_some();
+    // An image's entrypoint may switch to any user.
+    if spec.program().is_some() && (has_image || spec.user().is_some()) {
+        secrets::share_files(&shared.config, id.0).map_err(|e| format!("secrets: {e}"))?;
+    }
     let gpus = shared
         .gpus
         .reserve_instance(id, spec.resources.gpu, has_image);

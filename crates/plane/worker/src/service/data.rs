@@ -16,19 +16,21 @@ pub(super) fn answer(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer
     if changes_offers {
         shared.offers_changed.notify_one();
     }
-    answer.map_err(|e| {
-        let reason = match e.kind() {
-            ErrorKind::NotFound => Reason::NotFound,
-            ErrorKind::ResourceBusy => Reason::Conflict,
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Reason::Pressure,
-            _ if e.raw_os_error().is_some() => Reason::Internal,
-            _ => Reason::Invalid,
-        };
-        Rejection {
-            cause: DigestMismatch::is_cause_of(&e).then_some(FailureCause::DigestMismatch),
-            ..Rejection::new(reason, e.to_string())
-        }
-    })
+    answer.map_err(io_rejection)
+}
+
+pub(super) fn io_rejection(e: io::Error) -> NodeError {
+    let reason = match e.kind() {
+        ErrorKind::NotFound => Reason::NotFound,
+        ErrorKind::ResourceBusy => Reason::Conflict,
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Reason::Pressure,
+        _ if e.raw_os_error().is_some() => Reason::Internal,
+        _ => Reason::Invalid,
+    };
+    Rejection {
+        cause: DigestMismatch::is_cause_of(&e).then_some(FailureCause::DigestMismatch),
+        ..Rejection::new(reason, e.to_string())
+    }
 }
 
 fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
@@ -58,9 +60,12 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
             job.map_or(Ok(()), |job| {
                 prism_content::private_dir(&staging::kept(config, job.0))
             })?;
+            let owner = job.map(|job| job.0);
             trees
                 .iter()
-                .try_for_each(|tree| staging::hold(shared, namespace.as_str(), tree, job).map(drop))
+                .try_for_each(|tree| {
+                    staging::hold(shared, namespace.as_str(), tree, owner).map(drop)
+                })
                 .map(done)
         }
         DataCall::Outputs(task) => outputs::manifest(config, task).map(DataAnswer::bytes),
@@ -72,6 +77,12 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         DataCall::Pulls => Ok(DataAnswer::Usage(images::progress(shared))),
         DataCall::RemoveImage(name) => images::remove(shared, &name).map(done),
         DataCall::CreateVolume(key, size) => volumes::create(shared, &key, size).map(done),
+        DataCall::RemoveVolume(key) if !shared.table.writers_of(&key).is_empty() => {
+            Err(io::Error::new(
+                ErrorKind::ResourceBusy,
+                "the volume is in use by an active instance",
+            ))
+        }
         DataCall::RemoveVolume(key) => volumes::remove(shared, &key).map(done),
         DataCall::Volumes => Ok(DataAnswer::Usage(
             volumes::list(config)
@@ -79,6 +90,10 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
                 .map(|(key, size)| (key.clone(), volumes::taken(shared, key), size.0))
                 .collect(),
         )),
+        // These involve drivers, so the service routes them to `workloads`.
+        DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_) => {
+            Err(ErrorKind::Unsupported.into())
+        }
         DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
         DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
     }

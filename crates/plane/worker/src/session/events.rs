@@ -61,6 +61,7 @@ impl Worker {
     /// The supervisor died and was replaced. The new one tells of what had begun; what was only handed to the old one is lost too.
     fn on_restarted(&mut self) {
         tracing::warn!("the supervisor died and was replaced; its runs are reported as lost");
+        self.capabilities.clear();
         if self.look_again.is_some() {
             self.greet_again();
         }

@@ -34,6 +34,7 @@ impl Worker {
         instances: InstanceHoldings,
     ) -> Result<ToControl, RuntimeError> {
         self.told = None;
+        self.capabilities.clear();
         self.limits = self.limits.read_again(&*self.shared.runtime);
         let mut hello = self.hello()?;
         if !resumes {
@@ -116,8 +117,11 @@ impl Worker {
 
     fn greeting(&mut self, tasks: Vec<(TaskRef, TaskPhase)>) -> Hello {
         let config = &self.shared.config;
-        let capabilities = self.shared.runtime.capabilities();
-        let mut facts = facts::facts(&config.data_dir, &capabilities, config.allow_plain);
+        if self.capabilities.is_empty() || self.look_again.is_some() {
+            self.capabilities = self.shared.runtime.capabilities();
+        }
+        let capabilities = &self.capabilities;
+        let mut facts = facts::facts(&config.data_dir, capabilities, config.allow_plain);
         self.group = self.shared.runtime.group();
         self.hostname.clone_from(&facts.hostname);
         self.look_again = match facts.isolation {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_protocol::ToControl;
-use prism_types::{Bytes, Id, Name};
+use prism_types::{Bytes, Id, InstanceId, Name};
 use tokio::task::JoinHandle;
 
 use super::{Worker, WorkerShared};
@@ -55,11 +55,14 @@ impl KeptLogs {
     }
 }
 
-/// The jobs and sandboxes whose output may grow.
-fn live(shared: &WorkerShared) -> BTreeSet<Id> {
+fn live_jobs(shared: &WorkerShared) -> BTreeSet<Id> {
     let tasks = shared.live.lock().expect("no holder of this lock panics");
-    let mut live: BTreeSet<Id> = tasks.iter().map(|task| task.job.0).collect();
-    drop(tasks);
+    tasks.iter().map(|task| task.job.0).collect()
+}
+
+/// The jobs and instances whose output may grow.
+fn live(shared: &WorkerShared) -> BTreeSet<Id> {
+    let mut live = live_jobs(shared);
     live.extend(
         shared
             .table
@@ -166,8 +169,9 @@ impl Worker {
         }
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
-            let live = live(&shared);
-            for id in gone.into_iter().filter(|id| !live.contains(id)) {
+            let jobs = live_jobs(&shared);
+            let is_live = |id: Id| jobs.contains(&id) || shared.table.is_active(InstanceId(id));
+            for id in gone.into_iter().filter(|id| !is_live(*id)) {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // What stays has no owner now, so the next count asks about it again.
                 let _stays = std::fs::remove_dir_all(dir);
@@ -176,7 +180,7 @@ impl Worker {
                 }
             }
             for (id, is_known) in answers {
-                crate::staging::on_answer(&shared, id, is_known || live.contains(&id));
+                crate::staging::on_answer(&shared, id, is_known || is_live(id));
             }
         });
     }

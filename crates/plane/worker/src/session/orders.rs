@@ -52,7 +52,9 @@ impl Worker {
                 }
                 ToWorker::JobOver(job) => self.on_job_over(job),
                 ToWorker::Renewed { sent } => self.on_renewed(BootMs(sent)),
-                ToWorker::Apply(orders) => {
+                ToWorker::Apply(mut orders) => {
+                    // A replica's start must see the stops in its batch to wait for their volumes.
+                    orders.sort_by_key(|order| order.replica.is_some() && order.spec.is_some());
                     for order in orders {
                         self.instances.input(Input::Order(order));
                     }

@@ -171,7 +171,13 @@ impl Reports {
         if let Some(message) = self.first.pop_front() {
             return message;
         }
-        if let Some(message) = self.outbox.pop_front() {
+        // Thousands of instance reports must not delay the messages that keep the node alive.
+        let overtakes = (self.heartbeat.is_some() || self.renew.is_some())
+            && matches!(
+                self.outbox.front(),
+                Some(ToControl::Status { .. } | ToControl::Drift(_))
+            );
+        if !overtakes && let Some(message) = self.outbox.pop_front() {
             return message;
         }
         if let Some((readings, credits)) = self.heartbeat.take() {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use prism_protocol::{DataAnswer, ToControl};
 use prism_runtime::{Isolation, Launch, RuntimeError};
 use prism_spec::JobSpec;
-use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, StopCause, TaskRef};
+use prism_types::{JobId, Millis, RunId, RunReport, StopCause, TaskRef};
 use tokio::sync::mpsc;
 
 use super::Worker;
@@ -23,9 +23,6 @@ enum StagingPhase {
     Ready(StagedInputs),
     Failed(String, Instant),
 }
-
-/// The tasks and instances that may write to one volume.
-type VolumeWriters = (Vec<RunId>, Vec<InstanceId>);
 
 pub(super) enum StagingEvent {
     Asked(PendingRequest),
@@ -217,22 +214,15 @@ impl Worker {
         }
     }
 
-    /// What runs and may write to a managed volume, by its key.
-    fn writers(&self) -> BTreeMap<String, VolumeWriters> {
-        let mut all = BTreeMap::<String, VolumeWriters>::new();
+    /// The running tasks that may write to a managed volume, by its key.
+    fn writers(&self) -> BTreeMap<String, Vec<RunId>> {
+        let mut all = BTreeMap::<String, Vec<RunId>>::new();
         for task in self.queue.running() {
             let spec = self.jobs.get(&task.job).into_iter();
             for key in spec.flat_map(|spec| volumes::written(&spec.attached)) {
                 all.entry(key.to_owned())
                     .or_default()
-                    .0
                     .push(RunId::task(task));
-            }
-        }
-        let table = &self.shared.table;
-        for (id, spec) in table.select(|r| r.is_active().then(|| (r.id, r.spec.clone()))) {
-            for key in volumes::written(&spec.attached) {
-                all.entry(key.to_owned()).or_default().1.push(id);
             }
         }
         all
@@ -249,16 +239,15 @@ impl Worker {
     }
 
     pub(super) fn count_volumes(&mut self) {
-        if self.staging.next_count.is_none_or(|at| at > Instant::now())
-            || volumes::list(&self.shared.config).is_empty()
-        {
+        if self.staging.next_count.is_none_or(|at| at > Instant::now()) {
             return;
         }
-        let (keys, shared, began) = (
-            self.writers().into_keys(),
-            self.shared.clone(),
-            Instant::now(),
-        );
+        let mut keys = self.shared.table.written_volumes();
+        keys.extend(self.writers().into_keys());
+        if keys.is_empty() {
+            return;
+        }
+        let (keys, shared, began) = (keys.into_iter(), self.shared.clone(), Instant::now());
         let count = move || {
             StagingEvent::Counted(
                 keys.filter_map(|key| volumes::overfull(&shared, &key).map(|found| (key, found)))
@@ -273,14 +262,17 @@ impl Worker {
 
     /// Only where one has grown: somebody has to be able to tidy it up.
     fn end_writers(&mut self, overfull: BTreeMap<String, (u64, String)>) {
-        for (key, (runs, instances)) in self.writers() {
-            let before = self.staging.overfull.remove(&key);
-            let Some((taken, why)) = overfull.get(&key) else {
-                continue;
-            };
-            self.staging.overfull.insert(key, *taken);
-            if before.is_some_and(|before| before < *taken) {
-                for id in instances {
+        let mut tasks = self.writers();
+        // A volume without writers was not counted, so it keeps its last size.
+        let written = self.shared.table.written_volumes();
+        self.staging.overfull.retain(|key, _| {
+            overfull.contains_key(key) || !(tasks.contains_key(key) || written.contains(key))
+        });
+        for (key, (taken, why)) in overfull {
+            let before = self.staging.overfull.insert(key.clone(), taken);
+            if before.is_some_and(|before| before < taken) {
+                let runs = tasks.remove(&key).unwrap_or_default();
+                for id in self.shared.table.writers_of(&key) {
                     self.instances.kill_for_volume(id, why.clone());
                 }
                 self.stop_runs(&runs, Millis(0));

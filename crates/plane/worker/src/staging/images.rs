@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
 use prism_runtime::{ImageInfo, PULLED};
 use prism_spec::ImageRef;
+use prism_types::ResolvedImage;
 
 use crate::session::WorkerShared;
 
@@ -29,10 +30,24 @@ pub(crate) fn resolve(shared: &WorkerShared, name: &str, anew: bool) -> io::Resu
         Ok(here) if !anew => hex(&here),
         _ => cache(shared).resolve(&Reference::parse(name)?, anew)?,
     };
-    Ok(format!(
-        "{}@sha256:{digest}",
-        name.split('@').next().unwrap_or(name)
-    ))
+    Ok(pinned(name, &digest))
+}
+
+fn pinned(name: &str, digest: &str) -> String {
+    format!("{}@sha256:{digest}", name.split('@').next().unwrap_or(name))
+}
+
+/// Resolves a workload's image: a loaded one locally, and a registry's tag always anew.
+pub(crate) fn inspect(shared: &WorkerShared, name: &str) -> io::Result<ResolvedImage> {
+    let (local, (digest, config)) = match shared.files.image(name) {
+        Ok(here) if !here.name.starts_with(PULLED) => (true, (hex(&here), here.config)),
+        _ => (false, cache(shared).inspect(&Reference::parse(name)?)?),
+    };
+    Ok(ResolvedImage {
+        reference: pinned(name, &digest),
+        local,
+        config,
+    })
 }
 
 /// Gets an image by such a name. It stays while there is a file `holder`.
@@ -63,7 +78,7 @@ pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> 
     );
     pulls().remove(&image.name());
     if is_new? {
-        let kept = [beneath_sandboxes(shared), vec![digest.to_owned()]].concat();
+        let kept = [digests_in_use(shared), vec![digest.to_owned()]].concat();
         cache.trim(shared.config.offers.image_cache.0, &kept, &|digest| {
             remove_unpacked(shared, digest)
         });
@@ -101,19 +116,25 @@ pub(crate) fn pulled(shared: &WorkerShared) -> impl Iterator<Item = String> {
         .map(|(name, digest)| format!("{name}@sha256:{digest}"))
 }
 
-/// The digests of the images that sandboxes and snapshots lie on.
-fn beneath_sandboxes(shared: &WorkerShared) -> Vec<String> {
+/// The digests of the images that instances, snapshots and retained revisions need.
+fn digests_in_use(shared: &WorkerShared) -> Vec<String> {
     let data_dir = &shared.config.data_dir;
-    let sandboxes = shared
+    let instances = shared
         .table
         .select(|record| Some(record.image().clone()))
         .into_iter();
     let snapshots = entries(&data_dir.join("snapshots")).filter_map(|(file, _)| {
         crate::service::snapshot_image(data_dir, file.strip_suffix(".tar.zst")?)
     });
-    sandboxes
-        .chain(snapshots)
-        .filter_map(|image| Some(hex(&found(shared, &image)?)))
+    // Many instances share an image, and each lookup reads files.
+    let mut names = super::retained::images(&shared.config);
+    names.extend(instances.chain(snapshots).filter_map(|image| match image {
+        ImageRef::Named(name) => Some(name),
+        ImageRef::Host => None,
+    }));
+    names
+        .iter()
+        .filter_map(|name| Some(hex(&shared.files.image(name).ok()?)))
         .collect()
 }
 
@@ -148,7 +169,7 @@ pub(crate) fn is_pulled(shared: &WorkerShared, image: &ImageRef) -> bool {
 
 /// Removes the image that was loaded under a name, or else those that were pulled under it.
 pub(crate) fn remove(shared: &WorkerShared, name: &str) -> io::Result<()> {
-    let (cache, used) = (cache(shared), beneath_sandboxes(shared));
+    let (cache, used) = (cache(shared), digests_in_use(shared));
     let busy = |who| {
         Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
@@ -162,14 +183,14 @@ pub(crate) fn remove(shared: &WorkerShared, name: &str) -> io::Result<()> {
         .filter(|found| !found.name.starts_with(PULLED))
     {
         if used.contains(&hex(&loaded)) {
-            return busy("a sandbox or snapshot");
+            return busy("a sandbox or snapshot, or by a workload revision");
         }
         return shared.files.image_remove(name).map_err(io::Error::other);
     }
     let image = Reference::parse(name)?;
     let all = cache.digests(&image);
     if all.iter().any(|digest| used.contains(digest)) {
-        return busy("a sandbox or snapshot");
+        return busy("a sandbox or snapshot, or by a workload revision");
     }
     if all.iter().any(|digest| cache.is_held(digest)) {
         return busy("a job");

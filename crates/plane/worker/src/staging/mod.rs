@@ -3,6 +3,7 @@
 
 pub(crate) mod gpus;
 pub(crate) mod images;
+pub(crate) mod retained;
 pub(crate) mod secrets;
 pub(crate) mod volumes;
 pub(crate) mod wants;
@@ -13,8 +14,8 @@ use std::time::Duration;
 
 use prism_content::{Store, entries};
 use prism_runtime::{Launch, Volume};
-use prism_spec::{Attachments, ImageRef, JobSpec, TASK_DIR};
-use prism_types::{Env, Id, JobId};
+use prism_spec::{Attachments, ImageRef, JobSpec, Project, TASK_DIR};
+use prism_types::{Env, Id, JobId, Name};
 
 use crate::Config;
 use crate::session::WorkerShared;
@@ -65,15 +66,13 @@ fn of(field: &str) -> impl Fn(io::Error) -> String {
     move |e| format!("{field}: {e}")
 }
 
-/// For any kind of work.
-pub(crate) fn stage(
+/// Pulls an image that is named by digest, and keeps it for its owner.
+pub(crate) fn fetch_image(
     shared: &WorkerShared,
     owner: Id,
     image: &ImageRef,
-    attached: &Attachments,
-    source: SecretSource,
-) -> Result<StagedInputs, String> {
-    let (config, mut staged) = (&shared.config, StagedInputs::default());
+) -> Result<(), String> {
+    let config = &shared.config;
     if let (ImageRef::Named(name), Some(_)) = (image, image.digest()) {
         let pull = || images::pull(shared, name, Some(&kept(config, owner).join("image")));
         // Another node may have the login, or a way to the registry.
@@ -86,7 +85,19 @@ pub(crate) fn stage(
             })
             .map_err(of(&format!("image {name}")))?;
     }
-    volumes::stage(config, attached, &mut staged).map_err(of("volumes"))?;
+    Ok(())
+}
+
+/// Adds the volumes, devices, secrets and network of any kind of work.
+pub(crate) fn stage(
+    shared: &WorkerShared,
+    owner: Id,
+    (image, attached): (&ImageRef, &Attachments),
+    source: SecretSource,
+    staged: &mut StagedInputs,
+) -> Result<(), String> {
+    let config = &shared.config;
+    volumes::stage(config, attached, staged).map_err(of("volumes"))?;
     for name in &attached.devices {
         let files = config
             .offers
@@ -95,8 +106,7 @@ pub(crate) fn stage(
             .ok_or_else(|| format!("devices: this node does not offer {name}"))?;
         staged.devices.extend_from_slice(files);
     }
-    secrets::stage(shared, owner, (image, attached), source, &mut staged).map_err(of("secrets"))?;
-    Ok(staged)
+    secrets::stage(shared, owner, (image, attached), source, staged).map_err(of("secrets"))
 }
 
 pub(crate) fn stage_job(
@@ -104,15 +114,24 @@ pub(crate) fn stage_job(
     job: JobId,
     spec: &JobSpec,
 ) -> Result<StagedInputs, String> {
-    let mut staged = stage(
-        shared,
-        job.0,
-        &spec.image,
-        &spec.attached,
-        SecretSource::Leader,
-    )?;
-    for tree in &spec.project.trees {
-        let layer = hold(shared, spec.namespace.as_str(), &tree.sha256, Some(job))
+    let (mut staged, inputs) = (StagedInputs::default(), (&spec.image, &*spec.attached));
+    fetch_image(shared, job.0, &spec.image)?;
+    stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
+    stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
+    crate::outputs::note_rule(&shared.config, job, spec).map_err(of("outputs"))?;
+    Ok(staged)
+}
+
+/// Fetches uploaded trees, keeps them for their owner and adds their layers and mounts.
+pub(crate) fn stage_trees(
+    shared: &WorkerShared,
+    owner: Id,
+    namespace: &Name,
+    project: &Project,
+    staged: &mut StagedInputs,
+) -> Result<(), String> {
+    for tree in &project.trees {
+        let layer = hold(shared, namespace.as_str(), &tree.sha256, Some(owner))
             .and_then(|held| held.layer())
             .map_err(of(&format!("the directory for {}", tree.at)))?;
         match tree.at == TASK_DIR {
@@ -120,22 +139,21 @@ pub(crate) fn stage_job(
             false => staged.show(layer.join("work"), &tree.at, true),
         }
     }
-    crate::outputs::note_rule(&shared.config, job, spec).map_err(of("outputs"))?;
-    Ok(staged)
+    Ok(())
 }
 
-/// Gets a tree, and keeps it for a job.
+/// Gets a tree, and keeps it for a job or instance.
 pub(crate) fn hold(
     shared: &WorkerShared,
     scope: &str,
     sha256: &str,
-    job: Option<JobId>,
+    owner: Option<Id>,
 ) -> io::Result<prism_content::Tree> {
     let tree = store(&shared.config)
         .scope(scope)?
         .tree(sha256, &shared.wants.peers(scope, None))?;
-    job.map_or(Ok(()), |job| {
-        tree.hold(&kept(&shared.config, job.0).join("trees"))
+    owner.map_or(Ok(()), |owner| {
+        tree.hold(&kept(&shared.config, owner).join("trees"))
     })?;
     Ok(tree)
 }

@@ -158,6 +158,12 @@ fn file_mode(at: &str, value: &[u8]) -> u32 {
     }
 }
 
+/// Lets every user inside read the secret files. On the host, their directory still guards them.
+pub(crate) fn share_files(config: &Config, owner: Id) -> io::Result<()> {
+    entries(&dir(config, owner).join("files"))
+        .try_for_each(|(_, path)| fs::set_permissions(path, fs::Permissions::from_mode(0o444)))
+}
+
 pub(super) fn stage(
     shared: &WorkerShared,
     owner: Id,

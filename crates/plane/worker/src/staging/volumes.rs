@@ -1,5 +1,5 @@
 //! Named volumes: directories offered by the operator, and managed volumes in `volumes/KEY`, with
-//! files in `data` and the limit in `size`.
+//! files in `data` and the limit in `size`. A size of 0 means no limit.
 
 use std::fs;
 use std::io;
@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use prism_content::{entries, private_dir, replace};
+use prism_lifecycle::SavedInstance;
 use prism_spec::Attachments;
 use prism_types::{Bytes, Id};
 
@@ -100,12 +101,26 @@ pub(crate) fn written(attached: &Attachments) -> impl Iterator<Item = &str> {
 
 /// What one holds and a sentence about it, if that is more than its size.
 pub(crate) fn overfull(shared: &WorkerShared, key: &str) -> Option<(u64, String)> {
-    let (taken, size, name) = (
-        taken(shared, key),
-        size(&shared.config, key)?,
-        key.split('.').nth(1)?,
-    );
+    let size = size(&shared.config, key).filter(|size| size.0 > 0)?;
+    let (taken, name) = (taken(shared, key), key.split('.').nth(1)?);
     (taken > size.0).then(|| (taken, format!("volume {name} exceeds its size of {size}")))
+}
+
+/// Creates and mounts the volumes for the image's `VOLUME` paths, limited to `resources.disk`.
+pub(crate) fn stage_image_volumes(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+    staged: &mut StagedInputs,
+) -> io::Result<()> {
+    let limit = record.spec.resources.disk;
+    for (at, key) in record.image_volumes() {
+        if size(&shared.config, &key) != Some(limit) {
+            create(shared, &key, limit)?;
+            shared.volume_created.notify_one();
+        }
+        staged.show(dir(&shared.config, &key)?.join("data"), at, false);
+    }
+    Ok(())
 }
 
 pub(super) fn stage(

@@ -41,6 +41,11 @@ impl DataRequester {
     }
 }
 
+/// Restricts a lookup to the content that is already on this node.
+pub(super) fn no_peers() -> impl prism_content::Peers {
+    Peers(|_: ContentQuery| -> io::Result<DataAnswer> { Err(io::ErrorKind::NotFound.into()) })
+}
+
 struct Peers<F>(F);
 
 impl<F: Fn(ContentQuery) -> io::Result<DataAnswer> + Sync> prism_content::Peers for Peers<F> {

@@ -1,6 +1,7 @@
 //! The records of this node's instances and execs, persisted in `sandboxes/journal`. The executor
 //! writes the instance records; the node service and the session read them.
 
+mod active;
 mod execs;
 mod old_output;
 
@@ -41,7 +42,10 @@ struct TableEntry {
 }
 
 #[derive(Debug)]
-pub(crate) struct InstanceTable(Mutex<TableState>);
+pub(crate) struct InstanceTable {
+    state: Mutex<TableState>,
+    active: Mutex<active::ActiveIndex>,
+}
 
 #[derive(Debug)]
 struct TableState {
@@ -130,15 +134,23 @@ impl InstanceTable {
             state.mark_execs_lost();
             state.compact()?;
         }
-        Ok(Self(Mutex::new(state)))
+        let mut index = active::ActiveIndex::default();
+        for entry in state.instances.values() {
+            index.update(&entry.record);
+        }
+        Ok(Self {
+            state: Mutex::new(state),
+            active: Mutex::new(index),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, TableState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replaces an instance's record and returns the previous one. Blocking.
     pub(super) fn save(&self, record: SavedInstance) -> Option<SavedInstance> {
+        self.index().update(&record);
         let (mut state, id) = (self.lock(), record.id);
         let needs_write = record.needs_write(state.instances.get(&id).map(|entry| &entry.record));
         let before = state.insert(record);
@@ -155,6 +167,7 @@ impl InstanceTable {
 
     /// Removes an instance. Blocking.
     pub(super) fn forget(&self, id: InstanceId) {
+        self.index().remove(id);
         let mut state = self.lock();
         if let Some(entry) = state
             .instances
@@ -189,13 +202,6 @@ impl InstanceTable {
 
     pub(crate) fn get(&self, id: InstanceId) -> Option<SavedInstance> {
         Some(self.lock().instances.get(&id)?.record.clone())
-    }
-
-    pub(crate) fn is_active(&self, id: InstanceId) -> bool {
-        self.lock()
-            .instances
-            .get(&id)
-            .is_some_and(|entry| entry.record.is_active())
     }
 
     /// Filters and maps all records, with the table locked.

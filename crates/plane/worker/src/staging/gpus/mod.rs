@@ -190,7 +190,8 @@ impl Gpus {
             search_paths: Env::default(),
         };
         if !spec.resources.gpu.is_none() {
-            let (mut added, has_image) = (Env::default(), *spec.image() != ImageRef::Host);
+            let has_image = *spec.image() != ImageRef::Host || spec.resolved.image.is_some();
+            let mut added = Env::default();
             self.variables(
                 &RunId::sandbox(id),
                 (Isolation::Sandboxed, has_image),

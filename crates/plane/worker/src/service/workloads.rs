@@ -1,0 +1,188 @@
+//! The node calls for workloads: image resolution, resource usage and retained inputs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::stream::{FuturesUnordered, StreamExt};
+use prism_protocol::{DataAnswer, InstanceUsage, NodeError, RetainedInputs};
+use prism_spec::ImageRef;
+use prism_types::{InstanceId, Reason, Rejection, ResolvedImage};
+use tokio::sync::watch;
+
+use super::data::io_rejection;
+use super::{Service, rejection};
+use crate::instances::with_timeout;
+use crate::lease::boot_now;
+use crate::session::WorkerShared;
+use crate::staging::{images, retained};
+
+/// How long a call waits for a lookup, or for a driver's cleanup.
+const CALL_WAIT: Duration = Duration::from_secs(15);
+const PULL_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// How long a finished lookup waits for the caller's next attempt.
+const RESULT_RETENTION: Duration = Duration::from_secs(5);
+/// A resolved image is spared this long, because its revision is not committed yet.
+const RESOLVED_RETENTION: Duration = Duration::from_secs(600);
+const MAX_LOOKUPS: usize = 256;
+const USAGE_WAIT: Duration = Duration::from_secs(3);
+const USAGE_CONCURRENCY: usize = 8;
+
+/// An instance kind and an image name.
+type LookupKey = (String, String);
+type LookupResult = watch::Receiver<Option<Result<ResolvedImage, NodeError>>>;
+
+/// Image lookups, which outlive the calls that start them.
+#[derive(Default)]
+pub(crate) struct ImageLookups {
+    pending: Mutex<BTreeMap<LookupKey, LookupResult>>,
+    /// When each reference was last resolved by a driver.
+    resolved: Mutex<BTreeMap<String, Instant>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ImageLookups {
+    fn forget(&self, key: &LookupKey, result: &LookupResult) {
+        let mut pending = lock(&self.pending);
+        if pending
+            .get(key)
+            .is_some_and(|found| found.same_channel(result))
+        {
+            pending.remove(key);
+        }
+    }
+}
+
+/// Joins the lookup in progress, or starts one.
+fn begin_lookup(shared: &Arc<WorkerShared>, key: &LookupKey) -> Result<LookupResult, NodeError> {
+    let mut pending = lock(&shared.lookups.pending);
+    if let Some(result) = pending.get(key) {
+        return Ok(result.clone());
+    }
+    if pending.len() >= MAX_LOOKUPS {
+        let problem = format!("the node is already resolving {MAX_LOOKUPS} images; try again");
+        return Err(Rejection::retryable(Reason::Pressure, problem));
+    }
+    let (sender, result) = watch::channel(None);
+    pending.insert(key.clone(), result.clone());
+    let (shared, key) = (shared.clone(), key.clone());
+    tokio::spawn(async move {
+        // The wait below must not keep a worker that has shut down alive.
+        let worker = Arc::downgrade(&shared);
+        sender.send_replace(Some(look_up(shared, key.clone()).await));
+        tokio::time::sleep(RESULT_RETENTION).await;
+        if let Some(shared) = worker.upgrade() {
+            shared.lookups.forget(&key, &sender.subscribe());
+        }
+    });
+    Ok(result)
+}
+
+fn lookup_failed() -> NodeError {
+    Rejection::retryable(Reason::Internal, "the image lookup was interrupted")
+}
+
+async fn look_up(
+    shared: Arc<WorkerShared>,
+    (kind, name): LookupKey,
+) -> Result<ResolvedImage, NodeError> {
+    let driver = shared.drivers.ready(&kind).map_err(rejection)?.clone();
+    if !driver.manages_images() {
+        let inspected = tokio::task::spawn_blocking(move || images::inspect(&shared, &name));
+        return inspected
+            .await
+            .map_err(|_| lookup_failed())?
+            .map_err(io_rejection);
+    }
+    let image = with_timeout(PULL_TIMEOUT, driver.resolve_image(&name))
+        .await
+        .map_err(rejection)?;
+    lock(&shared.lookups.resolved).insert(image.reference.clone(), Instant::now());
+    // The scheduler needs to know of a newly built image before the next heartbeat.
+    if image.local && shared.drivers.refresh(&kind).await {
+        shared.offers_changed.notify_one();
+    }
+    Ok(image)
+}
+
+async fn read_usage(shared: &WorkerShared, id: InstanceId) -> Option<InstanceUsage> {
+    let record = shared.table.get(id).filter(|record| record.is_running())?;
+    let driver = shared.drivers.ready(record.spec.kind.name()).ok()?;
+    let usage = driver.usage(id).await.ok()?;
+    Some(InstanceUsage {
+        id,
+        sampled_ms: boot_now().0,
+        cpu_us: usage.cpu_us,
+        memory: usage.memory,
+        pids: usage.pids,
+    })
+}
+
+/// Adds the images of this node's instances and of recent lookups.
+fn with_local_uses(shared: &WorkerShared, mut keep: BTreeSet<String>) -> BTreeSet<String> {
+    let others = shared
+        .table
+        .select(|record| match &record.spec.resolved.image {
+            Some(ImageRef::Named(name)) if !keep.contains(name) => Some(name.clone()),
+            _ => None,
+        });
+    let mut resolved = lock(&shared.lookups.resolved);
+    resolved.retain(|_, at| at.elapsed() < RESOLVED_RETENTION);
+    keep.extend(resolved.keys().cloned().chain(others));
+    keep
+}
+
+impl Service {
+    pub(super) async fn resolve_image(
+        &self,
+        kind: String,
+        name: String,
+    ) -> Result<DataAnswer, NodeError> {
+        let key = (kind, name);
+        let mut result = begin_lookup(&self.shared, &key)?;
+        if tokio::time::timeout(CALL_WAIT, result.changed())
+            .await
+            .is_err()
+        {
+            return Ok(DataAnswer::StillPulling);
+        }
+        self.shared.lookups.forget(&key, &result);
+        let image = result.borrow().clone().ok_or_else(lookup_failed)??;
+        Ok(DataAnswer::Resolved(Box::new(image)))
+    }
+
+    pub(super) async fn instance_usage(
+        &self,
+        ids: Vec<InstanceId>,
+    ) -> Result<DataAnswer, NodeError> {
+        let deadline = tokio::time::Instant::now() + USAGE_WAIT;
+        let (mut ids, mut reads, mut found) =
+            (ids.into_iter(), FuturesUnordered::new(), Vec::new());
+        loop {
+            for id in ids.by_ref().take(USAGE_CONCURRENCY - reads.len()) {
+                reads.push(read_usage(&self.shared, id));
+            }
+            match tokio::time::timeout_at(deadline, reads.next()).await {
+                Ok(Some(usage)) => found.extend(usage),
+                Ok(None) | Err(_) => return Ok(DataAnswer::InstanceUsage(found)),
+            }
+        }
+    }
+
+    pub(super) async fn retain(&self, inputs: RetainedInputs) -> Result<DataAnswer, NodeError> {
+        let saved = self.blocking(move |shared| {
+            retained::update(&shared.config, &inputs).map_err(io_rejection)?;
+            Ok(with_local_uses(shared, inputs.images))
+        });
+        let keep = saved.await?;
+        for driver in self.shared.drivers.image_managers() {
+            with_timeout(CALL_WAIT, driver.retain_images(keep.clone()))
+                .await
+                .map_err(rejection)?;
+        }
+        Ok(DataAnswer::Done)
+    }
+}

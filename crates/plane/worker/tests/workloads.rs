@@ -1,0 +1,219 @@
+//! Tests how a worker fetches, stages and watches the instances of workloads.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_driver::Driver;
+use prism_protocol::{
+    ControlEnd, DataAnswer, DataCall, NodeRpc, RetainedInputs, ToControl, ToWorker,
+};
+use prism_runtime_kit::{NoFiles, Script};
+use prism_spec::{InstanceOrder, InstanceSpec, ReplicaIdentity, parse_workload_file};
+use prism_types::{
+    DesiredState, DriftKind, Id, InstanceId, InstancePhase, InstanceStatus, Millis, NodeId, Reason,
+    WorkloadId, WorkloadReason,
+};
+use prism_worker::{Config, Worker};
+use tokio_util::sync::CancellationToken;
+
+use crate::recording_driver::{RecordingDriver, image};
+
+const ID: InstanceId = InstanceId(Id(1));
+
+fn database() -> InstanceSpec {
+    let text = b"workload: db\nkind: docker\nimage: db\npublish: ['5432:5432']\n";
+    let mut spec = InstanceSpec::clone(&parse_workload_file("db.yaml", text).unwrap().instance);
+    spec.set_resolved_image(image(0));
+    spec
+}
+
+struct TestWorker {
+    driver: Arc<RecordingDriver>,
+    control: ControlEnd,
+    service: Arc<dyn NodeRpc>,
+    _dir: tempfile::TempDir,
+}
+
+impl TestWorker {
+    fn open(driver: Arc<RecordingDriver>) -> Self {
+        let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
+        let mut config = Config::new(NodeId::new(2, 2), "n1".parse().unwrap(), dir.path().into());
+        config.heartbeat = Millis(20);
+        config.reconcile_interval = Millis(20);
+        let drivers = vec![driver.clone() as Arc<dyn Driver>];
+        let mut worker = Worker::open_with_drivers(config, Arc::new(NoFiles), |sink| {
+            Ok((script.runtime(sink), drivers))
+        })
+        .unwrap();
+        let (service, (control, end)) = (worker.service(), prism_protocol::pair());
+        tokio::spawn(async move { worker.run(end, CancellationToken::new()).await });
+        let nothing = ToWorker::Desired {
+            tasks: Vec::new(),
+            instances: Vec::new(),
+        };
+        control.to_worker.try_send(nothing).unwrap();
+        Self {
+            driver,
+            control,
+            service,
+            _dir: dir,
+        }
+    }
+
+    async fn running() -> Self {
+        let mut worker = Self::open(Arc::default());
+        worker.start(database()).await;
+        worker
+    }
+
+    async fn start(&mut self, spec: InstanceSpec) -> InstanceStatus {
+        let order = InstanceOrder {
+            id: ID,
+            generation: 1,
+            desired: DesiredState::Running,
+            spec: Some(spec.into()),
+            replica: Some(ReplicaIdentity {
+                workload: WorkloadId::new(1, 1),
+                slot: 3,
+                revision: 7,
+            }),
+        };
+        self.control
+            .to_worker
+            .try_send(ToWorker::Apply(vec![order]))
+            .unwrap();
+        self.status().await
+    }
+
+    async fn next<T>(&mut self, pick: impl Fn(ToControl) -> Option<T>) -> T {
+        let found = async {
+            loop {
+                if let Some(found) = pick(self.control.from_worker.recv().await.unwrap()) {
+                    break found;
+                }
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), found)
+            .await
+            .unwrap()
+    }
+
+    async fn status(&mut self) -> InstanceStatus {
+        self.next(|message| match message {
+            ToControl::Status { status, .. } => Some(status),
+            _ => None,
+        })
+        .await
+    }
+}
+
+#[tokio::test]
+async fn a_replica_is_staged_with_its_identity_and_bounded_logs() {
+    let worker = TestWorker::running().await;
+    let staged = worker.driver.state().prepared.remove(0);
+    let names = ["PRISM_WORKLOAD", "PRISM_SLOT", "PRISM_REVISION"];
+    assert_eq!(
+        names.map(|name| staged.env.values.get(name).unwrap()),
+        ["db", "3", "7"]
+    );
+    assert_eq!((staged.logs.max_bytes, staged.network), (16 << 20, None));
+}
+
+#[tokio::test]
+async fn an_image_volume_is_seeded_unlimited_and_protected_while_in_use() {
+    let worker = TestWorker::running().await;
+    assert_eq!(
+        worker.driver.state().prepared[0].seed,
+        [PathBuf::from("/data")]
+    );
+    let Ok(DataAnswer::Usage(mut volumes)) = worker.service.data(DataCall::Volumes).await else {
+        panic!("expected volumes")
+    };
+    let (key, _, limit) = volumes.remove(0);
+    assert_eq!(limit, 0);
+    let removed = worker.service.data(DataCall::RemoveVolume(key)).await;
+    assert_eq!(removed.unwrap_err().reason, Reason::Conflict);
+}
+
+#[tokio::test]
+async fn a_prefetch_succeeds_without_a_run() {
+    let mut worker = TestWorker::open(Arc::default());
+    let status = worker.start(database().for_prefetch()).await;
+    assert!(matches!(status.phase, InstancePhase::Exited(end) if end.failure().is_none()));
+    assert!(worker.driver.state().prepared.is_empty());
+}
+
+#[tokio::test]
+async fn a_failed_pull_reports_its_cause_and_the_next_try() {
+    let mut worker = TestWorker::open(Arc::default());
+    worker.driver.state().pulls_fail = true;
+    let status = worker.start(database()).await;
+    assert_eq!(status.cause, Some(WorkloadReason::ImagePullFailed));
+    assert!(matches!(status.phase, InstancePhase::Backoff { .. }));
+}
+
+#[tokio::test]
+async fn a_tag_is_resolved_anew_each_time() {
+    let worker = TestWorker::open(Arc::default());
+    for digest in [1, 2] {
+        let call = DataCall::ResolveImage {
+            kind: "docker".into(),
+            name: "db".into(),
+        };
+        assert_eq!(
+            worker.service.data(call).await,
+            Ok(DataAnswer::Resolved(Box::new(image(digest))))
+        );
+    }
+}
+
+#[tokio::test]
+async fn cleanup_spares_rollback_images_and_images_in_use() {
+    let worker = TestWorker::running().await;
+    let retained = RetainedInputs {
+        images: [image(5).reference].into(),
+        ..RetainedInputs::default()
+    };
+    worker
+        .service
+        .data(DataCall::Retain(retained))
+        .await
+        .unwrap();
+    let kept = Vec::from_iter(worker.driver.state().retained.clone());
+    assert_eq!(kept, [image(0).reference, image(5).reference]);
+}
+
+#[tokio::test]
+async fn usage_omits_instances_that_are_not_running() {
+    let worker = TestWorker::running().await;
+    let call = DataCall::InstanceUsage((1..20).map(|n| InstanceId(Id(n))).collect());
+    let answer = worker.service.data(call).await;
+    assert!(matches!(answer, Ok(DataAnswer::InstanceUsage(all)) if all.len() == 1));
+}
+
+#[tokio::test]
+async fn a_run_that_vanishes_is_reported_as_drift() {
+    let mut worker = TestWorker::running().await;
+    worker.driver.state().runs.clear();
+    let drift = worker.next(|message| match message {
+        ToControl::Drift(report) => Some(report.kind),
+        _ => None,
+    });
+    assert_eq!(drift.await, DriftKind::Missing);
+    assert_eq!(worker.status().await.cause, Some(WorkloadReason::Missing));
+}
+
+#[tokio::test]
+async fn a_driver_that_is_down_at_startup_is_reported_and_used_when_it_returns() {
+    let driver = Arc::new(RecordingDriver::default());
+    driver.state().is_down = true;
+    let mut worker = TestWorker::open(driver);
+    let ToControl::Resume(greeting) = worker.next(Some).await else {
+        panic!("expected a greeting")
+    };
+    assert!(greeting.hello.offers.drivers["docker"].error.is_some());
+    worker.driver.state().is_down = false;
+    let status = worker.start(database()).await;
+    assert!(matches!(status.phase, InstancePhase::Running { .. }));
+}

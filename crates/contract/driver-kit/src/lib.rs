@@ -1,8 +1,9 @@
-//! Test support for drivers: a deterministic fake, and the conformance suite that every driver passes.
+//! Test support for drivers: a deterministic fake, the conformance suite and a private Docker engine.
 
 #![forbid(unsafe_code)]
 
 pub mod conformance;
+pub mod docker;
 mod fake;
 mod program;
 

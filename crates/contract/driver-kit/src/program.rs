@@ -63,6 +63,9 @@ pub fn test_spec(kind: KindSpec, memory: Bytes) -> InstanceSpec {
         restart: Default::default(),
         health: None,
         grace: None,
+        project: Default::default(),
+        fetch_only: false,
+        resolved: Default::default(),
         kind,
     }
 }

@@ -97,3 +97,17 @@ fn a_reboot_forgets_runs_and_keeps_disks() {
     assert_eq!(recovered_run(&host), None);
     assert_eq!(host.run_count(ID), 1);
 }
+
+#[test]
+fn an_unavailable_runtime_keeps_its_runs() {
+    let (host, driver) = running_instance();
+    host.set_unavailable(true);
+    assert!(poll_once(driver.inventory()).is_err());
+    host.set_unavailable(false);
+    assert!(
+        poll_once(driver.inventory())
+            .unwrap()
+            .unwrap()
+            .contains_key(&ID)
+    );
+}

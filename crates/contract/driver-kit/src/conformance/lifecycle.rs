@@ -106,3 +106,11 @@ pub(super) fn destroy_leaves_only_logs<F: DriverFixture>() {
     // A driver may recycle the disk, but not its contents.
     rig.count_run(FIRST, DiskSource::Empty, "run 1\nrun 1\n");
 }
+
+pub(super) fn image_cleanup_spares_a_stopped_instance<F: DriverFixture>() {
+    let rig = DriverRig::<F>::new();
+    rig.count_run(FIRST, DiskSource::Empty, "run 1\n");
+    rig.call(rig.driver.retain_images(Default::default()))
+        .expect("retain images");
+    rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\n");
+}

@@ -15,6 +15,8 @@ use prism_types::InstanceId;
 
 use crate::TestProgram;
 
+pub use rig::{DriverRig, FIRST, SECOND, wait_for};
+
 /// A host for the driver under test. Dropping it must stop all runs.
 pub trait DriverFixture {
     /// Creates a host without instances.
@@ -58,6 +60,8 @@ pub fn required_cases<F: DriverFixture>() -> Vec<TestCase> {
         recovery::recovery_adopts_a_running_instance,
         recovery::recovery_reports_an_exit_until_it_is_released,
         recovery::leftover_disks_are_removed,
+        recovery::the_inventory_agrees_with_events,
+        lifecycle::image_cleanup_spares_a_stopped_instance,
         access::log_streams_continue_across_runs,
         access::only_a_running_instance_has_usage,
         access::connect_reaches_only_an_open_port,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_driver::{DiskSource, ObservedRun};
+use prism_driver::{DiskSource, DriverEvent, ObservedRun};
 use prism_types::StopCause;
 
 use super::DriverFixture;
@@ -44,4 +44,23 @@ pub(super) fn leftover_disks_are_removed<F: DriverFixture>() {
         .expect("remove leftovers");
     assert!(!rig.fixture.has_traces(SECOND));
     rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\n");
+}
+
+pub(super) fn the_inventory_agrees_with_events<F: DriverFixture>() {
+    let rig = DriverRig::<F>::new();
+    let inventory = || rig.call(rig.driver.inventory()).expect("inventory");
+    let since = rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);
+    let failed = rig.start(SECOND, TestProgram::Fail, DiskSource::Empty);
+    let report = rig.wait_exit(SECOND, failed);
+    let Some(runs) = inventory() else { return };
+    assert_eq!(runs[&FIRST].run, ObservedRun::Running { since });
+    assert!(matches!(runs[&FIRST].generation, None | Some(1)));
+    assert_eq!(runs[&SECOND].run, ObservedRun::Exited(report));
+    rig.stop(FIRST, since);
+    assert!(inventory().is_some_and(|runs| !runs.contains_key(&FIRST)));
+    assert!(
+        !rig.events()
+            .iter()
+            .any(|event| matches!(event, DriverEvent::Drift(_)))
+    );
 }

@@ -9,14 +9,17 @@ use prism_driver::{
     DiskSource, Driver, DriverEvent, DriverFuture, DriverResult, EventSink, LogTarget, ObservedRun,
     StagedInstance,
 };
+use prism_spec::InstanceSpec;
 use prism_types::{Id, InstanceId, Millis, RunReport, TimeMs};
 use tokio::runtime::{Builder, Runtime};
 
 use super::DriverFixture;
 use crate::TestProgram;
 
-pub(super) const FIRST: InstanceId = InstanceId(Id(1));
-pub(super) const SECOND: InstanceId = InstanceId(Id(2));
+/// An instance ID.
+pub const FIRST: InstanceId = InstanceId(Id(1));
+/// Another instance ID.
+pub const SECOND: InstanceId = InstanceId(Id(2));
 pub(super) const GRACE: Millis = Millis(100);
 
 /// Long enough for an emulated machine.
@@ -25,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Polls until `find` returns a value.
 #[track_caller]
-pub(super) fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + WAIT_LIMIT;
     loop {
         if let Some(found) = find() {
@@ -36,12 +39,17 @@ pub(super) fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T 
     }
 }
 
-pub(super) struct DriverRig<F> {
-    pub(super) driver: Box<dyn Driver>,
-    pub(super) recovered: BTreeMap<InstanceId, ObservedRun>,
+/// A driver under test. Its methods block, and panic on failure.
+#[derive(Debug)]
+pub struct DriverRig<F> {
+    /// The driver.
+    pub driver: Box<dyn Driver>,
+    /// The runs that the driver found when it was opened.
+    pub recovered: BTreeMap<InstanceId, ObservedRun>,
     events: Arc<Mutex<Vec<DriverEvent>>>,
     runtime: Runtime,
-    pub(super) fixture: F,
+    /// The driver's host.
+    pub fixture: F,
 }
 
 impl<F: DriverFixture> DriverRig<F> {
@@ -49,7 +57,8 @@ impl<F: DriverFixture> DriverRig<F> {
         Self::open(F::create())
     }
 
-    fn open(mut fixture: F) -> Self {
+    /// Opens a driver and recovers its runs.
+    pub fn open(mut fixture: F) -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -71,29 +80,52 @@ impl<F: DriverFixture> DriverRig<F> {
     }
 
     /// Simulates a daemon restart.
-    pub(super) fn reopen(self) -> Self {
+    pub fn reopen(self) -> Self {
+        self.reopen_after(|_| {})
+    }
+
+    /// Simulates a daemon restart, and calls `meanwhile` while the daemon is down.
+    pub fn reopen_after(self, meanwhile: impl FnOnce(&F)) -> Self {
         drop(self.driver);
         drop(self.runtime);
+        meanwhile(&self.fixture);
         Self::open(self.fixture)
     }
 
-    pub(super) fn call<T>(&self, call: DriverFuture<'_, T>) -> DriverResult<T> {
+    /// Runs a driver call.
+    pub fn call<T>(&self, call: DriverFuture<'_, T>) -> DriverResult<T> {
         self.runtime.block_on(call)
     }
 
     pub(super) fn prepare(&self, id: InstanceId, program: TestProgram, disk: DiskSource) {
-        let spec = self.fixture.spec(program);
         let staged = StagedInstance::new(disk, self.logs(id));
-        self.call(self.driver.prepare(id, &spec, &staged))
+        self.prepare_spec(id, &self.fixture.spec(program), &staged);
+    }
+
+    fn prepare_spec(&self, id: InstanceId, spec: &InstanceSpec, staged: &StagedInstance) {
+        self.call(self.driver.fetch_image(spec))
+            .expect("fetch the image");
+        self.call(self.driver.prepare(id, spec, staged))
             .expect("prepare");
     }
 
     /// Starts a run and returns its start time.
-    pub(super) fn start(&self, id: InstanceId, program: TestProgram, disk: DiskSource) -> TimeMs {
+    pub fn start(&self, id: InstanceId, program: TestProgram, disk: DiskSource) -> TimeMs {
+        let staged = StagedInstance::new(disk, self.logs(id));
+        self.start_spec(id, &self.fixture.spec(program), &staged)
+    }
+
+    /// Like [`Self::start`], for any spec.
+    pub fn start_spec(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        staged: &StagedInstance,
+    ) -> TimeMs {
         let earlier = self.start_times(id);
         // A worker never starts two runs of an instance in the same millisecond.
         std::thread::sleep(POLL_INTERVAL);
-        self.prepare(id, program, disk);
+        self.prepare_spec(id, spec, staged);
         self.call(self.driver.start(id, 1)).expect("start");
         wait_for("the start", || {
             self.start_times(id)
@@ -103,7 +135,7 @@ impl<F: DriverFixture> DriverRig<F> {
     }
 
     /// Stops and releases the run that started at `since`.
-    pub(super) fn stop(&self, id: InstanceId, since: TimeMs) -> RunReport {
+    pub fn stop(&self, id: InstanceId, since: TimeMs) -> RunReport {
         self.call(self.driver.stop(id, GRACE)).expect("stop");
         let report = self.wait_exit(id, since);
         self.call(self.driver.release(id)).expect("release");
@@ -118,7 +150,8 @@ impl<F: DriverFixture> DriverRig<F> {
         self.stop(id, since);
     }
 
-    pub(super) fn events(&self) -> Vec<DriverEvent> {
+    /// All events since the driver was opened.
+    pub fn events(&self) -> Vec<DriverEvent> {
         self.events.lock().expect("lock the events").clone()
     }
 
@@ -140,7 +173,8 @@ impl<F: DriverFixture> DriverRig<F> {
         times.collect()
     }
 
-    pub(super) fn wait_exit(&self, id: InstanceId, since: TimeMs) -> RunReport {
+    /// Waits for the exit of the run that started at `since`.
+    pub fn wait_exit(&self, id: InstanceId, since: TimeMs) -> RunReport {
         wait_for("an exit with the run's start time", || {
             self.observed(id).find_map(|run| match run {
                 ObservedRun::Exited(report) if report.started == since => Some(report),
@@ -149,7 +183,8 @@ impl<F: DriverFixture> DriverRig<F> {
         })
     }
 
-    pub(super) fn logs(&self, id: InstanceId) -> LogTarget {
+    /// The target of an instance's output.
+    pub fn logs(&self, id: InstanceId) -> LogTarget {
         LogTarget {
             dir: self.fixture.directory().join(format!("logs-{}", id.0.0)),
             max_bytes: 16 << 20,
@@ -158,7 +193,7 @@ impl<F: DriverFixture> DriverRig<F> {
 
     /// Waits until a stream is as long as `expected`, then compares the two.
     #[track_caller]
-    pub(super) fn expect_output(&self, id: InstanceId, stream: &str, expected: &str) {
+    pub fn expect_output(&self, id: InstanceId, stream: &str, expected: &str) {
         let dir = self.logs(id).dir;
         let output = wait_for(&format!("{expected:?} on {stream}"), || {
             let mut output = String::new();

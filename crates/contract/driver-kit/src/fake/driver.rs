@@ -6,11 +6,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
 use prism_driver::{
-    Driver, DriverError, DriverFuture, DriverResult, EventSink, Fingerprint, ObservedRun,
-    StagedInstance, Usage,
+    Driver, DriverError, DriverFuture, DriverResult, EventSink, Fingerprint, InventoryEntry,
+    ObservedRun, StagedInstance, Usage,
 };
-use prism_spec::{ImageRef, InstanceSpec};
-use prism_types::{ExitStatus, InstanceId, Millis, StopCause};
+use prism_spec::{DockerSpec, ImageRef, InstanceSpec};
+use prism_types::{ExitStatus, InstanceId, Millis, ResolvedImage, StopCause};
 
 use super::state::HostState;
 use crate::{DriverCall, FakeHost, TestProgram};
@@ -39,7 +39,15 @@ impl FakeDriver {
         &'a self,
         work: impl FnOnce(&mut HostState) -> DriverResult<T> + Send + 'a,
     ) -> DriverFuture<'a, T> {
-        Box::pin(async move { work(&mut self.host.state()) })
+        Box::pin(async move {
+            let mut host = self.host.state();
+            if host.is_unavailable {
+                return Err(DriverError::Unavailable(
+                    "the fake runtime is unavailable".to_owned(),
+                ));
+            }
+            work(&mut host)
+        })
     }
 
     fn unless_failing<'a, T: 'a>(
@@ -65,7 +73,12 @@ impl Driver for FakeDriver {
 
     fn fingerprint(&self) -> DriverFuture<'_, Fingerprint> {
         let kinds = BTreeSet::from_iter(self.kinds());
-        Box::pin(async move { Ok(Fingerprint { kinds }) })
+        self.on_host(move |_| {
+            Ok(Fingerprint {
+                kinds,
+                ..Fingerprint::default()
+            })
+        })
     }
 
     fn recover(&self, events: EventSink) -> DriverFuture<'_, BTreeMap<InstanceId, ObservedRun>> {
@@ -88,6 +101,61 @@ impl Driver for FakeDriver {
         })
     }
 
+    fn inventory(&self) -> DriverFuture<'_, Option<BTreeMap<InstanceId, InventoryEntry>>> {
+        self.unless_failing(DriverCall::Inventory, |host| {
+            let entries = host.runs.iter().map(|(id, run)| {
+                let entry = InventoryEntry {
+                    run: run.observed.clone(),
+                    generation: run.generation,
+                };
+                (*id, entry)
+            });
+            Ok(Some(entries.collect()))
+        })
+    }
+
+    fn manages_images(&self) -> bool {
+        self.kinds.iter().any(|kind| kind == DockerSpec::KIND)
+    }
+
+    fn manages_network(&self) -> bool {
+        self.manages_images()
+    }
+
+    fn resolve_image<'a>(&'a self, name: &'a str) -> DriverFuture<'a, ResolvedImage> {
+        self.on_host(move |host| {
+            host.check_registry()?;
+            let reference = match name.contains('@') {
+                true => name.to_owned(),
+                false => format!("{name}@sha256:{:064}", 0),
+            };
+            Ok(ResolvedImage {
+                reference,
+                local: false,
+                config: Default::default(),
+            })
+        })
+    }
+
+    fn fetch_image<'a>(&'a self, spec: &'a InstanceSpec) -> DriverFuture<'a, ()> {
+        self.unless_failing(DriverCall::FetchImage, move |host| {
+            if let Some(ImageRef::Named(image)) = &spec.resolved.image
+                && !host.images.contains(image)
+            {
+                host.check_registry()?;
+                host.images.insert(image.clone());
+            }
+            Ok(())
+        })
+    }
+
+    fn retain_images(&self, keep: BTreeSet<String>) -> DriverFuture<'_, ()> {
+        self.on_host(move |host| {
+            host.images.retain(|image| keep.contains(image));
+            Ok(())
+        })
+    }
+
     fn prepare<'a>(
         &'a self,
         id: InstanceId,
@@ -99,8 +167,8 @@ impl Driver for FakeDriver {
         })
     }
 
-    fn start(&self, id: InstanceId, _generation: u64) -> DriverFuture<'_, ()> {
-        self.unless_failing(DriverCall::Start, move |host| host.start(id))
+    fn start(&self, id: InstanceId, generation: u64) -> DriverFuture<'_, ()> {
+        self.unless_failing(DriverCall::Start, move |host| host.start(id, generation))
     }
 
     fn stop(&self, id: InstanceId, _grace: Millis) -> DriverFuture<'_, ()> {

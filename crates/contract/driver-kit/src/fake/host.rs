@@ -22,6 +22,10 @@ pub enum DriverCall {
     Release,
     /// `destroy`.
     Destroy,
+    /// `fetch_image`.
+    FetchImage,
+    /// `inventory`.
+    Inventory,
 }
 
 /// The runs and disks of one node, which outlive its [`crate::FakeDriver`]. Clones share them.
@@ -116,6 +120,7 @@ impl FakeHost {
         let mut state = self.state();
         state.runs.clear();
         state.prepared.clear();
+        state.held_events.clear();
     }
 
     /// Makes the next such call fail without any effect.

@@ -1,6 +1,7 @@
 //! A driver without processes. It does I/O only for `connect` and for programs that print.
 
 mod driver;
+mod faults;
 mod host;
 mod state;
 

@@ -26,15 +26,22 @@ pub(super) struct FakeRun {
     pub(super) program: TestProgram,
     pub(super) observed: ObservedRun,
     pub(super) healthy: bool,
+    pub(super) generation: Option<u64>,
 }
 
 pub(super) struct HostState {
-    clock: WallClock,
+    pub(super) clock: WallClock,
     disks_created: u64,
     pub(super) disks: BTreeMap<InstanceId, FakeDisk>,
     pub(super) prepared: BTreeMap<InstanceId, (Arc<InstanceSpec>, LogTarget)>,
     pub(super) runs: BTreeMap<InstanceId, FakeRun>,
     pub(super) failures: BTreeSet<DriverCall>,
+    pub(super) is_unavailable: bool,
+    /// The events of an unavailable runtime.
+    pub(super) held_events: Vec<DriverEvent>,
+    pub(super) pulls_fail: bool,
+    /// The pinned references of the fetched images.
+    pub(super) images: BTreeSet<String>,
     /// The sink of the driver that recovered last.
     pub(super) sink: Option<EventSink>,
 }
@@ -48,6 +55,10 @@ impl HostState {
             prepared: BTreeMap::new(),
             runs: BTreeMap::new(),
             failures: BTreeSet::new(),
+            is_unavailable: false,
+            held_events: Vec::new(),
+            pulls_fail: false,
+            images: BTreeSet::new(),
             sink: None,
         }
     }
@@ -91,7 +102,7 @@ impl HostState {
         Ok(())
     }
 
-    pub(super) fn start(&mut self, id: InstanceId) -> DriverResult<()> {
+    pub(super) fn start(&mut self, id: InstanceId, generation: u64) -> DriverResult<()> {
         if self.runs.contains_key(&id) {
             return Ok(());
         }
@@ -121,6 +132,7 @@ impl HostState {
                 program,
                 observed,
                 healthy: true,
+                generation: Some(generation),
             },
         );
         self.emit(id);
@@ -162,12 +174,24 @@ impl HostState {
         Ok(())
     }
 
-    fn emit(&self, id: InstanceId) {
-        if let (Some(sink), Some(run)) = (&self.sink, self.runs.get(&id)) {
-            sink(DriverEvent::Instance {
-                id,
-                run: run.observed.clone(),
-            });
+    pub(super) fn check_registry(&self) -> DriverResult<()> {
+        match self.pulls_fail {
+            true => Err(DriverError::NotFound("injected pull failure".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn send(&mut self, event: DriverEvent) {
+        if self.is_unavailable {
+            self.held_events.push(event);
+        } else if let Some(sink) = &self.sink {
+            sink(event);
+        }
+    }
+
+    fn emit(&mut self, id: InstanceId) {
+        if let Some(run) = self.runs.get(&id).map(|run| run.observed.clone()) {
+            self.send(DriverEvent::Instance { id, run });
         }
     }
 }

@@ -1,0 +1,114 @@
+//! Copies uploaded files and secret files into a container, owned by its user.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use prism_driver::{DriverResult, StagedInstance, Volume};
+use prism_spec::InstanceSpec;
+use tar::EntryType;
+
+use crate::DockerHost;
+use crate::archive::{ArchiveBuilder, header};
+use crate::engine::EngineClient;
+use crate::user::FileOwner;
+
+impl DockerHost {
+    pub(crate) async fn copy_layers(
+        &self,
+        engine: &EngineClient,
+        container: &str,
+        spec: &InstanceSpec,
+        staged: &StagedInstance,
+    ) -> DriverResult<()> {
+        if staged.layers.is_empty() {
+            return Ok(());
+        }
+        let owner = self.resolve_user(engine, container, spec.user()).await?;
+        let layers = staged.layers.clone();
+        let mounts: Vec<PathBuf> = staged
+            .volumes
+            .iter()
+            .map(|volume| volume.at.clone())
+            .collect();
+        let archive = self.build_archive(move |builder| {
+            layers
+                .iter()
+                .rev()
+                .try_for_each(|layer| append_layer(builder, layer, &mounts, owner))
+        });
+        engine.upload(container, "/", archive.await?).await
+    }
+
+    pub(crate) async fn copy_secrets(
+        &self,
+        engine: &EngineClient,
+        container: &str,
+        spec: &InstanceSpec,
+        copied: Vec<Volume>,
+    ) -> DriverResult<()> {
+        if copied.is_empty() {
+            return Ok(());
+        }
+        let owner = self.resolve_user(engine, container, spec.user()).await?;
+        let archive = self.build_archive(move |builder| {
+            copied
+                .iter()
+                .try_for_each(|secret| append(builder, &secret.path, &secret.at, owner))
+        });
+        engine.upload(container, "/", archive.await?).await
+    }
+}
+
+/// Skips the paths that mounts hide, because the engine would write them into the volumes.
+fn append_layer(
+    builder: &mut ArchiveBuilder,
+    layer: &Path,
+    mounts: &[PathBuf],
+    owner: FileOwner,
+) -> io::Result<()> {
+    let mut pending = vec![(layer.to_owned(), PathBuf::from("/"))];
+    while let Some((dir, dir_at)) = pending.pop() {
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let at = dir_at.join(entry.file_name());
+            let is_dir = entry.file_type()?.is_dir();
+            if mounts
+                .iter()
+                .any(|mount| *mount == at || (!is_dir && mount.starts_with(&at)))
+            {
+                continue;
+            }
+            append(builder, &entry.path(), &at, owner)?;
+            if is_dir {
+                pending.push((entry.path(), at));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn append(
+    builder: &mut ArchiveBuilder,
+    source: &Path,
+    at: &Path,
+    owner: FileOwner,
+) -> io::Result<()> {
+    let (meta, name) = (
+        fs::symlink_metadata(source)?,
+        at.strip_prefix("/").unwrap_or(at),
+    );
+    let mut header = header(EntryType::Regular, owner, meta.mode());
+    header.set_mtime(u64::try_from(meta.mtime()).unwrap_or(0));
+    if meta.is_dir() {
+        header.set_entry_type(EntryType::Directory);
+        builder.append_data(&mut header, name, io::empty())
+    } else if meta.is_symlink() {
+        header.set_entry_type(EntryType::Symlink);
+        builder.append_link(&mut header, name, fs::read_link(source)?)
+    } else {
+        header.set_size(meta.len());
+        builder.append_data(&mut header, name, File::open(source)?)
+    }
+}

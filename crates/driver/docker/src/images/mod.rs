@@ -1,0 +1,244 @@
+//! Resolves and pulls images. Pulls are by digest, so they never move a tag in the engine.
+
+mod retention;
+
+use std::pin::pin;
+use std::time::Instant;
+
+use bollard::auth::DockerCredentials;
+use bollard::models::ImageInspect;
+use bollard::query_parameters::{CreateImageOptions, InspectImageOptions};
+use prism_content::Reference;
+use prism_driver::{DriverError, DriverResult};
+use prism_spec::{ImageRef, InstanceSpec};
+use prism_types::{ImageConfig, ImageHealthCheck, ResolvedImage};
+
+use crate::engine::{EngineClient, PING_TIMEOUT, TRANSFER_TIMEOUT, next_item, optional, request};
+use crate::{DockerHost, blocking, lock};
+
+pub(crate) use retention::ImageListing;
+
+/// The user name with which credential helpers mark an identity token.
+const TOKEN_USER: &str = "<token>";
+
+impl DockerHost {
+    pub(crate) async fn resolve_image(&self, name: &str) -> DriverResult<ResolvedImage> {
+        let (engine, mut image) = (self.engine().await?, parse(name)?);
+        let present = match &image.digest {
+            Some(hex) => engine.image(&format!("sha256:{hex}")).await?,
+            None => engine.image(&image.name()).await?,
+        };
+        let local = match present {
+            Some(found) if image.digest.is_some() || !is_from_registry(&found, &image) => {
+                Some(found)
+            }
+            _ if image.digest.is_some() => None,
+            present => match self.registry_digest(&engine, &image).await {
+                Ok(hex) => {
+                    image.digest = Some(hex);
+                    None
+                }
+                Err(DriverError::NotFound(_) | DriverError::Unsupported(_))
+                    if present.as_ref().is_some_and(may_be_built_here) =>
+                {
+                    present
+                }
+                Err(e) => return Err(pull_error(name, e)),
+            },
+        };
+        let (hex, is_local, found) = match local {
+            Some(found) => {
+                // In the containerd image store, a registry digest is also the image's ID.
+                let is_pulled = image.digest.is_some()
+                    && may_be_built_here(&found)
+                    && is_from_registry(&found, &image);
+                (
+                    hex_of(found.id.as_deref().unwrap_or_default()),
+                    !is_pulled,
+                    found,
+                )
+            }
+            None => (
+                image.digest.clone().unwrap_or_default(),
+                false,
+                self.pull(&engine, &image).await?,
+            ),
+        };
+        *lock(&self.image_ids) = None;
+        Ok(ResolvedImage {
+            reference: format!("{}@sha256:{hex}", name.split('@').next().unwrap_or(name)),
+            local: is_local,
+            config: image_config(found),
+        })
+    }
+
+    pub(crate) async fn fetch_image(&self, spec: &InstanceSpec) -> DriverResult<ImageInspect> {
+        let Some(ImageRef::Named(name)) = &spec.resolved.image else {
+            return Err(DriverError::Invalid(
+                "the image is not resolved; apply the workload again".to_owned(),
+            ));
+        };
+        let engine = self.engine().await?;
+        if !spec.resolved.local_image {
+            return self.pull(&engine, &parse(name)?).await;
+        }
+        let found = engine.image(&format!("sha256:{}", hex_of(name))).await?;
+        found.ok_or_else(|| {
+            DriverError::NotFound(format!("this node's Docker engine does not have the local image {name}; build or load it, and apply again"))
+        })
+    }
+
+    async fn registry_digest(
+        &self,
+        engine: &EngineClient,
+        image: &Reference,
+    ) -> DriverResult<String> {
+        let (name, login) = (image.name(), self.authorize(image).await?);
+        let found = request(engine.api.inspect_registry_image(&name, login)).await?;
+        let hex = found
+            .descriptor
+            .digest
+            .as_deref()
+            .map(hex_of)
+            .filter(|hex| prism_spec::is_digest(hex));
+        hex.ok_or_else(|| {
+            DriverError::Invalid("the registry returned no SHA-256 digest".to_owned())
+        })
+    }
+
+    /// Returns a pinned image, which is pulled only if it is missing.
+    async fn pull(&self, engine: &EngineClient, image: &Reference) -> DriverResult<ImageInspect> {
+        let name = pinned_name(image);
+        if let Some(found) = engine.image(&name).await? {
+            return Ok(found);
+        }
+        let login = self.authorize(image).await?;
+        self.mark_pulled(&name).await?;
+        let options = CreateImageOptions {
+            from_image: Some(name.clone()),
+            ..Default::default()
+        };
+        let mut progress = pin!(engine.api.create_image(Some(options), None, login));
+        let started = Instant::now();
+        while started.elapsed() < TRANSFER_TIMEOUT
+            && next_item(&mut progress)
+                .await
+                .map_err(|e| pull_error(&name, e))?
+                .is_some()
+        {}
+        self.mark_pulled(&name).await?;
+        let found = engine.image(&name).await?;
+        found.ok_or_else(|| DriverError::NotFound(format!("the pull of {name} did not finish")))
+    }
+
+    /// Checks that the image's registry is allowed, and returns this account's login for it.
+    async fn authorize(&self, image: &Reference) -> DriverResult<Option<DockerCredentials>> {
+        if !self.config.registries.allows(image) {
+            return Err(DriverError::Unsupported(format!(
+                "the registry {} is not allowed on this node (prismd --registries)",
+                image.registry()
+            )));
+        }
+        let owned = image.clone();
+        let found = tokio::time::timeout(
+            PING_TIMEOUT,
+            blocking("read the registry login", move || owned.login()),
+        )
+        .await;
+        let found = found.unwrap_or_else(|_| {
+            Err(DriverError::Unavailable(
+                "the credential helper did not respond".to_owned(),
+            ))
+        });
+        let login = found.unwrap_or_else(|e| {
+            tracing::warn!(registry = image.registry(), error = %e, "pulling without a login");
+            None
+        });
+        let base = DockerCredentials {
+            serveraddress: Some(image.registry().to_owned()),
+            ..Default::default()
+        };
+        Ok(login.map(|(user, secret)| match user == TOKEN_USER {
+            true => DockerCredentials {
+                identitytoken: Some(secret),
+                ..base
+            },
+            false => DockerCredentials {
+                username: Some(user),
+                password: Some(secret),
+                ..base
+            },
+        }))
+    }
+}
+
+impl EngineClient {
+    async fn image(&self, name: &str) -> DriverResult<Option<ImageInspect>> {
+        optional(request(self.api.inspect_image(name, None::<InspectImageOptions>)).await)
+    }
+}
+
+fn parse(name: &str) -> DriverResult<Reference> {
+    Reference::parse(name).map_err(|e| DriverError::Invalid(format!("invalid image {name:?}: {e}")))
+}
+
+fn pull_error(name: &str, error: DriverError) -> DriverError {
+    match error {
+        DriverError::Unavailable(_) => error,
+        _ => DriverError::NotFound(format!("cannot pull {name}: {error}")),
+    }
+}
+
+fn hex_of(digest: &str) -> String {
+    digest.rsplit(':').next().unwrap_or(digest).to_owned()
+}
+
+fn repository(image: &Reference) -> String {
+    let mut name = image.name();
+    name.truncate(name.rfind(':').unwrap_or(name.len()));
+    name
+}
+
+fn pinned_name(image: &Reference) -> String {
+    format!(
+        "{}@sha256:{}",
+        repository(image),
+        image.digest.as_deref().unwrap_or_default()
+    )
+}
+
+/// Whether the engine has a digest for the image in the repository that `name` refers to.
+fn is_from_registry(found: &ImageInspect, name: &Reference) -> bool {
+    let mut digests = found.repo_digests.iter().flatten();
+    digests.any(|digest| parse(digest).is_ok_and(|other| repository(&other) == repository(name)))
+}
+
+/// The containerd image store lists every image's ID as a digest, even if no registry has it.
+fn may_be_built_here(found: &ImageInspect) -> bool {
+    let mut digests = found.repo_digests.iter().flatten();
+    digests.any(|digest| digest.rsplit('@').next() == found.id.as_deref())
+}
+
+fn image_config(image: ImageInspect) -> ImageConfig {
+    let config = image.config.unwrap_or_default();
+    let stated = |text: Option<String>| text.filter(|text| !text.is_empty());
+    let mut volumes = config.volumes.unwrap_or_default();
+    volumes.sort();
+    ImageConfig {
+        entrypoint: config.entrypoint.unwrap_or_default(),
+        cmd: config.cmd.unwrap_or_default(),
+        user: stated(config.user),
+        workdir: stated(config.working_dir),
+        stop_signal: stated(config.stop_signal),
+        health: config.healthcheck.and_then(|check| {
+            ImageHealthCheck::from_docker(
+                check.test.as_deref()?,
+                check.interval.unwrap_or(0),
+                check.timeout.unwrap_or(0),
+                check.start_period.unwrap_or(0),
+                check.retries.unwrap_or(0),
+            )
+        }),
+        volumes,
+    }
+}

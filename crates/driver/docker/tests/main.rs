@@ -1,0 +1,9 @@
+//! Tests the Docker driver against private engines. Needs root.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod conformance;
+mod containers;
+mod drift;
+mod fixture;
+mod images;

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use prism_api::{ExecBody, SandboxCreate};
+use prism_api::SandboxCreate;
 use prism_client::{Client, ExecOutput};
 use prism_types::{Bytes, MilliCpu, Resources};
 use serde_json::{Value, json};
 
 use crate::Scale;
-use crate::node::{Bed, plenty};
+use crate::node::{Bed, exec, plenty};
 use crate::stats::{block_on, percentile_ms, round};
 
 /// Who takes what, for as long as the neighbour is watched; in the shell and Python of the host.
@@ -141,19 +141,6 @@ async fn create(client: &Client) -> Result<String> {
         .await?
         .id
         .to_string())
-}
-
-fn exec(argv: &[&str]) -> ExecBody {
-    ExecBody {
-        user: None,
-        id: None,
-        argv: argv.iter().map(|a| (*a).to_owned()).collect(),
-        env: None,
-        cwd: None,
-        stdin: None,
-        tty: None,
-        timeout: None,
-    }
 }
 
 /// Runs a small command over and over for a while; how long each took.

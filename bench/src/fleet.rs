@@ -7,10 +7,10 @@ use futures::stream::{StreamExt, TryStreamExt, iter};
 use prism_client::Client;
 use prism_types::InstanceState;
 
-use crate::node::small;
+use crate::node::{Bed, small};
 
 /// Requests under way at once.
-const ABREAST: usize = 256;
+pub const ABREAST: usize = 256;
 
 /// Makes sandboxes until so many run, or the time is over; answers their ids, in the order in which they were up. With them,
 /// the first refusal, if there was one.
@@ -34,6 +34,11 @@ pub async fn up(
         }
     }
     (ids, problem)
+}
+
+/// Creates and deletes one sandbox, which fills the node's caches.
+pub async fn warm_up(bed: &Bed) -> Result<()> {
+    down(&bed.client, &[one(&bed.client).await?]).await
 }
 
 async fn one(client: &Client) -> Result<String> {

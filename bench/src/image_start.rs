@@ -1,6 +1,8 @@
 //! `image-start`: compares `prismctl run` with `docker run`, each with its daemon, on an image from a loopback registry. Needs
 //! root.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use serde_json::{Value, json};
 
@@ -16,14 +18,7 @@ const FILES: &str = "tar -ch --ignore-failed-read /bin/true $(ldd /bin/true | gr
 pub fn run(scale: Scale) -> Result<Value> {
     let mut shell = Shell::new()?;
     // Docker makes its bridge and its rules in a network of this bench's own.
-    shell.daemon(
-        "unshare --net sh -c 'ip link set lo up; ln -s /proc/$$/ns/net net; exec sleep infinity'",
-        "test -e net",
-    )?;
-    rustix::thread::move_into_link_name_space(
-        std::os::fd::AsFd::as_fd(&std::fs::File::open(shell.home().join("net"))?),
-        None,
-    )?;
+    shell.isolate_network()?;
     let at = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let settings = json!({"version": 0.1, "http": {"addr": at}, "storage": {"filesystem": {"rootdirectory": shell.home().join("registry")}}});
     std::fs::write(shell.home().join("registry.yml"), settings.to_string())?;
@@ -55,7 +50,8 @@ pub fn run(scale: Scale) -> Result<Value> {
         without_network.push(timed(&mut closed)?);
         shell.time(&format!("docker rmi {image}; prismctl image rm {image}"))?;
     }
-    let [cold, warm] = [cold, warm].map(|both| both.map(|times| median(times).as_secs_f64() * 1e3));
+    let [cold, warm] =
+        [cold, warm].map(|both| both.map(|times: Vec<Duration>| median(times).as_secs_f64() * 1e3));
     Ok(json!({
         "image_bytes": shell.home().join("files.tar").metadata()?.len(), "quick": scale.quick,
         "cold_docker_ms": round(cold[0]), "cold_prism_ms": round(cold[1]), "cold_ratio": round(cold[1] / cold[0]),

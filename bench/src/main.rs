@@ -13,6 +13,7 @@ mod fleet;
 mod host;
 mod idle_footprint;
 mod image_start;
+mod leaks;
 mod node;
 mod placement;
 mod plane;
@@ -28,6 +29,9 @@ mod store_commit;
 mod task_overhead;
 mod task_throughput;
 mod worker_scale;
+mod workload_burst;
+mod workload_start;
+mod workloads;
 
 use std::process::ExitCode;
 
@@ -133,6 +137,16 @@ const BENCHES: &[Bench] = &[
         name: "worker-scale",
         about: "server cost of 100 to 5,000 idle workers; tasks/s with 1 to 64 workers",
         run: worker_scale::run,
+    },
+    Bench {
+        name: "workload-burst",
+        about: "time and memory per replica for 1,000 and 10,000 replicas; placement among 50 and 5,000 nodes",
+        run: workload_burst::run,
+    },
+    Bench {
+        name: "workload-start",
+        about: "time from applying a workload to running, compared with Nomad's raw_exec and `docker run -d`",
+        run: workload_start::run,
     },
 ];
 

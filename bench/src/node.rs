@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use prism_api::{JobView, SandboxCreate};
+use prism_api::{ExecBody, JobView, SandboxCreate};
 use prism_client::Client;
 use prism_daemon::{Node, NodeConfig};
 use prism_types::{Bytes, JobState, MilliCpu, Resources};
@@ -111,6 +111,20 @@ pub fn small() -> SandboxCreate {
         pids: Some(64),
         timeout: Some("0".to_owned()),
         ..SandboxCreate::empty()
+    }
+}
+
+/// A request to run a command with the default settings.
+pub fn exec(argv: &[&str]) -> ExecBody {
+    ExecBody {
+        user: None,
+        id: None,
+        argv: argv.iter().map(|a| (*a).to_owned()).collect(),
+        env: None,
+        cwd: None,
+        stdin: None,
+        tty: None,
+        timeout: None,
     }
 }
 

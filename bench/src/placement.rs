@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use prism_scheduler::{Config, NodeView};
-use prism_spec::WireKind;
+use prism_spec::{ProcessSpec, WireKind};
 use prism_state::{Command, NodeFacts, Registration, Reply, State, Submission};
 use prism_types::{Bytes, Id, JobId, Labels, MilliCpu, NodeId, Resources, TimeMs};
 use serde_json::{Value, json};
@@ -15,26 +15,14 @@ use crate::Scale;
 use crate::stats::{per_s, percentile_ms};
 
 /// A moment to begin with.
-const BEGIN: TimeMs = TimeMs(1_000_000);
+pub const BEGIN: TimeMs = TimeMs(1_000_000);
 /// Processors of each node.
 const CPUS: u32 = 16;
 
 pub fn run(scale: Scale) -> Result<Value> {
     let nodes = scale.pick(5_000, 200);
     let tasks = nodes * CPUS;
-    let mut state = State::default();
-    let mut views = BTreeMap::new();
-    carry_out(
-        &mut state,
-        &Command::Init {
-            cluster: Id::new(1, 1),
-        },
-    )?;
-    for number in 0..nodes {
-        let registration = node(number)?;
-        views.insert(registration.id, NodeView::default());
-        carry_out(&mut state, &Command::RegisterNode(registration))?;
-    }
+    let (mut state, views) = cluster(nodes)?;
     carry_out(&mut state, &Command::SubmitJob(job(tasks)?))?;
     let (mut placed, mut rounds) = (0u64, Vec::new());
     while placed < u64::from(tasks) {
@@ -62,8 +50,31 @@ pub fn run(scale: Scale) -> Result<Value> {
     }))
 }
 
+/// Creates a cluster of idle nodes.
+pub fn cluster(nodes: u32) -> Result<(State, BTreeMap<NodeId, NodeView>)> {
+    let mut state = State::default();
+    let mut views = BTreeMap::new();
+    carry_out(
+        &mut state,
+        &Command::Init {
+            cluster: Id::new(1, 1),
+        },
+    )?;
+    carry_out(&mut state, &Command::UpgradeFormat)?;
+    for number in 0..nodes {
+        let mut registration = node(number)?;
+        registration
+            .offers
+            .kinds
+            .insert(ProcessSpec::KIND.to_owned());
+        views.insert(registration.id, NodeView::default());
+        carry_out(&mut state, &Command::RegisterNode(registration))?;
+    }
+    Ok((state, views))
+}
+
 /// Decides and applies, as the leader does, without the commit.
-fn carry_out(state: &mut State, command: &Command) -> Result<Reply> {
+pub fn carry_out(state: &mut State, command: &Command) -> Result<Reply> {
     let decided = prism_state::decide(state, command, BEGIN)?;
     state.apply(&decided.changes);
     Ok(decided.reply)

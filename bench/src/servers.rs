@@ -208,7 +208,7 @@ impl Drop for Server {
 }
 
 /// Where the API is, and where members come to.
-fn places(said: &str) -> Option<(String, String)> {
+pub fn places(said: &str) -> Option<(String, String)> {
     let after = |mark: &str, end: char| {
         let from = said.find(mark)? + mark.len();
         let rest = &said[from..];
@@ -219,7 +219,7 @@ fn places(said: &str) -> Option<(String, String)> {
 }
 
 /// The token in the context that the server wrote; its directory has no other.
-fn token_of(dir: &Path) -> Option<String> {
+pub fn token_of(dir: &Path) -> Option<String> {
     let text = fs::read_to_string(dir.join("config/prism/contexts.toml")).ok()?;
     let line = text.lines().find_map(|l| l.strip_prefix("token = \""))?;
     Some(line.trim_end_matches('"').to_owned())

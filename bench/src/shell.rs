@@ -29,6 +29,7 @@ impl Shell {
         command
             .env_clear()
             .env("HOME", self.home())
+            .env("XDG_CONFIG_HOME", self.home().join("config"))
             .env(
                 "PATH",
                 format!(
@@ -49,6 +50,20 @@ impl Shell {
     /// How long some lines take.
     pub fn time(&self, lines: &str) -> Result<Duration> {
         timed(self.command("sh")?.args(["-ec", lines]))
+    }
+
+    /// Moves this thread, and the threads and programs that it starts later, to a network namespace that has only loopback.
+    /// Needs root.
+    pub fn isolate_network(&mut self) -> Result<()> {
+        self.daemon(
+        "unshare --net sh -c 'ip link set lo up; ln -s /proc/$$/ns/net net; exec sleep infinity'",
+        "test -e net",
+    )?;
+        rustix::thread::move_into_link_name_space(
+            std::os::fd::AsFd::as_fd(&std::fs::File::open(self.home().join("net"))?),
+            None,
+        )?;
+        Ok(())
     }
 
     /// Starts what runs until this is dropped, and waits for `ready` to succeed.

@@ -7,6 +7,11 @@ pub fn round(x: f64) -> f64 {
     (x * 1000.0).round() / 1000.0
 }
 
+/// Divides two measurements. `None` if the divisor is zero.
+pub fn ratio(value: f64, base: f64) -> Option<f64> {
+    (base > 0.0).then(|| round(value / base))
+}
+
 /// `n` things in a time, per second.
 pub fn per_s(n: u64, time: Duration) -> f64 {
     round(n as f64 / time.as_secs_f64().max(1e-9))
@@ -22,10 +27,10 @@ pub fn percentile_ms(samples: &mut [Duration], q: f64) -> f64 {
         .map_or(0.0, |d| round(d.as_secs_f64() * 1000.0))
 }
 
-/// The middle one of some times.
-pub fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort_unstable();
-    times.get(times.len() / 2).copied().unwrap_or_default()
+/// The middle one of some samples.
+pub fn median<T: Copy + Default + Ord>(mut samples: Vec<T>) -> T {
+    samples.sort_unstable();
+    samples.get(samples.len() / 2).copied().unwrap_or_default()
 }
 
 /// Runs asynchronous work to its end on threads of its own.

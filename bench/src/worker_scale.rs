@@ -155,7 +155,7 @@ async fn keep(server: &Server, size: usize, rss: u64, quiet: Duration) -> Result
             nodes.len()
         );
     }
-    let ms = |times| round(median(times).as_secs_f64() * 1000.0);
+    let ms = |times: Vec<Duration>| round(median(times).as_secs_f64() * 1000.0);
     Ok(json!({
         "workers": size,
         "heartbeat_cpu_percent": cpu,

@@ -107,6 +107,35 @@ fn burst() {
 }
 
 #[test]
+fn workload_burst_starts_every_replica() {
+    let numbers = [
+        "cost_ratio",
+        "kib_per_replica",
+        "kib_per_idle_sandbox",
+        "kib_per_running_sandbox",
+        "left_over",
+        "placement_ratio",
+    ];
+    let ratios = ["memory_ratio_idle", "memory_ratio_running"];
+    let metrics = &check("workload-burst", &numbers, &ratios)["metrics"];
+    assert_eq!(metrics["count"], metrics["asked"], "{metrics}");
+}
+
+/// Needs `prismd` and `prismctl`.
+#[test]
+fn workload_start_measures_each_peer_or_reports_why_not() {
+    let numbers = ["process_ms", "container_ms", "prismctl_ms"];
+    let metrics = &check("workload-start", &numbers, &["nomad_ms", "docker_ms"])["metrics"];
+    for peer in ["nomad", "docker"] {
+        assert_ne!(
+            metrics[format!("container_speedup_{peer}")].is_number(),
+            metrics["skipped"][peer].is_string(),
+            "{metrics}"
+        );
+    }
+}
+
+#[test]
 fn store_commit() {
     check(
         "store-commit",

@@ -1,0 +1,65 @@
+//! The time to plan, validate and apply the placement of one instance. It runs in memory with no jobs queued, and excludes the
+//! commit and the leader's upkeep of node views.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use prism_scheduler::{Config, NodeView};
+use prism_state::{Command, NewInstance, Reply, State};
+use prism_types::{InstanceRole, NodeId, WorkloadId};
+
+use crate::placement::{BEGIN, carry_out, cluster};
+use crate::stats::{median, round};
+use crate::workloads;
+
+/// Returns the median round for each cluster size, in microseconds. The clusters take turns.
+pub fn round_micros(nodes: [u32; 2], rounds: u32) -> Result<[f64; 2]> {
+    let mut clusters = [cluster(nodes[0])?, cluster(nodes[1])?];
+    let mut samples: [Vec<Duration>; 2] = Default::default();
+    for number in 1..=rounds {
+        for ((state, views), times) in clusters.iter_mut().zip(&mut samples) {
+            add_pending_instance(state, number)?;
+            times.push(place(state, views)?);
+        }
+    }
+    Ok(samples.map(|times| round(median(times).as_secs_f64() * 1e6)))
+}
+
+fn add_pending_instance(state: &mut State, number: u32) -> Result<()> {
+    let body = workloads::spec(&format!("placed-{number}")).to_string();
+    let spec = prism_spec::parse_workload_request(body.as_bytes(), &BTreeSet::new())?;
+    // The scheduler seeds its sample of nodes with IDs, so they must be scattered like real ones.
+    let entropy = u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+    let id = WorkloadId::new(BEGIN.0, entropy);
+    let apply = Command::ApplyWorkload {
+        id,
+        spec: Arc::new(spec),
+        expected: None,
+        stopped: None,
+    };
+    carry_out(state, &apply)?;
+    let create = Command::CreateInstances {
+        workload: id,
+        instances: vec![NewInstance {
+            slot: 0,
+            role: InstanceRole::Replica,
+            affinity: None,
+        }],
+    };
+    carry_out(state, &create).map(drop)
+}
+
+fn place(state: &mut State, views: &BTreeMap<NodeId, NodeView>) -> Result<Duration> {
+    let config = Config::default();
+    let began = Instant::now();
+    let plan = prism_scheduler::plan(state, views, &config);
+    let reply = carry_out(state, &Command::Assign(plan))?;
+    let took = began.elapsed();
+    ensure!(
+        matches!(reply, Reply::Assigned { accepted: 1, .. }),
+        "expected one placement, but the result was {reply:?}"
+    );
+    Ok(took)
+}

@@ -1,0 +1,129 @@
+//! Finds, applies and deletes workloads through the API.
+
+use std::time::{Duration, Instant};
+
+use axum::http::Method;
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use prism_api::{WorkloadApplied, WorkloadState, WorkloadView};
+use prism_types::FailureCause;
+use tonic::{Code, Status};
+
+use crate::api::{ApiCaller, request};
+use crate::error::optional;
+use crate::key::WorkloadKey;
+use crate::translate::TranslatedApply;
+
+/// Longest wait for a change to take effect.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+const PULL_PAUSE: Duration = Duration::from_secs(1);
+/// How often an apply starts again after a concurrent change.
+const CONFLICT_RETRIES: u32 = 8;
+
+#[derive(Default)]
+pub(crate) struct NameLookup {
+    pub(crate) workload: Option<WorkloadView>,
+    free_name: Option<String>,
+}
+
+impl ApiCaller {
+    pub(crate) async fn find(&self, key: &WorkloadKey<'_>) -> Result<NameLookup, Status> {
+        let mut lookup = NameLookup::default();
+        for name in key.names() {
+            let (path, query) = (format!("/workloads/{name}"), [("namespace", key.namespace)]);
+            match optional(self.get::<WorkloadView>(&path, &query).await)? {
+                Some(view) if key.matches(&view.labels) => {
+                    lookup.workload = Some(view);
+                    break;
+                }
+                Some(_) => {}
+                None => lookup.free_name = lookup.free_name.or(Some(name)),
+            }
+        }
+        Ok(lookup)
+    }
+
+    /// The precondition protects an unrelated workload that takes the name after the lookup.
+    pub(crate) async fn apply(
+        &self,
+        key: &WorkloadKey<'_>,
+        apply: &TranslatedApply,
+    ) -> Result<WorkloadApplied, Status> {
+        let (state, fit) = if apply.stopped {
+            ("stopped", "false")
+        } else {
+            ("running", "true")
+        };
+        let query = [("namespace", key.namespace), ("state", state), ("fit", fit)];
+        let mut conflicts = 0;
+        loop {
+            let lookup = self.find(key).await?;
+            let (name, condition, tag) = match (lookup.workload, lookup.free_name) {
+                (Some(view), _) => (view.name.clone(), IF_MATCH, view.tag().to_string()),
+                (None, Some(name)) => (name, IF_NONE_MATCH, "*".to_owned()),
+                (None, None) => {
+                    let names = key.names().join(" and ");
+                    return Err(Status::already_exists(format!(
+                        "other workloads are named {names}; choose another id"
+                    )));
+                }
+            };
+            let head =
+                request(Method::PUT, &format!("/workloads/{name}"), &query).header(condition, tag);
+            let error = match self.send(head, apply.body(&name)).await {
+                Ok(applied) => return Ok(applied),
+                Err(error) => error,
+            };
+            if error.cause == Some(FailureCause::ImagePulling) && self.time_left() > PULL_PAUSE {
+                tokio::time::sleep(PULL_PAUSE).await;
+            } else if error.status.code() == Code::Aborted && conflicts < CONFLICT_RETRIES {
+                conflicts += 1;
+            } else {
+                return Err(error.status);
+            }
+        }
+    }
+
+    /// Returns the workload if it is still stopping.
+    pub(crate) async fn delete(&self, view: &WorkloadView) -> Result<Option<WorkloadView>, Status> {
+        let head = request(Method::DELETE, &format!("/workloads/{}", view.id), &[]);
+        match optional(self.send(head, String::new()).await)? {
+            Some(view) => Ok(self.wait(view, |_| false).await),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the latest view, or `None` once the workload is gone. The change is already stored,
+    /// so a failed read only ends the wait.
+    pub(crate) async fn wait(
+        &self,
+        mut view: WorkloadView,
+        is_done: fn(&WorkloadView) -> bool,
+    ) -> Option<WorkloadView> {
+        let deadline = Instant::now() + SETTLE_TIMEOUT.min(self.time_left());
+        let path = format!("/workloads/{}", view.id);
+        let seconds = SETTLE_TIMEOUT.as_secs().to_string();
+        while !is_done(&view) && Instant::now() < deadline {
+            let token = view.change_token.clone();
+            let query = [
+                ("wait", seconds.as_str()),
+                ("changed_since", token.as_str()),
+            ];
+            let next =
+                tokio::time::timeout_at(deadline.into(), self.get::<WorkloadView>(&path, &query))
+                    .await;
+            match next.map(optional) {
+                Ok(Ok(next)) => view = next?,
+                _ => break,
+            }
+        }
+        Some(view)
+    }
+}
+
+/// Whether an apply has taken effect or has failed.
+pub(crate) fn is_settled(view: &WorkloadView) -> bool {
+    match view.stopped {
+        true => matches!(view.status, WorkloadState::Stopped | WorkloadState::Failed),
+        false => view.status.is_settled(),
+    }
+}

@@ -101,8 +101,11 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
     let members = node.serf.as_ref().map_or_else(String::new, |address| {
         format!("\n  members  come to {address}; to add a node, run: prismctl server join-token")
     });
+    let grpc = node.grpc.map_or_else(String::new, |address| {
+        format!("\n  grpc     {address} (get a certificate: prismctl{flag} ca issue NAME)")
+    });
     output::greet(&format!(
-        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}\n  try      prismctl{flag} info\n  {ends}"
+        "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  try      prismctl{flag} info\n  {ends}"
     ));
     Ok(before)
 }

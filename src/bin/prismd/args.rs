@@ -139,6 +139,12 @@ pub(crate) struct Args {
     pub(crate) keep: Option<String>,
     #[command(flatten)]
     pub(crate) offers: crate::offers::OfferArgs,
+    #[command(flatten)]
+    pub(crate) drivers: crate::drivers::DriverArgs,
+    /// Serve the gRPC node service on this address with mutual TLS, such as 0.0.0.0:50051; servers only. Clients need a certificate from `prismctl ca issue`
+    #[arg(long, global = true, env = "PRISM_GRPC", value_name = "ADDRESS")]
+    #[arg(help_heading = help::WORKLOADS)]
+    pub(crate) grpc: Option<String>,
     /// Log level: error, warn, info, debug or trace [default: info]
     #[arg(long, global = true, env = "PRISM_LOG_LEVEL", value_name = "LEVEL")]
     #[arg(help_heading = help::LOGGING)]

@@ -61,6 +61,9 @@ fn after_stop(settings: &Settings) -> String {
     }
     let ends_all = crate::container_init::ends_all();
     let contained = ends_all || prism_sandbox::in_container();
+    if ends_all && settings.drivers.docker_host.is_some() {
+        return "Docker workloads continue after this container stops; all other work stops with it".to_owned();
+    }
     if ends_all {
         return "running work stops with this container; tasks run again at the next start, and sandboxes keep their files".to_owned();
     }

@@ -58,10 +58,11 @@ pub(crate) fn end(
             let _ = files.run(users.as_deref(), &nothing);
         }
         runtime.shutdown();
+        let containers = prism_daemon::end_containers(data, removes)?;
         if removes {
             discard_files(data, &files, users.as_deref())?;
         }
-        ended = Some(ended.unwrap_or(0) + live);
+        ended = Some(ended.unwrap_or(0) + live + containers);
     }
     match (ended, running) {
         (None | Some(0), Some(data)) => Err(NotEnded::Served(format!(
@@ -73,12 +74,20 @@ pub(crate) fn end(
 
 /// Ends the work of a server that learns at its start that it was taken out: it was given to others. Its files stay.
 pub(crate) fn after_removal(data: &Path) {
+    stop_containers(data);
     match only_to_end(data) {
         Ok(runtime) => runtime.shutdown(),
         Err(why) => tracing::warn!(
             why,
             "work on this node is still running; stop it with: prismd end"
         ),
+    }
+}
+
+/// Stops the node's Docker containers, which do not end with its supervisor.
+pub(crate) fn stop_containers(data: &Path) {
+    if let Err(why) = prism_daemon::end_containers(data, false) {
+        tracing::warn!("{why}");
     }
 }
 

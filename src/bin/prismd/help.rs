@@ -6,6 +6,7 @@ pub(crate) const NODE: &str = "Node";
 pub(crate) const CLUSTER: &str = "Cluster";
 pub(crate) const API: &str = "HTTP API";
 pub(crate) const TASKS: &str = "Tasks and data";
+pub(crate) const WORKLOADS: &str = "Workloads";
 pub(crate) const IMAGES: &str = "Images";
 pub(crate) const LOGGING: &str = "Logging";
 pub(crate) const STORE: &str = "State store";
@@ -24,6 +25,9 @@ Examples:
 
   # Create three servers that share a token from `prismctl server bootstrap-token`
   prismd --bootstrap-expect=3 --join=a:4200,b:4200,c:4200 --token-file=boot.token
+
+  # Run Docker containers for your own scheduler, over gRPC
+  prismd --bootstrap --grpc=0.0.0.0:50051 --docker-driver
 
   # Store the cluster state in an existing etcd
   prismd --bootstrap --store=etcd --etcd-endpoints=http://127.0.0.1:2379

@@ -9,6 +9,7 @@ mod announce;
 mod args;
 mod caveats;
 mod container_init;
+mod drivers;
 mod end;
 mod etcd;
 mod help;
@@ -105,8 +106,12 @@ fn run(settings: Settings) -> ExitCode {
     };
     let data = settings.data_dir.clone();
     let absent = settings.absent_token_file.clone();
+    let ends_containers = settings.mode == Mode::Dev && settings.drivers.docker_host.is_some();
     match runtime.block_on(serve(settings)) {
         Ok(()) => {
+            if ends_containers {
+                end::stop_containers(&data);
+            }
             runs_beside::wait();
             ExitCode::SUCCESS
         }
@@ -231,6 +236,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.api = settings.api;
     config.api_tls = settings.api_tls;
     config.tls = settings.tls.clone();
+    config.grpc = settings.grpc;
+    config.drivers = settings.drivers.clone();
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();
@@ -326,6 +333,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
     if let Some(Err(e)) = failed {
         if let prism_daemon::ControlError::TakenOut(_) = e {
             node.stop().await;
+            end::stop_containers(&settings.data_dir);
         }
         return Err(leader_stopped(e, settings.etcd.is_some()));
     }

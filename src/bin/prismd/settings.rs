@@ -9,7 +9,7 @@ use prism_daemon::{EtcdConfig, ExpectConfig, JoinConfig, StartedAs, TlsFiles, Va
 use prism_types::{Labels, Name, nearest};
 use serde::Deserialize;
 
-use crate::addresses::{api, serf, servers};
+use crate::addresses::{api, grpc, serf, servers};
 use crate::args::{Args, DaemonCommand, ServerVerb};
 use crate::etcd::{self, StoreFile};
 use crate::issuer::{self, IssuerFile};
@@ -185,6 +185,7 @@ struct File {
     token_file: Option<PathBuf>,
     name: Option<Name>,
     api: Option<String>,
+    grpc: Option<String>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
     tls_ca: Option<PathBuf>,
@@ -200,6 +201,8 @@ struct File {
     #[serde(flatten)]
     offers: crate::offers::OfferArgs,
     #[serde(flatten)]
+    drivers: crate::drivers::DriverArgs,
+    #[serde(flatten)]
     timeouts: crate::timeouts::TimeoutArgs,
     #[serde(flatten)]
     store: StoreFile,
@@ -209,7 +212,7 @@ struct File {
     unknown: BTreeMap<String, toml::Value>,
 }
 
-const FILE_KEYS: [&str; 23] = [
+const FILE_KEYS: [&str; 24] = [
     "cors_origins",
     "bootstrap",
     "role",
@@ -224,6 +227,7 @@ const FILE_KEYS: [&str; 23] = [
     "token_file",
     "name",
     "api",
+    "grpc",
     "tls_cert",
     "tls_key",
     "tls_ca",
@@ -270,6 +274,8 @@ pub(crate) struct Settings {
     pub(crate) name: Option<Name>,
     pub(crate) api: SocketAddr,
     pub(crate) api_tls: bool,
+    pub(crate) grpc: Option<SocketAddr>,
+    pub(crate) drivers: prism_daemon::DriverSettings,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
@@ -285,10 +291,8 @@ pub(crate) struct Settings {
 impl Settings {
     /// Merges and checks.
     pub(crate) fn read(args: Args) -> Result<Self, String> {
-        let file = match &args.config {
-            Some(path) => read_file(path)?,
-            None => File::default(),
-        };
+        let file = args.config.as_deref().map(read_file).transpose()?;
+        let file = file.unwrap_or_default();
         let (mode, servers) = args.how(&file)?;
         let expected = args
             .bootstrap_expect
@@ -319,11 +323,13 @@ impl Settings {
             None => None,
         };
         let forget = args.forget_workers_after.or(file.forget_workers_after);
+        let forget = forget.as_deref().unwrap_or("180d");
         let gone = args.remove_gone_after.or(file.remove_gone_after);
         let gone = gone.as_deref().unwrap_or("24h");
         // The file may be that of a server, as the image's is.
         let is_made_worker = mode == Mode::Worker && file.role.is_none();
         let serf_of_file = file.serf.filter(|_| !is_made_worker);
+        let vault = issuer::read(args.issuer, file.issuer, mode)?;
         Ok(Self {
             mode,
             serf: serf(args.serf.or(serf_of_file).as_deref(), mode)?,
@@ -331,14 +337,12 @@ impl Settings {
             join,
             absent_token_file: token_file.filter(|path| !path.exists()),
             etcd: etcd::read(args.store, file.store, mode)?,
-            vault: issuer::read(args.issuer, file.issuer, mode)?,
+            grpc: grpc(args.grpc.or(file.grpc), mode, vault.is_some())?,
+            vault,
             strict_join,
             announce_mdns: args.announce_mdns || file.announce_mdns.unwrap_or(false),
             remove_gone_after: time_or_never("--remove-gone-after", gone)?,
-            forget_workers_after: time_or_never(
-                "--forget-workers-after",
-                forget.as_deref().unwrap_or("180d"),
-            )?,
+            forget_workers_after: time_or_never("--forget-workers-after", forget)?,
             retention: keep::read(args.keep, file.keep)?,
             expect,
             name: args.name.or(file.name),
@@ -350,6 +354,7 @@ impl Settings {
             cors_origins: origins(&args.cors_origins.unwrap_or(file.cors_origins))?,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
+            drivers: crate::drivers::read(args.drivers, file.drivers)?,
             timeouts: crate::timeouts::read(args.timeouts, file.timeouts)?,
             pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
             log_level: log_level(args.log_level.or(file.log_level))?,
@@ -497,6 +502,7 @@ fn read_file(path: &Path) -> Result<File, String> {
                 .chain(keep::FILE_KEYS)
                 .chain(crate::offers::FILE_KEYS)
                 .chain(crate::timeouts::FILE_KEYS)
+                .chain(crate::drivers::FILE_KEYS)
         };
         let hint =
             nearest(key, known()).map_or_else(String::new, |n| format!("; did you mean {n:?}"));
@@ -590,11 +596,41 @@ mod tests {
             .chain(keep::FILE_KEYS)
             .chain(crate::offers::FILE_KEYS)
             .chain(crate::timeouts::FILE_KEYS)
+            .chain(crate::drivers::FILE_KEYS)
         {
             assert!(keys.contains_key(key), "{key}");
         }
         let file: File = toml::from_str(&all).unwrap();
         assert!(file.unknown.is_empty(), "{:?}", file.unknown);
+    }
+
+    #[test]
+    fn docker_is_off_unless_a_setting_enables_it() {
+        let usual = prism_daemon::DockerConfig::DEFAULT_HOST;
+        for (file, line, host) in [
+            ("", "dev", None),
+            ("", "--docker-driver dev", Some(usual)),
+            ("docker_host = '/a'", "dev", Some("/a")),
+            ("docker_host = '/a'", "dev --docker-driver=false", None),
+            ("docker_driver = false", "dev --docker-host=/b", Some("/b")),
+        ] {
+            let settings = read(file, &format!("{line} --api=127.0.0.1:0")).unwrap();
+            assert_eq!(settings.drivers.docker_host.as_deref(), host, "{line}");
+        }
+    }
+
+    #[test]
+    fn unusable_workload_settings_are_refused_by_name() {
+        for line in [
+            "--grpc 127.0.0.1:0 --role=worker --join=a:4200",
+            "--grpc 50051",
+            "--docker-host tcp://127.0.0.1:1",
+            "--allow-privileged",
+            "--reconcile-interval 0s",
+        ] {
+            let why = read("bootstrap = true", line).unwrap_err();
+            assert!(why.starts_with(line.split(' ').next().unwrap()), "{why}");
+        }
     }
 
     #[test]

@@ -41,7 +41,7 @@ pub(crate) fn read(flags: TimeoutArgs, file: TimeoutArgs) -> Result<ClusterTimeo
     })
 }
 
-fn parse(
+pub(crate) fn parse(
     flag: &str,
     text: Option<String>,
     range: RangeInclusive<Millis>,

@@ -171,10 +171,12 @@ fn names(config: &NodeConfig, api: SocketAddr, advertised: Option<&str>) -> Vec<
     ];
     all.extend(config.name.as_ref().map(ToString::to_string));
     all.extend(advertised.map(told));
-    if api.ip().is_unspecified() {
-        all.extend(local());
-    } else {
-        all.push(api.ip().to_string());
+    for address in std::iter::once(api).chain(config.grpc) {
+        if address.ip().is_unspecified() {
+            all.extend(local());
+        } else {
+            all.push(address.ip().to_string());
+        }
     }
     let mut known = std::collections::BTreeSet::new();
     let fits = |name: &String| {
@@ -199,7 +201,7 @@ pub(crate) async fn serve(
     let listener = match (listener, opening.me.take()) {
         (Some(listener), _) => Some(listener),
         // Nobody comes to it, but it signs for itself and for those who use it.
-        (None, Some(me)) if config.api_tls => {
+        (None, Some(me)) if config.serves_tls() => {
             let links = ListenerDeps {
                 seats: seats.clone(),
                 store: store.store(),
@@ -221,7 +223,7 @@ pub(crate) async fn serve(
     if let Some(listener) = &listener {
         desk.open(listener.clone());
     }
-    if !config.api_tls {
+    if !config.serves_tls() {
         return Ok(ServedTls {
             face: None,
             pin: None,

@@ -23,6 +23,8 @@ pub struct NodeConfig {
     pub api_tls: bool,
     /// What it shows then; `None`: a certificate of the cluster's own authority.
     pub tls: Option<TlsFiles>,
+    /// Address of the gRPC node service, which only servers offer.
+    pub grpc: Option<SocketAddr>,
     /// Where members come to, if they may; a server that joins others listens in any case.
     pub serf: Option<SocketAddr>,
     /// Where the others reach that, `HOST`, `ADDRESS` or `HOST:PORT`; `None`: it is found out.
@@ -56,6 +58,8 @@ pub struct NodeConfig {
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::OfferConfig,
+    /// Settings of the built-in drivers.
+    pub drivers: crate::DriverSettings,
     /// Drivers for custom kinds, in addition to the built-in drivers.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
@@ -79,6 +83,11 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Whether a listener needs the API certificate.
+    pub(crate) fn serves_tls(&self) -> bool {
+        self.api_tls || self.grpc.is_some()
+    }
+
     /// Defaults for a node with this directory, which may be relative: the processes that it starts have other working directories,
     /// so it is made absolute here.
     pub fn new(data_dir: PathBuf) -> Self {
@@ -89,6 +98,7 @@ impl NodeConfig {
             api: SocketAddr::from(([127, 0, 0, 1], 0)),
             api_tls: false,
             tls: None,
+            grpc: None,
             serf: None,
             advertise: None,
             join: None,
@@ -105,6 +115,7 @@ impl NodeConfig {
             allow_plain: false,
             cors_origins: Vec::new(),
             offers: prism_worker::OfferConfig::default(),
+            drivers: crate::DriverSettings::default(),
             extra_drivers: Vec::new(),
             cache_dir: None,
             plain_instead: false,

@@ -31,6 +31,8 @@ pub enum NodeError {
     Files(RuntimeError),
     /// The API's address cannot be listened on.
     Listen(SocketAddr, io::Error),
+    /// The gRPC address cannot be listened on.
+    Grpc(SocketAddr, io::Error),
     /// The leader refused what a node needs.
     Refused(Rejection),
     /// The address for members cannot be listened on.
@@ -104,6 +106,7 @@ impl std::fmt::Display for NodeError {
                 f,
                 "cannot listen on {address}: {e}; nothing was started; choose another address with --api"
             ),
+            Self::Grpc(address, e) => write!(f, "cannot listen for gRPC on {address}: {e}; nothing was started"),
             Self::Refused(e) => write!(f, "{e}"),
             Self::Serf(address, e) => write!(
                 f,
@@ -192,7 +195,7 @@ impl NodeError {
             Self::Control(_) => Fault::DiskFailed,
             Self::Vault(prism_vault::VaultError::File { .. }) => Fault::File,
             Self::Vault(_) => Fault::Usage,
-            Self::Listen(..) | Self::Serf(..) => Fault::Listen,
+            Self::Listen(..) | Self::Grpc(..) | Self::Serf(..) => Fault::Listen,
             Self::Member(e) => return Self::member_code(e),
             Self::Foreign(_) | Self::OwnCluster(_) | Self::Newer(_) | Self::Renamed(..) => {
                 Fault::DataForeign
@@ -256,6 +259,7 @@ impl NodeError {
                 )
             }
             Self::Listen(_, e) => other_address(e),
+            Self::Grpc(..) => "choose another address with --grpc",
             Self::Worker(WorkerError::Runtime(_)) | Self::Files(_) => "prismctl doctor",
             Self::Refused(_) => "restart the node",
             Self::Serf(_, e) if e.kind() == io::ErrorKind::AddrInUse => {

@@ -114,7 +114,7 @@ pub(crate) async fn prepare(
             .as_ref()
             .map_or_else(Vec::new, |j| j.servers.clone()),
         lock: None,
-        signs: config.api_tls && config.tls.is_none(),
+        signs: (config.api_tls && config.tls.is_none()) || config.grpc.is_some(),
         listener: None,
         own: None,
         listens: None,

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::NodeConfig;
 use crate::credentials::{self, Credentials};
 use crate::error::NodeError;
+use crate::grpc::GrpcListener;
 use crate::host_files::EngineFiles;
 use crate::introduction::ServerAnnouncer;
 use crate::members::{self, StartingServer};
@@ -73,7 +74,8 @@ pub struct Node {
     pub api: SocketAddr,
     /// Whether that is with TLS.
     pub tls: bool,
-
+    /// Address of the gRPC node service, if it is enabled.
+    pub grpc: Option<SocketAddr>,
     /// Where members come to, if they may.
     pub serf: Option<String>,
     /// The same, if nobody named it and it was picked among the machine's addresses.
@@ -146,6 +148,7 @@ async fn start_on(
 ) -> Result<Node, NodeError> {
     let data = &config.data_dir;
     let (listener, api) = listen(config.api, data).await?;
+    let mut grpc = GrpcListener::bind(config).await?;
     opening.listen_as_stored(config, &store).await?;
     opening.fits(data, &store).await?;
     let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
@@ -180,22 +183,20 @@ async fn start_on(
     let later = introduction.make(parts.stop_serving.clone()).await?;
     parts.serving.extend(later);
     store.began(data, &parts.seats).await?;
-    let served = crate::api::serve(
-        config,
-        (api, &parts.seats, &store),
-        (&mut opening, known, &desk),
-        (&mut parts.serving, &parts.stop_serving),
-    )
-    .await?;
-    let stop = parts.stop_serving.clone();
+    let (tasks, stop) = (&mut parts.serving, parts.stop_serving.clone());
+    let (server, issuer) = ((api, &parts.seats, &store), (&mut opening, known, &*desk));
+    let served = crate::api::serve(config, server, issuer, (&mut *tasks, &stop)).await?;
+    tasks.extend(grpc.serve(identity.id, &gateway, served.face.clone()));
+    let face = served.face.filter(|_| config.api_tls);
     let follow = |pin| tokio::spawn(credentials::follow_pin(told, pin, stop.clone()));
-    parts.serving.extend(served.pin.map(follow));
-    let serve = tokio::spawn(serve_api(listener, gateway, served.face));
+    tasks.extend(served.pin.filter(|_| config.api_tls).map(follow));
+    let serve = tokio::spawn(serve_api(listener, gateway, face));
     let session = session::keep(parts.seats.clone(), dialer, worker, stop);
-    parts.serving.extend([serve, tokio::spawn(session)]);
+    tasks.extend([serve, tokio::spawn(session)]);
     Ok(Node {
         api,
         tls: config.api_tls,
+        grpc: grpc.address,
         guessed_address: opening.remembered.chosen.filter(|_| serf.is_some()),
         serf,
         credentials,
@@ -383,6 +384,12 @@ pub(crate) fn open_worker(
     settings.pressure_disk = config.pressure_disk;
     settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
     settings.logs_total = LOGS_TOTAL;
+    settings.reconcile_interval = config.drivers.reconcile_interval;
+    if !config.drivers.native {
+        // Workloads of both native kinds require `process`. Sandboxes need only `container`.
+        settings.disabled_kinds.push("process".to_owned());
+    }
+    let docker = crate::drivers::docker(config, identity.id)?;
     let mut opened = None;
     let worker = Worker::open_with_drivers(settings, files.clone(), |sink| {
         let (router, sink) = EventRouter::new(sink);
@@ -413,6 +420,7 @@ pub(crate) fn open_worker(
         };
         let native = NativeDriver::open(native, runtime.clone(), files.clone(), router)?;
         let mut drivers: Vec<Arc<dyn Driver>> = vec![Arc::new(native)];
+        drivers.extend(docker);
         drivers.extend(config.extra_drivers.iter().cloned());
         Ok((runtime, drivers))
     });

@@ -1,0 +1,55 @@
+//! Starts the gRPC node service beside the HTTP API.
+
+use std::net::SocketAddr;
+
+use prism_gateway::{Gateway, TlsProvider};
+use prism_grpc::LocalNode;
+use prism_types::NodeId;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+use crate::node::PanicGuard;
+use crate::{NodeConfig, NodeError};
+
+/// Bound early, so that a port in use fails the start before any work is adopted.
+pub(crate) struct GrpcListener {
+    socket: Option<TcpListener>,
+    pub(crate) address: Option<SocketAddr>,
+    has_docker: bool,
+}
+
+impl GrpcListener {
+    pub(crate) async fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
+        let mut listener = Self {
+            socket: None,
+            address: None,
+            has_docker: config.drivers.docker_host.is_some(),
+        };
+        if let Some(address) = config.grpc {
+            let failed = |e| NodeError::Grpc(address, e);
+            let socket = TcpListener::bind(address).await.map_err(failed)?;
+            listener.address = Some(socket.local_addr().map_err(failed)?);
+            listener.socket = Some(socket);
+        }
+        Ok(listener)
+    }
+
+    /// Returns `None` if the service is disabled.
+    pub(crate) fn serve(
+        &mut self,
+        id: NodeId,
+        gateway: &Gateway,
+        tls: Option<TlsProvider>,
+    ) -> Option<JoinHandle<()>> {
+        let (socket, tls) = self.socket.take().zip(tls)?;
+        let routes = prism_grpc::routes(LocalNode {
+            id,
+            has_docker: self.has_docker,
+        });
+        let serving = prism_gateway::serve_http2(socket, gateway.clone(), tls, routes);
+        Some(tokio::spawn(async move {
+            let _vital = PanicGuard("the gRPC service");
+            serving.await;
+        }))
+    }
+}

@@ -10,10 +10,11 @@
 
 mod autoscale;
 mod queue;
+mod schedule;
 mod workload;
 
 use prism_state::{Command, State};
-use prism_types::{Millis, TimeMs, WorkloadId};
+use prism_types::{Millis, ScheduleId, TimeMs, WorkloadId};
 
 pub use autoscale::{ScaleHistory, autoscale};
 pub use queue::ReconcileQueue;
@@ -25,11 +26,13 @@ pub const RETRY_DELAY: Millis = Millis(1_000);
 /// Maximum number of instances that one visit changes. Those changes cause the next visit.
 pub const MAX_CHANGES: usize = 2_048;
 
-/// An object whose instances a controller manages.
+/// An object whose instances or jobs a controller manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ParentId {
     /// A workload.
     Workload(WorkloadId),
+    /// A schedule.
+    Schedule(ScheduleId),
 }
 
 /// The result of one visit to a parent.
@@ -44,6 +47,7 @@ pub struct Reconciled {
 /// Returns the next steps that bring a parent's instances closer to its spec.
 pub fn reconcile(state: &State, parent: ParentId, now: TimeMs) -> Reconciled {
     match parent {
+        ParentId::Schedule(id) => schedule::reconcile(state, id, now).unwrap_or_default(),
         ParentId::Workload(id) => workload::reconcile(state, id, now).unwrap_or_default(),
     }
 }

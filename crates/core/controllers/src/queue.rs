@@ -36,6 +36,9 @@ impl ReconcileQueue {
     /// Queues every parent. Call this for a new leader and after a clock jump.
     pub fn visit_all(&mut self, state: &State) {
         self.paces.clear();
+        for schedule in state.schedules() {
+            self.push(ParentId::Schedule(schedule.id));
+        }
         for workload in state.workloads() {
             if workload.policy.per_node {
                 self.per_node.insert(workload.id);
@@ -46,7 +49,7 @@ impl ReconcileQueue {
 
     /// Queues the parents that `changes` affect. `state` already includes the changes.
     pub fn observe(&mut self, state: &State, changes: &[Change]) {
-        if state.workloads().next().is_none() {
+        if state.workloads().next().is_none() && state.schedules().next().is_none() {
             *self = Self::default();
             return;
         }
@@ -65,6 +68,8 @@ impl ReconcileQueue {
                     self.per_node.remove(id);
                     self.paces.remove(&ParentId::Workload(*id));
                 }
+                Change::Schedule(schedule) => self.push(ParentId::Schedule(schedule.id)),
+                Change::ScheduleRemoved(id) => self.cancel_timer(ParentId::Schedule(*id)),
                 Change::NodeRemoved(_) => nodes_changed = true,
                 Change::Instance(instance) => self.push_parent_of(state, instance),
                 // A drain may have started or been cancelled.

@@ -13,4 +13,5 @@ mod previews;
 mod queue;
 mod replicas;
 mod rollouts;
+mod schedules;
 mod volumes;

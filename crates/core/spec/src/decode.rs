@@ -11,6 +11,7 @@ mod policy;
 mod program;
 mod project;
 mod sandbox;
+mod schedule;
 mod search;
 mod space;
 mod spaced;

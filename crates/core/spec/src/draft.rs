@@ -24,6 +24,8 @@ pub struct Submission {
     pub blobs: BTreeMap<String, Arc<[u8]>>,
     /// What is still to be read on the machine that submits it.
     pub local: crate::LocalInputs,
+    /// When it runs. `None` runs it once, now.
+    pub schedule: Option<crate::ScheduleSpec>,
 }
 
 /// A file that a spec names, for the caller to read.
@@ -42,6 +44,7 @@ pub struct RequiredFile {
 pub struct UnresolvedJob {
     pub(crate) spec: JobSpec,
     pub(crate) local: crate::LocalInputs,
+    pub(crate) schedule: Option<crate::ScheduleSpec>,
     pub(crate) files: Vec<FileDraft>,
     pub(crate) program: Program,
     pub(crate) work: WorkDraft,
@@ -223,6 +226,7 @@ impl UnresolvedJob {
         no_overlaps(&files, &[], &self.program.at)?;
         spec.files = files;
         Ok(Submission {
+            schedule: self.schedule,
             spec,
             blobs: store.into_blobs(),
             local: self.local,

@@ -31,6 +31,7 @@ mod relimit;
 mod repeat;
 mod results;
 mod sandbox;
+mod schedule;
 mod script;
 mod search;
 mod shell_line;
@@ -78,6 +79,7 @@ pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_spread};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
 pub use sandbox::SandboxSpec;
+pub use schedule::ScheduleSpec;
 pub use script::is_of_windows;
 pub use search::{
     ChosenPoint, Condition, ExtendError, ExtendPolicy, Hyperband, Method, Plan, PointChooser,
@@ -87,7 +89,7 @@ pub use stdin::LARGE_INPUT;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,
 };
-pub use wire::{WireKind, parse_sandbox_wire, parse_wire, sandbox_to_wire};
+pub use wire::{WireKind, parse_sandbox_wire, parse_schedule_wire, parse_wire, sandbox_to_wire};
 pub use workload::{
     QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadDraft, WorkloadPolicy,
     WorkloadSpec, parse_workload_draft, parse_workload_file, parse_workload_request,

@@ -33,13 +33,28 @@ pub enum WireKind {
 /// When it is not JSON, too large or too deep, or breaks the schema; with column and field. Bare paths are refused: there
 /// is nothing here to read them from.
 pub fn parse_wire(kind: WireKind, body: impl AsRef<[u8]>) -> Result<Submission, SpecError> {
-    let draft = with_body(body.as_ref(), |top| match kind {
-        WireKind::Job => decode::job(top),
-        WireKind::Sweep => decode::sweep(top),
+    let draft = with_body(body.as_ref(), |top| {
+        top.refuse(&["schedule"], "this request would run the work only once; create a schedule with PUT /api/v1/schedules/{name}")?;
+        match kind {
+            WireKind::Job => decode::job(top),
+            WireKind::Sweep => decode::sweep(top),
+        }
     })?;
     // Its contents are copied next.
     drop(body);
     UnresolvedJob::resolve(draft, std::collections::BTreeMap::new())
+}
+
+/// Reads the body of `PUT /schedules/{name}`: a job or sweep that may have a `schedule`.
+///
+/// # Errors
+/// As [`parse_wire`].
+pub fn parse_schedule_wire(body: &[u8]) -> Result<Submission, SpecError> {
+    let draft = with_body(body, |top| match top.get("sweep") {
+        Some(_) => decode::sweep(top),
+        None => decode::job(top),
+    })?;
+    draft.resolve(std::collections::BTreeMap::new())
 }
 
 /// Reads the body of `POST /sandboxes`.
@@ -82,6 +97,9 @@ impl Submission {
         };
         body.insert(noun.to_owned(), json!(spec.name));
         common(spec, &mut body);
+        if let Some(schedule) = &self.schedule {
+            body.insert("schedule".to_owned(), json!(schedule));
+        }
         body.insert("files".to_owned(), self.files(&spec.files));
         match &spec.work {
             Work::Array { command, count } => {

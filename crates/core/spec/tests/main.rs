@@ -9,6 +9,7 @@ mod placement;
 mod properties;
 mod requests;
 mod revisions;
+mod schedules;
 mod shell_lines;
 mod sweeps;
 mod workload_images;

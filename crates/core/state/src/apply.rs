@@ -68,6 +68,11 @@ impl State {
             }
             Change::Instance(record) => self.put_instance(record),
             Change::InstanceRemoved(id) => self.take_instance(*id),
+            Change::Schedule(record) => {
+                self.schedules.insert(record.id, (**record).clone());
+            }
+            Change::ScheduledSpec(id, spec) => self.put_scheduled_spec(*id, spec),
+            Change::ScheduleRemoved(id) => self.take_schedule(*id),
             Change::Workload(record) => self.put_workload(record),
             Change::WorkloadRemoved(id) => self.take_workload(*id),
             Change::Revision(id, revision) => {

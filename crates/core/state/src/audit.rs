@@ -183,6 +183,7 @@ fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
     let namespace = match &subject {
         Subject::Job(id) => state.job(*id).map(|job| job.spec().namespace.clone()),
         Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
+        Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
         Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),
         _ => None,
@@ -224,6 +225,8 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::DeleteWorkload { id, .. } | Command::ChangeWorkload { id, .. } => {
             with_namespace(state, Subject::Workload(*id))
         }
+        Command::ApplySchedule(new) => about_schedule(state, &new.job),
+        Command::ChangeSchedule { id, .. } => with_namespace(state, Subject::Schedule(*id)),
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::LabelNode { id, .. }
@@ -257,4 +260,10 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         // Not asked for through the API.
         _ => (Subject::Cluster, None),
     }
+}
+
+fn about_schedule(state: &State, job: &crate::Submission) -> (Subject, Option<Name>) {
+    let existing = state.schedule_named(&job.spec.namespace, &job.spec.name);
+    let id = existing.map_or(prism_types::ScheduleId(job.id.0), |schedule| schedule.id);
+    (Subject::Schedule(id), Some(job.spec.namespace.clone()))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prism_spec::JobSpec;
 use prism_types::{
-    Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, TaskRef, TokenId, WorkloadId,
+    Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, ScheduleId, TaskRef, TokenId, WorkloadId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +99,12 @@ pub enum Change {
     Revision(WorkloadId, Box<crate::RevisionRecord>),
     /// `revisions/WORKLOAD/NUMBER` removed.
     RevisionRemoved(WorkloadId, u64),
+    /// `schedules/ID`.
+    Schedule(Box<crate::ScheduleRecord>),
+    /// `scheduled/ID`: the job that a schedule submits.
+    ScheduledSpec(ScheduleId, Arc<JobSpec>),
+    /// Both keys of a schedule removed.
+    ScheduleRemoved(ScheduleId),
     /// `tokens/ID`.
     Token(TokenRecord),
     /// `tokens/ID` removed.
@@ -281,5 +287,10 @@ pub enum Reply {
         revision: u64,
         /// Whether the request created or changed the workload.
         changed: bool,
+    },
+    /// The schedule has the requested spec.
+    ScheduleApplied {
+        /// The schedule.
+        id: ScheduleId,
     },
 }

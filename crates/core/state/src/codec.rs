@@ -334,6 +334,11 @@ impl Change {
             Self::WorkloadRemoved(id) => delete(key::workload(*id)),
             Self::Revision(id, r) => put(key::revision(*id, r.number), encode_named(r)),
             Self::RevisionRemoved(id, revision) => delete(key::revision(*id, *revision)),
+            Self::Schedule(r) => put(key::schedule(r.id), encode_named(r)),
+            Self::ScheduledSpec(id, spec) => put(key::scheduled_spec(*id), encode_named(&**spec)),
+            Self::ScheduleRemoved(id) => {
+                [delete(key::schedule(*id)), delete(key::scheduled_spec(*id))].concat()
+            }
             Self::Token(r) => put(key::token(r.id), format.encode(r, pack_token)),
             Self::TokenRemoved(id) => delete(key::token(*id)),
             Self::Namespace(r) => put(key::namespace(&r.name), format.encode(r, pack_namespace)),
@@ -385,6 +390,7 @@ impl Change {
             Self::Rotation(_) => Some(key::ROTATION.to_owned()),
             Self::Node(r) => Some(key::node(r.id)),
             Self::Job(r) => Some(key::job(r.id)),
+            Self::Schedule(r) => Some(key::schedule(r.id)),
             Self::Workload(r) => Some(key::workload(r.id)),
             Self::Block { job, number, .. } => Some(key::block(*job, *number)),
             Self::Lanes { job, node, .. } => Some(key::lanes(*job, *node)),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use prism_spec::{JobSpec, SandboxSpec, WorkloadSpec};
 use prism_types::{
     DesiredState, DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Millis, Name, NodeId,
-    NodeOffers, NodeState, Outcome, Reason, Resources, RunReport, Scope, TaskRef, TimeMs, TokenId,
-    WorkloadId,
+    NodeOffers, NodeState, Outcome, Reason, Resources, RunReport, ScheduleId, Scope, TaskRef,
+    TimeMs, TokenId, WorkloadId,
 };
 
 use crate::{
@@ -60,6 +60,13 @@ impl From<Command> for Proposal {
 pub enum Command {
     /// Sets a secret.
     SetSecret(crate::SecretRecord),
+    /// Records the result of reading a secret from Vault again.
+    RefreshSecret {
+        /// The record before the read. If it has changed since, the result is dropped.
+        seen: Box<crate::SecretRecord>,
+        /// The encrypted value, or why the read failed. An unchanged value keeps its ciphertext.
+        result: Result<Vec<u8>, String>,
+    },
     /// Removes a secret of a namespace.
     RemoveSecret(prism_types::Name, String),
     /// Makes or changes a webhook.
@@ -373,6 +380,24 @@ pub enum Command {
     RemoveWorkload {
         /// The workload.
         id: WorkloadId,
+    },
+    /// Creates a schedule, or updates the one with the same namespace and name. The caller becomes its owner.
+    ApplySchedule(Box<crate::NewSchedule>),
+    /// Pauses, resumes, runs or removes a schedule.
+    ChangeSchedule {
+        /// The schedule.
+        id: ScheduleId,
+        /// The action.
+        change: crate::ScheduleChange,
+    },
+    /// Handles a due time and moves on to the next, in one commit.
+    AdvanceSchedule {
+        /// The schedule.
+        id: ScheduleId,
+        /// The step is refused unless this is the next due time.
+        due: TimeMs,
+        /// The step.
+        step: crate::ScheduleStep,
     },
     /// Stores a token.
     CreateToken {

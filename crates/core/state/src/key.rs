@@ -1,6 +1,6 @@
 //! Store keys, such as `jobs/01J…` and `tasks/01J…/0000002a`. Numbers have a fixed width so that keys sort numerically.
 
-use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, TokenId, WorkloadId};
+use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, ScheduleId, TokenId, WorkloadId};
 
 use crate::DenyTarget;
 
@@ -49,6 +49,14 @@ pub(crate) fn workload(id: WorkloadId) -> String {
 
 pub(crate) fn revision(id: WorkloadId, revision: u64) -> String {
     format!("revisions/{id}/{revision:016x}")
+}
+
+pub(crate) fn schedule(id: ScheduleId) -> String {
+    format!("schedules/{id}")
+}
+
+pub(crate) fn scheduled_spec(id: ScheduleId) -> String {
+    format!("scheduled/{id}")
 }
 
 pub(crate) fn token(id: TokenId) -> String {

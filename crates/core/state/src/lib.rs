@@ -39,6 +39,7 @@ mod record;
 mod retention;
 mod revision;
 mod rotation;
+mod schedule;
 mod secret;
 mod state;
 mod sweep;
@@ -95,7 +96,10 @@ pub use record::{
 pub use retention::{Limits, RemovedKind, RemovedRecord, Retention, RetentionRecord};
 pub use revision::{REVISIONS_KEPT, RevisionRecord, Rollout, RolloutFailure};
 pub use rotation::{ROTATION_MAX, RootRecord, RotationRecord};
-pub use secret::SecretRecord;
+pub use schedule::{
+    NewSchedule, SCHEDULE_RUNS_KEPT, ScheduleChange, ScheduleRecord, ScheduleRun, ScheduleStep,
+};
+pub use secret::{SecretRecord, VaultSource};
 pub use state::{QueueKey, State};
 pub use sweep::Sweep;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};

@@ -55,6 +55,8 @@ impl State {
         "webhooks/",
         "workloads/",
         "revisions/",
+        "schedules/",
+        "scheduled/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -117,6 +119,12 @@ impl State {
         }
         state.load_instances(loaded.instances)?;
         state.apply(&loaded.last);
+        if let Some(id) = state.incomplete_schedule() {
+            return Err(corrupt(
+                crate::key::schedule(id).as_bytes(),
+                "its record or its spec is missing",
+            ));
+        }
         Ok(state)
     }
 
@@ -215,6 +223,7 @@ impl State {
         for ((id, _), revision) in &self.revisions {
             out.push(Change::Revision(*id, Box::new(revision.clone())));
         }
+        out.extend(self.schedule_changes());
         out.extend(self.instances.values().cloned().map(Change::Instance));
         out.extend(self.tokens.values().cloned().map(Change::Token));
         let namespaces = self.namespaces.0.values();
@@ -286,6 +295,8 @@ impl LoadedChanges {
             "sandboxes" => self.instances.push(instance::decode(key, value)?),
             "workloads" => self.first.push(Change::Workload(decode_named(key, value)?)),
             "revisions" => self.first.push(decode_revision(key, rest, value)?),
+            "schedules" => self.last.push(Change::Schedule(decode_named(key, value)?)),
+            "scheduled" => self.last.push(decode_scheduled_spec(key, rest, value)?),
             "webhooks" => self.last.push(Change::Webhook(decode(key, value, unpack)?)),
             "secrets" => self.last.push(Change::Secret(decode(key, value, unpack)?)),
             "keys" => self
@@ -361,4 +372,14 @@ where
     T::Err: std::fmt::Display,
 {
     text.parse().map_err(|e| corrupt(key, e))
+}
+
+fn decode_scheduled_spec(key: &[u8], id: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
+    let id = id
+        .parse::<prism_types::ScheduleId>()
+        .map_err(|error| corrupt(key, error))?;
+    Ok(Change::ScheduledSpec(
+        id,
+        Arc::new(decode_named(key, value)?),
+    ))
 }

@@ -28,7 +28,7 @@ impl std::fmt::Display for Quota {
             self.memory.map(|most| format!("memory {most}")),
             self.disk.map(|most| format!("disk {most}")),
             self.instances.map(|most| format!("instances {most}")),
-            self.instances.map(|most| format!("sandboxes {most}")),
+            self.sandboxes.map(|most| format!("sandboxes {most}")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         match parts.is_empty() {
@@ -205,6 +205,16 @@ impl QuotaHeadroom {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quota_shows_each_limit_under_its_own_name() {
+        let quota = Quota {
+            instances: Some(3),
+            sandboxes: Some(5),
+            ..Quota::default()
+        };
+        assert_eq!(quota.to_string(), "instances 3, sandboxes 5");
+    }
 
     #[test]
     fn what_a_quota_leaves_is_told_by_number_and_in_words() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_spec::ChosenPoint;
 use prism_types::{
     Bytes, Id, InstanceId, JobId, JobState, Labels, Name, NodeId, NodeNo, NodeOffers, NodeState,
-    Reason, Resources, RunReport, Scope, TaskState, TimeMs, TokenId, WorkloadId,
+    Reason, Resources, RunReport, ScheduleId, Scope, TaskState, TimeMs, TokenId, WorkloadId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -274,6 +274,8 @@ pub enum Subject {
     Namespace(Name),
     /// A workload or one of its instances.
     Workload(WorkloadId),
+    /// A schedule.
+    Schedule(ScheduleId),
 }
 
 /// `events/SEQ`: one thing that happened.

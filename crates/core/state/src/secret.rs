@@ -17,6 +17,18 @@ pub struct SecretRecord {
     pub sealed: Vec<u8>,
     /// When it was set last.
     pub updated: TimeMs,
+    /// Set if the value is a copy from Vault.
+    #[serde(default, with = "prism_types::named::only")]
+    pub vault: Option<Box<VaultSource>>,
+}
+
+/// The origin of a secret in Vault's KV store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VaultSource {
+    /// `MOUNT/PATH#FIELD`.
+    pub reference: String,
+    /// Why the latest refresh failed.
+    pub error: Option<String>,
 }
 
 impl State {

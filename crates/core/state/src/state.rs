@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_types::{
-    Id, InstanceId, JobId, Name, NodeId, NodeNo, Resources, TimeMs, TokenId, WorkloadId,
+    Id, InstanceId, JobId, Name, NodeId, NodeNo, Resources, ScheduleId, TimeMs, TokenId, WorkloadId,
 };
 
 use crate::namespace::Namespaces;
@@ -23,6 +23,8 @@ pub struct State {
     pub(crate) instances: BTreeMap<InstanceId, InstanceRecord>,
     pub(crate) workloads: BTreeMap<WorkloadId, crate::WorkloadRecord>,
     pub(crate) revisions: BTreeMap<crate::workload::RevisionKey, crate::RevisionRecord>,
+    pub(crate) schedules: BTreeMap<ScheduleId, crate::ScheduleRecord>,
+    pub(crate) scheduled_specs: BTreeMap<ScheduleId, Arc<prism_spec::JobSpec>>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
     pub(crate) namespaces: Namespaces,
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,

@@ -88,7 +88,7 @@ impl State {
         }
     }
 
-    fn require_named_format(&self, features: &str) -> Result<(), Rejection> {
+    pub(crate) fn require_named_format(&self, features: &str) -> Result<(), Rejection> {
         match self.data_format() {
             DataFormat::Named => Ok(()),
             DataFormat::Legacy => Err(Rejection::retryable(

@@ -20,6 +20,8 @@ mod restore;
 mod retention;
 mod rotation;
 mod sandboxes;
+mod schedules;
+mod secrets;
 mod single;
 mod sweeps;
 mod workloads;

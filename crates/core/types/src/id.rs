@@ -124,6 +124,10 @@ macro_rules! typed_id {
 }
 
 typed_id!(
+    /// A schedule.
+    ScheduleId
+);
+typed_id!(
     /// A job or a sweep (a sweep is a job whose tasks are points of a search space).
     JobId
 );

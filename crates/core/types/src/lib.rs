@@ -27,6 +27,7 @@ mod quantity;
 mod reason;
 mod report;
 mod resources;
+mod schedule;
 mod scope;
 mod signal;
 mod states;
@@ -41,8 +42,8 @@ pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
 pub use id::{
-    Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, TaskRef, TokenId, WorkloadId,
-    fence_of,
+    Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef, TokenId,
+    WorkloadId, fence_of,
 };
 pub use image::{ImageConfig, ImageHealthCheck, ResolvedImage};
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};
@@ -59,6 +60,7 @@ pub use quantity::{Bytes, MilliCpu, MilliGpu, QuantityError};
 pub use reason::{Outcome, Reason, Rejection};
 pub use report::{ExitStatus, RunReport, StopCause, exit_text, signal_text};
 pub use resources::Resources;
+pub use schedule::{MissedPolicy, OverlapPolicy, ScheduleOutcome};
 pub use scope::{Noun, Scope, Verb};
 pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};

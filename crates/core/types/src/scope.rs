@@ -82,6 +82,8 @@ words! {
         Webhooks = "webhooks",
         /// Workloads, with their instances and logs.
         Workloads = "workloads",
+        /// Schedules of jobs and sweeps.
+        Schedules = "schedules",
     }
 
     /// What is done to it.

@@ -33,6 +33,7 @@ const FIELDS: &[&str] = &[
     "priority",
     "constraints",
     "preempt",
+    "schedule",
     "max_failures",
     "after",
     "labels",
@@ -53,8 +54,10 @@ const FIELDS: &[&str] = &[
 pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     top.only("a table with a top-level job: key", FIELDS)?;
     let spec = common::base(top, "job")?;
+    let schedule = top.optional("schedule", super::schedule::schedule)?;
     let program = files::program(top, false)?;
     Ok(UnresolvedJob {
+        schedule,
         local: super::project::local(top)?,
         files: files::files(top)?,
         work: work(top, &program, spec.project.repeat)?,

@@ -53,6 +53,7 @@ const FIELDS: &[&str] = &[
     "priority",
     "constraints",
     "preempt",
+    "schedule",
     "max_failures",
     "after",
     "labels",
@@ -61,6 +62,7 @@ const FIELDS: &[&str] = &[
 pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     top.only("a table with a top-level sweep: key", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
+    let schedule = top.optional("schedule", super::schedule::schedule)?;
     let (space, search) = search::search(top)?;
     spec.budget = top
         .get("budget")
@@ -119,6 +121,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
         )));
     }
     Ok(UnresolvedJob {
+        schedule,
         local: super::project::local(top)?,
         spec,
         files: files::files(top)?,

@@ -320,6 +320,7 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
                 })
             })
         }
+        Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
         Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),
         Subject::Token(id) => {

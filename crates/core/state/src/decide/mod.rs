@@ -33,6 +33,8 @@ mod replica;
 mod restore;
 mod rotation;
 mod sandbox;
+mod schedule;
+mod schedule_run;
 mod secret;
 mod settle;
 mod single;
@@ -150,6 +152,10 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::RemoveWebhook(namespace, name) => webhook::remove(d, namespace, name),
         Command::SetSecret(new) => secret::set(d, new),
         Command::RemoveSecret(namespace, name) => secret::remove(d, namespace, name),
+        Command::RefreshSecret { seen, result } => Ok(secret::refresh(d, seen, result)),
+        Command::ApplySchedule(new) => schedule::apply(d, new),
+        Command::ChangeSchedule { id, change } => schedule::change(d, *id, *change),
+        Command::AdvanceSchedule { id, due, step } => schedule_run::advance(d, *id, *due, *step),
         Command::Tick => Ok(tick::tick(d)),
         Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec, None),
         Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),

@@ -95,6 +95,13 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
         );
         return Err(Rejection::retryable(Reason::WrongState, message));
     }
+    if let Some(schedule) = d.state.schedules().find(|s| s.namespace == *name) {
+        let message = format!(
+            "namespace {name} still has the schedule {}; remove the schedule first",
+            schedule.name
+        );
+        return Err(Rejection::new(Reason::WrongState, message));
+    }
     let used = d.state.usage(name);
     if used.jobs > 0 || used.sandboxes > 0 {
         return Err(Rejection::retryable(

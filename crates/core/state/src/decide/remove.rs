@@ -82,19 +82,24 @@ pub(super) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
     keys
 }
 
-/// Removes the contents of files that no job has after these changes.
+/// Removes the contents of files that no job or schedule has after these changes.
 pub(super) fn unused_files(state: &State, changes: &[Change]) -> Vec<Change> {
     let (mut released, mut wanted) = (BTreeMap::<&str, u32>::new(), BTreeSet::new());
     for change in changes {
-        let id = match change {
-            Change::JobRemoved(job) => job.id,
+        let old = match change {
+            Change::JobRemoved(job) => state.job(job.id).map(|job| &job.spec),
             Change::Spec(id, spec) => {
                 wanted.extend(Footprints::contents(spec).into_keys());
-                *id
+                state.job(*id).map(|job| &job.spec)
+            }
+            Change::ScheduleRemoved(id) => state.scheduled_spec(*id),
+            Change::ScheduledSpec(id, spec) => {
+                wanted.extend(Footprints::contents(spec).into_keys());
+                state.scheduled_spec(*id)
             }
             _ => continue,
         };
-        let contents = state.job(id).map(|job| Footprints::contents(&job.spec));
+        let contents = old.map(|spec| Footprints::contents(spec));
         for sha in contents.into_iter().flat_map(BTreeMap::into_keys) {
             *released.entry(sha).or_default() += 1;
         }

@@ -29,6 +29,8 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "retention",
     "revisions/",
     "sandboxes/",
+    "scheduled/",
+    "schedules/",
     "secrets/",
     "specs/",
     "sweeps/",
@@ -45,6 +47,8 @@ pub const RESTORED_FIRST: &[&str] = &[
     "results/",
     "revisions/",
     "sandboxes/",
+    "scheduled/",
+    "schedules/",
     "specs/",
     "sweeps/",
     "tasks/",
@@ -102,6 +106,8 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     name(state.index.instances.sandbox_count, "sandbox", sandbox);
     let workload = state.workloads().next().map(|w| w.name.to_string());
     name(state.workloads.len(), "workload", workload);
+    let schedule = state.schedules().next().map(|s| s.name.to_string());
+    name(state.schedules.len(), "schedule", schedule);
     let made = state.namespaces.0.values();
     let made = made.filter(|n| **n != crate::NamespaceRecord::untouched(n.name.clone()));
     let made: Vec<_> = made.collect();
@@ -239,6 +245,7 @@ impl RestoreBuilder {
                     Reply::JobCreated { .. }
                         | Reply::SandboxCreated { .. }
                         | Reply::WorkloadApplied { .. }
+                        | Reply::ScheduleApplied { .. }
                 )
         };
         let forgotten = self.state.keys.iter();

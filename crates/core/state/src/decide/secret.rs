@@ -1,6 +1,6 @@
 //! Sets and removes secrets.
 
-use prism_types::{Name, Reason, Rejection};
+use prism_types::{Millis, Name, Reason, Rejection};
 
 use super::draft::ChangeBuilder;
 use crate::{Change, Reply, SecretRecord, Subject, Visibility};
@@ -12,6 +12,9 @@ pub(super) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply
     let SecretRecord {
         namespace, name, ..
     } = new;
+    if new.vault.is_some() {
+        d.state.require_named_format("secrets from Vault")?;
+    }
     d.state
         .find_namespace(namespace.as_str(), &Visibility::everything())?;
     if d.state
@@ -33,6 +36,42 @@ pub(super) fn set(d: &mut ChangeBuilder<'_>, new: &SecretRecord) -> Result<Reply
     );
     d.changes.push(Change::Secret(new.clone()));
     Ok(Reply::Ok)
+}
+
+pub(super) fn refresh(
+    d: &mut ChangeBuilder<'_>,
+    seen: &SecretRecord,
+    result: &Result<Vec<u8>, String>,
+) -> Reply {
+    let (mut new, name) = (seen.clone(), &seen.name);
+    let is_current = d.state.secret(&seen.namespace, name) == Some(seen);
+    let Some(source) = new.vault.as_mut().filter(|_| is_current) else {
+        return Reply::Ok;
+    };
+    let subject = Subject::Namespace(seen.namespace.clone());
+    match result {
+        Ok(sealed) if *sealed != seen.sealed => {
+            new.sealed.clone_from(sealed);
+            // Workloads detect a new value by this time, so it must differ whatever the clock says.
+            new.updated = d.now.max(seen.updated.after(Millis(1)));
+            d.event(
+                "secret.set",
+                subject,
+                None,
+                format!("secret {name} changed in Vault"),
+            );
+        }
+        Err(error) if source.error.is_none() => {
+            let message = format!("secret {name} keeps its last value: {error}");
+            d.event("secret.refresh_failed", subject, None, message);
+        }
+        _ => {}
+    }
+    source.error = result.as_ref().err().cloned();
+    if new != *seen {
+        d.changes.push(Change::Secret(new));
+    }
+    Reply::Ok
 }
 
 pub(super) fn remove(

@@ -19,6 +19,17 @@ const AFTER_MAX: usize = UNFINISHED_MAX as usize;
 const EARLIER_MAX: usize = 1_024;
 
 pub(super) fn submit(d: &mut ChangeBuilder<'_>, s: &Submission) -> Result<Reply, Rejection> {
+    submit_behind(d, s, &[], &[])
+}
+
+/// Submits a job that also waits for `ahead`, whatever their outcome. It never waits for `ending`,
+/// which finish in this same decision and so could not release it. A refusal changes nothing.
+pub(super) fn submit_behind(
+    d: &mut ChangeBuilder<'_>,
+    s: &Submission,
+    ahead: &[JobId],
+    ending: &[JobId],
+) -> Result<Reply, Rejection> {
     check(d.state, s)?;
     super::token::may_run(d, &s.spec)?;
     let JobDependencies { needed, anyhow } = resolve(d.state, &s.spec)?;
@@ -37,6 +48,8 @@ pub(super) fn submit(d: &mut ChangeBuilder<'_>, s: &Submission) -> Result<Reply,
     let lives = |id: &JobId| state_of(id).is_some_and(|state| !state.is_final());
     waiting_for.extend(anyhow.into_iter().filter(lives));
     waiting_for.extend(earlier(d.state, &s.spec));
+    waiting_for.extend(ahead);
+    waiting_for.retain(|id| !ending.contains(id));
     let filled = match waiting_for.is_empty() {
         true => {
             best_of::filled(d, &s.spec, s.id).map_err(|why| Rejection::new(Reason::Invalid, why))?

@@ -144,19 +144,38 @@ impl Footprints {
         let size = self.sizes.entry(job.id()).or_default();
         size.own += size_of_spec(&job.spec);
         size.files = contents.values().sum();
-        let footprint = self.namespace(&job.spec.namespace);
-        for (sha, size) in contents {
+        self.add_files(&job.spec);
+        self.count(job);
+    }
+
+    fn add_files(&mut self, spec: &JobSpec) {
+        let footprint = self.namespace(&spec.namespace);
+        for (sha, size) in Self::contents(spec) {
             footprint.running += size * u64::from(add_user(&mut footprint.files, sha));
         }
-        self.count(job);
+    }
+
+    /// Counts a schedule's spec and files like those of an active job.
+    pub fn add_scheduled(&mut self, spec: &JobSpec) {
+        self.namespace(&spec.namespace).running += size_of_spec(spec);
+        self.add_files(spec);
+    }
+
+    pub fn take_scheduled(&mut self, spec: &JobSpec) {
+        self.namespace(&spec.namespace).running -= size_of_spec(spec);
+        self.take_files(spec);
     }
 
     /// The reverse, before it gets another or goes.
     pub fn take_spec(&mut self, job: &Job) {
         self.uncount(job);
         self.sizes.entry(job.id()).or_default().own -= size_of_spec(&job.spec);
-        let footprint = self.namespace(&job.spec.namespace);
-        for (sha, size) in Self::contents(&job.spec) {
+        self.take_files(&job.spec);
+    }
+
+    fn take_files(&mut self, spec: &JobSpec) {
+        let footprint = self.namespace(&spec.namespace);
+        for (sha, size) in Self::contents(spec) {
             if take_user(&mut footprint.files, sha) {
                 footprint.running = footprint.running.saturating_sub(size);
             }

@@ -95,6 +95,7 @@ fn a_restart_takes_up_a_changed_secret() {
         name: "key".into(),
         sealed: vec![1],
         updated: TimeMs(2),
+        vault: None,
     }));
     assert_eq!(w.state.stale_secrets(workload_id(1)), ["key"]);
     let secret_versions = [("key".to_owned(), TimeMs(2))].into();

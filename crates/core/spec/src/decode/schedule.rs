@@ -1,0 +1,49 @@
+//! Decodes `schedule`.
+
+use std::fmt::Display;
+
+use prism_types::{MissedPolicy, OverlapPolicy};
+
+use crate::ScheduleSpec;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+
+const TEXT_MAX: usize = 256;
+
+pub(super) fn schedule(table: &Cursor<'_>) -> Result<ScheduleSpec, SpecError> {
+    table.only(
+        "a table such as {cron: \"0 3 * * *\"}",
+        &["cron", "time_zone", "overlap", "missed"],
+    )?;
+    let cron = table.need("cron")?;
+    let spec = ScheduleSpec {
+        cron: cron.text("a cron expression", TEXT_MAX)?.to_owned(),
+        time_zone: table
+            .optional("time_zone", time_zone)?
+            .unwrap_or_else(|| "UTC".to_owned()),
+        overlap: table
+            .optional("overlap", |c| policy(c, OverlapPolicy::ALL))?
+            .unwrap_or_default(),
+        missed: table
+            .optional("missed", |c| policy(c, MissedPolicy::ALL))?
+            .unwrap_or_default(),
+    };
+    spec.check_cron().map_err(|why| cron.error(why))?;
+    Ok(spec)
+}
+
+fn time_zone(c: &Cursor<'_>) -> Result<String, SpecError> {
+    let name = c.text("a time zone name", TEXT_MAX)?;
+    crate::schedule::time_zone(name).map_err(|why| c.error(why))?;
+    Ok(name.to_owned())
+}
+
+fn policy<T: Copy + Display>(c: &Cursor<'_>, all: &[T]) -> Result<T, SpecError> {
+    let names: Vec<String> = all.iter().map(T::to_string).collect();
+    let expected = names.join(" or ");
+    let text = c.text(&expected, TEXT_MAX)?;
+    let found = all.iter().find(|policy| policy.to_string() == text);
+    found
+        .copied()
+        .ok_or_else(|| c.error(format!("expected {expected}, found {}", quoted(text))))
+}

@@ -1,0 +1,77 @@
+//! Tests the `schedule` field and its due times.
+
+use prism_spec::{
+    ScheduleSpec, SpecError, Submission, WireKind, parse_file, parse_schedule_wire, parse_wire,
+};
+use prism_types::TimeMs;
+
+fn parse(fields: &str) -> Result<Submission, SpecError> {
+    let text = format!("job: a\ncommand: [x]\nschedule: {{{fields}}}\n");
+    parse_file("a.yaml", text.as_bytes())?.resolve(Default::default())
+}
+
+fn in_berlin(cron: &str) -> ScheduleSpec {
+    parse(&format!("cron: '{cron}', time_zone: Europe/Berlin"))
+        .unwrap()
+        .schedule
+        .unwrap()
+}
+
+fn utc(text: &str) -> TimeMs {
+    let time: jiff::Timestamp = format!("2026-{text}:00Z").parse().unwrap();
+    TimeMs(time.as_millisecond().cast_unsigned())
+}
+
+#[track_caller]
+fn assert_consecutive(cron: &str, times: [&str; 3]) {
+    let spec = in_berlin(cron);
+    for pair in times.map(utc).windows(2) {
+        assert_eq!(spec.next_after(pair[0]), Some(pair[1]));
+        assert_eq!(spec.latest_until(pair[1]), Some(pair[1]));
+        assert_eq!(spec.latest_until(TimeMs(pair[1].0 - 1)), Some(pair[0]));
+    }
+}
+
+#[test]
+fn a_fixed_time_in_a_skipped_hour_is_due_at_its_end() {
+    assert_consecutive("30 2 * * *", ["03-28T01:30", "03-29T01:00", "03-30T00:30"]);
+}
+
+#[test]
+fn a_fixed_time_in_a_repeated_hour_is_due_once() {
+    assert_consecutive(
+        "30 2,14 * * *",
+        ["10-24T12:30", "10-25T00:30", "10-25T13:30"],
+    );
+}
+
+#[test]
+fn an_interval_continues_through_a_repeated_hour() {
+    assert_consecutive("@hourly", ["10-25T00:00", "10-25T01:00", "10-25T02:00"]);
+}
+
+#[test]
+fn a_wrong_schedule_is_refused_with_its_line_and_field() {
+    for (fields, field) in [
+        ("cron: '0 0 30 2 *'", "cron"),
+        ("cron: '61 * * * *'", "cron"),
+        ("cron: '@reboot'", "cron"),
+        ("cron: '@daily', time_zone: Berlin", "time_zone"),
+        ("cron: '@daily', overlap: never", "overlap"),
+    ] {
+        let error = parse(fields).unwrap_err();
+        assert_eq!(error.field, format!("schedule.{field}"));
+        assert_eq!(error.place.line, 3);
+    }
+}
+
+#[test]
+fn only_a_schedule_request_accepts_a_schedule() {
+    let submission = parse("cron: '0 0 29 2 *', missed: run-once").unwrap();
+    let body = submission.to_wire().to_string();
+    assert_eq!(parse_schedule_wire(body.as_bytes()).unwrap(), submission);
+    assert_eq!(
+        parse_wire(WireKind::Job, body).unwrap_err().field,
+        "schedule"
+    );
+}

@@ -53,6 +53,19 @@ wire! {
         pub namespace: String,
         /// Time of the last update.
         pub updated: TimeMs,
+        /// Source in Vault, as `MOUNT/PATH#FIELD`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub vault: Option<String>,
+        /// Why the latest refresh from Vault failed. The last value stays in use.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub error: Option<String>,
+    }
+
+    /// Request to copy a secret from Vault's KV store.
+    #[request]
+    pub struct VaultSecretBody {
+        /// Source, as `MOUNT/PATH#FIELD`.
+        pub vault: String,
     }
 
     /// Request to create or resize a managed volume.

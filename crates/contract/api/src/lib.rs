@@ -22,6 +22,7 @@ mod openapi;
 mod route;
 mod row;
 mod sandbox;
+mod schedule;
 mod sweep;
 mod table;
 mod webhook;
@@ -40,7 +41,7 @@ pub use cluster::{
 };
 pub use data::{
     ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
-    VolumeCreate, VolumeView,
+    VaultSecretBody, VolumeCreate, VolumeView,
 };
 pub use error::{ErrorBody, retry_after, status_of};
 pub use exec::{BULK_LINES, ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};
@@ -57,6 +58,7 @@ pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionV
 pub use openapi::openapi;
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
 pub use sandbox::{SandboxCreate, SandboxView, TimeoutBody};
+pub use schedule::{ScheduleRunView, ScheduleView};
 pub use schema::{Definitions, Described, Page};
 pub use sweep::{
     AggregateView, BeamStatus, BeamView, BestBeam, ObjectiveView, PendingBeam, RunnerOutput,

@@ -517,6 +517,22 @@ NodeLabel,
     SweepSubmissionGet,
     /// `GET /sandboxes/{id}/entries`
     FileEntries,
+    /// `PUT /secrets/{name}/vault`
+    SecretLink,
+    /// `GET /schedules`
+    ScheduleList,
+    /// `GET /schedules/{name}`
+    ScheduleGet,
+    /// `PUT /schedules/{name}`
+    ScheduleApply,
+    /// `DELETE /schedules/{name}`
+    ScheduleRemove,
+    /// `POST /schedules/{name}/pause`
+    SchedulePause,
+    /// `POST /schedules/{name}/resume`
+    ScheduleResume,
+    /// `POST /schedules/{name}/run`
+    ScheduleRun,
     /// `GET /webhooks`
     WebhookList,
     /// `GET /webhooks/{name}`

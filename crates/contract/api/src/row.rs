@@ -188,7 +188,7 @@ pub(crate) const fn row(
             (Reach::Namespaced, &[WITHIN])
         }
         Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain => (Reach::Namespaced, &[]),
-        Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Workloads => {
+        Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Workloads | Noun::Schedules => {
             (Reach::Namespaced, &[WITHIN])
         }
         Noun::Tokens | Noun::Events | Noun::Namespaces => (Reach::Namespaced, &[]),

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use prism_types::{
     Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState, Labels,
-    MilliCpu, Name, NodeId, NodeState, Noun, Outcome, Reason, Resources, RevisionCause,
-    RolloutPhase, RunNote, RunNotes, TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
+    MilliCpu, MissedPolicy, Name, NodeId, NodeState, Noun, Outcome, OverlapPolicy, Reason,
+    Resources, RevisionCause, RolloutPhase, RunNote, RunNotes, ScheduleId, ScheduleOutcome,
+    TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -214,7 +215,7 @@ macro_rules! ids {
     )+ };
 }
 
-ids!(JobId, NodeId, InstanceId, TokenId, WorkloadId);
+ids!(JobId, NodeId, InstanceId, TokenId, WorkloadId, ScheduleId);
 
 macro_rules! listed {
     ($($ty:ty: $words:expr, $sample:expr;)+) => { $(
@@ -247,6 +248,9 @@ listed! {
     RevisionCause: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Apply;
     RolloutPhase: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Rolling;
     WorkloadReason: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Unhealthy;
+    OverlapPolicy: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Skip;
+    MissedPolicy: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Skip;
+    ScheduleOutcome: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Started;
     Noun: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Jobs;
     Verb: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Read;
     Reason: Self::ALL.iter().map(|(r, _)| r.as_str()).collect(), Self::Timeout;

@@ -10,6 +10,7 @@ mod events;
 mod jobs;
 mod nodes;
 mod sandboxes;
+mod schedules;
 mod sweeps;
 mod webhooks;
 mod workload_instances;
@@ -23,6 +24,7 @@ const PARTS: &[&[Route]] = &[
     sandboxes::ROUTES,
     workloads::ROUTES,
     workload_instances::ROUTES,
+    schedules::ROUTES,
     access::ROUTES,
     events::ROUTES,
     data::ROUTES,

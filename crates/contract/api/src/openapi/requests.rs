@@ -91,6 +91,10 @@ pub(super) fn example(op: Op) -> Value {
         Op::WorkloadApply | Op::WorkloadPlan => {
             json!({"workload": "clock", "command": "while sleep 1; do date; done"})
         }
+        Op::ScheduleApply => {
+            json!({"job": "nightly", "command": ["date"], "schedule": {"cron": "0 3 * * *"}})
+        }
+        Op::SecretLink => json!({"vault": "secret/app#password"}),
         Op::WorkloadScale => json!({"replicas": 2}),
         Op::WorkloadRollback => json!({"revision": 1}),
         Op::SandboxTimeout => json!({"timeout": "30m"}),

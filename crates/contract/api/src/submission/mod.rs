@@ -37,6 +37,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
     let name = match kind {
         "job" => "JobSubmission",
         "sweep" => "SweepSubmission",
+        "schedule" => "ScheduleSubmission",
         "workload" => "WorkloadSubmission",
         _ => "SandboxSubmission",
     };
@@ -44,6 +45,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
         let schema = match kind {
             "job" => documented(job(defs), 'j', "", "A job spec."),
             "sweep" => documented(sweep(defs), 'w', "", "A sweep spec."),
+            "schedule" => schedule(defs),
             "workload" => documented(workload::schema(defs), 'l', "", "A workload spec."),
             _ => documented(sandbox(defs), 's', "", "A sandbox spec."),
         };
@@ -272,6 +274,29 @@ fn job(defs: &mut Definitions) -> Value {
         object(&["lines"], json!({"lines": lines})),
     );
     object(&["job"], Value::Object(fields))
+}
+
+/// Has the fields of both jobs and sweeps, to avoid `oneOf` for the same reason as [`dimension`].
+fn schedule(defs: &mut Definitions) -> Value {
+    let timing = json!({
+        "cron": short_text(256),
+        "time_zone": short_text(256),
+        "overlap": {"type": "string", "pattern": "^(skip|allow|replace|queue)$"},
+        "missed": {"type": "string", "pattern": "^(skip|run-once)$"},
+    });
+    let mut schema = sweep(defs);
+    crate::spec_fields::describe(&mut schema, 'w', "");
+    for (name, field) in job(defs)["properties"].as_object().into_iter().flatten() {
+        schema["properties"][name] = field.clone();
+    }
+    schema["properties"]["schedule"] = object(&["cron"], timing);
+    schema["required"] = json!(["schedule"]);
+    documented(
+        schema,
+        'j',
+        "",
+        "A job spec or a sweep spec, with a schedule.",
+    )
 }
 
 fn search() -> Value {

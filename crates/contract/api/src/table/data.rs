@@ -6,7 +6,7 @@ use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json};
 use crate::row::{CURSOR, LIMIT, NAMESPACE, WITHIN, get, param, post, row};
 use crate::{
     ContentsOffer, ImageLoad, ImagePull, ImageView, MissingContent, Page, PullView, Role,
-    SecretView, TaskFiles, VolumeCreate, VolumeView,
+    SecretView, TaskFiles, VaultSecretBody, VolumeCreate, VolumeView,
 };
 
 const TASK: Param = param("task", ParamKind::Integer(u32::MAX as u64), "Task index");
@@ -97,6 +97,17 @@ pub(super) const ROUTES: &[Route] = &[
         "Set a secret to the request body",
     )
     .takes(Payload::Raw)
+    .answers(json::<SecretView>()),
+    row(
+        Method::Put,
+        Op::SecretLink,
+        "/api/v1/secrets/{name}/vault",
+        Noun::Secrets,
+        "Copy a secret from Vault with the server's identity, and keep it up to date",
+    )
+    .role(Role::Admin)
+    .everywhere()
+    .takes(json::<VaultSecretBody>())
     .answers(json::<SecretView>()),
     row(
         Method::Delete,

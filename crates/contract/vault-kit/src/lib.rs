@@ -1,5 +1,6 @@
 //! A fake Vault PKI server on loopback HTTPS. It serves `POST /v1/MOUNT/sign/ROLE` and `GET
 //! /v1/MOUNT/issuer/NAME/json`, and can simulate outages, issuer rotation and invalid responses.
+//! It also serves KV secrets.
 
 #![forbid(unsafe_code)]
 #![expect(
@@ -8,6 +9,7 @@
 )]
 
 mod http;
+mod kv;
 mod pki;
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -89,6 +91,7 @@ struct State {
     default: usize,
     signed: Vec<IssueRecord>,
     asked: Vec<String>,
+    kv: kv::KvStore,
 }
 
 /// A fake Vault server.
@@ -131,6 +134,7 @@ impl StandIn {
             default: 0,
             signed: Vec::new(),
             asked: Vec::new(),
+            kv: kv::KvStore::default(),
         };
         let mut made = Self {
             state: Arc::new(Mutex::new(state)),
@@ -289,6 +293,9 @@ fn answer(asked: &HttpRequest, state: &Mutex<State>) -> FakeResponse {
         let open = asked.path.contains("/issuer/");
         if !open && asked.header("x-vault-token") != Some(&state.token) {
             return no(403, "permission denied");
+        }
+        if let Some(response) = state.kv.respond(&asked.path) {
+            return response;
         }
         state.manner.clone()
     };

@@ -39,7 +39,7 @@ impl std::fmt::Debug for Token {
 }
 
 /// A path in Vault as it may stand in a URL without any change.
-fn is_path(text: &str) -> bool {
+pub(crate) fn is_path(text: &str) -> bool {
     let part = |part: &str| {
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         !part.is_empty() && part != "." && part != ".." && part.chars().all(plain)

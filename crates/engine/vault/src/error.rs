@@ -93,8 +93,25 @@ impl CallFailure {
     }
 
     pub(crate) fn told(self, vault: &Vault) -> VaultError {
-        let place = vault.place();
         let (mount, role) = (vault.mount(), vault.role());
+        self.into_error(vault.place(), |status| match status {
+                    403 => format!(
+                        "check that the token in {} is valid and may update {mount}/sign/{role}: vault token lookup",
+                        vault.config.token_file.display()
+                    ),
+                    404 => format!(
+                        "check that the mount exists and is a PKI secrets engine: vault secrets list; vault read {mount}/roles/{role}"
+                    ),
+                    _ => format!("check what the role allows: vault read {mount}/roles/{role}"),
+                })
+    }
+
+    /// `advice` suggests a fix for the HTTP status of a refusal.
+    pub(crate) fn into_error(
+        self,
+        place: String,
+        advice: impl FnOnce(u16) -> String,
+    ) -> VaultError {
         match self {
             Self::Away(why) => VaultError::Away {
                 status: None,
@@ -111,16 +128,7 @@ impl CallFailure {
             Self::Refused(status, said) => VaultError::Refused {
                 place,
                 said: format!("{status}: {said}"),
-                next: match status {
-                    403 => format!(
-                        "check that the token in {} is valid and may update {mount}/sign/{role}: vault token lookup",
-                        vault.config.token_file.display()
-                    ),
-                    404 => format!(
-                        "check that the mount exists and is a PKI secrets engine: vault secrets list; vault read {mount}/roles/{role}"
-                    ),
-                    _ => format!("check what the role allows: vault read {mount}/roles/{role}"),
-                },
+                next: advice(status),
             },
         }
     }

@@ -1,4 +1,5 @@
 //! Signs certificates with the PKI secrets engine of Vault or OpenBao. Callers must verify them.
+//! Also reads secrets from the KV engine.
 //!
 //! Requires TLS 1.3 except on loopback, limits response sizes and never follows redirects. The
 //! token is reread for each request and never logged. Requests are rare, so connections are not
@@ -10,6 +11,7 @@ mod answer;
 mod config;
 mod error;
 mod http;
+mod kv;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,8 +57,12 @@ impl Vault {
 
     /// What signs, for people: `https://HOST:PORT/v1/MOUNT/sign/ROLE`, with the namespace if there is one.
     pub fn place(&self) -> String {
+        self.url(&self.config.sign_path())
+    }
+
+    fn url(&self, path: &str) -> String {
         let base = self.config.address.trim_end_matches('/');
-        let place = format!("{base}{}", self.config.sign_path());
+        let place = format!("{base}{path}");
         match &self.config.namespace {
             Some(namespace) => format!("{place} (namespace {namespace})"),
             None => place,
@@ -115,7 +121,18 @@ impl Vault {
         path: &str,
         body: Option<serde_json::Value>,
     ) -> Result<Vec<u8>, VaultError> {
-        let token = self.config.token()?;
+        self.call(method, path, body)
+            .await
+            .map_err(|why| why.told(self))
+    }
+
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<serde_json::Value>,
+    ) -> Result<Vec<u8>, error::CallFailure> {
+        let token = self.config.token().map_err(error::CallFailure::File)?;
         let asked = async {
             // It is never closed.
             let _room = self.room.acquire().await;
@@ -129,7 +146,7 @@ impl Vault {
             ))),
         };
         // Whoever answers may say again what it was sent.
-        answered.map_err(|why| why.without(&token).told(self))
+        answered.map_err(|why| why.without(&token))
     }
 
     fn strange(&self, why: String) -> VaultError {

@@ -2,4 +2,5 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod kv;
 mod speaks;

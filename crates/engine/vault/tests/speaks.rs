@@ -7,11 +7,11 @@ use prism_vault::{Config, Vault, VaultError};
 use prism_vault_kit::{MOUNT, ROLE, SigningMode, StandIn};
 use rcgen::{CertificateParams, KeyPair};
 
-const TOKEN: &str = "hvs.CAESIJ-secret-of-this-test";
+pub const TOKEN: &str = "hvs.CAESIJ-secret-of-this-test";
 const URI: &str = "spiffe://c/worker/w";
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn config(dir: &Path, vault: &StandIn) -> Config {
+pub fn config(dir: &Path, vault: &StandIn) -> Config {
     std::fs::write(dir.join("token"), format!("{TOKEN}\n")).unwrap();
     std::fs::write(dir.join("ca.pem"), vault.web()).unwrap();
     Config {

@@ -1,7 +1,12 @@
-//! Flags shared by jobs and sandboxes: network, ports, secrets, GPUs and devices.
+//! Flags shared by jobs and sandboxes: network, ports, secrets, GPUs, devices and constraints.
 
+use std::collections::BTreeSet;
+
+use prism_spec::Constraint;
 use prism_types::{EgressRule, MilliGpu, Name, PublishedPort};
 use serde_json::{Value, json};
+
+use crate::exit::Failure;
 
 // Shared by `run`, `job submit` and `sandbox create`.
 #[derive(clap::Args, Debug)]
@@ -21,6 +26,9 @@ pub struct AttachArgs {
     /// Attach this device of the node; may be repeated
     #[arg(long, value_name = "NAME")]
     device: Vec<Name>,
+    /// Run only on nodes with this label: disk=ssd, zone=a,b, rack!=r1 or node.name=n1; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = constraint)]
+    constraint: Vec<Constraint>,
     /// Wait for a suitable node instead of failing if no current node can run the work
     #[arg(long)]
     pub queue: bool,
@@ -33,9 +41,36 @@ fn network(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
+fn constraint(text: &str) -> Result<Constraint, &'static str> {
+    const EXPECTED: &str =
+        "expected KEY=VALUE, KEY=VALUE,VALUE or KEY!=VALUE; repeat the flag for each key";
+    let (key, values) = text
+        .split_once("==")
+        .or(text.split_once('='))
+        .ok_or(EXPECTED)?;
+    let (key, negated) = key
+        .strip_suffix('!')
+        .map_or((key, false), |key| (key, true));
+    let is_valid = |part: &str| !part.trim().is_empty() && !part.contains('=');
+    if !values.split(',').chain([key]).all(is_valid) {
+        return Err(EXPECTED);
+    }
+    Ok(Constraint {
+        key: key.trim().to_owned(),
+        values: values
+            .split(',')
+            .map(|value| value.trim().to_owned())
+            .collect(),
+        negated,
+    })
+}
+
 impl AttachArgs {
     /// Puts them into the fields of a spec.
-    pub fn lay_over(&self, spec: &mut Value) {
+    ///
+    /// # Errors
+    /// If two constraints have the same key.
+    pub fn lay_over(&self, spec: &mut Value) -> Result<(), Failure> {
         let lists = [
             ("network", json!(self.network)),
             ("publish", json!(self.publish)),
@@ -50,6 +85,61 @@ impl AttachArgs {
         }
         if let Some(gpu) = self.gpu {
             spec["resources"]["gpu"] = json!(gpu);
+        }
+        let mut keys = BTreeSet::new();
+        for Constraint {
+            key,
+            values,
+            negated,
+        } in &self.constraint
+        {
+            if !keys.insert(key) {
+                return Err(Failure::usage(format!(
+                    "--constraint names {key} twice: list its values once, separated by commas"
+                )));
+            }
+            spec["constraints"][key] = match negated {
+                true => json!({"not": values}),
+                false => json!(values),
+            };
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: AttachArgs,
+    }
+
+    fn constrained(first: &str, second: &str) -> Result<Value, Failure> {
+        let line = Line::parse_from(["run", "--constraint", first, "--constraint", second]);
+        let mut spec = json!({"constraints": {"disk": "ssd"}});
+        line.args.lay_over(&mut spec)?;
+        Ok(spec["constraints"].take())
+    }
+
+    #[test]
+    fn constraint_flags_add_to_those_of_the_file() {
+        let expected = json!({"disk": "ssd", "zone": ["a", "010"], "rack": {"not": ["r1"]}});
+        assert_eq!(constrained("zone=a,010", "rack!=r1"), Ok(expected));
+    }
+
+    #[test]
+    fn a_repeated_constraint_key_is_refused() {
+        assert!(constrained("zone=a", "zone==b").is_err());
+    }
+
+    #[test]
+    fn a_malformed_constraint_is_refused() {
+        for text in ["ssd", "=a", "!=a", "zone=", "zone=a,disk=ssd"] {
+            assert!(constraint(text).is_err(), "{text}");
         }
     }
 }

@@ -38,12 +38,15 @@ async fn in_turn(
         }
     }
     let count = failed.len();
+    let state = match failed.iter().any(Failure::is_after_change) {
+        true => "",
+        false => "; nothing was changed for those",
+    };
     match failed.into_iter().next() {
         None => Ok(()),
         Some(first) => {
             let all = names.len();
-            let text =
-                format!("{count} of {all} not {done} (see above); nothing was changed for those");
+            let text = format!("{count} of {all} not {done} (see above){state}");
             Err(first.told(text).next(list))
         }
     }

@@ -37,7 +37,7 @@ Exit codes:
   3    some tasks completed and some did not
   4    the server is unreachable, or the token became invalid while waiting
   130  interrupted (Ctrl-C)
-  `sandbox exec` exits with the status of its command.
+  `sandbox exec` and `workload exec` exit with the status of their command.
 
 Files and environment:
   $XDG_CONFIG_HOME/prism/contexts.toml   saved cluster connections
@@ -74,7 +74,7 @@ pub struct Cli {
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Run a job, sweep, script or command and print its result; needs no server
-    Run(verb::run::RunArgs),
+    Run(Box<verb::run::RunArgs>),
     /// Create an example project, or list the examples
     Example(verb::example::ExampleArgs),
     /// Submit and manage jobs, and read their results
@@ -158,7 +158,7 @@ impl Command {
             Self::Webhook(c) => (
                 "webhook",
                 true,
-                (None, !matches!(c, verb::webhook::WebhookCommand::Ls)),
+                (None, !matches!(c, verb::webhook::WebhookCommand::Ls(_))),
             ),
             Self::Secret(_) => ("secret", true, (None, false)),
             Self::Node(c) => ("node", true, c.about()),
@@ -314,7 +314,23 @@ mod tests {
         "workload ls --watch",
         "workload get web --watch",
         "workload logs web -f --slot 1",
-        "workload rm web api",
+        "workload rm web api --volumes",
+        "workload apply -f web.yaml --revision-id 4f2a --if-match 3.7",
+        "workload plan examples/service",
+        "workload get web --instances -o csv",
+        "workload history web --watch",
+        "workload logs web --tail 10",
+        "workload exec -it web --slot 1 -- sh",
+        "workload scale web 3",
+        "workload stop web api",
+        "workload start web --detach",
+        "workload restart web",
+        "workload rollback web --to 2",
+        "job submit --constraint zone=a,b --preempt -- true",
+        "sandbox create --constraint rack!=r1",
+        "sandbox snapshot --ls --watch",
+        "secret ls --watch",
+        "node get n1",
         "image load ./x.tar --name x",
         "image ls",
         "node ls",

@@ -58,6 +58,7 @@ pub struct Failure {
     spec_cause: Option<SpecCause>,
     request: Option<String>,
     quiet: bool,
+    after_change: bool,
 }
 
 /// What every verb answers.
@@ -76,6 +77,7 @@ impl Failure {
             spec_cause: None,
             request: None,
             quiet: false,
+            after_change: false,
         }
     }
 
@@ -173,6 +175,18 @@ impl Failure {
     /// The reason that a server gave.
     pub const fn reason(&self) -> Option<Reason> {
         self.reason
+    }
+
+    /// Marks a failure that happened after the server had accepted the change.
+    #[must_use]
+    pub const fn after_change(mut self) -> Self {
+        self.after_change = true;
+        self
+    }
+
+    /// Whether the server had already accepted the change.
+    pub const fn is_after_change(&self) -> bool {
+        self.after_change
     }
 
     /// Sets the specific cause.

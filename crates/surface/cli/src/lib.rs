@@ -277,7 +277,7 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
     match (globals.typed_timeout(), command) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
-        (Some(limit), Command::Workload(command)) => command.limit(limit),
+        (Some(limit), Command::Workload(command)) => command.limit(limit, out),
         _ => {}
     }
 }
@@ -320,7 +320,10 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
     let done = finish(runtime()?, async {
         let mut server = Server::new(&target, globals.patience(), out)?;
         // A terminal inside a sandbox takes Ctrl-C, so nobody could end such a wait.
-        if !matches!(command, Command::Sandbox { .. }) {
+        if !matches!(
+            command,
+            Command::Sandbox { .. } | Command::Workload(verb::workload::WorkloadCommand::Exec(_))
+        ) {
             server = server.outlasting_reboots(globals);
         }
         let done = ask(command, &server, out).await;

@@ -1,4 +1,4 @@
-//! Reads a job, sweep or sandbox file and the files it references, which must be inside its directory.
+//! Reads a spec file and the files it references, which must be inside its directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -6,7 +6,9 @@ use std::io::Read;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use prism_spec::{Document, RequiredFile, SpecError, Submission, limits, parse_file};
+use prism_spec::{
+    Document, RequiredFile, SpecError, Submission, UnresolvedJob, limits, parse_file,
+};
 use prism_types::{Name, TimeMs, nearest};
 
 use crate::exit::Failure;
@@ -83,7 +85,35 @@ fn meant(path: &Path) -> String {
 /// As [`document`], and when a file that it names is missing, too large or elsewhere.
 pub fn submission(path: &Path) -> Result<Submission, Failure> {
     let (document, directory) = document(path)?;
-    resolve(document, (&directory, &directory), Some(path)).map_err(|e| match e {
+    resolve_file(document, &directory, path, FileTransfer::InlineIfSmall)
+}
+
+/// Reads the local inputs of the workload file at `path`, all as trees.
+///
+/// # Errors
+/// If a file is missing, too large or outside `directory`.
+pub fn workload_inputs(
+    inputs: UnresolvedJob,
+    directory: &Path,
+    path: &Path,
+) -> Result<Submission, Failure> {
+    resolve_file(Document::Job(inputs), directory, path, FileTransfer::Upload)
+}
+
+/// How the entries of `files` reach the server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileTransfer {
+    InlineIfSmall,
+    Upload,
+}
+
+fn resolve_file(
+    document: Document,
+    directory: &Path,
+    path: &Path,
+    transfer: FileTransfer,
+) -> Result<Submission, Failure> {
+    resolve(document, (directory, directory), Some(path), transfer).map_err(|e| match e {
         ResolveError::Spec(e) => Failure::from(e),
         ResolveError::File(why) => Failure::file(format!("{}: {why}", path.display())),
     })
@@ -96,7 +126,13 @@ pub fn submission(path: &Path) -> Result<Submission, Failure> {
 pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, Failure> {
     let document = parse("command line", json.to_string().as_bytes())?;
     // Who types a folder means the one that is seen from here, wherever the script lies.
-    resolve(document, (directory, Path::new(".")), None).map_err(|e| match e {
+    resolve(
+        document,
+        (directory, Path::new(".")),
+        None,
+        FileTransfer::InlineIfSmall,
+    )
+    .map_err(|e| match e {
         ResolveError::Spec(e) => Failure::from(e),
         ResolveError::File(why) => Failure::invalid(why),
     })
@@ -115,18 +151,20 @@ enum ResolveError {
 }
 
 fn parse(name: &str, bytes: &[u8]) -> Result<Document, Failure> {
-    parse_file(name, bytes).map_err(|e| Failure::from(e).or_next(of_shell(name, bytes)))
+    parse_file(name, bytes).map_err(|e| Failure::from(e).or_next(other_use(name, bytes)))
 }
 
-/// What to do with a text that is no job file at all: it is commands, most likely.
-fn of_shell(name: &str, bytes: &[u8]) -> Option<String> {
+/// Advice for a text that is not a job file: a workload, or most likely shell commands.
+fn other_use(name: &str, bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes);
     let is_named = |noun: &&str| {
         let after = text.split(noun).skip(1);
         let mut after = after.map(|rest| rest.trim_start_matches(['"', '\'', ' ']));
         after.any(|rest| rest.starts_with([':', '=']))
     };
-    let is_spec = ["job", "sweep", "sandbox", "command"].iter().any(is_named)
+    let is_spec = ["job", "sweep", "sandbox", "workload", "command"]
+        .iter()
+        .any(is_named)
         || script_file::has_job_ending(Path::new(name))
         || text.trim().is_empty()
         || text.contains('\0');
@@ -135,6 +173,11 @@ fn of_shell(name: &str, bytes: &[u8]) -> Option<String> {
     } else {
         quoted(name)
     };
+    if is_named(&"workload") && prism_spec::parse_workload_file(name, bytes).is_ok() {
+        return Some(format!(
+            "prismctl workload apply {file} (needs a server, such as `prismd dev`)"
+        ));
+    }
     (!is_spec).then(|| {
         format!("to run a script, use a file that starts with #!/bin/bash; to run one task per line: --map {file} -- '{{item}}'")
     })
@@ -145,6 +188,7 @@ fn resolve(
     mut document: Document,
     (directory, volumes): (&Path, &Path),
     own_file: Option<&Path>,
+    transfer: FileTransfer,
 ) -> Result<Submission, ResolveError> {
     let follows = own_file.is_none();
     if let Document::Sandbox(_) = document {
@@ -152,7 +196,8 @@ fn resolve(
         return Err(ResolveError::File(text.to_owned()));
     }
     let folders = open_folders(&mut document, directory)?;
-    let large = take_large(&mut document, directory, follows).map_err(ResolveError::File)?;
+    let large =
+        take_large(&mut document, directory, follows, transfer).map_err(ResolveError::File)?;
     let (mut contents, mut times) = (BTreeMap::new(), BTreeMap::new());
     for wanted in document.wanted_files() {
         let size = directory
@@ -183,6 +228,10 @@ fn resolve(
     let are_compared = !folders.is_empty() || submission.spec.files.len() > 1;
     for folder in folders {
         folder.note_unsent(&submission.spec);
+    }
+    if transfer == FileTransfer::Upload {
+        crate::project::move_files_to_tree(&mut submission, directory, &large)
+            .map_err(|why| ResolveError::File(format!("files: {why}")))?;
     }
     // Build tools go by the times of a project. What was written in the document itself is as new as the newest file.
     if let Some(newest) = times.values().max().copied().filter(|_| are_compared) {
@@ -255,11 +304,12 @@ fn open_folders(
     Ok(folders)
 }
 
-/// Takes `files` out of a document where they are too many or too large for a request. They are uploaded.
+/// Removes and returns the `files` that must be uploaded instead of being sent in the request.
 fn take_large(
     document: &mut Document,
     directory: &Path,
     follows: bool,
+    transfer: FileTransfer,
 ) -> Result<Vec<String>, String> {
     let mut wanted = document.wanted_files();
     wanted.retain(|file| !file.field.starts_with("map"));
@@ -270,7 +320,9 @@ fn take_large(
         .sum();
     match document {
         Document::Job(draft) | Document::Sweep(draft)
-            if bytes > limits::CONTENTS_MAX || wanted.len() > limits::FILES_MAX =>
+            if transfer == FileTransfer::Upload
+                || bytes > limits::CONTENTS_MAX
+                || wanted.len() > limits::FILES_MAX =>
         {
             for file in &wanted {
                 open_wanted(directory, file, follows)
@@ -387,6 +439,16 @@ mod tests {
         let s = submission(&path).unwrap();
         assert_eq!(s.spec.files[0].path, "in.txt");
         assert_eq!(s.blobs.values().next().map(|b| &b[..]), Some(&b"hello"[..]));
+    }
+
+    #[test]
+    fn running_a_workload_file_points_to_apply() {
+        let failure = parse("web.yaml", b"workload: web\nimage: nginx\n").unwrap_err();
+        assert!(
+            failure
+                .to_string()
+                .contains("next: prismctl workload apply web.yaml")
+        );
     }
 
     #[test]

@@ -54,6 +54,37 @@ fn add_tree(submission: &mut Submission, root: &Path, manifest: Manifest, at: &s
         .push((root.display().to_string(), Arc::new(manifest)));
 }
 
+/// Turns the inline files into the topmost tree. Their contents stay in `blobs` for the upload.
+///
+/// # Errors
+/// If two paths conflict, or one is also among the `uploaded` files.
+pub fn move_files_to_tree(
+    submission: &mut Submission,
+    directory: &Path,
+    uploaded: &[String],
+) -> Result<(), String> {
+    let mut manifest = Manifest::default();
+    for file in std::mem::take(&mut submission.spec.files) {
+        if uploaded.contains(&file.path) {
+            return Err(format!("{} is listed twice", file.path));
+        }
+        manifest.entries.push(ManifestEntry {
+            path: file.path,
+            sha256: Some(file.sha256),
+            size: file.size,
+            executable: file.mode & 0o100 != 0,
+            ..ManifestEntry::default()
+        });
+    }
+    if !manifest.entries.is_empty() {
+        manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+        let checked = Manifest::parse(&manifest.to_bytes())?;
+        add_tree(submission, directory, checked, TASK_DIR);
+        submission.spec.project.trees.rotate_right(1);
+    }
+    Ok(())
+}
+
 /// Reads what a job names beside `directory`: its environments, the `files` that are too large for a request, and its project, which is
 /// without the job's own file.
 ///

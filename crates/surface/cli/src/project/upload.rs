@@ -50,8 +50,18 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
         return Ok(submission.to_wire());
     }
     let mut submission = submission.clone();
+    inputs(server, &mut submission).await?;
+    Ok(submission.to_wire())
+}
+
+/// Adds the environments to the spec as volumes or trees, and uploads all trees.
+///
+/// # Errors
+/// As [`body`].
+pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
     let in_place = submission.spec.isolation == IsolationSpec::None
-        || shows_own_folders(server).await == Some(true);
+        || !submission.local.environments.is_empty()
+            && shows_own_folders(server).await == Some(true);
     for folder in std::mem::take(&mut submission.local.environments) {
         if in_place {
             submission.spec.volumes.push(VolumeSpec {
@@ -62,13 +72,13 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
         } else {
             let manifest = scan::environment(Path::new(&folder))
                 .map_err(|e| Failure::file(format!("cannot read the environment {folder}: {e}")))?;
-            add_tree(&mut submission, Path::new(&folder), manifest, &folder);
+            add_tree(submission, Path::new(&folder), manifest, &folder);
         }
     }
     for (root, manifest) in &submission.local.uploads {
-        send(server, submission.spec.namespace.as_str(), root, manifest).await?;
+        send(server, submission, root, manifest).await?;
     }
-    Ok(submission.to_wire())
+    Ok(())
 }
 
 async fn missing(
@@ -90,10 +100,11 @@ async fn missing(
 
 async fn send(
     server: &Server,
-    namespace: &str,
+    submission: &Submission,
     root: &str,
     manifest: &Manifest,
 ) -> Result<(), Failure> {
+    let namespace = submission.spec.namespace.as_str();
     let (listing, own) = (manifest.to_bytes(), manifest.tree_at("").sha256);
     let files: BTreeMap<_, _> = manifest.files().collect();
     let all = Vec::from_iter(files.keys().map(|sha256| (*sha256).to_owned()).chain([own]));
@@ -119,11 +130,15 @@ async fn send(
             let (offset, length) = (piece.offset, piece.length);
             let at = body.len();
             body.resize(at + length as usize, 0);
-            match files.get(piece.sha256.as_str()) {
+            let blob = submission.blobs.get(piece.sha256.as_str());
+            match files.get(piece.sha256.as_str()).filter(|_| blob.is_none()) {
                 Some(file) => File::open(Path::new(root).join(&file.path))
                     .and_then(|open| open.read_exact_at(&mut body[at..], offset))
                     .map_err(|e| Failure::file(format!("cannot upload {}: {e}", file.path)))?,
-                None => body[at..].copy_from_slice(&listing[offset as usize..][..length as usize]),
+                None => {
+                    let bytes = blob.map_or(&listing[..], |blob| &blob[..]);
+                    body[at..].copy_from_slice(&bytes[offset as usize..][..length as usize]);
+                }
             }
             done += length;
         }

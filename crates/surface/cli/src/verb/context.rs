@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::context::{self, Context, ContextError, Contexts};
 use crate::exit::{CliResult, Exit, Failure};
+use crate::listing::{WatchArgs, repeat};
 use crate::output::{CliOutput, Column, Table};
 use crate::settings::Globals;
 
@@ -27,7 +28,7 @@ Examples:
 `prismd dev` creates the context `dev` automatically.")]
 pub enum ContextCommand {
     /// List contexts and mark the current one
-    Ls,
+    Ls(WatchArgs),
     /// Switch to a context
     Use {
         /// Context name
@@ -82,7 +83,14 @@ fn pin(text: &str) -> Result<String, String> {
 /// When the contexts file is unreadable, or the name or address is wrong; then nothing is changed.
 pub fn run(command: ContextCommand, globals: &Globals, out: &CliOutput) -> CliResult {
     match command {
-        ContextCommand::Ls => {
+        ContextCommand::Ls(watch) if watch.watch => {
+            let render = async || {
+                let all = context::load(&context::path().map_err(usage)?).map_err(usage)?;
+                Ok(out.shown(&document(&all), || listing(&all)))
+            };
+            crate::runtime()?.block_on(repeat(out, watch, render))?;
+        }
+        ContextCommand::Ls(_) => {
             let all = context::load(&context::path().map_err(usage)?).map_err(usage)?;
             if !all.contexts.is_empty() || out.format != crate::output::Format::Table {
                 out.doc(&document(&all), || listing(&all))?;

@@ -1,9 +1,12 @@
 //! `node`: inspect, label, cordon, drain and remove nodes.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use clap::Subcommand;
-use prism_api::{DrainBody, DrainView, LabelsBody, NodeReadings, NodeView, Op, RECENT_TROUBLE};
+use prism_api::{
+    DrainBody, DrainView, DriverView, LabelsBody, NodeReadings, NodeView, Op, RECENT_TROUBLE,
+};
 use prism_types::{Fault, Reason, TimeMs};
 use serde_json::Value;
 
@@ -35,6 +38,7 @@ pub enum NodeCommand {
     /// Show the current resource usage of each node
     Top(WatchArgs),
     /// Show one node
+    #[command(visible_alias = "get")]
     Info {
         /// Node name or ID
         node: String,
@@ -109,10 +113,7 @@ impl NodeCommand {
 /// What the server says, or when the output cannot be written.
 pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
-        NodeCommand::Ls(list) => {
-            let ask = list.narrow(RawRequest::new(Op::NodeList));
-            show(server, out, ask, list.limit, list.watch, listing).await?;
-        }
+        NodeCommand::Ls(list) => list_nodes(&list, server, out).await?,
         NodeCommand::Top(watch) => {
             show(
                 server,
@@ -176,6 +177,55 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Driver errors follow the table, because a narrow terminal drops the `drivers` column.
+async fn list_nodes(list: &ListArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let ask = list.narrow(RawRequest::new(Op::NodeList));
+    let errors = RefCell::new(Vec::<String>::new());
+    show(server, out, ask, list.limit, list.watch, |items| {
+        let nodes = typed_all::<NodeView>(items)?;
+        if !list.watch.watch {
+            errors
+                .borrow_mut()
+                .extend(nodes.iter().flat_map(driver_errors));
+        }
+        Ok(listing(&nodes))
+    })
+    .await?;
+    for error in errors.take() {
+        out.note(&error);
+    }
+    Ok(())
+}
+
+fn driver_errors(node: &NodeView) -> Vec<String> {
+    let drivers = node.drivers.iter().flatten();
+    drivers
+        .filter(|driver| driver.error.is_some())
+        .map(|driver| format!("node {}: {}", node.name, driver_details(driver)))
+        .collect()
+}
+
+fn driver_summary(driver: &DriverView) -> String {
+    match driver.available {
+        true => driver.kind.clone(),
+        false => format!("{} (unavailable)", driver.kind),
+    }
+}
+
+fn driver_details(driver: &DriverView) -> String {
+    let mut text = driver_summary(driver);
+    if let Some(version) = &driver.version {
+        text += &format!(", version {version}");
+    }
+    if driver.privileged {
+        text += ", allows privileged mode";
+    }
+    if let Some(error) = &driver.error {
+        text += &format!(": {error}");
+    }
+    text
 }
 
 /// Asks for it, and says how it goes until the node is empty.
@@ -256,7 +306,7 @@ fn state(n: &NodeView) -> String {
     }
 }
 
-fn listing(items: &[Value]) -> Result<Table, Failure> {
+fn listing(nodes: &[NodeView]) -> Table {
     let mut t = Table::new([
         ("name", Column::Cut),
         ("state", Column::Whole),
@@ -266,12 +316,14 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("last seen", Column::Right),
         ("id", Column::Extra),
         ("system", Column::Extra),
+        ("drivers", Column::Extra),
     ]);
     let now = now();
-    for n in typed_all::<NodeView>(items)? {
+    for n in nodes {
+        let drivers: Vec<_> = n.drivers.iter().flatten().map(driver_summary).collect();
         t.row([
             n.name.clone(),
-            state(&n),
+            state(n),
             format!("{}/{}", n.allocated.cpu, n.capacity.cpu),
             format!(
                 "{}/{}",
@@ -285,9 +337,10 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
                 .map_or("never".into(), |at| human::age(at, now)),
             n.id.to_string(),
             n.facts.as_ref().map_or(String::new(), |f| f.os.clone()),
+            drivers.join(", "),
         ]);
     }
-    Ok(t)
+    t
 }
 
 fn top(items: &[Value]) -> Result<Table, Failure> {
@@ -408,32 +461,39 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
             t.row([if i == 0 { "sandbox" } else { "" }, line]);
         }
     }
-    if let Some(r) = &n.readings {
-        let load = r.load.map_or("not available".into(), |l| {
-            format!("{:.2} {:.2} {:.2}", l[0], l[1], l[2])
-        });
-        t.row([
-            "cpu in use",
-            &r.cpu.map_or("not available".into(), human::percent),
-        ]);
-        t.row(["load", &load]);
-        t.row(["memory in use", &share(r.memory_used, r.memory_total)]);
-        t.row(["disk in use", &share(r.disk_used, r.disk_total)]);
-        t.row([
-            "tasks",
-            &format!("{} running, {} waiting", r.running, r.waiting),
-        ]);
-        t.row(["sandboxes", &r.sandboxes.to_string()]);
-        t.row([
-            "pressure",
-            if r.pressure {
-                "yes: accepts no new work"
-            } else {
-                "no"
-            },
-        ]);
+    for driver in n.drivers.iter().flatten() {
+        t.row(["driver", &driver_details(driver)]);
+    }
+    if let Some(readings) = &n.readings {
+        add_readings(&mut t, readings);
     }
     t
+}
+
+fn add_readings(t: &mut Table, r: &NodeReadings) {
+    let load = r.load.map_or("not available".into(), |l| {
+        format!("{:.2} {:.2} {:.2}", l[0], l[1], l[2])
+    });
+    t.row([
+        "cpu in use",
+        &r.cpu.map_or("not available".into(), human::percent),
+    ]);
+    t.row(["load", &load]);
+    t.row(["memory in use", &share(r.memory_used, r.memory_total)]);
+    t.row(["disk in use", &share(r.disk_used, r.disk_total)]);
+    t.row([
+        "tasks",
+        &format!("{} running, {} waiting", r.running, r.waiting),
+    ]);
+    t.row(["sandboxes", &r.sandboxes.to_string()]);
+    t.row([
+        "pressure",
+        if r.pressure {
+            "yes: accepts no new work"
+        } else {
+            "no"
+        },
+    ]);
 }
 
 /// Says what went wrong on a node in the last hour, which its state does not show.
@@ -452,6 +512,21 @@ async fn note_lately(node: &serde_json::Value, server: &Server, out: &CliOutput)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unavailable_driver_is_shown_with_its_error() {
+        let driver = DriverView {
+            kind: "docker".to_owned(),
+            available: false,
+            version: None,
+            error: Some("connection refused".to_owned()),
+            privileged: false,
+        };
+        assert_eq!(
+            driver_details(&driver),
+            "docker (unavailable): connection refused"
+        );
+    }
 
     #[test]
     fn drain_progress_mentions_workload_instances_only_if_there_are_some() {

@@ -8,6 +8,7 @@ use prism_client::RawRequest;
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
+use crate::listing::{WatchArgs, repeat};
 use crate::output::{CliOutput, Column, Format, Table};
 use crate::server::{Server, typed};
 
@@ -21,7 +22,7 @@ applied the previous one:
   prismctl peer key remove OLD")]
 pub enum KeyCommand {
     /// List each server's keys, with the active encryption key first
-    Ls,
+    Ls(WatchArgs),
     /// Install a new key on all servers without activating it, and print its ID
     Install {
         /// File containing the key as `pk1.KEY.CHECK` [default: generate a key]
@@ -43,7 +44,7 @@ pub enum KeyCommand {
 impl KeyCommand {
     /// Whether it changes something.
     pub fn changes(&self) -> bool {
-        !matches!(self, Self::Ls)
+        !matches!(self, Self::Ls(_))
     }
 }
 
@@ -53,9 +54,9 @@ impl KeyCommand {
 /// What the server says, or when a file cannot be read or the output not written.
 pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
-        KeyCommand::Ls => {
-            let answer = server.ask(RawRequest::new(Op::KeyList)).await?;
-            show(&answer, out)?;
+        KeyCommand::Ls(watch) => {
+            let list = async || render(&server.ask(RawRequest::new(Op::KeyList)).await?, out);
+            repeat(out, watch, list).await?;
         }
         KeyCommand::Install { key_file } => {
             let key = key_file.map(|path| {
@@ -80,7 +81,7 @@ pub async fn run(command: KeyCommand, server: &Server, out: &CliOutput) -> CliRe
         KeyCommand::Use { key } => {
             let answer = server.ask(RawRequest::new(Op::KeyUse).at(&*key)).await?;
             followed(&typed(&answer)?, out);
-            show(&answer, out)?;
+            out.print(&render(&answer, out)?)?;
         }
         KeyCommand::Remove { key } => {
             server.ask(RawRequest::new(Op::KeyRemove).at(&*key)).await?;
@@ -114,9 +115,9 @@ fn followed(view: &GossipKeysView, out: &CliOutput) {
     }
 }
 
-fn show(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
+fn render(answer: &Value, out: &CliOutput) -> Result<String, Failure> {
     if out.format != Format::Table {
-        return out.doc(answer, Table::fields);
+        return Ok(out.shown(answer, Table::fields));
     }
     let view: GossipKeysView = typed(answer)?;
     let mut t = Table::new([
@@ -135,5 +136,5 @@ fn show(answer: &Value, out: &CliOutput) -> Result<(), Failure> {
         };
         t.row([name, first, all]);
     }
-    out.table(&t)
+    Ok(out.rendered(&t))
 }

@@ -11,6 +11,7 @@ use prism_spec::{SecretUse, limits};
 use serde_json::{Value, json};
 
 use crate::exit::{CliResult, Exit, Failure};
+use crate::listing::{WatchArgs, repeat};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed_all};
 
@@ -42,7 +43,7 @@ enum SecretCommand {
         file: Option<PathBuf>,
     },
     /// List secrets without their values
-    Ls,
+    Ls(WatchArgs),
     /// Remove a secret; running work keeps the value
     Rm {
         /// Secret name
@@ -83,19 +84,20 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     let (name, file) = match args.command {
         SecretCommand::Set { name, file } => (name, Some(file)),
         SecretCommand::Rm { name } => (name, None),
-        SecretCommand::Ls => {
-            let list = match server {
-                Some(server) => {
-                    crate::listing::pages(server, &RawRequest::new(Op::SecretList), u32::MAX)
-                        .await?
-                }
-                None => {
-                    json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
-                }
+        SecretCommand::Ls(watch) => {
+            let render = async || {
+                let list = match server {
+                    Some(server) => {
+                        crate::listing::pages(server, &RawRequest::new(Op::SecretList), u32::MAX)
+                            .await?
+                    }
+                    None => {
+                        json!({"items": Secrets::here().map(|all| all.list()).unwrap_or_default(), "next": null})
+                    }
+                };
+                crate::listing::rendered(out, &list, table)
             };
-            return out
-                .print(&crate::listing::rendered(out, &list, table)?)
-                .map(|()| Exit::Ok);
+            return repeat(out, watch, render).await.map(|()| Exit::Ok);
         }
     };
     SecretUse::check_name(&name).map_err(Failure::usage)?;

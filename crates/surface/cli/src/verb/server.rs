@@ -61,6 +61,9 @@ pub struct JoinTokenArgs {
     /// List the join tokens instead, without their secrets
     #[arg(long, conflicts_with_all = OF_NEW, conflicts_with = "revoke")]
     ls: bool,
+    /// Refresh the list until interrupted
+    #[arg(short, long, requires = "ls", conflicts_with_all = OF_NEW, conflicts_with = "revoke")]
+    watch: bool,
     /// Revoke the join token with this full ID instead
     #[arg(long, value_name = "ID", conflicts_with_all = OF_NEW)]
     revoke: Option<String>,
@@ -108,8 +111,8 @@ pub async fn run(command: ServerCommand, server: &Server, out: &CliOutput) -> Cl
     };
     if args.ls {
         let ask = RawRequest::new(Op::JoinTokenList);
-        let once = WatchArgs { watch: false };
-        show(server, out, ask, 1_000_000, once, listing).await?;
+        let watch = WatchArgs { watch: args.watch };
+        show(server, out, ask, 1_000_000, watch, listing).await?;
         return Ok(Exit::Ok);
     }
     if let Some(id) = args.revoke {

@@ -8,7 +8,7 @@ use prism_client::RawRequest;
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing;
+use crate::listing::{self, WatchArgs};
 use crate::output::{CliOutput, Column, Format, Table};
 use crate::server::{Server, typed, typed_all};
 
@@ -37,7 +37,7 @@ pub enum WebhookCommand {
         secret_file: Option<PathBuf>,
     },
     /// List webhooks and their delivery status
-    Ls,
+    Ls(WatchArgs),
     /// Send a test message to a webhook
     Test {
         /// Webhook name
@@ -62,6 +62,14 @@ fn secret(path: PathBuf) -> Result<String, Failure> {
         .trim_start_matches('\u{feff}')
         .split_whitespace()
         .collect())
+}
+
+async fn list(watch: WatchArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let render = async || {
+        let all = listing::pages(server, &RawRequest::new(Op::WebhookList), u32::MAX).await?;
+        listing::rendered(out, &all, table)
+    };
+    listing::repeat(out, watch, render).await
 }
 
 /// Does it.
@@ -107,10 +115,7 @@ pub async fn run(command: WebhookCommand, server: &Server, out: &CliOutput) -> C
                 _ => out.doc(&answer, Table::fields)?,
             }
         }
-        WebhookCommand::Ls => {
-            let list = listing::pages(server, &RawRequest::new(Op::WebhookList), u32::MAX).await?;
-            out.print(&listing::rendered(out, &list, table)?)?;
-        }
+        WebhookCommand::Ls(watch) => list(watch, server, out).await?,
         WebhookCommand::Test { name } => {
             let ask = RawRequest::new(Op::WebhookTest)
                 .at(name)

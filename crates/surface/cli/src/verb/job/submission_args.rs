@@ -62,6 +62,9 @@ pub struct WhatArgs {
     outputs: Vec<String>,
     #[command(flatten)]
     pub attached: crate::attach_args::AttachArgs,
+    /// Stop and requeue tasks of a lower priority if no node has capacity
+    #[arg(long)]
+    preempt: bool,
     /// Container image to run in [default: host]
     #[arg(long)]
     image: Option<String>,
@@ -220,7 +223,7 @@ impl WhatArgs {
 
     /// Refuses what a job file says itself.
     fn only_of_commands(&self) -> Result<(), Failure> {
-        if let Some(field) = self.with_project(Map::new()).keys().next() {
+        if let Some(field) = self.with_project(Map::new())?.keys().next() {
             return Err(Failure::usage(format!(
                 "this flag cannot be used with a job file: set `{field}` in the file"
             )));
@@ -286,12 +289,13 @@ impl WhatArgs {
         if !resources.is_empty() {
             job.insert("resources".into(), Value::Object(resources));
         }
-        Ok(self.with_project(job))
+        self.with_project(job)
     }
 
-    fn with_project(&self, job: Map<String, Value>) -> Map<String, Value> {
+    fn with_project(&self, job: Map<String, Value>) -> Result<Map<String, Value>, Failure> {
         let mut job = Value::Object(job);
-        self.attached.lay_over(&mut job);
+        self.attached.lay_over(&mut job)?;
+        job["preempt"] = json!(self.preempt.then_some(true));
         // From here, wherever a script lies.
         let folder = |name: &String| {
             std::path::absolute(name)
@@ -304,7 +308,7 @@ impl WhatArgs {
         job["outputs"] = json!(Some(&self.outputs).filter(|all| !all.is_empty()));
         let mut job = job.as_object_mut().map(std::mem::take).unwrap_or_default();
         job.retain(|_, value| !value.is_null());
-        job
+        Ok(job)
     }
 
     /// Puts into a job what the command line says of any, also of one from a file.

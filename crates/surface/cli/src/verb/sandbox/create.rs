@@ -223,7 +223,7 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
             body["resources"][name] = value;
         }
     }
-    args.attached.lay_over(&mut body);
+    args.attached.lay_over(&mut body)?;
     Ok(body)
 }
 

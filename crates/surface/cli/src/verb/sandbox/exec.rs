@@ -1,4 +1,5 @@
-//! `sandbox exec`: run a command, stream its output and exit with its status.
+//! `sandbox exec`: run a command, stream its output and exit with its status. `workload exec`
+//! shares the options and the streaming.
 
 use std::cell::Cell;
 use std::io::{IsTerminal, Write};
@@ -6,10 +7,11 @@ use std::io::{IsTerminal, Write};
 use clap::Args;
 use prism_api::{ExecBody, ExitView, Stream};
 use prism_client::ViewNotes;
-use prism_client::{ExecOutput, ExecStream};
+use prism_client::{ExecOutput, ExecStream, Execs};
 use prism_types::{Fault, MessageMarker, RunNote};
 
 use super::exec_input::InputForwarder;
+use super::exec_target::ExecTarget;
 use super::full_disk;
 use super::screen::{OutputLimiter, PAUSE};
 use super::terminal::{RawMode, size};
@@ -31,21 +33,28 @@ time limit expired, or 127 if it could not start.")]
 pub struct ExecArgs {
     /// Sandbox ID or name
     pub(super) sandbox: String,
+    /// Run in the background and print the command's ID for `attach`, `logs` and `kill`
+    #[arg(short, long)]
+    detach: bool,
+    #[command(flatten)]
+    options: ExecOptions,
+}
+
+/// A command and how to run it.
+#[derive(Args, Debug)]
+pub struct ExecOptions {
     /// Forward standard input to the command
     #[arg(short = 'i', long)]
     stdin: bool,
     /// Allocate a pseudo-terminal
     #[arg(short = 't', long)]
     tty: bool,
-    /// Run in the background and print the command's ID for `attach`, `logs` and `kill`
-    #[arg(short, long)]
-    detach: bool,
-    /// Run as this sandbox user, such as `user` [default: root]
+    /// Run as this user [default: root in a sandbox, the program's user in a workload]
     #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     #[command(flatten)]
     env: super::env::EnvArgs,
-    /// Working directory [default: /work]
+    /// Working directory [default: /work in a sandbox, the program's directory in a workload]
     #[arg(short = 'w', long, value_name = "DIR")]
     cwd: Option<String>,
     /// Kill the command after this time, such as 5m
@@ -56,57 +65,78 @@ pub struct ExecArgs {
     command: Vec<String>,
 }
 
-/// Runs it.
+impl ExecOptions {
+    fn into_body(self, detach: bool) -> Result<ExecBody, Failure> {
+        let mut env = environment(self.env.read()?, self.tty);
+        if !self.tty && !detach && streams_meet() {
+            env.entry(prism_types::STDERR_VARIABLE.to_owned())
+                .or_insert_with(|| "stdout".to_owned());
+        }
+        Ok(ExecBody {
+            id: None,
+            argv: self.command,
+            env: Some(env).filter(|e| !e.is_empty()),
+            cwd: self.cwd.as_deref().map(prism_spec::working_directory),
+            stdin: Some(self.stdin || self.tty),
+            tty: self.tty.then(size),
+            timeout: self.time_limit,
+            user: self.user,
+        })
+    }
+
+    /// Runs the command with this process's input, output and signals, and returns its status.
+    ///
+    /// # Errors
+    /// If a request fails, or the output cannot be written.
+    pub async fn run(
+        self,
+        execs: Execs,
+        target: ExecTarget<'_>,
+        server: &Server,
+        out: &CliOutput,
+    ) -> CliResult {
+        let (stdin, tty) = (self.stdin || self.tty, self.tty);
+        needs_terminal(tty, out)?;
+        let stream = execs.stream(&self.into_body(false)?).await?;
+        let forwarder = InputForwarder {
+            server,
+            execs,
+            target,
+            exec: stream.id().to_owned(),
+            stdin,
+            tty,
+            owns: true,
+            hung_up: Default::default(),
+        };
+        follow(stream, &forwarder, out).await
+    }
+}
+
+/// Runs the subcommand.
 ///
 /// # Errors
-/// What the server says, or when the output cannot be written.
+/// If a request fails, or the output cannot be written.
 pub async fn run(args: ExecArgs, server: &Server, out: &CliOutput) -> CliResult {
-    needs_terminal(args.tty && !args.detach, out)?;
-    let mut env = environment(args.env.read()?, args.tty);
-    if !args.tty && !args.detach && streams_meet() {
-        env.entry(prism_types::STDERR_VARIABLE.to_owned())
-            .or_insert_with(|| "stdout".to_owned());
+    let execs = server.client().sandboxes().execs_in(&args.sandbox);
+    let target = ExecTarget::Sandbox(&args.sandbox);
+    if !args.detach {
+        return args.options.run(execs, target, server, out).await;
     }
-    let body = ExecBody {
-        id: None,
-        argv: args.command,
-        env: Some(env).filter(|e| !e.is_empty()),
-        cwd: args.cwd.as_deref().map(prism_spec::working_directory),
-        stdin: Some(args.stdin || args.tty),
-        tty: args.tty.then(size),
-        timeout: args.time_limit,
-        user: args.user,
-    };
-    let sandboxes = server.client().sandboxes();
-    if args.detach {
-        let view = sandboxes.exec(&args.sandbox, &body).await?;
-        if let Some(exit) = view
-            .exit
-            .as_ref()
-            .filter(|exit| exit.reason == Some(prism_types::Reason::StartFailed))
-        {
-            return over(exit, 0, &args.sandbox, out);
-        }
-        if args.stdin && !std::io::stdin().is_terminal() {
-            out.note(&format!("the command's standard input stays open; send input with: prismctl sandbox attach -i {} {}", args.sandbox, view.id));
-        }
-        match out.format {
-            Format::Table => out.print(&format!("{}\n", view.id))?,
-            _ => out.doc(&serde_json::json!(view), Table::fields)?,
-        }
-        return Ok(Exit::Ok);
+    let stdin = args.options.stdin;
+    let view = execs.start(&args.options.into_body(true)?).await?;
+    if let Some(exit) = &view.exit
+        && exit.reason == Some(prism_types::Reason::StartFailed)
+    {
+        return over(exit, 0, target, out);
     }
-    let stream = sandboxes.exec_stream(&args.sandbox, &body).await?;
-    let beside = InputForwarder {
-        server,
-        sandbox: &args.sandbox,
-        exec: stream.id().to_owned(),
-        stdin: args.stdin || args.tty,
-        tty: args.tty,
-        owns: true,
-        hung_up: Default::default(),
-    };
-    follow(stream, &beside, out).await
+    if stdin && !std::io::stdin().is_terminal() {
+        out.note(&format!("the command's standard input stays open; send input with: prismctl sandbox attach -i {} {}", args.sandbox, view.id));
+    }
+    match out.format {
+        Format::Table => out.print(&format!("{}\n", view.id))?,
+        _ => out.doc(&serde_json::json!(view), Table::fields)?,
+    }
+    Ok(Exit::Ok)
 }
 
 pub(super) fn needs_terminal(tty: bool, out: &CliOutput) -> Result<(), Failure> {
@@ -181,7 +211,7 @@ pub(super) async fn follow(
             Fault::AnswerLost,
             "the command's output ended without an exit status",
         )
-        .next(format!("prismctl sandbox logs {}", beside.sandbox)))
+        .next(beside.target.command("logs")))
     };
     let ended = tokio::select! {
         // Signals are listened for before anything is printed that somebody could answer with one.
@@ -189,13 +219,13 @@ pub(super) async fn follow(
         failure = beside.signals() => Err(failure),
         failure = beside.input(&input_is_lost, &interrupted) => Err(failure),
         ended = output => ended,
-        never = full_disk::tell(beside.server, beside.sandbox, &heard, out) => match never {},
+        never = full_disk::tell(beside.server, beside.target, &heard, out) => match never {},
     };
     if let Some(screen) = &mut screen {
         let _the_window_is_gone = write(Stream::Stdout, &screen.pause());
     }
     drop(raw);
-    over(&ended?, missed.bytes, beside.sandbox, out)
+    over(&ended?, missed.bytes, beside.target, out)
 }
 
 /// What comes next; meanwhile a screen is told that the output pauses.
@@ -216,8 +246,7 @@ async fn next(
 
 /// How this ends when its output cannot be written. A reader that has left does not make a success of a command that is cut off or failed.
 async fn without_reader(unread: Failure, beside: &InputForwarder<'_>) -> Failure {
-    let sandboxes = beside.server.client().sandboxes();
-    let view = sandboxes.exec_get(beside.sandbox, &beside.exec, None).await;
+    let view = beside.execs.get(&beside.exec, None).await;
     let ended = view.ok().and_then(|view| view.exit);
     beside.hang_up().await;
     match unread.is_quiet() {
@@ -227,7 +256,7 @@ async fn without_reader(unread: Failure, beside: &InputForwarder<'_>) -> Failure
 }
 
 /// How this ends, now that the command did.
-fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &CliOutput) -> CliResult {
+fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -> CliResult {
     let notes = exit.run_notes();
     match (&exit.message, exit.reason) {
         (Some(why), Some(prism_types::Reason::StartFailed)) => {
@@ -237,14 +266,15 @@ fn over(exit: &ExitView, missed: u64, sandbox: &str, out: &CliOutput) -> CliResu
                 format!("the command did not start: {why}"),
             );
             let failure = failure.because(prism_types::Reason::StartFailed, "");
-            return Err(match notes.has(RunNote::ProgramNotFound) {
-                true if why.contains("/etc/alternatives") => failure.next(format!(
+            return Err(match target {
+                _ if !notes.has(RunNote::ProgramNotFound) => failure,
+                ExecTarget::Sandbox(sandbox) if why.contains("/etc/alternatives") => failure.next(format!(
                     "if it was installed on the node since the sandbox started: prismctl sandbox stop {sandbox}; prismctl sandbox start {sandbox}"
                 )),
-                true => failure.next(format!(
-                    "list the available programs: prismctl sandbox exec {sandbox} -- ls /usr/bin"
+                _ => failure.next(format!(
+                    "list the available programs: {} -- ls /usr/bin",
+                    target.command("exec")
                 )),
-                false => failure,
             });
         }
         (Some(message), reason) if exit.code != Some(0) || reason.is_some() => {

@@ -1,15 +1,16 @@
-//! Forwards input and signals to a sandbox command while its output is streamed.
+//! Forwards input and signals to a remote command while its output is streamed.
 
 use std::cell::Cell;
 use std::io::Read;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use prism_client::ClientError;
+use prism_client::{ClientError, Execs};
 use prism_types::{Fault, Outcome, Reason};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use super::exec_target::ExecTarget;
 use super::full_disk::full_node;
 use super::terminal::size;
 use crate::exit::{Exit, Failure};
@@ -30,7 +31,8 @@ const FEED_AGAIN: Duration = Duration::from_millis(100);
 /// What goes on while the output comes. Each of these ends only with a failure.
 pub(super) struct InputForwarder<'a> {
     pub server: &'a Server,
-    pub sandbox: &'a str,
+    pub execs: Execs,
+    pub target: ExecTarget<'a>,
     pub exec: String,
     pub stdin: bool,
     pub tty: bool,
@@ -85,18 +87,14 @@ impl InputForwarder<'_> {
                 "the connection to the server was lost, and only part of the input arrived; {state}"
             ),
         )
-        .next(format!("prismctl sandbox execs {}", self.sandbox))
+        .next(self.target.list_commands())
     }
 
     /// Sends a piece of input, for as long as it takes the command to read what it has already.
     async fn feed(&self, piece: Bytes, last: bool) -> Result<(), ClientError> {
-        let sandboxes = self.server.client().sandboxes();
         loop {
             let piece = piece.clone();
-            match sandboxes
-                .exec_input(self.sandbox, &self.exec, piece, last)
-                .await
-            {
+            match self.execs.input(&self.exec, piece, last).await {
                 // The end can be said twice.
                 Err(e) if e.is_retryable() && (last || e.outcome() == Outcome::NotApplied) => {
                     tokio::time::sleep(FEED_AGAIN).await;
@@ -108,13 +106,7 @@ impl InputForwarder<'_> {
 
     /// One that has ended meanwhile needs none.
     async fn send(&self, signal: &str) -> Result<(), ClientError> {
-        match self
-            .server
-            .client()
-            .sandboxes()
-            .exec_signal(self.sandbox, &self.exec, signal)
-            .await
-        {
+        match self.execs.signal(&self.exec, signal).await {
             Err(e) if matches!(e.reason(), Some(Reason::NotFound | Reason::WrongState)) => Ok(()),
             sent => sent,
         }
@@ -135,8 +127,7 @@ impl InputForwarder<'_> {
             return;
         }
         // Bash sleeps on after a SIGHUP that comes just before it waits for a key.
-        let sandboxes = self.server.client().sandboxes();
-        let looked = sandboxes.exec_get(self.sandbox, &self.exec, Some(HANG_UP_AGAIN));
+        let looked = self.execs.get(&self.exec, Some(HANG_UP_AGAIN));
         let looked = tokio::time::timeout(IMPATIENT, looked).await;
         if !matches!(looked, Ok(Ok(view)) if view.exit.is_some()) {
             let _nobody_to_tell = tokio::time::timeout(IMPATIENT, self.send(signal)).await;
@@ -145,12 +136,7 @@ impl InputForwarder<'_> {
 
     /// Tells it the size of our window.
     pub(super) async fn resize(&self) {
-        let _the_next_change_tells_again = self
-            .server
-            .client()
-            .sandboxes()
-            .exec_resize(self.sandbox, &self.exec, size())
-            .await;
+        let _the_next_change_tells_again = self.execs.resize(&self.exec, size()).await;
     }
 
     fn left(&self, how: &str) -> Failure {
@@ -159,13 +145,13 @@ impl InputForwarder<'_> {
             Fault::AnswerLost,
             format!("interrupted; {how}"),
         )
-        .next(format!("prismctl sandbox execs {}", self.sandbox))
+        .next(self.target.list_commands())
     }
 
     /// Gives up on a command that was signalled, if a full disk keeps its end from us.
     async fn end_waits(&self) -> Option<Failure> {
         tokio::time::sleep(IMPATIENT).await;
-        let node = full_node(self.server, self.sandbox).await?;
+        let node = full_node(self.server, self.target).await?;
         Some(self.left(&format!(
             "the command received the signal; its output is blocked because the disk of node {node} is full"
         )))
@@ -221,7 +207,10 @@ impl InputForwarder<'_> {
                 Some(since) if since < IMPATIENT => {
                     return match tokio::time::timeout(IMPATIENT, self.send("KILL")).await {
                         Ok(Ok(())) => self.left("the command was killed"),
-                        _ => self.left("the command may still run in the sandbox"),
+                        _ => self.left(&format!(
+                            "the command may still run in the {}",
+                            self.target.noun()
+                        )),
                     };
                 }
                 _ => {

@@ -7,6 +7,7 @@ use prism_types::Reason;
 
 use super::exec::{follow, needs_terminal};
 use super::exec_input::InputForwarder;
+use super::exec_target::ExecTarget;
 use crate::exit::{CliResult, Failure};
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
@@ -65,13 +66,18 @@ impl ExecSelector {
     }
 }
 
-pub(super) async fn list(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+pub(super) async fn list(
+    sandbox: &str,
+    watch: WatchArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     show(
         server,
         out,
         RawRequest::new(Op::ExecList).at(sandbox),
         1_000_000,
-        WatchArgs { watch: false },
+        watch,
         |items| {
             let mut t = Table::new([
                 ("id", Column::Whole),
@@ -120,14 +126,12 @@ pub(super) async fn attach(
             which.sandbox
         )));
     }
-    let stream = server
-        .client()
-        .sandboxes()
-        .exec_attach(&which.sandbox, &exec)
-        .await?;
+    let execs = server.client().sandboxes().execs_in(&which.sandbox);
+    let stream = execs.attach(&exec).await?;
     let beside = InputForwarder {
         server,
-        sandbox: &which.sandbox,
+        execs,
+        target: ExecTarget::Sandbox(&which.sandbox),
         exec,
         stdin: stdin || tty,
         tty,
@@ -152,22 +156,17 @@ pub(super) async fn kill(
         out.note(&format!("command {id} has already finished; use pkill in the sandbox to stop any background processes"));
         return Ok(());
     }
-    let sandboxes = server.client().sandboxes();
+    let execs = server.client().sandboxes().execs_in(&which.sandbox);
     if let Some(signal) = signal {
-        return Ok(sandboxes.exec_signal(&which.sandbox, &id, signal).await?);
+        return Ok(execs.signal(&id, signal).await?);
     }
     let grace = std::time::Duration::from_millis(prism_types::GRACE.0);
     for signal in ["TERM", "KILL"] {
-        match sandboxes.exec_signal(&which.sandbox, &id, signal).await {
+        match execs.signal(&id, signal).await {
             Err(e) if e.reason() == Some(Reason::NotFound) => break,
             sent => sent?,
         }
-        if sandboxes
-            .exec_get(&which.sandbox, &id, Some(grace))
-            .await?
-            .exit
-            .is_some()
-        {
+        if execs.get(&id, Some(grace)).await?.exit.is_some() {
             break;
         }
     }

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use super::exec_target::ExecTarget;
 use crate::output::CliOutput;
 use crate::server::Server;
 
@@ -16,7 +17,7 @@ const LOOK: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(
 /// Says so once the disk is full while nothing is `heard`.
 pub(super) async fn tell(
     server: &Server,
-    sandbox: &str,
+    target: ExecTarget<'_>,
     heard: &Cell<bool>,
     out: &CliOutput,
 ) -> Infallible {
@@ -26,7 +27,7 @@ pub(super) async fn tell(
         pause = (pause * 2).min(LOOK.1);
         if heard.replace(false) {
             told = false;
-        } else if !told && let Some(node) = full_node(server, sandbox).await {
+        } else if !told && let Some(node) = full_node(server, target).await {
             out.note(&format!(
                 "the data disk of node {node} is full or over quota: the command's output and exit status are delayed until space is freed"
             ));
@@ -35,10 +36,13 @@ pub(super) async fn tell(
     }
 }
 
-/// The sandbox's node, if its disk is full. A server that does not say leaves the note out.
-pub(super) async fn full_node(server: &Server, sandbox: &str) -> Option<String> {
+/// The command's node, if its disk is full. A server that does not say leaves the note out.
+pub(super) async fn full_node(server: &Server, target: ExecTarget<'_>) -> Option<String> {
     let client = server.client();
-    let node = client.sandboxes().get(sandbox).await.ok()?.node?;
+    let node = match target {
+        ExecTarget::Sandbox(sandbox) => client.sandboxes().get(sandbox).await.ok()?.node?,
+        ExecTarget::Workload { node, .. } => node?.to_owned(),
+    };
     let readings = client.nodes().get(&node).await.ok()?.readings?;
     (readings.disk_total?.saturating_sub(readings.disk_used?) < FULL).then_some(node)
 }

@@ -5,6 +5,7 @@ mod create;
 mod env;
 mod exec;
 mod exec_input;
+mod exec_target;
 mod execs;
 mod forward;
 mod full_disk;
@@ -15,6 +16,8 @@ mod terminal;
 
 pub use create::pair;
 pub use env::variable;
+pub use exec::ExecOptions;
+pub use exec_target::ExecTarget;
 
 use clap::Subcommand;
 use prism_api::{Op, SandboxView, Stream, TimeoutBody};
@@ -25,7 +28,7 @@ use serde_json::Value;
 use super::job::copy;
 use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
-use crate::listing::{ListArgs, show};
+use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
 
@@ -43,7 +46,7 @@ Examples:
 A sandbox is an isolated Linux environment. Refer to it by ID or name.")]
 pub enum SandboxCommand {
     /// Create a sandbox and wait for it to start
-    Create(create::CreateArgs),
+    Create(Box<create::CreateArgs>),
     /// List sandboxes, newest first
     Ls {
         #[command(flatten)]
@@ -66,6 +69,8 @@ pub enum SandboxCommand {
     Execs {
         /// Sandbox ID or name
         sandbox: String,
+        #[command(flatten)]
+        watch: WatchArgs,
     },
     /// Attach to a command's output; Ctrl-C leaves the command running
     Attach {
@@ -149,7 +154,7 @@ impl SandboxCommand {
         match self {
             Self::Create(_) => (None, true),
             Self::Ls { .. } | Self::Cp(_) => (None, false),
-            Self::Get { sandbox } | Self::Execs { sandbox } | Self::Logs { sandbox, .. } => {
+            Self::Get { sandbox } | Self::Execs { sandbox, .. } | Self::Logs { sandbox, .. } => {
                 (Some(sandbox.clone()), false)
             }
             Self::Snapshot(args) => (args.sandbox.clone(), !args.ls && args.sandbox.is_some()),
@@ -173,7 +178,7 @@ impl SandboxCommand {
 /// What the server says, or when the output cannot be written.
 pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
-        SandboxCommand::Create(args) => return create::run(args, server, out).await,
+        SandboxCommand::Create(args) => return create::run(*args, server, out).await,
         SandboxCommand::Ls { list, all, owner } => {
             let ask = list
                 .narrow(RawRequest::new(Op::SandboxList))
@@ -196,7 +201,9 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         SandboxCommand::Cp(args) => cp::run(&args, server, out).await?,
         SandboxCommand::Snapshot(args) => snapshot::run(args, server, out).await?,
         SandboxCommand::Forward(args) => forward::run(&args, server, out).await?,
-        SandboxCommand::Execs { sandbox } => execs::list(&sandbox, server, out).await?,
+        SandboxCommand::Execs { sandbox, watch } => {
+            execs::list(&sandbox, watch, server, out).await?
+        }
         SandboxCommand::Attach { which, stdin, tty } => {
             return execs::attach(&which, (stdin, tty), server, out).await;
         }

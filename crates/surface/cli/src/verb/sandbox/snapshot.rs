@@ -26,6 +26,9 @@ pub struct SnapshotArgs {
     /// List the snapshots of this sandbox, or of all sandboxes
     #[arg(long)]
     pub(super) ls: bool,
+    /// Refresh the list until interrupted
+    #[arg(short, long, requires = "ls", conflicts_with_all = ["name", "rm", "after_rm"])]
+    watch: bool,
     /// Remove these snapshots, by ID or name
     #[arg(long, value_name = "SNAPSHOT", num_args = 1.., conflicts_with_all = ["sandbox", "ls", "name"])]
     rm: Vec<String>,
@@ -58,7 +61,7 @@ pub(super) async fn run(
             out,
             ask,
             1_000_000,
-            WatchArgs { watch: false },
+            WatchArgs { watch: args.watch },
             |items| Ok(snapshots(&typed_all(items)?)),
         )
         .await;

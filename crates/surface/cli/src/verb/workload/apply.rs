@@ -1,111 +1,103 @@
 //! `workload apply`: create or update a workload from a file.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
 use clap::Args;
-use prism_api::{Op, WorkloadApplied};
-use prism_client::RawRequest;
-use prism_spec::{WorkloadSpec, parse_workload_file};
-use prism_types::FailureCause;
-use serde_json::json;
+use prism_api::{RevisionView, WorkloadView};
+use prism_types::RevisionCause;
 
-use super::rollout;
-use super::wait::WaitArgs;
+use super::change::ChangeArgs;
+use super::file::FileArgs;
+use super::verdict::WaitGoal;
+use super::wait::TimeLimit;
 use crate::exit::Failure;
-use crate::output::{CliOutput, Format, Table};
-use crate::server::{Server, typed};
-use crate::settings::Target;
-use crate::{spec_file, volumes};
+use crate::output::CliOutput;
+use crate::server::Server;
 
 /// Create or update a workload and wait until it is ready.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl workload apply web.yaml
-  prismctl workload apply web.yaml --time-limit 30s
+  prismctl workload apply -f web.yaml --revision-id 4f2a91c --if-match 3
   echo '{workload: nap, command: sleep 600}' | prismctl workload apply -
 
-Waits until every instance has been ready for one second. If an instance fails,
-prints its last output and exits with status 1. The change stays applied after
-a failure, a timeout or Ctrl-C.")]
+Uploads `files`, `project` and `python`, then waits for the rollout. If it
+fails, prints the cause and the failed instance's output and exits with
+status 1, even after an automatic rollback. A timeout or Ctrl-C stops the wait
+but not the rollout.")]
 pub struct ApplyArgs {
-    /// Workload file in YAML, JSON or TOML, or - for standard input
-    file: PathBuf,
-    /// Wait for a suitable node instead of failing if no current node can run the workload
-    #[arg(long)]
-    queue: bool,
     #[command(flatten)]
-    pub(super) wait: WaitArgs,
+    file: FileArgs,
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
 }
 
 pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
-    let spec = read(&args.file, server.target())?;
-    let server = &server.in_namespace(&spec.instance.namespace);
-    let name = spec.name.as_str();
-    let ask = RawRequest::new(Op::WorkloadApply)
-        .at(name)
-        .query("fit", !args.queue)
-        .json(&spec.to_request());
-    let mut answer = server.ask(ask).await.map_err(with_advice)?;
-    let applied: WorkloadApplied = typed(&answer)?;
-    let is_table = out.format == Format::Table;
-    if is_table {
-        let change = match (applied.created, applied.changed) {
-            (true, _) => "created",
-            (false, true) => "updated",
-            (false, false) => "unchanged",
-        };
-        out.print(&format!(
-            "workload {name} {change} (revision {})\n",
-            applied.revision
-        ))?;
+    let (file, server) = args.file.load(server).await?;
+    let limit = TimeLimit::start(args.change.time_limit);
+    let (name, body) = (file.spec.name.as_str(), file.spec.to_request());
+    let workloads = server.client().workloads().if_match(args.change.if_match);
+    let request = async || workloads.apply(name, &body, args.file.options()).await;
+    let applied = file.send(request, limit, &server, out).await?;
+    let mut goal = WaitGoal::of(&applied);
+    if let Some(id) = file.spec.revision_id.as_ref().filter(|_| !applied.changed) {
+        out.note(&format!(
+            "revision ID {id} was already applied, so the file was skipped"
+        ));
+        let history = workloads.revisions(name).await?;
+        goal.revision = skipped_revision(id, &applied.workload, &history).unwrap_or(goal.revision);
     }
-    let mut view = applied.workload;
-    let mut result = Ok(());
-    if !args.wait.detach {
-        let ready = rollout::wait(&mut view, applied.revision, server, out);
-        result = args
-            .wait
-            .within_limit(name, "is not ready; the rollout continues", ready)
-            .await;
-        answer["workload"] = json!(view);
-    }
-    if !is_table {
-        out.doc(&answer, Table::fields)?;
-    } else if result.is_ok() && !args.wait.detach {
-        out.print(&format!(
-            "workload {name} is {}: {}/{} ready\n",
-            view.status, view.ready, view.replicas
-        ))?;
-    }
-    result
-}
-
-/// Parses the file, makes its volume paths absolute and selects its namespace.
-fn read(path: &Path, target: &Target) -> Result<WorkloadSpec, Failure> {
-    let (mut spec, directory) =
-        spec_file::read_with(path, |name, bytes| Ok(parse_workload_file(name, bytes)?))?;
-    let instance = Arc::make_mut(&mut spec.instance);
-    for volume in &mut instance.attached.paths {
-        volume.path = volumes::find(volume, &directory)
-            .map_err(|why| Failure::file(format!("volumes: {}: {why}", volume.path)))?;
-    }
-    // `--namespace` overrides the file, which overrides the context.
-    if let Some(namespace) = &target.namespace
-        && (target.namespace_is_named || instance.namespace.as_str() == "default")
-    {
-        instance.namespace = namespace.clone();
-    }
-    Ok(spec)
-}
-
-fn with_advice(failure: Failure) -> Failure {
-    if failure.has_cause(FailureCause::NodeTooSmall) {
-        failure.next("request less in `resources`, or use --queue to wait for a larger node")
-    } else if failure.has_cause(FailureCause::NoSuitableNode) {
-        failure.next("use --queue to wait for a suitable node")
+    let verb = if applied.created {
+        "created"
     } else {
-        failure
+        "updated"
+    };
+    args.change
+        .finish(applied, verb, goal, limit, &server, out)
+        .await
+}
+
+/// The revision that a repeated revision ID stands for. After a rollback it is not the current one.
+fn skipped_revision(id: &str, view: &WorkloadView, history: &[RevisionView]) -> Option<u64> {
+    let named = history
+        .iter()
+        .filter(|r| r.revision_id.as_deref() == Some(id))
+        .max_by_key(|r| (r.current, r.revision));
+    // An ID that came with an unchanged spec has no revision of its own.
+    let joined = || {
+        let failed = view.rollout.failure.as_ref()?.revision;
+        let was_before_rollback = view.updated <= view.rollout.started;
+        history.iter().find(|r| {
+            was_before_rollback && r.revision == failed && r.cause == RevisionCause::Apply
+        })
+    };
+    named.or_else(joined).map(|r| r.revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{revision, rolled_back};
+    use super::*;
+    use prism_types::TimeMs;
+
+    #[test]
+    fn a_repeated_id_stands_for_the_revision_that_was_rolled_back() {
+        let history = [revision(2, "b"), revision(1, "a")];
+        assert_eq!(skipped_revision("b", &rolled_back(), &history), Some(2));
+    }
+
+    #[test]
+    fn a_failed_restart_does_not_count_against_the_running_id() {
+        let history = [revision(2, "a"), revision(1, "a")];
+        assert_eq!(skipped_revision("a", &rolled_back(), &history), Some(1));
+    }
+
+    #[test]
+    fn an_id_without_a_revision_failed_only_if_it_preceded_the_rollback() {
+        let (mut view, history) = (rolled_back(), [revision(2, "b"), revision(1, "a")]);
+        view.rollout.started = TimeMs(5);
+        for (updated, expected) in [(4, Some(2)), (6, None)] {
+            view.updated = TimeMs(updated);
+            assert_eq!(skipped_revision("c", &view, &history), expected);
+        }
     }
 }

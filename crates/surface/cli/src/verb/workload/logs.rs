@@ -1,66 +1,48 @@
-//! `workload logs`: print or follow both output streams of a workload's instances.
+//! `workload logs`: print both output streams of a workload's instances.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
-use std::time::Duration;
 
 use clap::Args;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use prism_api::{InstanceView, Op, ReplicaState, Stream, WorkloadView};
-use prism_client::{LogsQuery, RawRequest};
-use prism_types::{InstanceId, Reason, WorkloadId};
+use prism_api::{InstanceView, Stream};
+use prism_client::LogsQuery;
+use prism_types::{InstanceId, InstanceRole, Reason, WorkloadId};
 
 use super::lines::LineBuffer;
-use super::wait::find;
+use super::select::InstanceArgs;
+use super::{follow, show, tail};
 use crate::exit::{CliResult, Exit, Failure};
 use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
-use crate::server::{Server, typed};
+use crate::server::Server;
 use crate::verb::job::copy_to;
 
-const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
-/// How often to look for new instances, or to reopen a stream.
-const POLL: Duration = Duration::from_millis(500);
-/// Maximum wait for the output of an instance that has failed or been removed.
-const LAST_OUTPUT_WAIT: Duration = Duration::from_secs(5);
-const TAIL_BYTES: usize = 4 << 10;
-const TAIL_LINES: usize = 20;
+pub(super) const STREAMS: [Stream; 2] = [Stream::Stdout, Stream::Stderr];
 
 /// Print the output of a workload's instances.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   prismctl workload logs web
-  prismctl workload logs web --follow 2>&1 | grep ERROR
+  prismctl workload logs web --follow --tail 10 2>&1 | grep ERROR
   prismctl workload logs web --slot 2
 
 The program's standard error goes to standard error. With several replicas,
-each line starts with its slot number. The exit code is 3 if the output of
-some instances is unavailable.")]
+each line starts with its slot number. Lines from `update.before` start with
+[hook], and those from another revision include its number. The exit code is 3
+if the output of some instances is unavailable.")]
 pub struct LogsArgs {
-    /// Workload name or ID
-    pub workload: String,
+    #[command(flatten)]
+    pub(super) select: InstanceArgs,
     /// Keep printing, across restarts and replacements, until the workload is removed
     #[arg(short, long)]
     pub follow: bool,
-    /// Print only this replica, counted from 0
-    #[arg(long, value_name = "N")]
-    slot: Option<u32>,
+    /// Start with the last N lines of each instance's standard output and standard error [default: all]
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
+    pub(super) tail: Option<u32>,
 }
 
 pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let view: WorkloadView = typed(
-        &server
-            .ask(RawRequest::new(Op::WorkloadGet).at(&args.workload))
-            .await?,
-    )?;
-    if let Some(slot) = args.slot.filter(|slot| *slot >= view.replicas) {
-        return Err(Failure::usage(format!(
-            "workload {} has no slot {slot}: `replicas` is {}, and slots start at 0",
-            view.name, view.replicas
-        )));
-    }
+    let (view, mut instances) = args.select.find(server).await?;
     let printer = LogPrinter {
         args,
         server,
@@ -68,43 +50,90 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Cl
         workload: view.id,
         replicas: Cell::new(view.replicas),
     };
-    if !view.instances.iter().any(|i| printer.selects(i)) {
+    instances.retain(has_output);
+    if instances.is_empty() {
         out.note("no instance has started yet");
     }
     match args.follow {
-        true => printer.follow(view).await,
-        false => printer.print_once(&view).await,
+        true => follow::run(&printer, view, instances).await,
+        false => printer.print_once(&instances, view.revision).await,
     }
 }
 
-struct LogPrinter<'a> {
-    args: &'a LogsArgs,
-    server: &'a Server,
-    out: &'a CliOutput,
+pub(super) fn has_output(instance: &InstanceView) -> bool {
+    instance.node_id.is_some() || instance.started.is_some()
+}
+
+/// How far one stream of one instance has been printed.
+pub(super) struct LogCursor {
+    pub(super) instance: InstanceId,
+    label: String,
+    /// Whether the instance is a replica of the current revision.
+    is_current: bool,
+    /// The `--tail` that has not been turned into an offset yet.
+    tail: Option<u32>,
+    query: LogsQuery,
+    buffer: LineBuffer,
+    screen: TerminalFilter,
+}
+
+impl LogCursor {
+    pub(super) fn new(
+        instance: &InstanceView,
+        revision: u64,
+        stream: Stream,
+        tail: Option<u32>,
+    ) -> Self {
+        let mut label = show::slot(instance);
+        if instance.revision != revision {
+            label += &format!(" revision {}", instance.revision);
+        }
+        Self {
+            instance: instance.id,
+            label,
+            is_current: instance.role == InstanceRole::Replica && instance.revision == revision,
+            tail,
+            query: LogsQuery {
+                stream: Some(stream),
+                offset: Some(0),
+                ..LogsQuery::default()
+            },
+            buffer: LineBuffer::default(),
+            screen: TerminalFilter::default(),
+        }
+    }
+
+    pub(super) fn is_stderr(&self) -> bool {
+        self.query.stream == Some(Stream::Stderr)
+    }
+}
+
+pub(super) struct LogPrinter<'a> {
+    pub(super) args: &'a LogsArgs,
+    pub(super) server: &'a Server,
+    pub(super) out: &'a CliOutput,
     workload: WorkloadId,
-    replicas: Cell<u32>,
+    /// The highest replica count seen, so that prefixes stay during a scale-down.
+    pub(super) replicas: Cell<u32>,
 }
 
 impl LogPrinter<'_> {
-    fn selects(&self, instance: &InstanceView) -> bool {
-        instance.node_id.is_some() && self.args.slot.is_none_or(|slot| slot == instance.slot)
-    }
-
-    fn prefix(&self, slot: u32) -> String {
-        match self.args.slot.is_none() && (self.replicas.get() > 1 || slot > 0) {
-            true => format!("[{slot}] "),
+    fn prefix(&self, label: &str, is_current: bool) -> String {
+        let select = &self.args.select;
+        match select.is_all() && self.replicas.get() > 1 || !is_current && !select.is_by_id() {
+            true => format!("[{label}] "),
             false => String::new(),
         }
     }
 
-    async fn print_once(&self, view: &WorkloadView) -> CliResult {
-        let instances: Vec<_> = view.instances.iter().filter(|i| self.selects(i)).collect();
+    async fn print_once(&self, instances: &[InstanceView], revision: u64) -> CliResult {
         let mut failed = 0;
-        for instance in &instances {
+        for instance in instances {
             for stream in STREAMS {
-                let Err(e) = self.print_stream(instance.id, instance.slot, stream).await else {
-                    continue;
-                };
+                let mut cursor = LogCursor::new(instance, revision, stream, self.args.tail);
+                let result = self.print(&mut cursor, false).await;
+                self.flush(&mut cursor).await?;
+                let Err(e) = result else { continue };
                 failed += 1;
                 if failed == instances.len() || !is_unavailable(&e) {
                     return Err(e);
@@ -117,48 +146,9 @@ impl LogPrinter<'_> {
         Ok(if failed == 0 { Exit::Ok } else { Exit::Partial })
     }
 
-    async fn follow(&self, first: WorkloadView) -> CliResult {
-        let mut followed = BTreeSet::new();
-        let mut streams = FuturesUnordered::new();
-        let mut latest = Some(first);
-        while let Some(view) = latest {
-            self.replicas.set(view.replicas);
-            for instance in &view.instances {
-                if self.selects(instance) && followed.insert(instance.id) {
-                    streams
-                        .extend(STREAMS.map(|s| self.print_stream(instance.id, instance.slot, s)));
-                }
-            }
-            let mut refresh = std::pin::pin!(async {
-                tokio::time::sleep(POLL).await;
-                find(self.workload, self.server).await
-            });
-            latest = loop {
-                tokio::select! {
-                    found = &mut refresh => break found?,
-                    Some(result) = streams.next() => result?,
-                }
-            };
-        }
-        while let Ok(Some(result)) = tokio::time::timeout(LAST_OUTPUT_WAIT, streams.next()).await {
-            result?;
-        }
-        self.out
-            .note(&format!("workload {} was removed", self.args.workload));
-        Ok(Exit::Ok)
-    }
-
-    /// With `--follow`, reopens the stream at its last offset while the instance is active.
-    async fn print_stream(&self, id: InstanceId, slot: u32, stream: Stream) -> Result<(), Failure> {
-        let (workload, instance) = (self.workload.to_string(), id.to_string());
-        let (follow, is_error) = (self.args.follow, stream == Stream::Stderr);
-        let mut query = LogsQuery {
-            stream: Some(stream),
-            offset: Some(0),
-            follow,
-            ..LogsQuery::default()
-        };
-        let (mut buffer, mut screen) = (LineBuffer::default(), TerminalFilter::default());
+    /// Prints whole lines from the cursor until the server closes the stream.
+    pub(super) async fn print(&self, cursor: &mut LogCursor, follow: bool) -> Result<(), Failure> {
+        let (workload, instance) = (self.workload.to_string(), cursor.instance.to_string());
         let workloads = self.server.client().workloads();
         let open = async |query: &LogsQuery| {
             workloads
@@ -166,82 +156,43 @@ impl LogPrinter<'_> {
                 .await
                 .map_err(Failure::from)
         };
-        loop {
-            let mut write = async |data: &[u8]| {
-                let lines = buffer.push(data, &self.prefix(slot));
-                self.out.own(is_error, &mut screen, &lines).await
-            };
-            match copy_to(self.out, &mut write, &mut query, &open).await {
-                Ok(_) => {}
-                Err(e) if follow && is_unavailable(&e) => self.out.detail(e.message()),
-                Err(e) => return Err(e),
-            }
-            if !follow || !self.is_active(id).await? {
-                break;
-            }
-            tokio::time::sleep(POLL).await;
+        if let Some(lines) = cursor.tail {
+            let log = open(&cursor.query).await?;
+            cursor.query.offset = Some(tail::offset(log, lines).await?);
+            cursor.tail = None;
         }
-        let rest = buffer.flush(&self.prefix(slot));
-        self.out.own(is_error, &mut screen, &rest).await
+        cursor.query.follow = follow;
+        let (is_stderr, is_current) = (cursor.is_stderr(), cursor.is_current);
+        let (label, buffer, screen) = (&cursor.label, &mut cursor.buffer, &mut cursor.screen);
+        let mut write = async |data: &[u8]| {
+            let lines = buffer.push(data, &self.prefix(label, is_current));
+            self.out.own(is_stderr, screen, &lines).await
+        };
+        copy_to(self.out, &mut write, &mut cursor.query, &open).await?;
+        Ok(())
     }
 
-    async fn is_active(&self, id: InstanceId) -> Result<bool, Failure> {
-        let view = find(self.workload, self.server).await?;
-        let instances = view.map(|view| view.instances).unwrap_or_default();
-        Ok(instances.iter().any(|i| {
-            i.id == id && !matches!(i.status, ReplicaState::Stopped | ReplicaState::Failed)
-        }))
+    /// Prints a last line that has no newline.
+    pub(super) async fn flush(&self, cursor: &mut LogCursor) -> Result<(), Failure> {
+        let prefix = self.prefix(&cursor.label, cursor.is_current);
+        let rest = cursor.buffer.flush(&prefix);
+        self.out
+            .own(cursor.is_stderr(), &mut cursor.screen, &rest)
+            .await
     }
 }
 
 /// Whether the error can come from one instance's node or state, leaving other logs readable.
-fn is_unavailable(failure: &Failure) -> bool {
+pub(super) fn is_unavailable(failure: &Failure) -> bool {
     failure.exit() == Exit::Unreachable
         || matches!(
             failure.reason(),
-            Some(Reason::Lost | Reason::NotFound | Reason::WrongState | Reason::Timeout)
+            Some(
+                Reason::Lost
+                    | Reason::NotFound
+                    | Reason::WrongState
+                    | Reason::Timeout
+                    | Reason::Overloaded
+            )
         )
-}
-
-/// Prints the end of both streams on standard error, as far as they are available.
-pub(super) async fn note_last_output(
-    workload: WorkloadId,
-    instance: InstanceId,
-    server: &Server,
-    out: &CliOutput,
-) {
-    let (workload, instance) = (workload.to_string(), instance.to_string());
-    for stream in STREAMS {
-        let read = tail(&workload, &instance, stream, server);
-        if let Ok(Ok(text)) = tokio::time::timeout(LAST_OUTPUT_WAIT, read).await
-            && !text.is_empty()
-        {
-            out.note(&format!("last {stream} of instance {instance}:\n  {text}"));
-        }
-    }
-}
-
-async fn tail(
-    workload: &str,
-    instance: &str,
-    stream: Stream,
-    server: &Server,
-) -> Result<String, Failure> {
-    let query = LogsQuery {
-        stream: Some(stream),
-        ..LogsQuery::default()
-    };
-    let mut log = server
-        .client()
-        .workloads()
-        .logs(workload, instance, &query)
-        .await?;
-    let mut end = Vec::new();
-    while let Some(data) = log.next().await? {
-        end.extend_from_slice(&data);
-        end.drain(..end.len().saturating_sub(TAIL_BYTES));
-    }
-    let text = String::from_utf8_lossy(&end);
-    let lines: Vec<&str> = text.lines().collect();
-    Ok(lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n  "))
 }

@@ -1,11 +1,23 @@
 //! `workload`: subcommand definitions.
 
 mod apply;
+mod change;
+mod exec;
+mod failure;
+mod file;
+#[cfg(test)]
+mod fixtures;
+mod follow;
+mod history;
 mod lines;
 mod logs;
+mod plan;
 mod remove;
 mod rollout;
+mod select;
 mod show;
+mod tail;
+mod verdict;
 mod wait;
 
 use clap::Subcommand;
@@ -13,20 +25,25 @@ use prism_api::Op;
 use prism_client::RawRequest;
 use prism_types::Millis;
 
-use crate::bulk;
 use crate::exit::{CliResult, Exit};
 use crate::listing::{self, ListArgs, WatchArgs};
 use crate::output::CliOutput;
 use crate::server::Server;
-use wait::WaitArgs;
+use change::{BulkArgs, ChangeArgs, WorkloadAction};
+
+/// Above the number of instances or revisions that a workload can have.
+const ALL_ITEMS: u32 = 1_000_000;
 
 /// Deploy and manage long-running services.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
 Examples:
+  prismctl workload plan web.yaml
   prismctl workload apply web.yaml
   prismctl workload get web --watch
   prismctl workload logs web --follow
+  prismctl workload scale web 3
+  prismctl workload rollback web
   prismctl workload rm web
 
 A workload is a program that the cluster keeps running. Each copy of it is an
@@ -34,6 +51,8 @@ instance.")]
 pub enum WorkloadCommand {
     /// Create or update a workload and wait until it is ready
     Apply(apply::ApplyArgs),
+    /// Show what applying a file would change, and on which nodes
+    Plan(plan::PlanArgs),
     /// List workloads, newest first
     Ls {
         #[command(flatten)]
@@ -45,38 +64,98 @@ pub enum WorkloadCommand {
     /// Show a workload and its instances
     Get {
         /// Workload name or ID
+        #[arg(value_parser = select::workload_name)]
+        workload: String,
+        /// List only the instances, without the limit of 100
+        #[arg(long)]
+        instances: bool,
+        #[command(flatten)]
+        watch: WatchArgs,
+    },
+    /// List a workload's revisions, newest first
+    History {
+        /// Workload name or ID
+        #[arg(value_parser = select::workload_name)]
         workload: String,
         #[command(flatten)]
         watch: WatchArgs,
     },
     /// Print the output of a workload's instances
     Logs(logs::LogsArgs),
+    /// Run a command in an instance and exit with its status
+    Exec(exec::WorkloadExecArgs),
+    /// Set the number of replicas
+    Scale {
+        /// Workload name or ID
+        #[arg(value_parser = select::workload_name)]
+        workload: String,
+        /// Number of replicas; applying a file that sets `replicas` overrides it
+        replicas: u32,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Stop workloads, keeping their files and logs
+    Stop(BulkArgs),
+    /// Start stopped workloads
+    Start(BulkArgs),
+    /// Replace all instances, with the same image digest and the current secrets
+    Restart(BulkArgs),
+    /// Return to an earlier revision, without running `update.before`
+    Rollback {
+        /// Workload name or ID
+        #[arg(value_parser = select::workload_name)]
+        workload: String,
+        /// Revision number [default: the previous revision whose rollout completed]
+        #[arg(long, value_name = "REVISION", alias = "to-revision")]
+        to: Option<u64>,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
     /// Stop workloads and delete their instances and logs
     Rm {
-        /// Workload names or full IDs
-        #[arg(required = true)]
-        workloads: Vec<String>,
         #[command(flatten)]
-        wait: WaitArgs,
+        args: BulkArgs,
+        /// Also delete the workloads' managed volumes and their data
+        #[arg(long)]
+        volumes: bool,
     },
 }
 
 impl WorkloadCommand {
     /// Applies an explicit `--timeout` to the wait as well, unless `--time-limit` is set.
-    pub fn limit(&mut self, limit: Millis) {
-        if let Self::Apply(apply::ApplyArgs { wait, .. }) | Self::Rm { wait, .. } = self {
-            wait.time_limit.get_or_insert(limit);
-        }
+    pub fn limit(&mut self, limit: Millis, out: &CliOutput) {
+        let time_limit = match self {
+            Self::Apply(args) => &mut args.change.time_limit,
+            Self::Plan(args) => &mut args.time_limit,
+            Self::Scale { change, .. } | Self::Rollback { change, .. } => &mut change.time_limit,
+            Self::Stop(args) | Self::Start(args) | Self::Restart(args) | Self::Rm { args, .. } => {
+                &mut args.change.time_limit
+            }
+            Self::Exec(_) => {
+                out.note("--timeout applies to server requests; use --time-limit for the command");
+                return;
+            }
+            Self::Ls { .. } | Self::Get { .. } | Self::History { .. } | Self::Logs(_) => return,
+        };
+        time_limit.get_or_insert(limit);
     }
 
     /// The workload that the command names, and whether the command changes anything.
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Apply(_) => (None, true),
-            Self::Ls { .. } => (None, false),
-            Self::Get { workload, .. } => (Some(workload.clone()), false),
-            Self::Logs(args) => (Some(args.workload.clone()), false),
-            Self::Rm { workloads, .. } => (workloads.first().cloned(), true),
+            Self::Plan(_) | Self::Ls { .. } => (None, false),
+            Self::Get { workload, .. } | Self::History { workload, .. } => {
+                (Some(workload.clone()), false)
+            }
+            Self::Logs(args) => (Some(args.select.workload.clone()), false),
+            Self::Exec(args) => (Some(args.select.workload.clone()), false),
+            Self::Scale { workload, .. } | Self::Rollback { workload, .. } => {
+                (Some(workload.clone()), true)
+            }
+            Self::Stop(args) | Self::Start(args) | Self::Restart(args) | Self::Rm { args, .. } => {
+                (args.workloads.first().cloned(), true)
+            }
         }
     }
 }
@@ -88,13 +167,28 @@ impl WorkloadCommand {
 pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         WorkloadCommand::Apply(args) => apply::run(&args, server, out).await?,
+        WorkloadCommand::Plan(args) => plan::run(&args, server, out).await?,
         WorkloadCommand::Ls { list, owner } => {
             let ask = list
                 .narrow(RawRequest::new(Op::WorkloadList))
                 .maybe("owner", owner);
             listing::show(server, out, ask, list.limit, list.watch, show::listing).await?;
         }
-        WorkloadCommand::Get { workload, watch } => {
+        WorkloadCommand::History { workload, watch } => {
+            let ask = RawRequest::new(Op::WorkloadRevisions).at(workload);
+            listing::show(server, out, ask, ALL_ITEMS, watch, history::listing).await?;
+        }
+        WorkloadCommand::Get {
+            workload,
+            watch,
+            instances: true,
+        } => {
+            let ask = RawRequest::new(Op::WorkloadInstances).at(workload);
+            listing::show(server, out, ask, ALL_ITEMS, watch, show::instance_listing).await?;
+        }
+        WorkloadCommand::Get {
+            workload, watch, ..
+        } => {
             let render = async || {
                 let answer = server
                     .ask(RawRequest::new(Op::WorkloadGet).at(&workload))
@@ -104,9 +198,29 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
             listing::repeat(out, watch, render).await?;
         }
         WorkloadCommand::Logs(args) => return logs::run(&args, server, out).await,
-        WorkloadCommand::Rm { workloads, wait } => {
-            let one = async |name: &str| remove::run(name, wait, server, out).await;
-            bulk::each(&workloads, ("removed", "prismctl workload ls"), out, one).await?;
+        WorkloadCommand::Exec(args) => return exec::run(args, server, out).await,
+        WorkloadCommand::Scale {
+            workload,
+            replicas,
+            change,
+        } => {
+            let action = WorkloadAction::Scale(replicas);
+            action.run(&workload, change, server, out).await?;
+        }
+        WorkloadCommand::Rollback {
+            workload,
+            to,
+            change,
+        } => {
+            let action = WorkloadAction::Rollback(to);
+            action.run(&workload, change, server, out).await?;
+        }
+        WorkloadCommand::Stop(args) => args.run(WorkloadAction::Stop, server, out).await?,
+        WorkloadCommand::Start(args) => args.run(WorkloadAction::Start, server, out).await?,
+        WorkloadCommand::Restart(args) => args.run(WorkloadAction::Restart, server, out).await?,
+        WorkloadCommand::Rm { args, volumes } => {
+            let one = async |name: &str| remove::run(name, volumes, args.change, server, out).await;
+            args.each("removed", out, one).await?;
         }
     }
     Ok(Exit::Ok)

@@ -1,43 +1,55 @@
 //! `workload rm`: delete a workload and wait until it is gone.
 
-use std::time::Instant;
+use prism_api::WorkloadView;
 
-use prism_api::{Op, WorkloadView};
-use prism_client::RawRequest;
-
-use super::wait::{WaitArgs, find, pause};
+use super::change::ChangeArgs;
+use super::failure::wait_interrupted;
+use super::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, next_view};
 use crate::exit::Failure;
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 pub(super) async fn run(
     name: &str,
-    wait: WaitArgs,
+    volumes: bool,
+    args: ChangeArgs,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let view: WorkloadView = typed(
-        &server
-            .ask(RawRequest::new(Op::WorkloadDelete).at(name))
-            .await?,
-    )?;
-    if wait.detach {
+    let limit = TimeLimit::start(args.time_limit);
+    let workloads = server.client().workloads().if_match(args.if_match);
+    let view = workloads.delete(name, volumes).await?;
+    if args.detach {
         out.note(&format!("workload {name} is being removed"));
         return Ok(());
     }
-    let since = Instant::now();
-    let gone = async {
-        while find(view.id, server).await?.is_some() {
-            pause(since).await;
-        }
-        Ok::<(), Failure>(())
-    };
-    wait.within_limit(
-        name,
-        "will be removed once its instances have stopped",
-        gone,
-    )
-    .await?;
+    await_removal(view, limit, server).await.map_err(|e| {
+        e.after_change()
+            .next(format!("prismctl workload get {name}"))
+    })?;
     out.note(&format!("removed workload {name}"));
     Ok(())
+}
+
+async fn await_removal(
+    mut view: WorkloadView,
+    mut limit: TimeLimit,
+    server: &Server,
+) -> Result<(), Failure> {
+    let state = format!(
+        "workload {} will be removed once its instances have stopped",
+        view.name
+    );
+    loop {
+        let next = limit
+            .run(STALL_LIMIT, &state, next_view(&view, LONG_POLL, server))
+            .await?;
+        let Some(next) = next.map_err(wait_interrupted)? else {
+            return Ok(());
+        };
+        if next.instances_total < view.instances_total {
+            limit.renew();
+        }
+        view = next;
+    }
 }

@@ -1,115 +1,147 @@
-//! Waits for a workload's revision to become ready, and reports the first failure.
+//! Waits for a change to a workload to take effect, and shows its progress.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use prism_api::{InstanceView, ReplicaState, WorkloadState, WorkloadView};
-use prism_types::{InstanceId, Reason};
+use prism_api::{ReplicaState, WorkloadView};
+use prism_types::{Millis, RolloutPhase};
 
-use super::logs;
-use super::wait::{find, pause};
+use super::verdict::{Verdict, WaitGoal};
+use super::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, next_view};
+use super::{failure, tail};
 use crate::exit::Failure;
 use crate::output::CliOutput;
+use crate::output::live::{LiveProgress, Progress};
 use crate::server::Server;
 
-/// How long the instances must stay ready, so that a crash during startup is noticed.
-const STABLE_FOR: Duration = Duration::from_secs(1);
-/// A shorter wait needs no explanation.
-const EXPLAIN_AFTER: Duration = Duration::from_secs(1);
+/// The verdict and the display depend on time too, so a poll must return without a change.
+const REFRESH: Duration = Duration::from_secs(1);
+/// A shorter wait needs no progress display.
+const SHOW_AFTER: Duration = Duration::from_secs(2);
+/// The server has no deadline for an automatic rollback.
+const ROLLBACK_LIMIT: Millis = Millis(60_000);
 
-/// Keeps `view` current while it waits.
+/// Keeps `view` current while it waits. With `detach`, reports only a failure that is already known.
 pub(super) async fn wait(
     view: &mut WorkloadView,
-    revision: u64,
+    mut goal: WaitGoal,
+    detach: bool,
+    mut limit: TimeLimit,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    let restarts_before: BTreeMap<_, _> =
-        view.instances.iter().map(|i| (i.id, i.restarts)).collect();
-    let since = Instant::now();
-    let mut ready: Vec<InstanceId> = Vec::new();
-    let mut ready_since = since;
-    let mut explained: Option<String> = None;
-    loop {
-        if view.revision > revision {
-            return Err(superseded(view, "updated"));
-        }
-        let current = || view.instances.iter().filter(|i| i.revision == revision);
-        let failed = current().find(|i| {
-            i.restarts > restarts_before.get(&i.id).copied().unwrap_or(0) || has_failed(i, view)
-        });
-        if let Some(instance) = failed {
-            logs::note_last_output(view.id, instance.id, server, out).await;
-            return Err(failure(view, instance));
-        }
-        let ready_now: Vec<_> = current().filter(|i| i.ready).map(|i| i.id).collect();
-        if ready_now != ready {
-            (ready, ready_since) = (ready_now, Instant::now());
-        }
-        match view.status {
-            WorkloadState::Stopped => return Ok(()),
-            WorkloadState::Running if ready_since.elapsed() >= STABLE_FOR => return Ok(()),
-            _ => {}
-        }
-        let pending = current().find(|i| i.status == ReplicaState::Pending);
-        if let Some(why) = pending.and_then(|i| i.message.as_ref())
-            && explained.as_ref() != Some(why)
-            && since.elapsed() >= EXPLAIN_AFTER
-        {
-            out.note(&format!("waiting: {why}"));
-            explained = Some(why.clone());
-        }
-        pause(since).await;
-        match find(view.id, server).await? {
-            Some(next) if next.status != WorkloadState::Deleting => *view = next,
-            _ => return Err(superseded(view, "removed")),
-        }
-    }
-}
-
-/// An instance that the cluster ended does not count, because it will be replaced.
-fn has_failed(instance: &InstanceView, workload: &WorkloadView) -> bool {
-    let is_replaced = matches!(
-        instance.reason,
-        Some(Reason::Lost | Reason::NoPlacement | Reason::Cancelled)
-    );
-    match instance.status {
-        ReplicaState::Restarting => true,
-        ReplicaState::Failed => !is_replaced || workload.status == WorkloadState::Failed,
-        _ => false,
-    }
-}
-
-fn failure(workload: &WorkloadView, instance: &InstanceView) -> Failure {
-    let (name, revision) = (&workload.name, instance.revision);
-    let (reason, why) = match &instance.last_exit {
-        Some(exit) => (exit.reason, Some(exit.message.as_str())),
-        None => (instance.reason, instance.message.as_deref()),
+    limit.renew();
+    let verdict = match detach {
+        true => goal.judge(view, Duration::ZERO),
+        false => watch(view, &mut goal, limit, server, out)
+            .await
+            .map_err(|e| e.next(format!("prismctl workload get {}", view.name)))?,
     };
-    let why = why.unwrap_or("its program exited");
-    let mut message = format!("revision {revision} of workload {name} failed: {why}");
-    if instance.status != ReplicaState::Failed {
-        message += "; the instance is being restarted";
+    let failed = match verdict {
+        Verdict::Waiting | Verdict::Succeeded => return Ok(()),
+        Verdict::Failed(failed) => failed,
+        Verdict::Superseded(change) => {
+            // A later rollout hides this revision's failure, which the history still has.
+            let history = server
+                .client()
+                .workloads()
+                .revisions(&view.id.to_string())
+                .await;
+            let own = history
+                .unwrap_or_default()
+                .into_iter()
+                .find(|r| r.revision == goal.revision && !r.current);
+            own.and_then(|r| r.failure)
+                .ok_or_else(|| failure::superseded(view, goal.revision, change))?
+        }
+    };
+    if let Some(instance) = failed.instance {
+        tail::note_last_output(view.id, instance, server, out).await;
     }
-    if let Some(old) = workload
+    if !detach && view.rollout.phase == RolloutPhase::RollingBack {
+        out.note(&format!("rolling back to revision {}", view.revision));
+        limit.renew();
+        let rollback = await_rollback(view, server);
+        if let Err(e) | Ok(Err(e)) = limit
+            .run(ROLLBACK_LIMIT, "the rollback continues", rollback)
+            .await
+        {
+            out.note(e.message());
+        }
+    }
+    Err(failure::failed(view, &failed))
+}
+
+async fn await_rollback(view: &mut WorkloadView, server: &Server) -> Result<(), Failure> {
+    while view.rollout.phase == RolloutPhase::RollingBack && !view.stopped {
+        let Some(next) = next_view(view, LONG_POLL, server).await? else {
+            break;
+        };
+        *view = next;
+    }
+    Ok(())
+}
+
+async fn watch(
+    view: &mut WorkloadView,
+    goal: &mut WaitGoal,
+    mut limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<Verdict, Failure> {
+    let since = Instant::now();
+    let mut display = LiveProgress::new(out.live);
+    let mut most_ready = view.up_to_date;
+    loop {
+        let verdict = goal.judge(view, since.elapsed());
+        if verdict != Verdict::Waiting {
+            return Ok(verdict);
+        }
+        let activity = activity(view, goal.stops);
+        let state = format!(
+            "the change to workload {} continues ({activity})",
+            view.name
+        );
+        if since.elapsed() >= SHOW_AFTER {
+            display.show(&Progress {
+                total: view.replicas.into(),
+                done: view.up_to_date.into(),
+                note: Some(activity),
+                ..Progress::default()
+            });
+        }
+        let has_deadline = matches!(
+            view.rollout.phase,
+            RolloutPhase::Fetching | RolloutPhase::Hook | RolloutPhase::Rolling
+        );
+        if has_deadline && !goal.stops || view.up_to_date > most_ready {
+            most_ready = most_ready.max(view.up_to_date);
+            limit.renew();
+        }
+        let next = limit
+            .run(STALL_LIMIT, &state, next_view(view, REFRESH, server))
+            .await?;
+        match next.map_err(failure::wait_interrupted)? {
+            Some(next) => *view = next,
+            None => return Ok(Verdict::Superseded("removed")),
+        }
+    }
+}
+
+/// What the change is waiting for.
+fn activity(view: &WorkloadView, stops: bool) -> String {
+    let obstacle = view
         .instances
         .iter()
-        .find(|i| i.ready && i.revision < revision)
-    {
-        message += &format!("; revision {} is still running", old.revision);
-    }
-    Failure::defect(message)
-        .because(reason.unwrap_or(Reason::StartFailed), "")
-        .next(format!(
-            "apply a corrected file, or run: prismctl workload rm {name}"
-        ))
-}
-
-fn superseded(workload: &WorkloadView, change: &str) -> Failure {
-    let name = &workload.name;
-    Failure::defect(format!(
-        "another request {change} workload {name} before it was ready"
-    ))
-    .because(Reason::Conflict, "")
-    .next(format!("prismctl events --subject {}", workload.id))
+        .filter(|i| i.revision == view.revision && !i.ready && i.status != ReplicaState::Stopped)
+        .find_map(|i| i.message.as_ref());
+    let step = match (view.rollout.phase, obstacle.or(view.message.as_ref())) {
+        _ if stops => "stopping instances",
+        (_, Some(why)) => return format!("waiting: {why}"),
+        (RolloutPhase::Fetching, _) => "downloading the image and files",
+        (RolloutPhase::Hook, _) => "running update.before",
+        (RolloutPhase::RollingBack, _) => "rolling back",
+        _ if view.up_to_date < view.replicas => "waiting for instances to become ready",
+        _ => "waiting for new instances to stay ready and old ones to stop",
+    };
+    step.to_owned()
 }

@@ -1,6 +1,7 @@
 //! Tables of workloads and their instances.
 
-use prism_api::{InstanceView, WorkloadView};
+use prism_api::{InstanceView, PublishedPortView, WorkloadView};
+use prism_types::InstanceRole;
 use serde_json::Value;
 
 use crate::exit::Failure;
@@ -13,23 +14,26 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("status", Column::Whole),
         ("ready", Column::Right),
         ("revision", Column::Right),
-        ("restarts", Column::Right),
+        ("rollout", Column::Whole),
         ("age", Column::ExtraRight),
         ("namespace", Column::Extra),
         ("kind", Column::Extra),
+        ("stale secrets", Column::Extra),
+        ("image", Column::Extra),
         ("owner", Column::Extra),
     ]);
     for view in typed_all::<WorkloadView>(items)? {
-        let restarts: u64 = view.instances.iter().map(|i| u64::from(i.restarts)).sum();
         table.row([
             view.name,
             view.status.to_string(),
             format!("{}/{}", view.ready, view.replicas),
             view.revision.to_string(),
-            restarts.to_string(),
+            view.rollout.phase.to_string(),
             human::age(view.created, now()),
             view.namespace,
             view.kind,
+            view.stale_secrets.join(","),
+            view.image.unwrap_or_default(),
             view.owner.unwrap_or_default(),
         ]);
     }
@@ -47,6 +51,13 @@ pub(super) fn details(answer: &Value, out: &CliOutput) -> Result<String, Failure
         text.push('\n');
         text.push_str(&out.rendered(&instances(&view.instances)));
     }
+    if view.instances_total as usize > view.instances.len() {
+        text += &format!(
+            "{} of {} instances are shown; list all with --instances\n",
+            view.instances.len(),
+            view.instances_total
+        );
+    }
     Ok(text)
 }
 
@@ -59,16 +70,34 @@ fn fields(view: &WorkloadView) -> Table {
         table.row(["owner", owner]);
     }
     table.row(["kind", &view.kind]);
+    if let Some(image) = &view.image {
+        table.row(["image", image]);
+    }
+    if let Some(image) = &view.pinned_image {
+        table.row(["pinned image", image]);
+    }
     table.row(["status", &view.status.to_string()]);
     if let Some(message) = &view.message {
         table.row(["why", message]);
     }
-    table.row(["revision", &view.revision.to_string()]);
+    add_revision(&mut table, view);
     let ready = format!(
         "{}/{} ({} up to date)",
         view.ready, view.replicas, view.up_to_date
     );
     table.row(["ready", &ready]);
+    if view.per_node {
+        table.row(["replicas", "one per node"]);
+    }
+    if let Some(scale) = &view.scale {
+        table.row([
+            "autoscaling",
+            &format!("{} to {} replicas", scale.min, scale.max),
+        ]);
+    }
+    for published in &view.published {
+        table.row(["publish", &port(published)]);
+    }
     table.row(["cpu", &view.resources.cpu.to_string()]);
     table.row(["memory", &human::size(view.resources.memory.0)]);
     let labels: Vec<String> = view
@@ -82,6 +111,54 @@ fn fields(view: &WorkloadView) -> Table {
     table.row(["created", &human::moment(view.created)]);
     table.row(["updated", &human::moment(view.updated)]);
     table
+}
+
+fn add_revision(table: &mut Table, view: &WorkloadView) {
+    table.row(["revision", &view.revision.to_string()]);
+    if let Some(id) = &view.revision_id {
+        table.row(["last applied ID", id]);
+    }
+    table.row(["etag", view.tag().to_string().trim_matches('"')]);
+    table.row(["rollout", view.rollout.phase.as_str()]);
+    if let Some(failure) = &view.rollout.failure {
+        let text = format!(
+            "revision {} ({}): {}",
+            failure.revision, failure.reason, failure.message
+        );
+        table.row(["failure", &text]);
+    }
+    if !view.stale_secrets.is_empty() {
+        let text = format!(
+            "{}; update with: prismctl workload restart {}",
+            view.stale_secrets.join(", "),
+            view.name
+        );
+        table.row(["stale secrets", &text]);
+    }
+}
+
+pub(super) fn port(port: &PublishedPortView) -> String {
+    let address = match port.address.contains(':') {
+        true => format!("[{}]", port.address),
+        false => port.address.clone(),
+    };
+    let reach = if port.public { "public" } else { "node only" };
+    format!(
+        "{address}:{} -> {}/{} ({reach})",
+        port.node_port, port.port, port.protocol
+    )
+}
+
+/// The slot of a replica, or the role of another instance.
+pub(super) fn slot(instance: &InstanceView) -> String {
+    match instance.role {
+        InstanceRole::Replica => instance.slot.to_string(),
+        role => role.as_str().to_lowercase(),
+    }
+}
+
+pub(super) fn instance_listing(items: &[Value]) -> Result<Table, Failure> {
+    Ok(instances(&typed_all::<InstanceView>(items)?))
 }
 
 fn instances(all: &[InstanceView]) -> Table {
@@ -113,7 +190,7 @@ fn instances(all: &[InstanceView]) -> Table {
             .chain(restart)
             .collect();
         table.row_in_full([
-            instance.slot.to_string(),
+            slot(instance),
             instance.revision.to_string(),
             instance.status.to_string(),
             instance.health.to_string(),

@@ -1,57 +1,67 @@
-//! Flags and polling for the workload subcommands that wait.
+//! Time limits and long polling for the workload subcommands that wait.
 
 use std::time::{Duration, Instant};
 
-use clap::Args;
 use prism_api::WorkloadView;
-use prism_types::{Fault, Millis, Reason, WorkloadId, parse_duration};
+use prism_types::{Fault, Millis, Reason};
 
 use crate::exit::{Exit, Failure};
 use crate::server::Server;
 
-const DEFAULT_LIMIT: Millis = Millis(300_000);
+/// The default limit of a wait for which the server has no deadline.
+pub(super) const STALL_LIMIT: Millis = Millis(300_000);
+pub(super) const LONG_POLL: Duration = Duration::from_secs(30);
 /// The exit code of `timeout(1)`.
 const TIMED_OUT: Exit = Exit::Program(124);
 
-/// Whether and how long to wait for a change.
-#[derive(Args, Clone, Copy, Debug)]
-pub struct WaitArgs {
-    /// Return as soon as the server has accepted the change
-    #[arg(short, long, conflicts_with = "time_limit")]
-    pub detach: bool,
-    /// Stop waiting after this time and exit with status 124 [default: 5m]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub time_limit: Option<Millis>,
+/// The `--time-limit` of a command. Without one, each step has its own default.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TimeLimit {
+    explicit: Option<Millis>,
+    since: Instant,
 }
 
-impl WaitArgs {
-    /// Runs `work` within the time limit. `unfinished` describes the state after a timeout.
-    pub(super) async fn within_limit(
+impl TimeLimit {
+    pub(super) fn start(explicit: Option<Millis>) -> Self {
+        Self {
+            explicit,
+            since: Instant::now(),
+        }
+    }
+
+    /// Restarts a default limit. An explicit one keeps counting.
+    pub(super) fn renew(&mut self) {
+        if self.explicit.is_none() {
+            self.since = Instant::now();
+        }
+    }
+
+    /// Runs `work` until the limit. `state` describes the situation after a timeout.
+    pub(super) async fn run<T>(
         self,
-        name: &str,
-        unfinished: &str,
-        work: impl Future<Output = Result<(), Failure>>,
-    ) -> Result<(), Failure> {
-        let limit = self.time_limit.unwrap_or(DEFAULT_LIMIT);
-        let result = tokio::time::timeout(Duration::from_millis(limit.0), work).await;
-        result.unwrap_or_else(|_| {
-            let message = format!("timed out after {limit}: workload {name} {unfinished}");
-            Err(Failure::new(TIMED_OUT, Fault::Output, message)
-                .code(Reason::Timeout.as_code())
-                .next(format!("prismctl workload get {name}")))
+        default: Millis,
+        state: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Failure> {
+        let limit = self.explicit.unwrap_or(default);
+        let left = Duration::from_millis(limit.0).saturating_sub(self.since.elapsed());
+        tokio::time::timeout(left, work).await.map_err(|_| {
+            let message = format!("timed out after {limit}: {state}");
+            Failure::new(TIMED_OUT, Fault::Output, message).because(Reason::Timeout, "")
         })
     }
 }
 
-/// Sleeps between two polls. The pause grows with the length of the wait.
-pub(super) async fn pause(since: Instant) {
-    let (shortest, longest) = (Duration::from_millis(25), Duration::from_millis(500));
-    tokio::time::sleep((since.elapsed() / 10).clamp(shortest, longest)).await;
-}
-
-/// Returns `None` once the workload is removed, even if its name has been reused.
-pub(super) async fn find(id: WorkloadId, server: &Server) -> Result<Option<WorkloadView>, Failure> {
-    match server.client().workloads().get(&id.to_string()).await {
+/// Waits up to `wait` for a change. Returns `None` once the workload is removed.
+pub(super) async fn next_view(
+    seen: &WorkloadView,
+    wait: Duration,
+    server: &Server,
+) -> Result<Option<WorkloadView>, Failure> {
+    // The server's cost of a view grows with the number of instances.
+    let pause = u64::from(seen.instances_total / 10).clamp(20, 2_000);
+    tokio::time::sleep(Duration::from_millis(pause)).await;
+    match server.client().workloads().next_change(seen, wait).await {
         Ok(view) => Ok(Some(view)),
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(e.into()),

@@ -1,0 +1,145 @@
+//! `workload scale`, `stop`, `start`, `restart` and `rollback`, and the flags of every change.
+
+use clap::Args;
+use prism_api::{WorkloadApplied, WorkloadTag};
+use prism_types::{Millis, parse_duration};
+use serde_json::json;
+
+use super::rollout;
+use super::verdict::WaitGoal;
+use super::wait::TimeLimit;
+use crate::bulk;
+use crate::exit::Failure;
+use crate::output::{CliOutput, Format, Table};
+use crate::server::Server;
+
+/// The precondition of a change, and how long to wait for its effect.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct ChangeArgs {
+    /// Fail unless the workload is at this revision (3), or at this ETag from `get` or `plan` (3.7)
+    #[arg(long, value_name = "REVISION")]
+    pub(super) if_match: Option<WorkloadTag>,
+    /// Return as soon as the server has accepted the change
+    #[arg(short, long, conflicts_with = "time_limit")]
+    pub(super) detach: bool,
+    /// Stop waiting after this time and exit with status 124 [default: until a rollout ends; otherwise 5m without progress]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(super) time_limit: Option<Millis>,
+}
+
+impl ChangeArgs {
+    /// Reports an accepted change, waits for `goal` and prints the result.
+    pub(super) async fn finish(
+        self,
+        mut applied: WorkloadApplied,
+        verb: &str,
+        goal: WaitGoal,
+        limit: TimeLimit,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<(), Failure> {
+        let is_table = out.format == Format::Table;
+        let (name, revision) = (applied.workload.name.clone(), applied.revision);
+        if is_table {
+            let verb = if applied.changed { verb } else { "unchanged" };
+            out.print(&format!("workload {name} {verb} (revision {revision})\n"))?;
+        }
+        for warning in &applied.warnings {
+            out.note(&format!("warning: {warning}"));
+        }
+        let view = &mut applied.workload;
+        if view.stopped && !goal.stops {
+            out.note(&format!(
+                "the workload is stopped; start it with: prismctl workload start {name}"
+            ));
+        }
+        let result = rollout::wait(view, goal, self.detach, limit, server, out).await;
+        if !is_table {
+            out.doc(&json!(applied), Table::fields)?;
+        } else if result.is_ok() && !self.detach {
+            out.print(&format!(
+                "workload {name} is {}: {}/{} ready\n",
+                view.status, view.ready, view.replicas
+            ))?;
+        }
+        result.map_err(Failure::after_change)
+    }
+}
+
+/// A change to several workloads, one after another.
+#[derive(Args, Debug)]
+pub struct BulkArgs {
+    /// Workload names or full IDs
+    #[arg(required = true, value_parser = super::select::workload_name)]
+    pub(super) workloads: Vec<String>,
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+}
+
+impl BulkArgs {
+    pub(super) async fn each(
+        &self,
+        verb: &str,
+        out: &CliOutput,
+        one: impl AsyncFn(&str) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if self.change.if_match.is_some() && self.workloads.len() > 1 {
+            return Err(Failure::usage("--if-match needs exactly one workload"));
+        }
+        bulk::each(&self.workloads, (verb, "prismctl workload ls"), out, one).await
+    }
+
+    pub(super) async fn run(
+        &self,
+        action: WorkloadAction,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<(), Failure> {
+        let one = async |name: &str| action.run(name, self.change, server, out).await;
+        self.each(action.verb(), out, one).await
+    }
+}
+
+/// A change that needs no workload file.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum WorkloadAction {
+    Scale(u32),
+    Stop,
+    Start,
+    Restart,
+    Rollback(Option<u64>),
+}
+
+impl WorkloadAction {
+    fn verb(self) -> &'static str {
+        match self {
+            Self::Scale(_) => "scaled",
+            Self::Stop => "stopped",
+            Self::Start => "started",
+            Self::Restart => "restarted",
+            Self::Rollback(_) => "rolled back",
+        }
+    }
+
+    pub(super) async fn run(
+        self,
+        name: &str,
+        args: ChangeArgs,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<(), Failure> {
+        let limit = TimeLimit::start(args.time_limit);
+        let workloads = server.client().workloads().if_match(args.if_match);
+        let applied = match self {
+            Self::Scale(replicas) => workloads.scale(name, replicas).await?,
+            Self::Stop => workloads.stop(name).await?,
+            Self::Start => workloads.start(name).await?,
+            Self::Restart => workloads.restart(name).await?,
+            Self::Rollback(revision) => workloads.rollback(name, revision).await?,
+        };
+        let mut goal = WaitGoal::of(&applied);
+        goal.stops = matches!(self, Self::Stop | Self::Scale(0));
+        args.finish(applied, self.verb(), goal, limit, server, out)
+            .await
+    }
+}

@@ -1,0 +1,225 @@
+//! Reads a workload file, uploads its inputs and sends it, for `apply` and `plan`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use prism_api::ErrorBody;
+use prism_client::{ApplyOptions, ClientError};
+use prism_spec::{SpecError, Submission, WorkloadSpec, limits, locate_field, parse_workload_draft};
+use prism_types::{FailureCause, Millis, Outcome};
+
+use super::wait::TimeLimit;
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::server::Server;
+use crate::verb::image::with_progress;
+use crate::{project, spec_file};
+
+const PULL_LIMIT: Millis = Millis(3_600_000);
+const PULL_RETRY: Duration = Duration::from_secs(1);
+
+/// The workload file and its overrides.
+#[derive(Args, Debug)]
+pub struct FileArgs {
+    /// Workload file (YAML, JSON or TOML), a directory with workload.yaml, or - for standard input
+    #[arg(required_unless_present = "file_flag")]
+    file: Option<PathBuf>,
+    /// Same as the FILE argument
+    #[arg(
+        short = 'f',
+        long = "file",
+        value_name = "FILE",
+        conflicts_with = "file"
+    )]
+    file_flag: Option<PathBuf>,
+    /// Your name for this version, such as a commit hash; applying it again changes nothing
+    #[arg(long, value_name = "ID", value_parser = revision_id)]
+    revision_id: Option<String>,
+    /// Wait for a suitable node instead of failing if no current node can run the workload
+    #[arg(long)]
+    queue: bool,
+}
+
+fn revision_id(text: &str) -> Result<String, String> {
+    let most = limits::REVISION_ID_MAX;
+    match (1..=most).contains(&text.len()) && !text.contains(char::is_control) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("expected 1 to {most} bytes of printable text")),
+    }
+}
+
+impl FileArgs {
+    pub(super) fn options(&self) -> ApplyOptions {
+        ApplyOptions {
+            fit: Some(!self.queue),
+            stopped: None,
+        }
+    }
+
+    /// Reads the file and uploads its inputs. Also returns the connection for its namespace.
+    pub(super) async fn load(&self, server: &Server) -> Result<(WorkloadFile, Server), Failure> {
+        let path = self.file.as_ref().or(self.file_flag.as_ref());
+        let (mut file, mut inputs) = WorkloadFile::read(path.expect("clap requires a file"))?;
+        if self.revision_id.is_some() {
+            file.spec.revision_id.clone_from(&self.revision_id);
+        }
+        // `--namespace` overrides the file, which overrides the context.
+        let target = server.target();
+        if let Some(namespace) = &target.namespace
+            && (target.namespace_is_named || inputs.spec.namespace.as_str() == "default")
+        {
+            inputs.spec.namespace = namespace.clone();
+            Arc::make_mut(&mut file.spec.instance).namespace = namespace.clone();
+        }
+        let server = server.in_namespace(&inputs.spec.namespace);
+        project::upload::inputs(&server, &mut inputs).await?;
+        file.spec
+            .set_inputs(&inputs.spec)
+            .map_err(Failure::defect)?;
+        Ok((file, server))
+    }
+}
+
+/// A spec with its source text, in which the server's errors are located.
+pub(super) struct WorkloadFile {
+    pub(super) spec: WorkloadSpec,
+    name: String,
+    text: Vec<u8>,
+}
+
+impl WorkloadFile {
+    fn read(path: &Path) -> Result<(Self, Submission), Failure> {
+        let path = match path.as_os_str() != "-" && path.is_dir() {
+            true => path.join("workload.yaml"),
+            false => path.to_owned(),
+        };
+        let ((name, text), directory) =
+            spec_file::read_with(&path, |name, text| Ok((name.to_owned(), text.to_vec())))?;
+        let draft = parse_workload_draft(&name, &text)?;
+        let inputs = spec_file::workload_inputs(draft.inputs, &directory, &path)?;
+        let spec = draft.spec;
+        Ok((Self { spec, name, text }, inputs))
+    }
+
+    /// Repeats `request` while the image is being pulled. The limit never interrupts a request,
+    /// so a timeout means that nothing was changed.
+    pub(super) async fn send<T>(
+        &self,
+        request: impl AsyncFn() -> Result<T, ClientError>,
+        limit: TimeLimit,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<T, Failure> {
+        let image = self.spec.instance.written_image();
+        let retry = async {
+            let mut result = request().await;
+            let mut note = image.map(|image| format!("waiting for the pull of {image}"));
+            while result.as_ref().is_err_and(ClientError::is_image_pulling) {
+                if let Some(note) = note.take() {
+                    out.note(&note);
+                }
+                let state = "the image is still being pulled; nothing was changed";
+                limit
+                    .run(PULL_LIMIT, state, tokio::time::sleep(PULL_RETRY))
+                    .await?;
+                result = request().await;
+            }
+            result.map_err(|error| self.refusal(error))
+        };
+        with_progress(server, image, retry).await
+    }
+
+    fn refusal(&self, mut error: ClientError) -> Failure {
+        if let ClientError::Api { body, .. } = &mut error
+            && let Some(located) = self.locate(body)
+        {
+            body.message = located.to_string();
+        }
+        let failure = match error.outcome() {
+            Outcome::NotApplied => Failure::from(error).state("nothing was changed"),
+            _ => Failure::from(error),
+        };
+        if failure.has_cause(FailureCause::NodeTooSmall) {
+            failure.next("request less in `resources`, or use --queue to wait for a larger node")
+        } else if failure.has_cause(FailureCause::NoSuitableNode) {
+            failure.next("use --queue to wait for a suitable node")
+        } else {
+            failure
+        }
+    }
+
+    /// Replaces an error's position in the request with the position of its field in the file.
+    fn locate(&self, body: &ErrorBody) -> Option<SpecError> {
+        let details = &body.details;
+        let implied = (body.cause == Some(FailureCause::NodeTooSmall)).then_some("resources");
+        let field = details["field"].as_str().or(implied)?;
+        let position = format!("request:{}:{}: ", details["line"], details["column"]);
+        let mut message = body.message.as_str();
+        for prefix in [position, format!("{field}: ")] {
+            message = message.strip_prefix(prefix.as_str()).unwrap_or(message);
+        }
+        Some(SpecError {
+            file: self.name.clone(),
+            place: locate_field(&self.name, &self.text, field),
+            field: field.to_owned(),
+            message: message.to_owned(),
+            cause: None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prism_types::{Reason, Rejection};
+    use serde_json::json;
+
+    fn read(fields: &str) -> Result<(WorkloadFile, Submission), Failure> {
+        let directory = tempfile::tempdir().unwrap();
+        let text = format!("workload: web\nimage: nginx\n{fields}\n");
+        std::fs::write(directory.path().join("workload.yaml"), text).unwrap();
+        std::fs::write(directory.path().join("index.html"), "hello").unwrap();
+        WorkloadFile::read(directory.path())
+    }
+
+    #[test]
+    fn local_and_inline_files_become_trees() {
+        let (mut file, inputs) = read("files: [index.html, {path: a.conf, content: x}]").unwrap();
+        file.spec.set_inputs(&inputs.spec).unwrap();
+        assert_eq!(file.spec.instance.project.trees.len(), 2);
+        let (digest, inline) = inputs.local.uploads[1].1.files().next().unwrap();
+        assert_eq!(inline.path, "a.conf");
+        assert_eq!(&inputs.blobs[digest][..], b"x");
+    }
+
+    #[test]
+    fn only_a_change_of_content_changes_the_trees() {
+        let trees = |content: &str| {
+            let (_, inputs) = read(&format!("files: [{{path: a, content: {content}}}]")).unwrap();
+            inputs.spec.project.trees.clone()
+        };
+        assert_eq!(trees("x"), trees("x"));
+        assert_ne!(trees("x"), trees("z"));
+    }
+
+    #[test]
+    fn a_file_with_two_contents_is_refused() {
+        assert!(read("files: [index.html, {path: index.html, content: x}]").is_err());
+    }
+
+    #[test]
+    fn a_server_error_gets_the_line_of_its_field() {
+        let (file, _) = read("secrets:\n- a\n- b").unwrap();
+        for message in ["request:1:90: secrets[1]: no", "secrets[1]: no", "no"] {
+            let mut body = ErrorBody::new(&Rejection::new(Reason::Invalid, message), "r1");
+            body.details = json!({"field": "secrets[1]", "line": 1, "column": 90});
+            let text = file.locate(&body).unwrap().to_string();
+            assert!(
+                text.ends_with("workload.yaml:5:3: secrets[1]: no"),
+                "{text}"
+            );
+        }
+    }
+}

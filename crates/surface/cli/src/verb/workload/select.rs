@@ -1,0 +1,78 @@
+//! Selects a workload's instances, for `logs` and `exec`.
+
+use clap::Args;
+use prism_api::{InstanceView, WorkloadView};
+use prism_types::{InstanceId, InstanceRole};
+
+use crate::exit::Failure;
+use crate::server::Server;
+
+/// A workload, or some of its instances.
+#[derive(Args, Debug)]
+pub struct InstanceArgs {
+    /// Workload name or ID
+    #[arg(value_parser = workload_name)]
+    pub(super) workload: String,
+    /// Select this replica, counted from 0
+    #[arg(long, value_name = "N")]
+    slot: Option<u32>,
+    /// Select the instance with this ID
+    #[arg(long, value_name = "ID", conflicts_with = "slot")]
+    instance: Option<InstanceId>,
+}
+
+pub(super) fn workload_name(text: &str) -> Result<String, &'static str> {
+    match text {
+        "" => Err("the name or ID is empty; check for an unset shell variable"),
+        _ => Ok(text.to_owned()),
+    }
+}
+
+impl InstanceArgs {
+    pub(super) fn is_all(&self) -> bool {
+        self.slot.is_none() && self.instance.is_none()
+    }
+
+    pub(super) fn is_by_id(&self) -> bool {
+        self.instance.is_some()
+    }
+
+    /// Returns the workload and the selected instances. Refuses an unknown slot or instance.
+    pub(super) async fn find(
+        &self,
+        server: &Server,
+    ) -> Result<(WorkloadView, Vec<InstanceView>), Failure> {
+        let view = server.client().workloads().get(&self.workload).await?;
+        let instances = self.instances(&view, server).await?;
+        let missing = match (self.instance, self.slot) {
+            (Some(id), _) if instances.is_empty() => format!("instance {id}"),
+            (_, Some(slot)) if instances.is_empty() && (view.per_node || slot >= view.replicas) => {
+                format!("slot {slot}")
+            }
+            _ => return Ok((view, instances)),
+        };
+        let name = &view.name;
+        Err(Failure::usage(format!("workload {name} has no {missing}"))
+            .next(format!("prismctl workload get {name} --instances")))
+    }
+
+    /// The selected instances, by slot and then oldest first.
+    pub(super) async fn instances(
+        &self,
+        view: &WorkloadView,
+        server: &Server,
+    ) -> Result<Vec<InstanceView>, Failure> {
+        let workloads = server.client().workloads();
+        let mut instances = match view.instances_total as usize > view.instances.len() {
+            true => workloads.instances(&view.id.to_string(), self.slot).await?,
+            false => view.instances.clone(),
+        };
+        instances.retain(|i| match (self.instance, self.slot) {
+            (Some(id), _) => i.id == id,
+            (None, Some(slot)) => i.slot == slot && i.role == InstanceRole::Replica,
+            (None, None) => i.role != InstanceRole::Prefetch,
+        });
+        instances.sort_by_key(|i| (i.slot, i.created));
+        Ok(instances)
+    }
+}

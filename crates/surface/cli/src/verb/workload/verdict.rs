@@ -1,0 +1,143 @@
+//! Decides from a workload's state whether a change has succeeded. Does no I/O.
+
+use std::time::Duration;
+
+use prism_api::{
+    InstanceView, ReplicaState, RolloutFailureView, WorkloadApplied, WorkloadState, WorkloadView,
+};
+use prism_types::{Health, InstanceRole, Reason, RolloutPhase, WorkloadReason};
+
+/// Outside a rollout, replicas must stay ready this long, so that a crash at startup is noticed.
+const STABLE_FOR: Duration = Duration::from_secs(1);
+/// The time for a failed rollout to recover after a change that keeps its revision.
+const RECOVERY_WAIT: Duration = Duration::from_secs(15);
+/// Outside a rollout, a replica that is down after this many restarts has failed.
+const CRASH_LIMIT: u32 = 3;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Verdict {
+    Waiting,
+    Succeeded,
+    Failed(RolloutFailureView),
+    /// Another request did this to the workload, such as "removed".
+    Superseded(&'static str),
+}
+
+/// The effect that a command waits for.
+#[derive(Debug)]
+pub(super) struct WaitGoal {
+    pub(super) revision: u64,
+    /// Whether the goal is that no instance runs.
+    pub(super) stops: bool,
+    changed: bool,
+    was_stopped: bool,
+    first_phase: RolloutPhase,
+    /// Since when the replicas have been ready, and their restart count at that time.
+    ready: Option<(Duration, u64)>,
+}
+
+impl WaitGoal {
+    pub(super) fn of(applied: &WorkloadApplied) -> Self {
+        Self {
+            revision: applied.revision,
+            stops: false,
+            changed: applied.changed,
+            was_stopped: applied.workload.stopped,
+            first_phase: applied.workload.rollout.phase,
+            ready: None,
+        }
+    }
+
+    /// `elapsed` is the time since the server accepted the change.
+    pub(super) fn judge(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
+        use RolloutPhase::{Complete, Failed, RolledBack};
+        if view.status == WorkloadState::Deleting {
+            return Verdict::Superseded("removed");
+        }
+        if self.stops {
+            return match view.status {
+                _ if !view.stopped && view.replicas > 0 => Verdict::Superseded("started"),
+                WorkloadState::Stopped | WorkloadState::Failed => Verdict::Succeeded,
+                _ => Verdict::Waiting,
+            };
+        }
+        let failure = view.rollout.failure.clone();
+        if view.revision != self.revision {
+            let own = failure.filter(|failure| failure.revision == self.revision);
+            return own.map_or(Verdict::Superseded("changed"), Verdict::Failed);
+        }
+        let may_recover = self.changed && self.first_phase == Failed && elapsed < RECOVERY_WAIT;
+        match view.rollout.phase {
+            Failed if !may_recover => failure.map_or(Verdict::Waiting, Verdict::Failed),
+            // The rollout of a stopped workload does not advance.
+            _ if self.was_stopped => Verdict::Succeeded,
+            _ if view.stopped => Verdict::Superseded("stopped"),
+            Complete | RolledBack => match self.first_phase {
+                Complete | RolledBack => self.judge_replicas(view, elapsed),
+                _ => Verdict::Succeeded,
+            },
+            _ => Verdict::Waiting,
+        }
+    }
+
+    /// Scaling and starting have no rollout, so the server does not decide their outcome.
+    fn judge_replicas(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
+        let is_current =
+            |i: &&InstanceView| i.role == InstanceRole::Replica && i.revision == view.revision;
+        let replicas: Vec<_> = view.instances.iter().filter(is_current).collect();
+        // The controller may not have acted on the change yet.
+        let is_fresh = self.changed && elapsed < STABLE_FOR;
+        if !is_fresh && let Some(instance) = replicas.iter().find(|i| has_failed(i, view)) {
+            return Verdict::Failed(replica_failure(instance));
+        }
+        // As in a rollout, an offline node does not hold up a per-node workload.
+        let is_ready = matches!(view.status, WorkloadState::Running | WorkloadState::Stopped)
+            || view.per_node
+                && view.up_to_date > 0
+                && replicas
+                    .iter()
+                    .all(|i| i.ready || i.status == ReplicaState::Disconnected);
+        let restarts: u64 = replicas.iter().map(|i| u64::from(i.restarts)).sum();
+        let unbroken = self.ready.filter(|(_, before)| *before == restarts);
+        self.ready = is_ready.then_some(unbroken.unwrap_or((elapsed, restarts)));
+        match self.ready {
+            Some((_, 0)) if !self.changed => Verdict::Succeeded,
+            Some((since, _)) if elapsed >= since + STABLE_FOR => Verdict::Succeeded,
+            _ => Verdict::Waiting,
+        }
+    }
+}
+
+/// An instance that the cluster ended does not count, because it will be replaced.
+fn has_failed(instance: &InstanceView, workload: &WorkloadView) -> bool {
+    let is_replaced = matches!(
+        instance.reason,
+        Some(Reason::Lost | Reason::NoPlacement | Reason::Cancelled)
+    );
+    match instance.status {
+        ReplicaState::Restarting => {
+            instance.restarts >= CRASH_LIMIT || instance.health == Health::Unhealthy
+        }
+        ReplicaState::Failed => !is_replaced || workload.status == WorkloadState::Failed,
+        _ => false,
+    }
+}
+
+fn replica_failure(instance: &InstanceView) -> RolloutFailureView {
+    let exit = instance
+        .last_exit
+        .as_ref()
+        .map(|exit| exit.message.as_str());
+    let why = exit
+        .or(instance.message.as_deref())
+        .unwrap_or("its program exited");
+    RolloutFailureView {
+        revision: instance.revision,
+        reason: instance.cause.unwrap_or(WorkloadReason::Exited),
+        message: format!("replica {} is {}: {why}", instance.slot, instance.status),
+        instance: Some(instance.id),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -396,6 +396,11 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
         t.row(["gpu", &s.resources.gpu.to_string()]);
     }
     for (field, list) in s.attached.iter().filter_map(Value::as_object).flatten() {
+        if let Ok(all) = typed::<Vec<prism_spec::Constraint>>(&list["constraints"]) {
+            let all = Vec::from_iter(all.iter().map(ToString::to_string));
+            t.row(["constraints", &all.join(", ")]);
+            continue;
+        }
         let each = list.as_array().into_iter().flatten();
         let names =
             each.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));

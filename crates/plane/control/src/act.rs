@@ -69,8 +69,8 @@ impl Control {
 
     /// Sends a message to a node's worker, if it has a session.
     pub(crate) fn tell(&self, node: NodeId, message: ToWorker) {
-        let sessions = self.sessions();
-        let Some(session) = sessions.get(&node) else {
+        let mut sessions = self.sessions();
+        let Some(session) = sessions.get_mut(&node) else {
             return;
         };
         let Err(e) = session.outbox.try_send(message) else {
@@ -85,11 +85,7 @@ impl Control {
     }
 
     fn job_over(&self, job: JobId) {
-        let told: Vec<NodeId> = self
-            .sessions()
-            .iter_mut()
-            .filter_map(|(node, s)| s.jobs.remove(&job).map(|_| *node))
-            .collect();
+        let told = self.sessions().forget_job(job);
         for node in told {
             self.tell(node, ToWorker::JobOver(job));
         }

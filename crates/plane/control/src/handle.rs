@@ -6,15 +6,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use prism_protocol::{NodeFacts, NodeRpc, Readings};
-use prism_scheduler::{Config, Explanation, explain_instance, explain_job};
+use prism_protocol::{NodeFacts, NodeRpc, Readings, RetainedInputs};
+use prism_scheduler::{
+    Config, Explanation, InstancePreview, explain_instance, explain_job, preview_instances,
+};
+use prism_spec::WorkloadSpec;
 use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, State, Visibility};
 use prism_store::{BoxFuture, Store};
-use prism_types::{Fence, Id, NodeId, Reason, Rejection, TimeMs};
+use prism_types::{Fence, Id, InstanceId, NodeId, Reason, Rejection, TimeMs};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 
 use crate::Clock;
 use crate::session::{RELIABILITY_STEP, Session};
+use crate::session_table::SessionTable;
 use crate::waits::{ChangeWaiter, WaitRegistry};
 
 /// What the loop is asked.
@@ -37,10 +41,15 @@ pub(crate) struct ControlShared {
     pub(crate) waits: Arc<WaitRegistry>,
     pub(crate) holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
-    pub(crate) sessions: Mutex<BTreeMap<NodeId, Session>>,
+    pub(crate) sessions: Mutex<SessionTable>,
     /// What is known of nodes from sessions that are over: the end of one alone makes no node late, nor good again.
     pub(crate) past: Mutex<BTreeMap<NodeId, NodeHistory>>,
     pub(crate) poke: Notify,
+    /// The images and trees of all retained revisions. `None` until they are first collected.
+    pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,
+    pub(crate) revisions_changed: Notify,
+    /// A workload whose volumes are to be removed has no instances left.
+    pub(crate) volumes_released: Notify,
     pub(crate) clock: Clock,
     pub(crate) numbers: Counters,
 }
@@ -277,7 +286,7 @@ impl Control {
         all
     }
 
-    pub(crate) fn sessions(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Session>> {
+    pub(crate) fn sessions(&self) -> MutexGuard<'_, SessionTable> {
         self.shared
             .sessions
             .lock()
@@ -346,6 +355,18 @@ impl Control {
             })
             .await
         })
+    }
+
+    /// Where `count` new instances of `spec` would run once the `released` ones have stopped.
+    pub async fn preview_instances(
+        &self,
+        spec: &WorkloadSpec,
+        count: u32,
+        released: &[InstanceId],
+    ) -> InstancePreview {
+        let (views, config) = (self.views(), Config::default());
+        self.read(|state| preview_instances(state, &views, &config, spec, count, released))
+            .await
     }
 
     /// The time that decisions are made with.

@@ -15,6 +15,20 @@ use prism_spec::InstanceOrder;
 use prism_state::{Command, InstanceRecord, State};
 use prism_types::{DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, NodeId};
 
+/// Bounds the size of a handshake message, in which every start order has its own spec.
+const ORDERS_PER_MESSAGE: usize = 256;
+
+/// Whether registering the node would adopt instances. The leader then commits their reports
+/// first, so that no controller stops a healthy instance in favour of one that has since died.
+pub fn has_disconnected(state: &State, node: NodeId) -> bool {
+    active_on(state, node).any(|record| record.disconnected)
+}
+
+/// These orders precede starts, which the worker then delays until ports and volumes are free.
+fn stops_replica(order: &InstanceOrder) -> bool {
+    order.replica.is_some() && order.desired != DesiredState::Running
+}
+
 /// The order that carries out [`prism_state::Action::ApplyInstance`].
 pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
     let Some(record) = state.instance(id) else {
@@ -23,6 +37,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
             generation: 0,
             desired: DesiredState::Deleted,
             spec: None,
+            replica: None,
         };
     };
     let desired = match record.desired {
@@ -35,6 +50,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
         generation: record.generation,
         desired,
         spec: (desired == DesiredState::Running).then(|| Arc::clone(&record.spec)),
+        replica: record.parent.replica(),
     }
 }
 
@@ -55,10 +71,12 @@ pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> 
                 generation: record.generation.saturating_sub(1),
                 desired: DesiredState::Running,
                 spec: Some(Arc::clone(&record.spec)),
+                replica: None,
             };
             orders.insert(0, start);
         }
     }
+    orders.sort_by_key(|order| !stops_replica(order));
     orders
 }
 
@@ -167,7 +185,7 @@ impl HeldInstances {
         self.0.keys().copied().filter(|id| !is_wanted(id)).collect()
     }
 
-    /// The start orders, the kept list and the stop orders that complete the handshake.
+    /// The orders and the kept list that complete the handshake.
     pub fn messages(&self, state: &State, node: NodeId) -> Vec<ToWorker> {
         let (mut starts, mut stops) = (Vec::new(), Vec::new());
         let mut kept: Vec<InstanceId> = state.instances_kept(node).collect();
@@ -186,14 +204,17 @@ impl HeldInstances {
             kept.push(id);
             stops.push(instance_order(state, id));
         }
-        let apply =
-            |orders: Vec<InstanceOrder>| (!orders.is_empty()).then_some(ToWorker::Apply(orders));
-        let messages = [
-            apply(starts),
-            Some(ToWorker::InstancesKept(kept)),
-            apply(stops),
-        ];
-        messages.into_iter().flatten().collect()
+        let (mut first, last): (Vec<_>, Vec<_>) = stops.into_iter().partition(stops_replica);
+        first.append(&mut starts);
+        let mut messages: Vec<ToWorker> = first
+            .chunks(ORDERS_PER_MESSAGE)
+            .map(|orders| ToWorker::Apply(orders.to_vec()))
+            .collect();
+        messages.push(ToWorker::InstancesKept(kept));
+        if !last.is_empty() {
+            messages.push(ToWorker::Apply(last));
+        }
+        messages
     }
 
     fn needs_start_order(&self, record: &InstanceRecord) -> bool {

@@ -13,10 +13,11 @@ use prism_state::{Action, Change, Command, DataFormat, Parent, Reply, State, enc
 use prism_store::{Batch, BoxFuture, Item, KeyRange, Leadership, Store, StoreError};
 use prism_types::{Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::{ControlShared, Counters, Request};
-use crate::{Clock, Control, ControlError};
+use crate::{Clock, Control, ControlError, autoscaler, retained_inputs, volume_removal};
 
 /// Proposals that wait for the loop; more callers wait in turn.
 const QUEUE: usize = 4096;
@@ -56,6 +57,8 @@ pub struct Leader {
     /// Whether the last look at the leases was put off.
     held_up: bool,
     placement: prism_scheduler::Config,
+    /// Kept between rounds, so that a round reads only the sessions that changed.
+    views: BTreeMap<NodeId, NodeView>,
     reconcile_queue: ReconcileQueue,
     /// When to plan again though nothing happens.
     plan_again: Option<Instant>,
@@ -100,6 +103,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
             held_up: false,
             placement: prism_scheduler::Config::default(),
             reconcile_queue,
+            views: BTreeMap::new(),
             plan_again: None,
             id: None,
             server_id: None,
@@ -133,6 +137,9 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         sessions: std::sync::Mutex::default(),
         past: std::sync::Mutex::default(),
         poke: Notify::new(),
+        retained: watch::channel(None).0,
+        revisions_changed: Notify::new(),
+        volumes_released: Notify::new(),
         clock,
         numbers: Counters::default(),
     };
@@ -251,28 +258,39 @@ impl Leader {
     ) -> BoxFuture<'static, Result<(), ControlError>> {
         Box::pin(async move {
             self.initialise().await?;
-            let mut batch: Vec<Request> = Vec::new();
-            loop {
-                let until = self.next_wake().await;
-                let control = self.control.clone();
-                tokio::select! {
-                    n = self.requests.recv_many(&mut batch, ROUND) => if n == 0 { return Ok(()) },
-                    Some(job) = self.restores.recv() => self.restore(job).await?,
-                    () = control.shared.poke.notified() => {}
-                    () = tokio::time::sleep_until(until.into()) => {}
-                    () = self.leadership.lost() => {
-                        let why = StoreError::NotLeader { leader: "another server".to_owned() };
-                        return Err(ControlError::Store(why));
-                    }
-                    () = shutdown.cancelled() => return Ok(()),
-                }
-                self.check_leases();
-                self.round(&mut batch).await?;
-                while !batch.is_empty() {
-                    self.round(&mut batch).await?;
-                }
-            }
+            // These wait for nodes, which a round must never do.
+            let mut background = JoinSet::new();
+            background.spawn(autoscaler::run(self.control.clone()));
+            background.spawn(retained_inputs::publish(self.control.clone()));
+            background.spawn(volume_removal::run(self.control.clone()));
+            let result = self.run_rounds(shutdown).await;
+            background.shutdown().await;
+            result
         })
+    }
+
+    async fn run_rounds(&mut self, shutdown: CancellationToken) -> Result<(), ControlError> {
+        let mut batch: Vec<Request> = Vec::new();
+        loop {
+            let until = self.next_wake().await;
+            let control = self.control.clone();
+            tokio::select! {
+                n = self.requests.recv_many(&mut batch, ROUND) => if n == 0 { return Ok(()) },
+                Some(job) = self.restores.recv() => self.restore(job).await?,
+                () = control.shared.poke.notified() => {}
+                () = tokio::time::sleep_until(until.into()) => {}
+                () = self.leadership.lost() => {
+                    let why = StoreError::NotLeader { leader: "another server".to_owned() };
+                    return Err(ControlError::Store(why));
+                }
+                () = shutdown.cancelled() => return Ok(()),
+            }
+            self.check_leases();
+            self.round(&mut batch).await?;
+            while !batch.is_empty() {
+                self.round(&mut batch).await?;
+            }
+        }
     }
 
     /// What a leader decides before all else.
@@ -418,14 +436,14 @@ impl Leader {
     /// Places what waits, as far as one round goes.
     fn plan(&mut self, state: &mut State, round: &mut CommitRound, now: TimeMs) {
         self.plan_again = None;
+        let is_any_behind = self.control.sessions().refresh_views(&mut self.views);
         if !prism_scheduler::has_work(state) {
             return;
         }
-        let views = self.control.views();
-        let plan = prism_scheduler::plan(state, &views, &self.placement);
+        let plan = prism_scheduler::plan(state, &self.views, &self.placement);
         if prism_scheduler::is_cut(state, &plan, &self.placement) {
             self.plan_again = Some(Instant::now());
-        } else if views.values().any(|v| v.behind) {
+        } else if is_any_behind {
             self.plan_again = Some(Instant::now() + BEHIND);
         }
         if !plan.is_empty() {
@@ -501,7 +519,13 @@ impl Leader {
                     }
                     Change::InstanceRemoved(id) => self.control.shared.waits.changed(id.0),
                     Change::Workload(record) => self.control.shared.waits.changed(record.id.0),
-                    Change::WorkloadRemoved(id) => self.control.shared.waits.changed(id.0),
+                    Change::WorkloadRemoved(id) => {
+                        self.control.shared.waits.changed(id.0);
+                        self.control.shared.revisions_changed.notify_one();
+                    }
+                    Change::Revision(..) | Change::RevisionRemoved(..) => {
+                        self.control.shared.revisions_changed.notify_one();
+                    }
                     Change::Job(record) => self.control.shared.waits.changed(record.id.0),
                     Change::Denied(_)
                     | Change::DeniedRemoved(_)
@@ -515,6 +539,9 @@ impl Leader {
                     _ => {}
                 }
             }
+        }
+        if round.releases_volumes {
+            self.control.shared.volumes_released.notify_one();
         }
         self.control.act(actions, &round.over).await;
     }
@@ -531,6 +558,7 @@ struct CommitRound {
     actions: Vec<Action>,
     answers: Vec<Result<Reply, Rejection>>,
     over: Vec<JobId>,
+    releases_volumes: bool,
     bytes: usize,
 }
 
@@ -558,6 +586,10 @@ impl CommitRound {
     fn reconcile(&mut self, state: &mut State, parent: ParentId, now: TimeMs) -> Option<TimeMs> {
         let reconciled = prism_controllers::reconcile(state, parent, now);
         for command in &reconciled.commands {
+            if volume_removal::defers(state, command) {
+                self.releases_volumes = true;
+                continue;
+            }
             match prism_state::decide(state, command, now) {
                 Ok(changes) => self.take(state, changes.changes, changes.actions),
                 Err(error) => {

@@ -5,8 +5,10 @@
 #![forbid(unsafe_code)]
 
 mod act;
+mod autoscaler;
 mod backup;
 mod clock;
+mod cpu_meter;
 mod data_format;
 mod error;
 mod handle;
@@ -16,10 +18,13 @@ mod leader_state;
 mod restore;
 mod results;
 mod resume;
+mod retained_inputs;
 mod retention;
 mod secrets;
 mod session;
+mod session_table;
 mod snapshots;
+mod volume_removal;
 mod waits;
 mod worker_requests;
 

@@ -43,7 +43,7 @@ pub(crate) struct WorkerState {
 
 impl WorkerState {
     /// By a greeting that lists it.
-    pub(crate) fn listed(hello: &Hello) -> Self {
+    fn listed(hello: &Hello) -> Self {
         Self {
             tasks: hello.tasks.iter().map(|(task, _)| *task).collect(),
             started: hello.tasks.iter().filter_map(running).collect(),
@@ -95,13 +95,17 @@ fn seen(state: &State, node: NodeId) -> Vec<SyncItem> {
 }
 
 impl Control {
-    /// Finds out what a worker holds that has summed it up: asks once if anything differs from the state.
-    pub(crate) async fn compared(
+    /// Determines a worker's work from its greeting. If a summary differs from the state, asks once.
+    pub(crate) async fn worker_state(
         &self,
-        node: NodeId,
-        summary: Summary,
+        hello: &Hello,
+        summary: Option<Summary>,
         end: &mut ControlEnd,
     ) -> Result<WorkerState, Rejection> {
+        let Some(summary) = summary else {
+            return Ok(WorkerState::listed(hello));
+        };
+        let node = hello.node;
         let own = self.read(|s| seen(s, node)).await;
         let comparison = match compare(summary, own) {
             SummaryMatch::Known(items) => {
@@ -171,8 +175,21 @@ impl Control {
             let tasks = held.started.clone();
             self.propose(Command::Started { node, tasks }, None).await?;
         }
+        self.report_instances(node, held).await
+    }
+
+    /// Records the statuses that the leader missed. They are queued together to share commits.
+    pub(crate) async fn report_instances(
+        &self,
+        node: NodeId,
+        held: &WorkerState,
+    ) -> Result<(), Rejection> {
+        let mut answers = Vec::new();
         for report in self.read(|s| held.instances.reports(s, node)).await {
-            self.propose(report, None).await?;
+            answers.push(self.send(report.into()).await?);
+        }
+        for answer in answers {
+            answer.await.map_err(|_| crate::handle::stopped())??;
         }
         Ok(())
     }

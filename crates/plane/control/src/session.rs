@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use prism_protocol::resume::Summary;
 use prism_protocol::{ControlEnd, Hello, NodeRpc, ToControl, ToWorker};
-use prism_scheduler::{JOBS_MAX, NodeView};
-use prism_state::{Command, Metric, Registration, Reply, TaskResult};
+use prism_scheduler::{JOBS_MAX, NodeView, Utilization};
+use prism_state::{Command, DataFormat, Metric, Registration, Reply, TaskResult};
 use prism_store::BoxFuture;
 use prism_types::{JobId, NodeId, NodeState, Reason, Rejection, StopCause, TaskRef};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use crate::instance_resume::has_disconnected;
 use crate::resume::WorkerState;
 use crate::{Control, LiveNode};
 
@@ -64,8 +65,23 @@ impl Session {
             reliability: self.reliability,
             leases: self.service.keeps_leases(),
             stages: self.service.stages(),
+            current: self.is_current(),
+            utilization: utilization(&self.live.readings),
         }
     }
+
+    /// Whether the session has protocol version 10 or later. Earlier ones cannot report a data format.
+    pub(crate) fn is_current(&self) -> bool {
+        !self.bound || DataFormat::from_reported(self.live.facts.data_format) != DataFormat::Legacy
+    }
+}
+
+fn utilization(readings: &prism_protocol::Readings) -> Utilization {
+    Utilization::new(
+        readings.cpu,
+        readings.memory_used.zip(readings.memory_total),
+        readings.disk_used.zip(readings.disk_total),
+    )
 }
 
 /// What a worker says first.
@@ -168,14 +184,7 @@ impl Control {
         // A node whose connection broke may be back before that was noticed here.
         self.end_session(node);
         let over = CancellationToken::new();
-        // Before it is in the state: who looks at the leases between that and the session would find a node that was never heard of, and
-        // give it up.
-        self.note_there(node);
-        let reports_only = self.register(&hello).await?;
-        let held = match summary {
-            None => WorkerState::listed(&hello),
-            Some(summary) => self.compared(node, summary, &mut end).await?,
-        };
+        let (held, reports_only) = self.admit(&hello, summary, &mut end).await?;
         self.reconcile(node, &held).await?;
         let now = self.steady();
         let live = LiveNode {
@@ -211,7 +220,7 @@ impl Control {
         let told = async {
             self.send_rest(node, &held, &to).await;
             self.share_keys(node).await;
-            self.share_trees(node).await;
+            tokio::join!(self.share_trees(node), self.send_retained(node));
             std::future::pending().await
         };
         tokio::select! {
@@ -227,6 +236,27 @@ impl Control {
             self.note_past(node, &session);
         }
         Ok(())
+    }
+
+    /// Registers a node, and returns its work and [`Session::reports_only`].
+    async fn admit(
+        &self,
+        hello: &Hello,
+        summary: Option<Summary>,
+        end: &mut ControlEnd,
+    ) -> Result<(WorkerState, bool), Rejection> {
+        let node = hello.node;
+        // Until the session exists, a lease check would otherwise mark the node offline.
+        self.note_there(node);
+        if !self.read(|s| has_disconnected(s, node)).await {
+            let reports_only = self.register(hello).await?;
+            return Ok((self.worker_state(hello, summary, end).await?, reports_only));
+        }
+        let held = self.worker_state(hello, summary, end).await?;
+        self.report_instances(node, &held).await?;
+        self.note_there(node);
+        let reports_only = self.register(hello).await?;
+        Ok((held, reports_only))
     }
 
     /// Answers [`Session::reports_only`].
@@ -277,6 +307,10 @@ impl Control {
     async fn read_reports(&self, node: NodeId, from: &mut mpsc::Receiver<ToControl>) {
         let mut reports = Vec::new();
         while from.recv_many(&mut reports, TAKE).await > 0 {
+            // A heartbeat can be queued behind thousands of statuses.
+            if let Some(session) = self.sessions().get_mut(&node) {
+                session.live.last_heartbeat = self.steady();
+            }
             let mut pending: Vec<PendingReport> = Vec::new();
             for report in reports.drain(..) {
                 match self.report(node, report).await {
@@ -361,6 +395,7 @@ impl Control {
                 let results = outcomes.into_iter().map(task_result).collect();
                 (tasks, Command::Finished { node, results })
             }
+            ToControl::Drift(report) => (Vec::new(), Command::RecordDrift { node, report }),
             ToControl::Status { id, status } => {
                 (Vec::new(), Command::InstanceReport { node, id, status })
             }
@@ -376,8 +411,10 @@ impl Control {
             let Some(session) = sessions.get_mut(&node) else {
                 return;
             };
-            let wake =
-                credits > session.credits || session.live.readings.pressure != readings.pressure;
+            let wake = credits > session.credits
+                || session.live.readings.pressure != readings.pressure
+                || utilization(&session.live.readings).is_disk_low()
+                    != utilization(&readings).is_disk_low();
             session.live.readings = readings;
             session.live.last_heartbeat = now;
             session.credits = credits;

@@ -2,14 +2,20 @@
 //! so the leader relays content between nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use prism_protocol::{ContentQuery, DataAnswer, DataCall, DataRequest, NodeRpc, ToWorker};
+use futures::stream::{FuturesUnordered, StreamExt};
+use prism_protocol::{
+    ContentQuery, DataAnswer, DataCall, DataRequest, NodeError, NodeRpc, ToWorker,
+};
 use prism_types::NodeId;
 
 use crate::Control;
 
 /// Nodes that are asked for one content.
 const ASKED_MAX: usize = 16;
+/// Calls that [`Control::call_nodes`] has in flight.
+const CONCURRENT_CALLS: usize = 64;
 
 /// A node that is connected and takes [`DataCall`]s.
 #[derive(Clone)]
@@ -54,6 +60,30 @@ impl Control {
         .await;
         all.sort_by_key(|(is_remote, node)| (*is_remote, !node.is_server));
         all.into_iter().map(|(_, node)| node).collect()
+    }
+
+    /// Makes the calls whose nodes are connected, and returns the responses that arrive within `limit`.
+    pub(crate) async fn call_nodes(
+        &self,
+        calls: Vec<(NodeId, DataCall)>,
+        limit: Duration,
+    ) -> Vec<(NodeId, Result<DataAnswer, NodeError>)> {
+        let deadline = tokio::time::Instant::now() + limit;
+        let (mut calls, mut answers) = (calls.into_iter(), Vec::new());
+        let mut in_flight = FuturesUnordered::new();
+        loop {
+            while in_flight.len() < CONCURRENT_CALLS
+                && let Some((id, call)) = calls.next()
+            {
+                if let Some(node) = self.node(id) {
+                    in_flight.push(async move { (id, node.data(call).await) });
+                }
+            }
+            match tokio::time::timeout_at(deadline, in_flight.next()).await {
+                Ok(Some(answer)) => answers.push(answer),
+                Ok(None) | Err(_) => return answers,
+            }
+        }
     }
 
     /// A server that is new, or was away, gets the folders of all jobs that may run again.
@@ -210,6 +240,6 @@ impl Control {
                 return Ok(answer);
             }
         }
-        Err("no connected node has all of the job's files; resubmit the job (with the HTTP API, upload them to /contents first)".to_owned())
+        Err("no connected node has all of the files; resubmit the job or apply the workload again (with the HTTP API, upload them to /contents first)".to_owned())
     }
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use prism_control::Control;
 use prism_control::instance_resume::{
-    HeldInstances, digest_items, instance_order, instance_orders,
+    HeldInstances, digest_items, has_disconnected, instance_order, instance_orders,
 };
 use prism_protocol::ToWorker;
 use prism_protocol::resume::SyncItem;
-use prism_state::{Command, NodeFacts, Plan, Registration, State, decide, encode_batch};
+use prism_state::{
+    Command, NewInstance, NodeFacts, Plan, Registration, State, decide, encode_batch,
+};
 use prism_store::{Batch, Store};
 use prism_store_kit::FakeStore;
 use prism_types::*;
@@ -27,6 +29,8 @@ fn apply_workload(replicas: u32) -> Command {
     Command::ApplyWorkload {
         id: WORKLOAD,
         spec: Arc::new(spec),
+        expected: None,
+        stopped: None,
     }
 }
 
@@ -37,9 +41,8 @@ fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) {
     }
 }
 
-/// A state with one workload instance that is starting on `NODE`.
-fn placed() -> (State, InstanceId) {
-    let register = Command::RegisterNode(Registration {
+fn register() -> Command {
+    Command::RegisterNode(Registration {
         id: NODE,
         name: "n".parse().unwrap(),
         labels: Labels::new(),
@@ -58,22 +61,36 @@ fn placed() -> (State, InstanceId) {
             isolation: true,
             ..NodeFacts::default()
         },
-    });
-    let create = Command::CreateInstance {
+    })
+}
+
+fn place_replica(state: &mut State) -> InstanceId {
+    let create = Command::CreateInstances {
         workload: WORKLOAD,
-        slot: 0,
+        instances: vec![NewInstance {
+            slot: 0,
+            role: InstanceRole::Replica,
+            affinity: None,
+        }],
     };
-    let mut state = State::default();
-    run(
-        &mut state,
-        [Command::UpgradeFormat, register, apply_workload(1), create],
-    );
-    let id = state.instances_of(WORKLOAD).next().unwrap().id;
+    run(state, [create]);
+    let id = state.instances_pending().next().unwrap().id;
     let plan = Plan {
         instances: vec![(id, NODE)],
         ..Plan::default()
     };
-    run(&mut state, [Command::Assign(plan)]);
+    run(state, [Command::Assign(plan)]);
+    id
+}
+
+/// A state with one workload instance that is starting on `NODE`.
+fn placed() -> (State, InstanceId) {
+    let mut state = State::default();
+    run(
+        &mut state,
+        [Command::UpgradeFormat, register(), apply_workload(1)],
+    );
+    let id = place_replica(&mut state);
     (state, id)
 }
 
@@ -148,6 +165,67 @@ fn a_replaced_instance_is_destroyed_when_its_node_returns() {
     let held = [(id, InstanceStatus::new(1, RUNNING))];
     assert_eq!(greet(&mut state, &held), [DesiredState::Deleted]);
     assert_eq!(HeldInstances::listed(&held).unwanted(&state, NODE), [id]);
+}
+
+#[test]
+fn an_order_names_its_replica() {
+    let (state, id) = placed();
+    let replica = instance_order(&state, id).replica.unwrap();
+    assert_eq!(
+        (replica.workload, replica.slot, replica.revision),
+        (WORKLOAD, 0, 1)
+    );
+}
+
+#[test]
+fn replicas_are_stopped_before_others_start() {
+    let (mut state, old) = placed();
+    let new = place_replica(&mut state);
+    run(
+        &mut state,
+        [Command::SetInstanceDesired {
+            id: old,
+            desired: DesiredState::Stopped,
+        }],
+    );
+    assert_eq!(instance_orders(&state, &[new, old])[0].id, old);
+    assert_eq!(
+        greet(&mut state, &[(old, InstanceStatus::new(1, RUNNING))]),
+        [DesiredState::Stopped, DesiredState::Running]
+    );
+}
+
+#[test]
+fn a_disconnected_instance_is_adopted_with_its_present_health() {
+    for (health, is_ready) in [(Health::Healthy, true), (Health::Unhealthy, false)] {
+        let (mut state, id) = placed();
+        let held = |health| {
+            [(
+                id,
+                InstanceStatus {
+                    health,
+                    ..InstanceStatus::new(1, RUNNING)
+                },
+            )]
+        };
+        greet(&mut state, &held(Health::Healthy));
+        run(
+            &mut state,
+            [Command::SetNodeState {
+                id: NODE,
+                state: NodeState::Offline,
+            }],
+        );
+        assert!(greet(&mut state, &held(health)).is_empty());
+        assert!(has_disconnected(&state, NODE));
+        run(&mut state, [register()]);
+        assert_eq!(state.instance(id).unwrap().is_ready(), is_ready);
+        assert!(
+            HeldInstances::listed(&held(health))
+                .unwanted(&state, NODE)
+                .is_empty()
+        );
+    }
 }
 
 /// A state with a sandbox that was stopped under generation 2 and is starting again.
@@ -227,10 +305,10 @@ async fn assert_instance_count(control: &Control, count: usize) {
 #[tokio::test]
 async fn the_leader_creates_more_instances_than_fit_in_one_round() {
     let control = lead(Arc::default()).await;
-    for command in [Command::UpgradeFormat, apply_workload(600)] {
+    for command in [Command::UpgradeFormat, apply_workload(2_100)] {
         control.propose(command, None).await.unwrap();
     }
-    assert_instance_count(&control, 600).await;
+    assert_instance_count(&control, 2_100).await;
 }
 
 #[tokio::test]

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod fake_worker;
 mod instances;
 mod lead;
 mod restore;
+mod workloads;

@@ -1,0 +1,101 @@
+//! Keeps every node informed of the images and trees that a restart or rollback may need.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_protocol::{DataCall, NodeRpc, RetainedInputs};
+use prism_state::State;
+use prism_types::{Name, NodeId};
+
+use crate::Control;
+
+/// Changes within this time share one update.
+const UPDATE_PAUSE: Duration = Duration::from_secs(1);
+/// A repeated call pins trees that the node has fetched since, and removes expired images.
+const REPEAT: Duration = Duration::from_secs(600);
+const FIRST_RETRY: Duration = Duration::from_secs(2);
+
+fn collect(state: &State) -> RetainedInputs {
+    let mut inputs = RetainedInputs::default();
+    for (_, revision) in state.retained_revisions() {
+        inputs.add(&revision.spec);
+    }
+    inputs
+}
+
+/// Computes the set once for all sessions. Runs for as long as the leader does.
+pub(crate) async fn publish(control: Control) {
+    let shared = &control.shared;
+    loop {
+        let inputs = control.read(collect).await;
+        let is_new = shared.retained.borrow().as_deref() != Some(&inputs);
+        if is_new {
+            // Nodes may delete whatever is missing from the set of a deposed leader.
+            match control.confirm().await {
+                Ok(()) => _ = shared.retained.send_replace(Some(Arc::new(inputs))),
+                Err(_) => shared.revisions_changed.notify_one(),
+            }
+        }
+        tokio::time::sleep(UPDATE_PAUSE).await;
+        shared.revisions_changed.notified().await;
+    }
+}
+
+impl Control {
+    /// Sends the set to a node for the rest of its session. Returns at once for an older node.
+    pub(crate) async fn send_retained(&self, node: NodeId) {
+        let session = self
+            .sessions()
+            .get(&node)
+            .filter(|s| s.is_current())
+            .map(|s| (Arc::clone(&s.service), !s.bound));
+        let Some((service, is_local)) = session else {
+            return;
+        };
+        let mut updates = self.shared.retained.subscribe();
+        let (mut copied, mut retry) = (BTreeSet::new(), FIRST_RETRY);
+        loop {
+            let inputs = updates.borrow_and_update().clone();
+            let mut is_complete = true;
+            if let Some(inputs) = inputs {
+                if is_local || self.read(|s| s.server(node).is_some()).await {
+                    is_complete = copy_trees(node, &*service, &inputs, &mut copied).await;
+                }
+                // Copying can take minutes, in which revisions may have been added.
+                let latest = updates.borrow().clone().unwrap_or(inputs);
+                if let Err(error) = service.data(DataCall::Retain((*latest).clone())).await {
+                    tracing::debug!(%node, %error, "could not update a node's retained images and files");
+                    is_complete = false;
+                }
+            }
+            let pause = if is_complete { REPEAT } else { retry };
+            retry = if is_complete {
+                FIRST_RETRY
+            } else {
+                REPEAT.min(retry * 2)
+            };
+            let _elapsed = tokio::time::timeout(pause, updates.changed()).await;
+        }
+    }
+}
+
+/// Has a server fetch every tree, so that losing another loses none. Returns whether it has them all.
+async fn copy_trees(
+    node: NodeId,
+    server: &dyn NodeRpc,
+    inputs: &RetainedInputs,
+    copied: &mut BTreeSet<(Name, String)>,
+) -> bool {
+    copied.retain(|tree| inputs.trees.contains(tree));
+    for (namespace, digest) in &inputs.trees - &*copied {
+        let call = DataCall::Hold(namespace.clone(), vec![digest.clone()], None);
+        match server.data(call).await {
+            Ok(_) => _ = copied.insert((namespace, digest)),
+            Err(error) => {
+                tracing::warn!(%node, %digest, %error, "a server could not copy a workload's files; retrying")
+            }
+        }
+    }
+    copied.len() == inputs.trees.len()
+}

@@ -1,0 +1,150 @@
+//! A worker session that a test drives by hand.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes as Blob;
+use prism_control::Control;
+use prism_protocol::{
+    BoxFuture, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest, FileEntry, Hello, InstanceUsage,
+    LogOf, NodeError, NodeFacts, NodeRpc, SnapshotInfo, Stream, ToControl, ToWorker, WorkerEnd,
+    pair, too_old,
+};
+use prism_spec::InstanceOrder;
+use prism_types::{Bytes, Id, InstanceId, Labels, MilliCpu, NodeId, NodeOffers, Resources};
+use tokio::sync::mpsc;
+
+/// Fails a test that would otherwise hang.
+pub async fn bounded<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), future)
+        .await
+        .expect("the leader stalled")
+}
+
+pub fn hello(number: u128) -> Hello {
+    Hello {
+        node: NodeId(Id(number)),
+        name: format!("n{number}").parse().unwrap(),
+        labels: Labels::new(),
+        offers: NodeOffers {
+            kinds: ["process".to_owned(), "container".to_owned()].into(),
+            ..NodeOffers::default()
+        },
+        capacity: Resources {
+            cpu: MilliCpu(64_000),
+            memory: Bytes(1 << 40),
+            disk: Bytes(1 << 40),
+            ..Resources::default()
+        },
+        facts: NodeFacts {
+            isolation: true,
+            ..NodeFacts::default()
+        },
+        tasks: Vec::new(),
+        instances: Vec::new(),
+    }
+}
+
+pub struct FakeWorker {
+    end: WorkerEnd,
+    calls: mpsc::Receiver<DataCall>,
+}
+
+impl FakeWorker {
+    /// Returns once the session is open.
+    pub async fn connect(control: &Control, hello: Hello) -> Self {
+        let ((control_end, end), (sender, calls)) = (pair(), mpsc::channel(256));
+        let service = Arc::new(BusyNode {
+            calls: sender,
+            clock_ms: AtomicU64::new(0),
+        });
+        let control = control.clone();
+        tokio::spawn(async move { control.serve_worker(control_end, service).await });
+        let mut worker = Self { end, calls };
+        worker.send(ToControl::Hello(Box::new(hello))).await;
+        while !matches!(worker.receive().await, ToWorker::InstancesKept(_)) {}
+        worker
+    }
+
+    pub async fn send(&self, message: ToControl) {
+        self.end.to_control.send(message).await.unwrap();
+    }
+
+    async fn receive(&mut self) -> ToWorker {
+        bounded(self.end.from_control.recv()).await.unwrap()
+    }
+
+    pub async fn next_order(&mut self) -> InstanceOrder {
+        loop {
+            if let ToWorker::Apply(mut orders) = self.receive().await {
+                return orders.remove(0);
+            }
+        }
+    }
+
+    /// Returns the next call that matches.
+    pub async fn await_call(&mut self, matches: impl Fn(&DataCall) -> bool) -> DataCall {
+        loop {
+            let call = bounded(self.calls.recv()).await.unwrap();
+            if matches(&call) {
+                return call;
+            }
+        }
+    }
+}
+
+/// Records data calls, and reports every instance as using one full CPU.
+struct BusyNode {
+    calls: mpsc::Sender<DataCall>,
+    clock_ms: AtomicU64,
+}
+
+macro_rules! unsupported {
+    ($($name:ident($($argument:ty),*) -> $result:ty;)+) => {$(
+        fn $name(&self, $(_: $argument),*) -> BoxFuture<'_, Result<$result, NodeError>> {
+            Box::pin(async { Err(too_old()) })
+        }
+    )+};
+}
+
+impl NodeRpc for BusyNode {
+    fn data(&self, call: DataCall) -> BoxFuture<'_, Result<DataAnswer, NodeError>> {
+        let sampled_ms = self.clock_ms.fetch_add(1_000, Ordering::Relaxed);
+        let reading = |id: &InstanceId| InstanceUsage {
+            id: *id,
+            sampled_ms,
+            cpu_us: sampled_ms * 1_000,
+            memory: 0,
+            pids: 1,
+        };
+        let answer = match &call {
+            DataCall::InstanceUsage(ids) => {
+                DataAnswer::InstanceUsage(ids.iter().map(reading).collect())
+            }
+            _ => DataAnswer::Done,
+        };
+        let _unread = self.calls.try_send(call);
+        Box::pin(async move { Ok(answer) })
+    }
+
+    unsupported! {
+        exec(InstanceId, ExecRequest) -> ExecInfo;
+        exec_info(InstanceId, String, Option<Duration>) -> ExecInfo;
+        execs(InstanceId) -> Vec<ExecInfo>;
+        exec_input(InstanceId, String, Blob, bool) -> ();
+        exec_signal(InstanceId, String, i32) -> ();
+        exec_resize(InstanceId, String, u16, u16) -> ();
+        output(LogOf, Stream, u64, usize, Option<Duration>) -> Chunk;
+        file_read(InstanceId, String, u64, usize) -> Chunk;
+        file_write(InstanceId, String, Blob, u32) -> ();
+        file_list(InstanceId, String) -> Vec<FileEntry>;
+        file_stat(InstanceId, String) -> FileEntry;
+        file_mkdir(InstanceId, String) -> ();
+        file_remove(InstanceId, String) -> ();
+        snapshot(InstanceId) -> SnapshotInfo;
+        snapshots(Option<InstanceId>) -> Vec<SnapshotInfo>;
+        image_load(String, Option<String>) -> String;
+        images() -> Vec<String>;
+    }
+}

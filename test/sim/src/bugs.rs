@@ -77,12 +77,22 @@ bugs! {
     RunsNotAdopted = "runs-not-adopted",
     /// The leader does not repeat its instance orders in a new session.
     OrdersNotRepeated = "orders-not-repeated",
+    /// A rollout stops all old replicas at once.
+    OldReplicasStopAtOnce = "old-replicas-stop-at-once",
+    /// A worker confirms the deletion of a replica that is still running.
+    StopReportedEarly = "stop-reported-early",
 }
 
 impl Bug {
     /// Whether only a run with instances can find this bug.
     pub const fn needs_instances(self) -> bool {
-        matches!(self, Self::RunsNotAdopted | Self::OrdersNotRepeated)
+        matches!(
+            self,
+            Self::RunsNotAdopted
+                | Self::OrdersNotRepeated
+                | Self::OldReplicasStopAtOnce
+                | Self::StopReportedEarly
+        )
     }
 }
 

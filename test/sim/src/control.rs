@@ -15,7 +15,9 @@ use prism_store::Batch;
 use prism_types::{Fence, Id, JobId, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 use crate::bugs::Bug;
+use crate::instances::coverage::count_decision;
 use crate::invariants::a_retry_waits_no_longer_than_it_may;
+use crate::invariants::rollouts_respect_max_unavailable;
 use crate::invariants::the_state_is_what_the_store_holds as state_held;
 use crate::log::Write;
 use crate::resume::Serve;
@@ -629,13 +631,17 @@ impl Control {
                 changes.extend(self.once_more(&proposal.command, now));
             }
         }
+        count_decision(sim, &self.state, &proposal.command, &changes);
         self.take(round, changes, decided.actions);
         Ok(decided.reply)
     }
 
     fn command(&mut self, sim: &mut Sim, round: &mut Round, command: Command, now: TimeMs) {
         match prism_state::decide(&self.state, &command, now) {
-            Ok(decided) => self.take(round, decided.changes, decided.actions),
+            Ok(decided) => {
+                count_decision(sim, &self.state, &command, &decided.changes);
+                self.take(round, decided.changes, decided.actions);
+            }
             Err(e) => {
                 let what = format!("the core refused what the leader itself asked: {e}");
                 sim.check("the_state_is_what_the_store_holds", Err(what));
@@ -645,16 +651,20 @@ impl Control {
 
     fn run_controllers(&mut self, sim: &mut Sim, round: &mut Round, now: TimeMs) {
         for parent in self.reconcile_queue.take_due(now, ROUND_PARENTS) {
-            let reconciled = reconcile(&self.state, parent, now);
+            let mut reconciled = reconcile(&self.state, parent, now);
+            if sim.has(Bug::OldReplicasStopAtOnce) {
+                reconciled
+                    .commands
+                    .extend(crate::instances::delete_outdated(&self.state));
+            }
             let mut wake_at = reconciled.wake_at;
             for command in &reconciled.commands {
                 let Ok(decided) = prism_state::decide(&self.state, command, now) else {
                     wake_at = Some(now.after(RETRY_DELAY));
                     break;
                 };
-                if matches!(command, Command::RemoveWorkload { .. }) {
-                    sim.sometimes("a workload was removed");
-                }
+                rollouts_respect_max_unavailable::check(sim, &self.state, &decided.changes);
+                count_decision(sim, &self.state, command, &decided.changes);
                 self.take(round, decided.changes, decided.actions);
             }
             if let Some(time) = wake_at {

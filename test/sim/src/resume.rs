@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_control::instance_resume::{HeldInstances, digest_items};
+use prism_control::instance_resume::{HeldInstances, digest_items, has_disconnected};
 use prism_protocol::resume::{
     Comparison, Summary, SummaryMatch, SyncItem, SyncPhase, WorkerInventory, compare,
 };
@@ -42,6 +42,8 @@ pub struct Serve {
     held: Held,
     pub(crate) step: Step,
     lost: Vec<TaskRef>,
+    /// A registration that waits for the reports on disconnected instances.
+    registration: Option<Command>,
     /// Instance reports to commit before the session opens.
     instance_reports: VecDeque<Command>,
     pub(crate) inbox: VecDeque<ToControl>,
@@ -113,6 +115,15 @@ fn seen(state: &State, node: NodeId) -> Vec<SyncItem> {
 }
 
 impl Serve {
+    /// The reports on disconnected instances, and then the registration that adopts them.
+    fn next_adoption_step(&mut self, state: &State) -> Option<Command> {
+        if let Some(registration) = self.registration.take() {
+            self.instance_reports = self.held.instances.reports(state, self.node).into();
+            self.instance_reports.push_back(registration);
+        }
+        self.instance_reports.pop_front()
+    }
+
     /// The node is in the state: finds out what it holds; false when it has to be asked for that.
     fn registered(&mut self, state: &State, sim: &mut Sim, conn: u64) -> bool {
         self.step = Step::Settle;
@@ -183,6 +194,8 @@ impl Server {
                 ..NodeFacts::default()
             },
         };
+        let command = Command::RegisterNode(registration);
+        let reports_first = has_disconnected(&control.state, node);
         let serve = Serve {
             node,
             hello,
@@ -191,12 +204,15 @@ impl Server {
             held: Held::default(),
             step: Step::Register,
             lost: Vec::new(),
+            registration: reports_first.then(|| command.clone()),
             instance_reports: VecDeque::new(),
             inbox: VecDeque::new(),
             waiting: VecDeque::new(),
         };
         control.serving.insert(conn, serve);
-        let command = Command::RegisterNode(registration);
+        if reports_first {
+            return self.next_step(sim, conn);
+        }
         self.suggest(sim, command.into(), Origin::Serve(conn));
     }
 
@@ -214,6 +230,9 @@ impl Server {
             return;
         }
         if serve.step == Step::Settle {
+            if let Some(command) = serve.next_adoption_step(&control.state) {
+                return self.suggest(sim, command.into(), Origin::Serve(conn));
+            }
             serve.step = Step::Return;
             let held = &serve.held.tasks;
             let mut returned = Vec::new();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use crate::bugs::Bug;
+use crate::instances::coverage::{WORKLOAD_COVERAGE, WORKLOAD_COVERAGE_RUNS};
 use crate::world::{Outcome, STEPS, run};
 
 /// One seed in so many is run twice, and has to go the same way.
@@ -18,7 +19,8 @@ pub const ENOUGH: u64 = 2_000;
 const CARRIED_OUT: u64 = 30;
 
 /// One seed in this many gets a second run with instances. Their traffic shifts all later events, so
-/// adding them to the first run would change which seeds find the other bugs.
+/// adding them to the first run would change which seeds find the other bugs. From [`ENOUGH`]
+/// seeds on, every seed gets one.
 const INSTANCES_EVERY: u64 = 12;
 
 /// Situations that must occur, each with the number of runs with instances that is enough for it.
@@ -119,7 +121,11 @@ impl std::fmt::Display for Sum {
             self.requests.0,
             self.requests.1,
             self.jobs
-        )
+        )?;
+        for what in WORKLOAD_COVERAGE.iter().filter(|_| self.instance_runs > 0) {
+            write!(f, "\n{:>9}  {what}", self.seen.get(what).unwrap_or(&0))?;
+        }
+        Ok(())
     }
 }
 
@@ -159,7 +165,7 @@ pub fn many(
         if !only_instances {
             add_run(&mut sum, seed, false, steps)?;
         }
-        if only_instances || seed.is_multiple_of(INSTANCES_EVERY) {
+        if only_instances || seeds >= ENOUGH || seed.is_multiple_of(INSTANCES_EVERY) {
             add_run(&mut sum, seed, true, steps)?;
         }
         sum.seeds += 1;
@@ -215,7 +221,13 @@ fn judge(sum: &Sum) -> Result<()> {
         let instances = INSTANCE_COVERAGE
             .iter()
             .filter(|(runs, _)| sum.instance_runs >= *runs);
-        let all = jobs.chain(instances.map(|(_, what)| *what));
+        let workloads = WORKLOAD_COVERAGE
+            .iter()
+            .copied()
+            .filter(|_| sum.instance_runs >= WORKLOAD_COVERAGE_RUNS);
+        let all = jobs
+            .chain(workloads)
+            .chain(instances.map(|(_, what)| *what));
         all.filter(|what| !sum.seen.contains_key(what)).collect()
     };
     if !never.is_empty() {

@@ -144,6 +144,7 @@ impl Server {
             ToControl::Renew { sent } => return self.on_renew(sim, conn, node, sent),
             ToControl::Started(tasks) => (Vec::new(), Command::Started { node, tasks }),
             ToControl::Returned(tasks) => (Vec::new(), Command::Recalled { node, tasks }),
+            ToControl::Drift(report) => (Vec::new(), Command::RecordDrift { node, report }),
             ToControl::Status { id, status } => {
                 (Vec::new(), Command::InstanceReport { node, id, status })
             }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use prism_state::Command;
-use prism_types::{JobId, TaskRef};
+use prism_types::{InstanceId, JobId, TaskRef};
 
 use crate::bugs::Bug;
 use crate::faults::Act;
@@ -152,6 +152,8 @@ pub enum Timer {
     Journaled(TaskRef, u64),
     /// The daemon continues its work on instances.
     Instances(Box<NodeStep>),
+    /// An instance's program exits: the number of its run, and the exit code.
+    ProgramExit(InstanceId, u32, i32),
     /// The daemon starts.
     Daemon,
     /// A client does the next thing.

@@ -15,7 +15,7 @@ use prism_types::{
 };
 
 use crate::bugs::Bug;
-use crate::instances::{InstanceNode, KINDS};
+use crate::instances::{InstanceNode, offers};
 use crate::net::Frame;
 use crate::queue::Queue;
 use crate::rng::mix;
@@ -222,11 +222,17 @@ impl Worker {
         (self.open, self.told) = (false, None);
         let mut hello = self.hello();
         if sim.has_instances {
-            hello.offers.kinds = KINDS.map(str::to_owned).into();
+            hello.offers = offers();
         }
         self.step_instances(sim, Input::SessionOpened);
         let instances = self.instances.manager.holdings();
-        if sim.rng.permille(200) {
+        // A cluster with workloads has no older servers.
+        let has_workloads = self
+            .instances
+            .manager
+            .records()
+            .any(|r| r.replica.is_some());
+        if sim.rng.permille(200) && !has_workloads {
             let started = instances
                 .into_iter()
                 .filter_map(|(id, status)| Some((id, status?)));

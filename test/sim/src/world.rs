@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use prism_lifecycle::Effect;
 use prism_types::{Fence, TaskRef};
 
 use crate::bugs::Bug;
 use crate::client::Client;
 use crate::disk::Disk;
 use crate::faults::{Act, clock};
+use crate::instances::NodeStep;
 use crate::invariants::everything_converges::Left;
-use crate::invariants::{Held, instances_converge};
+use crate::invariants::{Held, a_volume_has_one_revision, instances_converge};
 use crate::log::Config;
 use crate::net::{Frame, SIGN, SILENCE};
 use crate::server::{Server, Written};
@@ -306,6 +308,7 @@ impl World {
                 | Timer::Killed(..)
                 | Timer::Lease(..)
                 | Timer::Journaled(..)
+                | Timer::ProgramExit(..)
                 | Timer::Daemon
         );
         let present = if of_machine { worker.boot } else { worker.life };
@@ -329,7 +332,17 @@ impl World {
                 );
             }
             Timer::Heartbeat => worker.on_heartbeat(sim),
-            Timer::Instances(step) => worker.on_instance_step(sim, *step),
+            Timer::ProgramExit(id, run, code) => worker.on_program_exit(sim, id, run, code),
+            Timer::Instances(step) => {
+                let is_start = matches!(*step, NodeStep::Perform(Effect::Start(_)));
+                worker.on_instance_step(sim, *step);
+                if is_start {
+                    sim.check(
+                        "a_volume_has_one_revision",
+                        a_volume_has_one_revision::holds(&self.workers),
+                    );
+                }
+            }
             Timer::Dial => self.dial(no),
             Timer::Sign(conn) if self.sign(conn, false) => {
                 self.workers[no as usize].on_hang_up(&mut self.sim, conn);
@@ -493,7 +506,10 @@ impl World {
             return;
         };
         let state = &control.state;
-        if state.workloads().any(|w| w.revision > 1 && w.replicas > 0) {
+        if state
+            .workloads()
+            .any(|w| w.revision > 1 && w.replicas > 0 && !w.stopped)
+        {
             self.sim.sometimes("an updated workload converged");
         }
         if state.sandboxes().any(|s| s.is_parked()) {

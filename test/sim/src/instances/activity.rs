@@ -2,43 +2,38 @@
 
 use std::sync::Arc;
 
-use prism_driver_kit::{DriverCall, TestProgram, test_spec};
-use prism_spec::{
-    ContainerSpec, HealthCheck, HealthProbe, ImageRef, KindSpec, RestartMode, RestartPolicy,
-    WorkloadSpec,
-};
-use prism_state::{Command, DataFormat, State};
-use prism_types::{Bytes, InstanceId, Millis, Name, WorkloadId};
+use prism_driver_kit::DriverCall;
+use prism_spec::{ImageRef, RestartMode, WorkloadSpec};
+use prism_state::{Command, DataFormat, State, WorkloadChange};
+use prism_types::{InstanceId, WorkloadId};
 
-use super::WORKLOAD_KIND;
-use crate::rng::Rng;
-use crate::sim::{Addr, Ask, Event, Msg};
+use super::operator::repairs;
+use super::specs::{WorkloadShape, container, random_replicas, random_spec};
+use crate::rng::{Rng, mix};
+use crate::sim::{Addr, Ask, Event, Msg, Sim};
+use crate::worker::Worker;
 use crate::world::World;
 
-/// All instances together fit beside the largest task on the smallest node.
-const MEMORY: Bytes = Bytes(8 << 20);
 const MAX_SANDBOXES: usize = 3;
-const WORKLOAD_NAMES: [&str; 2] = ["web", "queue"];
+/// Few enough that each workload gets several revisions in a run.
+const MAX_WORKLOADS: u64 = 2;
 
 /// Above the request numbers of the job clients, which therefore ignore the responses.
 const FIRST_REQUEST: u64 = 1 << 32;
 
 impl World {
-    /// Sends a request and may inject a fault. Repeats until the cluster is healed.
+    /// Sends requests and may inject a fault. Once the cluster is healed, sends only repairs.
     pub(crate) fn on_instance_activity(&mut self) {
-        if self.healed {
-            return;
-        }
         let wait = self.sim.instance_rng.within(1, 2_500);
         self.sim.after(wait, Event::InstanceActivity);
-        self.send_instance_request();
-        if self.sim.instance_rng.permille(600) {
+        self.send_instance_requests();
+        if !self.healed && self.sim.instance_rng.permille(600) {
             self.inject_instance_fault();
         }
     }
 
     /// Requests are not retried, because the invariants refer to the ones that were committed.
-    fn send_instance_request(&mut self) {
+    fn send_instance_requests(&mut self) {
         let leaders = self
             .servers
             .iter()
@@ -46,25 +41,23 @@ impl World {
         let Some((server, control)) = leaders.max_by_key(|(_, control)| control.fence.0) else {
             return;
         };
-        let (state, rng) = (&control.state, &mut self.sim.instance_rng);
-        let command = if rng.permille(550) {
-            sandbox_command(state, rng)
-        } else if state.data_format() == DataFormat::Legacy && rng.permille(400) {
-            Command::UpgradeFormat
-        } else {
-            workload_command(state, rng)
+        let commands = match self.healed {
+            true => repairs(&mut self.sim, &control.state, &self.workers),
+            false => random_commands(&mut self.sim, &control.state),
         };
-        let request = Msg::Ask {
-            client: 0,
-            op: (FIRST_REQUEST + self.sim.now, 1),
-            ask: Ask::Instances(Box::new(command)),
-            passed: false,
-        };
-        self.sim.send(Addr::Client(0), server, request);
+        for command in commands {
+            let request = Msg::Ask {
+                client: 0,
+                op: (FIRST_REQUEST | self.sim.instance_rng.draw(), 1),
+                ask: Ask::Instances(Box::new(command)),
+                passed: false,
+            };
+            self.sim.send(Addr::Client(0), server, request);
+        }
     }
 
     fn inject_instance_fault(&mut self) {
-        use DriverCall::{Destroy, Prepare, Release, Start, Stop};
+        use DriverCall::{Destroy, FetchImage, Inventory, Prepare, Release, Start, Stop};
         let sim = &mut self.sim;
         let mut running = Vec::new();
         for (index, worker) in self.workers.iter().enumerate() {
@@ -80,8 +73,14 @@ impl World {
         let Some((index, id)) = sim.instance_rng.pick(&running) else {
             return;
         };
+        if sim.instance_rng.permille(250) {
+            return inject_drift(sim, &mut self.workers[index], id);
+        }
         let fault = sim.instance_rng.below(6);
-        let call = [Prepare, Start, Stop, Release, Destroy][sim.instance_rng.index(5)];
+        let calls = [
+            FetchImage, Prepare, Start, Stop, Release, Destroy, Inventory,
+        ];
+        let call = calls[sim.instance_rng.index(calls.len())];
         self.workers[index].change_host(sim, |host| match fault {
             0 => host.fail_next(call),
             1 | 2 => host.make_unhealthy(id),
@@ -91,15 +90,44 @@ impl World {
     }
 }
 
+fn inject_drift(sim: &mut Sim, worker: &mut Worker, id: InstanceId) {
+    let spec = worker.instances.host.running_spec(id);
+    let replica = spec.filter(|spec| spec.restart.policy == RestartMode::Always);
+    match (sim.instance_rng.below(4), replica) {
+        (0, _) => worker.change_host(sim, |host| host.stop_externally(id)),
+        (1, _) => worker.change_host(sim, |host| host.remove_silently(id)),
+        (2, Some(spec)) => {
+            worker.change_host(sim, |host| host.start_silently(id, spec, Some(u64::MAX)))
+        }
+        _ => {
+            let orphan = InstanceId::new(2, u128::from(sim.instance_rng.draw()));
+            let spec = Arc::new(container(ImageRef::Host, None));
+            worker.instances.stops.orphans.insert(orphan);
+            worker.change_host(sim, |host| host.start_silently(orphan, spec, None));
+        }
+    }
+}
+
+fn random_commands(sim: &mut Sim, state: &State) -> Vec<Command> {
+    let (rng, mut commands) = (&mut sim.instance_rng, Vec::new());
+    if rng.permille(550) {
+        commands.push(sandbox_command(state, rng));
+    }
+    if state.data_format() == DataFormat::Legacy && rng.permille(300) {
+        commands.push(Command::UpgradeFormat);
+    } else {
+        // The length of the fault phase is fixed for a run, and so are the shapes.
+        let choice = mix(sim.setup.chaos + rng.below(MAX_WORKLOADS)) as usize;
+        let shape = WorkloadShape::ALL[choice % WorkloadShape::ALL.len()];
+        commands.extend(workload_command(state, shape, rng));
+    }
+    commands
+}
+
 fn sandbox_command(state: &State, rng: &mut Rng) -> Command {
     let mut existing = state.sandboxes().filter(|sandbox| !sandbox.is_deleted());
     let Some(sandbox) = existing.nth(rng.index(MAX_SANDBOXES)) else {
-        let container = ContainerSpec {
-            image: ImageRef::Host,
-            snapshot: None,
-            pids: 8,
-        };
-        let spec = test_spec(KindSpec::Container(container), MEMORY).to_sandbox();
+        let spec = container(ImageRef::Host, None).to_sandbox();
         return Command::CreateSandbox {
             id: InstanceId::new(1, u128::from(rng.draw())),
             spec: Arc::new(spec.expect("a container is a sandbox")),
@@ -115,36 +143,36 @@ fn sandbox_command(state: &State, rng: &mut Rng) -> Command {
     }
 }
 
-fn workload_command(state: &State, rng: &mut Rng) -> Command {
-    let name: Name = WORKLOAD_NAMES[rng.index(WORKLOAD_NAMES.len())]
-        .parse()
-        .expect("the name is valid");
-    let mut instance = test_spec(TestProgram::Idle.fake_kind(WORKLOAD_KIND), MEMORY);
-    if let Some(workload) = state.workload_named(&instance.namespace, &name)
-        && rng.permille(200)
-    {
-        return Command::DeleteWorkload { id: workload.id };
-    }
-    // With few versions, some updates change only the number of replicas.
-    let version = rng.below(3);
-    instance.name = Some(name.clone());
-    instance
-        .env
-        .insert("VERSION".to_owned(), version.to_string());
-    instance.restart = RestartPolicy::new(RestartMode::Always);
-    instance.health = (version > 0).then(|| HealthCheck {
-        interval: Millis(1_000),
-        retries: 2,
-        ..HealthCheck::new(HealthProbe::Tcp {
-            port: TestProgram::PORT,
-        })
-    });
+fn workload_command(state: &State, shape: WorkloadShape, rng: &mut Rng) -> Option<Command> {
+    let Some(workload) = state.workloads().find(|w| w.name == shape.name()) else {
+        return Some(apply(random_spec(shape, rng), rng));
+    };
+    let id = workload.id;
+    let change = match rng.below(14) {
+        _ if workload.stopped && rng.permille(600) => WorkloadChange::Start,
+        // Most rollouts get the time to finish.
+        _ if workload.rollout.is_active() && rng.permille(750) => return None,
+        0 => return Some(Command::DeleteWorkload { id, volumes: false }),
+        1 => WorkloadChange::Stop,
+        2 => WorkloadChange::Restart {
+            secret_versions: Default::default(),
+        },
+        3 => WorkloadChange::Rollback { to: None },
+        4 | 5 if !workload.policy.per_node => WorkloadChange::Scale(random_replicas(rng)),
+        _ => return Some(apply(random_spec(shape, rng), rng)),
+    };
+    Some(Command::ChangeWorkload {
+        id,
+        expected: None,
+        change,
+    })
+}
+
+pub(super) fn apply(spec: WorkloadSpec, rng: &mut Rng) -> Command {
     Command::ApplyWorkload {
         id: WorkloadId::new(1, u128::from(rng.draw())),
-        spec: Arc::new(WorkloadSpec {
-            name,
-            replicas: [0, 1, 1, 2, 2, 3][rng.index(6)],
-            instance: Arc::new(instance),
-        }),
+        spec: Arc::new(spec),
+        expected: None,
+        stopped: None,
     }
 }

@@ -10,7 +10,9 @@ use prism_driver::{Driver, DriverEvent, EventSink};
 use prism_driver_kit::{FakeDriver, FakeHost, poll_once};
 use prism_lifecycle::{Effect, Input, InstanceManager, NodeTime, SavedInstance};
 use prism_protocol::ToControl;
-use prism_types::{BootMs, InstanceId, Millis, TimeMs};
+use prism_types::{
+    BootMs, DesiredState, InstanceId, InstancePhase, InstanceStatus, Millis, TimeMs,
+};
 
 use super::KINDS;
 use crate::bugs::Bug;
@@ -23,6 +25,8 @@ use crate::worker::Worker;
 const GRACE: Millis = Millis(2_000);
 /// Milliseconds for which a worker keeps an instance that the cluster does not know.
 const UNKNOWN_RETENTION: u64 = 5_000;
+/// Milliseconds between two inventories. Longer than the delay of any driver event.
+const RECONCILE_INTERVAL: u64 = 3_000;
 
 /// Delayed work of a daemon, which is lost if the daemon crashes.
 #[derive(Clone, Debug)]
@@ -33,6 +37,8 @@ pub enum NodeStep {
     Deliver(Input),
     /// Passes the driver's queued events to the manager.
     ReadEvents,
+    /// Passes the driver's inventory to the manager.
+    TakeInventory,
     /// Fires the timer that was set for this time.
     Wake(BootMs),
 }
@@ -47,7 +53,7 @@ pub struct InstanceNode {
     pub(crate) reports: Vec<ToControl>,
     pub(super) driver: FakeDriver,
     pub(super) disks: DiskLedger,
-    stops: StopPermits,
+    pub(super) stops: StopPermits,
     backoff: BackoffLedger,
     host_time: Arc<AtomicU64>,
     events: Receiver<DriverEvent>,
@@ -127,12 +133,16 @@ impl Worker {
         let (manager, effects) =
             InstanceManager::recover(GRACE, node.journal.values().cloned(), runs, now);
         for id in node.host.running() {
+            if node.stops.orphans.contains(&id) {
+                continue;
+            }
             sim.sometimes("a restarted daemon adopted an instance");
             let held = check_adoption(id, node.journal.get(&id), manager.record(id));
             sim.check("a_daemon_restart_restarts_no_instance", held);
         }
         node.backoff.on_recovery(sim.setup.kinds.clocks);
         (node.manager, node.events, node.wake) = (manager, events, None);
+        self.schedule(sim, RECONCILE_INTERVAL, NodeStep::TakeInventory);
         self.begin_effects(sim, effects, now);
     }
 
@@ -141,6 +151,16 @@ impl Worker {
         let node = &mut self.instances;
         if matches!(input, Input::SessionOpened | Input::SessionClosed) {
             node.reports.clear();
+        }
+        if sim.has(Bug::StopReportedEarly)
+            && let Input::Order(order) = &input
+            && order.replica.is_some()
+            && order.desired == DesiredState::Deleted
+        {
+            node.reports.push(ToControl::Status {
+                id: order.id,
+                status: InstanceStatus::new(order.generation, InstancePhase::Gone),
+            });
         }
         node.stops.on_input(&input);
         node.disks.on_input(&input);
@@ -154,8 +174,24 @@ impl Worker {
             NodeStep::Perform(effect) => self.perform(sim, effect),
             NodeStep::Deliver(input) => self.step_instances(sim, input),
             NodeStep::ReadEvents => {
-                while let Ok(DriverEvent::Instance { id, run }) = self.instances.events.try_recv() {
-                    self.step_instances(sim, Input::Observed { id, run });
+                while let Ok(event) = self.instances.events.try_recv() {
+                    match event {
+                        DriverEvent::Instance { id, run } => {
+                            self.step_instances(sim, Input::Observed { id, run })
+                        }
+                        DriverEvent::Drift(report) => {
+                            self.instances.reports.push(ToControl::Drift(report))
+                        }
+                        DriverEvent::Exec { .. } => {}
+                    }
+                }
+            }
+            NodeStep::TakeInventory => {
+                self.schedule(sim, RECONCILE_INTERVAL, NodeStep::TakeInventory);
+                let inventory = poll_once(self.instances.driver.inventory());
+                if let Ok(Some(runs)) = inventory {
+                    let kinds = self.instances.driver.kinds();
+                    self.step_instances(sim, Input::Inventory { kinds, runs });
                 }
             }
             NodeStep::Wake(at) if self.instances.wake == Some(at) => {
@@ -184,6 +220,7 @@ impl Worker {
                 Effect::Report { id, status } => {
                     node.reports.push(ToControl::Status { id, status })
                 }
+                Effect::Drift(report) => node.reports.push(ToControl::Drift(report)),
                 Effect::MarkUnknown(ids) => {
                     for id in ids {
                         self.schedule(

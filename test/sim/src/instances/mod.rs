@@ -4,13 +4,51 @@
 //! In a run without instances, this module plans no event and leaves the main random stream alone.
 
 mod activity;
+pub mod coverage;
 mod executor;
 mod operations;
+mod operator;
+mod specs;
+
+use prism_spec::{ContainerSpec, ProcessSpec};
+use prism_state::{Command, State};
+use prism_types::{NodeOffers, VolumeAccess};
 
 pub use executor::{InstanceNode, NodeStep};
-
-/// The kind of all workloads.
-const WORKLOAD_KIND: &str = "fake";
+pub(crate) use specs::TestImage;
 
 /// The kinds that every worker offers.
-pub const KINDS: [&str; 2] = [prism_spec::ContainerSpec::KIND, WORKLOAD_KIND];
+const KINDS: [&str; 2] = [ContainerSpec::KIND, ProcessSpec::KIND];
+/// One network file system that every worker offers.
+pub(crate) const NETWORK_VOLUME: &str = "shared";
+/// A directory on each worker's own disk.
+const LOCAL_VOLUME: &str = "local";
+
+pub(crate) fn offers() -> NodeOffers {
+    NodeOffers {
+        kinds: KINDS.map(str::to_owned).into(),
+        volumes: [NETWORK_VOLUME, LOCAL_VOLUME]
+            .into_iter()
+            .map(|name| {
+                (
+                    name.parse().expect("letters are a name"),
+                    VolumeAccess::ReadWrite,
+                )
+            })
+            .collect(),
+        ..NodeOffers::default()
+    }
+}
+
+/// The commands of [`crate::bugs::Bug::OldReplicasStopAtOnce`].
+pub(crate) fn delete_outdated(state: &State) -> impl Iterator<Item = Command> {
+    state.instances().filter_map(move |instance| {
+        let is_outdated =
+            instance.parent.replica()?.revision != state.workload_of(instance)?.revision;
+        (is_outdated && instance.is_ready()).then(|| Command::DeleteInstance {
+            id: instance.id,
+            reason: None,
+            message: String::new(),
+        })
+    })
+}

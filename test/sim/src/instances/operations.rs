@@ -3,16 +3,24 @@
 use prism_driver::{DiskSource, Driver, DriverResult, LogTarget, StagedInstance};
 use prism_driver_kit::poll_once;
 use prism_lifecycle::{Effect, Input, SavedInstance, StartRequest};
-use prism_types::{Health, InstanceId};
+use prism_types::{Health, InstanceId, Millis};
 
 use super::NodeStep;
-use crate::sim::Sim;
+use super::specs::{HOOK_FAILS, HOOK_SUCCEEDS, TestImage};
+use crate::sim::{Sim, Timer};
 use crate::worker::Worker;
 
 impl Worker {
     pub(super) fn perform(&mut self, sim: &mut Sim, effect: Effect) {
         self.sync_time(sim);
         let (id, name, result) = match effect {
+            Effect::Start(request) if !self.pull_image(&request) => {
+                let failed = Input::PullFailed {
+                    id: request.id,
+                    error: "no such image".to_owned(),
+                };
+                return self.schedule_soon(sim, NodeStep::Deliver(failed));
+            }
             Effect::Start(request) => (
                 request.id,
                 "instance.start",
@@ -47,7 +55,8 @@ impl Worker {
                 )
             }
             Effect::Probe { id, token, .. } => return self.probe_instance(sim, id, token),
-            // `CancelStart` is only a hint, and `RemoveOrphan` violates an invariant.
+            Effect::RemoveOrphan(id) => return self.remove_orphan(id),
+            // `CancelStart` is only a hint.
             _ => return,
         };
         sim.note(
@@ -68,7 +77,46 @@ impl Worker {
         self.schedule_soon(sim, NodeStep::ReadEvents);
     }
 
+    fn pull_image(&self, request: &StartRequest) -> bool {
+        TestImage::of(&request.spec) != TestImage::Missing
+            && poll_once(self.instances.driver.fetch_image(&request.spec)).is_ok()
+    }
+
+    fn remove_orphan(&self, id: InstanceId) {
+        let driver = &self.instances.driver;
+        let _next_inventory_retries =
+            poll_once(driver.stop(id, Millis(0))).and_then(|()| poll_once(driver.release(id)));
+    }
+
+    /// Gives a new run the behaviour of its image or hook. Its exit needs no daemon.
+    fn run_program(&self, sim: &mut Sim, request: &StartRequest) {
+        let (id, spec, host) = (request.id, &request.spec, &self.instances.host);
+        if spec.has_node_data() {
+            sim.sometimes("a program started on a writable volume");
+        }
+        let (code, longest) = match (spec.main_command().concat().as_str(), TestImage::of(spec)) {
+            (HOOK_SUCCEEDS, _) => (0, 2_000),
+            (HOOK_FAILS, _) => (1, 2_000),
+            (_, TestImage::Crashing) => (1, 300),
+            (_, TestImage::Unhealthy) => return host.make_unhealthy(id),
+            _ => return,
+        };
+        let exit = Timer::ProgramExit(id, host.run_count(id), code);
+        let wait = sim.instance_rng.within(1, longest);
+        sim.timer(self.addr(), self.boot, wait, exit);
+    }
+
+    pub(crate) fn on_program_exit(&self, sim: &mut Sim, id: InstanceId, run: u32, code: i32) {
+        if self.instances.host.run_count(id) == run {
+            self.change_host(sim, |host| host.exit(id, code));
+        }
+    }
+
     fn start_instance(&mut self, sim: &mut Sim, request: &StartRequest) -> DriverResult<()> {
+        if request.spec.fetch_only {
+            sim.sometimes("an image was prefetched");
+            return Ok(());
+        }
         let id = request.id;
         let disk = if request.fresh {
             DiskSource::Empty
@@ -86,6 +134,7 @@ impl Worker {
         let pinned_image = poll_once(self.instances.driver.prepare(id, &request.spec, &staged))?;
         self.step_instances(sim, Input::Prepared { id, pinned_image });
         poll_once(self.instances.driver.start(id, request.generation))?;
+        self.run_program(sim, request);
         if request.spec.is_sandbox() && self.instances.host.run_count(id) > 1 {
             sim.sometimes("a sandbox started again on its disk");
         }

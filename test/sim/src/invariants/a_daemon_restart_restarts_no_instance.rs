@@ -1,10 +1,10 @@
 //! Invariant: a restarted daemon adopts every running instance, and a worker stops a run only if the
-//! leader no longer wants it or its health check has failed.
+//! leader no longer wants it, its health check has failed or it is of the wrong revision.
 
 use std::collections::BTreeSet;
 
 use prism_lifecycle::{Effect, Input, SavedInstance};
-use prism_types::{DesiredState, Health, InstanceId, InstancePhase};
+use prism_types::{DesiredState, DriftKind, Health, InstanceId, InstancePhase};
 
 use super::Held;
 
@@ -33,6 +33,8 @@ pub fn check_adoption(
 #[derive(Debug, Default)]
 pub struct StopPermits {
     protected: BTreeSet<InstanceId>,
+    /// Runs that were started outside Prism.
+    pub(crate) orphans: BTreeSet<InstanceId>,
 }
 
 impl StopPermits {
@@ -59,7 +61,10 @@ impl StopPermits {
                     "instance {id} is wanted and healthy, but was stopped"
                 ));
             }
-            Effect::RemoveOrphan(id) => {
+            Effect::Drift(report) if report.kind == DriftKind::WrongRevision => {
+                _ = self.protected.remove(&report.instance)
+            }
+            Effect::RemoveOrphan(id) if !self.orphans.contains(id) => {
                 return Err(format!("instance {id} has a run but no record"));
             }
             _ => {}

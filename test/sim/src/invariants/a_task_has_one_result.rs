@@ -4,21 +4,29 @@ use std::collections::BTreeMap;
 
 use prism_state::{State, decode_results, job_results_prefix};
 use prism_store::{KeyRange, Table};
-use prism_types::{NodeId, RunReport, StopCause, TaskRef, TaskState};
+use prism_types::{NodeId, NodeNo, RunReport, StopCause, TaskRef, TaskState};
 
 use super::Held;
 
 /// What ran: which worker ran which attempt, how it ended and what it printed.
 #[derive(Debug, Default)]
-pub struct Runs(BTreeMap<(NodeId, TaskRef), Vec<Ended>>);
+pub struct Runs {
+    ended: BTreeMap<(NodeId, TaskRef), Vec<Ended>>,
+    removed_nodes: BTreeMap<NodeNo, NodeId>,
+}
 
 /// How a run ended, and what it printed.
 type Ended = (RunReport, Option<String>);
 
 impl Runs {
+    /// Keeps the identity of a node that is being removed from the state.
+    pub fn remember_node(&mut self, no: NodeNo, id: NodeId) {
+        self.removed_nodes.insert(no, id);
+    }
+
     /// A run ended.
     pub fn ended(&mut self, node: NodeId, task: TaskRef, report: &RunReport, result: Option<&str>) {
-        let all = self.0.entry((node, task)).or_default();
+        let all = self.ended.entry((node, task)).or_default();
         all.push((report.clone(), result.map(str::to_owned)));
     }
 
@@ -44,7 +52,9 @@ impl Runs {
                         index: record.index,
                         attempt: record.attempt,
                     };
-                    let node = state.node_id(record.node);
+                    let node = state
+                        .node_id(record.node)
+                        .or(self.removed_nodes.get(&record.node).copied());
                     self.is_real(node, task, &record.report, record.result.as_deref())?;
                 }
             }
@@ -81,7 +91,7 @@ impl Runs {
         if own && result.is_none() {
             return Ok(());
         }
-        let runs = node.and_then(|node| self.0.get(&(node, task)));
+        let runs = node.and_then(|node| self.ended.get(&(node, task)));
         let found = runs
             .into_iter()
             .flatten()

@@ -1,17 +1,19 @@
 //! Invariant: after all faults heal, each workload runs exactly its replicas of the current revision,
-//! stopped sandboxes have their disks, and nothing unwanted runs or remains on a worker.
+//! its rollout has ended, stopped instances have their disks, and nothing unwanted remains.
 
 use prism_lifecycle::SavedInstance;
 use prism_state::{InstanceRecord, Parent, State, WorkloadRecord};
-use prism_types::InstanceState;
+use prism_types::{InstanceRole, InstanceState, RolloutPhase};
 
 use super::Held;
+use crate::instances::TestImage;
 use crate::worker::Worker;
 
 /// Returns the first difference between the desired state, the leader's records and the hosts.
 pub fn holds(state: &State, workers: &[Worker]) -> Held {
     for workload in state.workloads() {
-        check_workload(state, workload)?;
+        check_workload(state, workload, workers)?;
+        check_finished(state, workload)?;
     }
     for record in state.instances() {
         let worker = workers
@@ -27,6 +29,7 @@ pub fn holds(state: &State, workers: &[Worker]) -> Held {
         }
         let needs_disk = record.state == InstanceState::Stopped
             && record.started.is_some()
+            && !record.spec.fetch_only
             && !record.is_deleted();
         if needs_disk
             && worker.is_some_and(|worker| worker.instances.host.disk_serial(record.id).is_none())
@@ -39,32 +42,68 @@ pub fn holds(state: &State, workers: &[Worker]) -> Held {
         .try_for_each(|worker| check_leftovers(state, worker))
 }
 
-fn check_workload(state: &State, workload: &WorkloadRecord) -> Held {
+fn check_workload(state: &State, workload: &WorkloadRecord, workers: &[Worker]) -> Held {
     let mut slots = Vec::new();
     for record in state
         .instances_of(workload.id)
         .filter(|record| !record.state.is_final())
     {
-        let has_spec = state.workload_spec(workload.id) == Some(&record.spec);
+        let has_spec = state.workload_spec(workload.id) == Some(&record.spec)
+            && TestImage::of(&record.spec) == TestImage::Good;
         match record.parent {
             Parent::Workload { slot, revision, .. }
                 if has_spec && revision == workload.revision =>
             {
-                slots.push(slot)
+                let node = record.node.and_then(|id| state.node(id));
+                slots.push(
+                    node.filter(|_| workload.policy.per_node)
+                        .map_or(slot, |node| node.record().no.0),
+                );
             }
             _ => {
                 return Err(format!(
-                    "{workload:?} has the outdated instance {}",
+                    "{workload:?} has the outdated or broken instance {}",
                     record.id
                 ));
             }
         }
     }
     slots.sort_unstable();
-    if workload.deleting || !slots.iter().copied().eq(0..workload.replicas) {
+    let mut wanted: Vec<u32> = match (workload.stopped, workload.policy.per_node) {
+        (true, _) => Vec::new(),
+        (false, true) => workers
+            .iter()
+            .filter_map(|worker| Some(state.node(worker.node)?.record().no.0))
+            .collect(),
+        (false, false) => (0..workload.replicas).collect(),
+    };
+    wanted.sort_unstable();
+    let has_ended = match workload.rollout.phase {
+        RolloutPhase::Complete | RolloutPhase::RolledBack => true,
+        // Without replicas, nothing can show that the revision works.
+        RolloutPhase::Failed => wanted.is_empty(),
+        _ => workload.stopped,
+    };
+    if workload.deleting || !has_ended || slots != wanted {
         return Err(format!("{workload:?} has instances in slots {slots:?}"));
     }
     Ok(())
+}
+
+/// A running workload keeps only its hook and the instance that failed its last rollout.
+fn check_finished(state: &State, workload: &WorkloadRecord) -> Held {
+    let failed = workload
+        .rollout
+        .failure
+        .as_ref()
+        .and_then(|failure| failure.instance);
+    let leftover = state
+        .instances_of(workload.id)
+        .filter(|i| !workload.stopped && i.state.is_final() && !i.is_deleted())
+        .find(|i| i.role != InstanceRole::Hook && Some(i.id) != failed);
+    leftover.map_or(Ok(()), |record| {
+        Err(format!("{workload:?} still keeps {record:?}"))
+    })
 }
 
 fn runs_as_recorded(worker: &Worker, record: &InstanceRecord) -> bool {
@@ -87,7 +126,7 @@ fn check_leftovers(state: &State, worker: &Worker) -> Held {
         let is_running = node.host.running_spec(id).is_some();
         let record = state.instance(id);
         let is_wanted = record.is_some_and(|record| {
-            let may_remain = !record.state.is_final() || (record.is_sandbox() && !is_running);
+            let may_remain = !record.state.is_final() || !is_running;
             record.node == Some(worker.node) && !record.is_deleted() && may_remain
         });
         if !is_wanted {

@@ -67,6 +67,11 @@ impl BackoffLedger {
             Effect::Start(request) if request.spec.restart.policy != RestartMode::Never => {
                 request.id
             }
+            // The run ended unobserved, and may have been stable.
+            Effect::Drift(report) => {
+                self.0.remove(&report.instance);
+                return;
+            }
             _ => return,
         };
         let history = self.0.entry(id).or_default();

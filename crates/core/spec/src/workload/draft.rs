@@ -32,6 +32,7 @@ impl WorkloadDraft {
             command.push("true".to_owned());
         }
         let inputs = UnresolvedJob {
+            schedule: None,
             spec: input_job(&spec),
             local,
             files,

@@ -87,5 +87,6 @@ pub use gossip_keys::{Gossip, GossipHint, GossipStats, HintState, KeyChange, Key
 pub use join_tokens::JoinEndpoint;
 pub use leader_router::{GatewayDeps, ServerDialer, ServerStream};
 pub use query::check_query;
+pub use server::http2::{ApiConnection, serve_http2};
 pub use server::{Gateway, serve, serve_tls};
 pub use tls::TlsProvider;

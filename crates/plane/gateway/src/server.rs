@@ -1,5 +1,7 @@
 //! The HTTP listener: limits connections, disconnects slow clients and drains on shutdown.
 
+pub(crate) mod http2;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -109,19 +111,27 @@ pub fn serve_tls(
 }
 
 async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>) {
+    let webhooks = crate::webhooks::deliver(gateway.router.clone());
+    tokio::spawn(gateway.shutdown.clone().run_until_cancelled_owned(webhooks));
+    accept(listener, gateway, face, None).await;
+}
+
+async fn accept(
+    listener: TcpListener,
+    gateway: Gateway,
+    face: Option<TlsProvider>,
+    http2: Option<Router>,
+) {
     let (config, shutdown) = (&gateway.router.common.config, gateway.shutdown.clone());
     let drain = config.drain;
-    let connections = Connections::new(config.connections_max);
+    // HTTP/2 clients multiplex their requests, so they need fewer file descriptors.
+    let divisor = if http2.is_some() { 8 } else { 1 };
+    let connections = Connections::new(config.connections_max / divisor);
     let service = http_router(EntryPoint {
         router: gateway.router.clone(),
         handed_on: false,
     });
     let service = crate::cors::allow(service, &config.cors_origins);
-    tokio::spawn(
-        shutdown
-            .clone()
-            .run_until_cancelled_owned(crate::webhooks::deliver(gateway.router.clone())),
-    );
     let graceful = GracefulShutdown::new();
     loop {
         let (stream, peer) = tokio::select! {
@@ -142,6 +152,7 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>)
         let guest = AcceptedClient {
             gateway: gateway.clone(),
             service: service.clone(),
+            http2: http2.clone(),
             peer,
             place,
             patience: WriteTimeout::new(gateway.router.common.config.write_timeout),
@@ -162,6 +173,8 @@ async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>)
 struct AcceptedClient {
     gateway: Gateway,
     service: Router,
+    /// Served over HTTP/2 in place of `service`.
+    http2: Option<Router>,
     peer: SocketAddr,
     place: Arc<ConnectionSlot>,
     patience: WriteTimeout,
@@ -184,7 +197,13 @@ impl AcceptedClient {
         };
         if let Some(shaken) = shaken {
             let stream = TokioIo::new(shaken.stream);
-            self.served(stream, shaken.client, watcher).await;
+            match self.http2.clone() {
+                Some(routes) => {
+                    self.serve_http2(routes, stream, shaken.client, watcher)
+                        .await
+                }
+                None => self.served(stream, shaken.client, watcher).await,
+            }
         }
     }
 

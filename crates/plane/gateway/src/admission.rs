@@ -2,12 +2,14 @@
 //! volumes, and rejects work that no node could ever run.
 
 use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
-use prism_state::{NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached};
-use prism_types::{FailureCause, Id, Name, NodeId, Rejection, Resources};
+use prism_state::{
+    NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached, unmet_constraint,
+};
+use prism_types::{Bytes, FailureCause, Id, Name, NodeId, Rejection, Resources};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
-use crate::{pulls, volumes};
+use crate::{pulls, secrets, volumes};
 
 /// A job, sandbox or workload.
 pub(crate) struct AdmissionRequest<'a> {
@@ -23,6 +25,21 @@ pub(crate) struct AdmissionRequest<'a> {
     pub instance: Option<&'a InstanceSpec>,
     pub resources: Resources,
     pub may_run_plain: bool,
+}
+
+/// Whether admission creates and grows volumes, or only checks that it could.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AdmissionMode {
+    Apply,
+    DryRun,
+}
+
+/// A managed volume that admission creates or grows.
+pub(crate) struct VolumeChange {
+    pub name: Name,
+    pub node: NodeId,
+    pub size: Bytes,
+    pub is_new: bool,
 }
 
 /// A node's refusal as one of a field.
@@ -50,28 +67,26 @@ pub(crate) async fn undo(app: &App, attached: &Attachments, refusal: &Rejection)
 
 impl AdmissionRequest<'_> {
     /// `fit` is the parameter of that name.
-    pub(crate) async fn admit(mut self, app: &App, fit: Option<bool>) -> ApiResult<()> {
+    pub(crate) async fn admit(self, app: &App, fit: Option<bool>) -> ApiResult<()> {
+        self.run(app, fit, AdmissionMode::Apply).await.map(drop)
+    }
+
+    pub(crate) async fn run(
+        mut self,
+        app: &App,
+        fit: Option<bool>,
+        mode: AdmissionMode,
+    ) -> ApiResult<Vec<VolumeChange>> {
         // The state refuses it, and nothing is to be made for it first.
         if !self.may_run_plain
             && prism_state::reaches_node(self.isolation, self.paths, self.attached).is_some()
         {
-            return Ok(());
+            return Ok(Vec::new());
         }
-        let is_there = |s: &State| {
-            self.attached
-                .secrets
-                .iter()
-                .map(|secret| secret.name.clone())
-                .find(|name| s.secret(self.namespace, name).is_none())
-        };
-        if !self.attached.secrets.is_empty()
-            && let Some(name) = app.control.read(is_there).await
-        {
-            return Err(ApiError::invalid(format!(
-                "secrets: namespace {} has no secret {name}; create it with: prismctl secret set {name} (local runs have separate secrets)",
-                self.namespace
-            ))
-            .detail("field", "secrets"));
+        if !self.attached.secrets.is_empty() {
+            app.control
+                .read(|s| secrets::versions(s, self.namespace, self.attached))
+                .await?;
         }
         if let ImageRef::Named(name) = &*self.image
             && !app
@@ -94,42 +109,63 @@ impl AdmissionRequest<'_> {
         let fit = fit.unwrap_or(
             !self.resources.gpu.is_none()
                 || !self.attached.volumes.is_empty()
-                || !self.attached.devices.is_empty(),
+                || !self.attached.devices.is_empty()
+                || !self.attached.placement.constraints.is_empty(),
         );
+        let mut changes = Vec::new();
         if !self.attached.volumes.is_empty() {
-            self.find_volumes(app).await?;
+            changes = self.find_volumes(app, mode).await.map_err(|mut error| {
+                if self.instance.is_some() {
+                    error.details.entry("field").or_insert("volumes".into());
+                }
+                error
+            })?;
         }
         if fit {
             app.control.read(|s| self.nodes(s, 1)).await?;
         }
-        Ok(())
+        Ok(changes)
     }
 
-    async fn find_volumes(&mut self, app: &App) -> ApiResult<()> {
-        let _turn = app.volumes.lock().await;
-        let mut new = Vec::new();
-        for volume in &mut self.attached.volumes {
-            let key = NamedVolume::key(
-                self.namespace,
-                &volume.name,
-                (volume.size.is_some() && !volume.keep).then_some(self.id),
-            );
-            volumes::refuse_offered(app, &key)
+    /// The key of a managed volume, unless its name is taken by another type of volume.
+    async fn volume_key(
+        app: &App,
+        (namespace, owner): (&Name, Id),
+        volume: &NamedVolume,
+    ) -> ApiResult<String> {
+        let key = NamedVolume::key(
+            namespace,
+            &volume.name,
+            (volume.size.is_some() && !volume.keep).then_some(owner),
+        );
+        volumes::refuse_offered(app, &key)
+            .await
+            .or_else(|e| volume.size.map_or(Ok(()), |_| Err(e)))?;
+        let kept = NamedVolume::key(namespace, &volume.name, None);
+        if kept != key
+            && app
+                .control
+                .read(|s| volumes::find(s, &kept))
                 .await
-                .or_else(|e| volume.size.map_or(Ok(()), |_| Err(e)))?;
-            let kept = NamedVolume::key(self.namespace, &volume.name, None);
-            if kept != key
-                && app
-                    .control
-                    .read(|s| volumes::find(s, &kept))
-                    .await
-                    .is_some()
-            {
-                return Err(ApiError::invalid(format!(
-                    "volumes: a persistent volume named {} already exists; set `keep: true` to use it, or choose another name",
-                    volume.name
-                )));
-            }
+                .is_some()
+        {
+            return Err(ApiError::invalid(format!(
+                "volumes: a persistent volume named {} already exists; set `keep: true` to use it, or choose another name",
+                volume.name
+            )));
+        }
+        Ok(key)
+    }
+
+    async fn find_volumes(
+        &mut self,
+        app: &App,
+        mode: AdmissionMode,
+    ) -> ApiResult<Vec<VolumeChange>> {
+        let _turn = app.volumes.lock().await;
+        let (mut new, mut changes) = (Vec::new(), Vec::new());
+        for volume in &mut self.attached.volumes {
+            let key = Self::volume_key(app, (self.namespace, self.id), volume).await?;
             let known = app.control.read(|s| volumes::find(s, &key)).await;
             if let Some(((node, has), wanted)) = known
                 .zip(volume.size)
@@ -138,7 +174,15 @@ impl AdmissionRequest<'_> {
                 app.control
                     .read(|s| volumes::place(s, &[node], self.namespace, wanted.0 - has.0))
                     .await?;
-                volumes::change(app, node, &key, Some(wanted)).await?;
+                if mode == AdmissionMode::Apply {
+                    volumes::change(app, node, &key, Some(wanted)).await?;
+                }
+                changes.push(VolumeChange {
+                    name: volume.name.clone(),
+                    node,
+                    size: wanted,
+                    is_new: false,
+                });
             }
             let is_known = known.is_some();
             volume.managed = is_known.then(|| key.clone());
@@ -154,13 +198,20 @@ impl AdmissionRequest<'_> {
                 .read(|s| volumes::place(s, &self.nodes(s, usize::MAX)?, self.namespace, bytes))
                 .await?;
             for (volume, new) in self.attached.volumes.iter_mut().zip(new) {
-                if let Some((key, size)) = new {
+                let Some((key, size)) = new else { continue };
+                if mode == AdmissionMode::Apply {
                     volumes::change(app, node, &key, Some(size)).await?;
                     volume.managed = Some(key);
                 }
+                changes.push(VolumeChange {
+                    name: volume.name.clone(),
+                    node,
+                    size,
+                    is_new: true,
+                });
             }
         }
-        Ok(())
+        Ok(changes)
     }
 
     /// So many of the nodes that could run it, whether or not they are there now.
@@ -219,6 +270,27 @@ impl AdmissionRequest<'_> {
             self.noun,
             reasons.join("; ")
         );
-        Err(ApiError::invalid(message).with_cause(cause))
+        let field = match all().find(|node| unmet_constraint(node, &attached).is_none()) {
+            Some(node) => infeasible_reason(node).and_then(|misfit| self.field_of(&misfit)),
+            None => Some("constraints"),
+        };
+        let mut error = ApiError::invalid(message).with_cause(cause);
+        error
+            .details
+            .extend(field.map(|field| ("field".to_owned(), field.into())));
+        Err(error)
+    }
+
+    /// The field of a workload that rules out a node.
+    fn field_of(&self, misfit: &NodeMisfit) -> Option<&'static str> {
+        let spec = self.instance?;
+        Some(match misfit.cause {
+            Some(FailureCause::NodeTooSmall) => "resources",
+            Some(FailureCause::ImageMissing) => "image",
+            Some(FailureCause::DeviceMissing) => "devices",
+            Some(FailureCause::NodePolicy) if spec.is_privileged() => "privileged",
+            Some(FailureCause::NodePolicy | FailureCause::VolumeMissing) => "volumes",
+            _ => "kind",
+        })
     }
 }

@@ -12,8 +12,12 @@ use crate::api_error::{ApiError, ApiResult};
 pub(crate) const X_OFFSET: HeaderName = HeaderName::from_static("x-offset");
 /// Which attempt of a task an output is of.
 pub(crate) const X_ATTEMPT: HeaderName = HeaderName::from_static("x-attempt");
-/// ID of the workload instance that an output belongs to.
-pub(crate) const X_INSTANCE: HeaderName = HeaderName::from_static("x-instance");
+
+/// Names the workload instance that an output or exec belongs to.
+pub(crate) fn set_instance(response: &mut Response<Body>, id: prism_types::InstanceId) {
+    let value = HeaderValue::from_str(&id.to_string()).expect("an ID is ASCII");
+    response.headers_mut().insert("x-instance", value);
+}
 
 /// JSON with the status that the table says for success (the pipeline sets it).
 pub(crate) fn json(value: &impl Serialize) -> ApiResult<Response<Body>> {

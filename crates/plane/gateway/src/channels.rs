@@ -16,7 +16,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::files::absolute;
-use crate::sandboxes::{LocatedSandbox, place};
+use crate::sandboxes::{LocatedInstance, place};
 use crate::stream::{self, Sink};
 use crate::{answer, pipeline};
 
@@ -25,7 +25,7 @@ const REMIND: Duration = Duration::from_secs(10);
 
 /// A channel on its node.
 pub(crate) struct Channel {
-    place: LocatedSandbox,
+    place: LocatedInstance,
     number: u64,
 }
 
@@ -34,7 +34,7 @@ fn unexpected() -> NodeError {
 }
 
 impl Channel {
-    pub(crate) async fn open(place: &LocatedSandbox, to: Endpoint) -> Result<Self, NodeError> {
+    pub(crate) async fn open(place: &LocatedInstance, to: Endpoint) -> Result<Self, NodeError> {
         match place.node.channel(place.id, ChannelCall::Open(to)).await? {
             ChannelAnswer::Opened(number) => Ok(Self {
                 place: place.clone(),

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, dispatch, to_the_end};
-use crate::sandboxes::{self, LocatedSandbox};
+use crate::sandboxes::{self, LocatedInstance};
 use crate::{answer, files};
 
 /// So much of a file goes into its tag: two writes may have the same time and size.
@@ -25,7 +25,7 @@ const LINKS_MAX: usize = 40;
 
 /// What has a tag.
 enum Resource {
-    File(LocatedSandbox, String),
+    File(LocatedInstance, String),
     Record(Noun, Option<Name>, String),
 }
 
@@ -139,7 +139,7 @@ fn settings(
     }
 }
 
-fn failed(why: &str) -> ApiError {
+pub(crate) fn failed(why: &str) -> ApiError {
     ApiError::new(Reason::Conflict, format!("{why}; nothing was changed")).with_status(412)
 }
 
@@ -173,7 +173,7 @@ pub(crate) fn check(request: &ApiRequest, tag: Option<&str>) -> ApiResult<Option
     }
 }
 
-fn tagged(mut answer: Response<Body>, tag: Option<&str>) -> Response<Body> {
+pub(crate) fn tagged(mut answer: Response<Body>, tag: Option<&str>) -> Response<Body> {
     answer
         .headers_mut()
         .extend(tag.and_then(|tag| Some((ETAG, HeaderValue::from_str(tag).ok()?))));
@@ -198,7 +198,8 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
         && request
             .param("name")
             .is_ok_and(|name| name.parse().is_ok_and(|name| !request.sees(&name)));
-    if !route.has_etag() || is_hidden {
+    // Workload handlers check their own conditions, so that no lock is held through a wait or a pull.
+    if !route.has_etag() || is_hidden || route.noun == Noun::Workloads {
         return dispatch(app, route, request).await;
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());

@@ -5,8 +5,8 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ContentsOffer, MissingContent, Page};
 use prism_protocol::{DataAnswer, DataCall, NodeError, RedactedBytes};
-use prism_spec::JobSpec;
-use prism_types::{JobId, Reason, Rejection};
+use prism_spec::{JobSpec, Project};
+use prism_types::{JobId, Name, Reason, Rejection};
 
 use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
@@ -79,10 +79,15 @@ pub(crate) async fn write(app: &App, request: &ApiRequest) -> ApiResult<Response
     Ok(answer::nothing())
 }
 
-/// Refuses a job whose trees are not whole.
-pub(crate) async fn check(app: &App, spec: &JobSpec) -> ApiResult<()> {
-    if !spec.project.trees.is_empty() {
-        call(app, DataCall::hold(spec, None))
+fn hold(namespace: &Name, project: &Project, job: Option<JobId>) -> DataCall {
+    let trees = project.trees.iter().map(|tree| tree.sha256.clone());
+    DataCall::Hold(namespace.clone(), trees.collect(), job)
+}
+
+/// Refuses a job or workload whose trees are not fully uploaded.
+pub(crate) async fn check(app: &App, namespace: &Name, project: &Project) -> ApiResult<()> {
+    if !project.trees.is_empty() {
+        call(app, hold(namespace, project, None))
             .await
             .map_err(|e| crate::admission::about("trees", e))?;
     }
@@ -91,9 +96,18 @@ pub(crate) async fn check(app: &App, spec: &JobSpec) -> ApiResult<()> {
 
 /// Has every server keep them for a job.
 pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
-    if spec.project.trees.is_empty() && !spec.has_outputs() {
-        return;
+    if !spec.project.trees.is_empty() || spec.has_outputs() {
+        copy_to_servers(app, &spec.namespace, &spec.project, Some(job)).await;
     }
+}
+
+/// Copies trees to every server, and pins them for `job`. The leader pins those of workloads.
+pub(crate) async fn copy_to_servers(
+    app: &App,
+    namespace: &Name,
+    project: &Project,
+    job: Option<JobId>,
+) {
     let mut copies = Vec::new();
     for server in app
         .control
@@ -102,10 +116,10 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
         .into_iter()
         .filter(|node| node.is_server)
     {
-        let call = DataCall::hold(spec, Some(job));
+        let call = hold(namespace, project, job);
         copies.push(tokio::spawn(async move {
             if let Err(e) = server.service.data(call).await {
-                tracing::warn!(%job, node = %server.id, error = %e, "could not copy a job's files to a server");
+                tracing::warn!(job = job.map(tracing::field::display), node = %server.id, error = %e, "could not copy uploaded files to a server");
             }
         }));
     }

@@ -1,4 +1,5 @@
-//! Handlers for sandbox execs: start a command, stream its output, and send input and signals.
+//! Handlers for execs in sandboxes and workload instances: start a command, stream its output, and
+//! send input and signals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +11,9 @@ use base64::engine::{Simd, general_purpose::PAD};
 use bytes::Bytes;
 use prism_api::{ErrorBody, ExecBody, ExecEvent, ExecView, SignalBody, Stream, TtySize};
 use prism_protocol::{ExecRequest, LogOf, NodeError, NodeRpc};
-use prism_state::{Command, Subject};
+use prism_state::Command;
 use prism_types::{
-    InstanceId, InstanceState, Outcome, Reason, RunReport, StopCause, parse_duration,
+    InstanceId, InstanceState, Noun, Outcome, Reason, RunReport, StopCause, parse_duration,
 };
 
 use crate::accept::{JSON, LINES};
@@ -20,9 +21,9 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::log_source::LogSource;
-use crate::sandboxes::{LocatedSandbox, place};
+use crate::sandboxes::LocatedInstance;
 use crate::stream::{self, ReaderGone, Sink};
-use crate::{answer, list, output};
+use crate::{answer, list, output, sandboxes, workloads};
 
 mod legacy;
 
@@ -122,12 +123,24 @@ fn fresh_id(api_request: &ApiRequest) -> ApiResult<String> {
     Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
 }
 
-/// The sandbox that has ended since it ran this very command.
+/// The request's instance and its node.
+async fn place(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    may_have_stopped: bool,
+) -> ApiResult<LocatedInstance> {
+    match request.route.noun {
+        Noun::Workloads => workloads::locate::for_exec(app, request, may_have_stopped).await,
+        _ => sandboxes::place(app, request, may_have_stopped).await,
+    }
+}
+
+/// The instance that has stopped since it ran this very command.
 async fn where_it_ran(
-    app: &App,
+    app: &Arc<App>,
     api_request: &ApiRequest,
     request: &ExecRequest,
-) -> Option<LocatedSandbox> {
+) -> Option<LocatedInstance> {
     let place = place(app, api_request, true).await.ok()?;
     place
         .node
@@ -141,11 +154,11 @@ async fn where_it_ran(
 
 /// Starts it unless that was done; `key` is stored.
 async fn begin(
-    app: &App,
+    app: &Arc<App>,
     api_request: &ApiRequest,
     key: Option<&prism_state::IdempotencyKey>,
     request: ExecRequest,
-) -> ApiResult<(LocatedSandbox, prism_protocol::ExecInfo)> {
+) -> ApiResult<(LocatedInstance, prism_protocol::ExecInfo)> {
     let is_repeat = crate::idempotency::is_repeat(app, api_request).await?;
     let (place, is_repeat) = match place(app, api_request, is_repeat).await {
         Err(why) if !why.rejection.retryable => (
@@ -166,12 +179,12 @@ async fn begin(
                 let info = app
                     .on_node(
                         api_request,
-                        Subject::Sandbox(place.id),
+                        place.subject.clone(),
                         place.node.exec(place.id, request),
                     )
                     .await?;
                 let keep_key = Command::Note {
-                    subject: Subject::Sandbox(place.id),
+                    subject: place.subject.clone(),
                     outcome: Outcome::Applied,
                 };
                 app.control
@@ -183,7 +196,7 @@ async fn begin(
         None => {
             app.on_node(
                 api_request,
-                Subject::Sandbox(place.id),
+                place.subject.clone(),
                 place.node.exec(place.id, request),
             )
             .await?
@@ -195,21 +208,26 @@ async fn begin(
 /// The exec that is remembered under a key, whichever sandbox has the name now.
 async fn begun_before(
     app: &App,
+    noun: Noun,
     remembered: &[u8],
-) -> ApiResult<(LocatedSandbox, prism_protocol::ExecInfo)> {
-    let (sandbox, exec) = serde_json::from_slice(remembered)
+) -> ApiResult<(LocatedInstance, prism_protocol::ExecInfo)> {
+    let (instance, exec) = serde_json::from_slice(remembered)
         .map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
-    let place = crate::sandboxes::place_of(app, sandbox, true).await?;
-    let info = place.node.exec_info(sandbox, exec, None).await?;
+    let place = match noun {
+        Noun::Workloads => workloads::locate::by_id(app, instance).await?,
+        _ => sandboxes::place_of(app, instance, true).await?,
+    };
+    let info = place.node.exec_info(instance, exec, None).await?;
     Ok((place, info))
 }
 
-/// `POST /sandboxes/{id}/exec`
+/// `POST /sandboxes/{id}/exec` and `POST /workloads/{name}/exec`
 pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<Response<Body>> {
     let body: ExecBody = api_request.json()?;
     // An id of the client's has it run once by itself, and without a commit.
     let key = api_request.key.as_ref().filter(|_| body.id.is_none());
     let request = request(&api_request, body)?;
+    let noun = api_request.route.noun;
     let mut begun = None;
     let first = async {
         let (place, info) = begun.insert(begin(app, &api_request, key, request).await?);
@@ -218,7 +236,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
     let first = app.replays.once(api_request.key.as_ref(), first).await?;
     let (place, mut info) = match begun {
         Some(begun) => begun,
-        None => begun_before(app, &first).await.map_err(|mut why| {
+        None => begun_before(app, noun, &first).await.map_err(|mut why| {
             why.rejection.outcome = if why.rejection.retryable {
                 Outcome::Unknown
             } else {
@@ -231,13 +249,19 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         .query
         .given("stream")
         .unwrap_or_else(|| api_request.prefers(&[JSON, LINES]) == LINES);
-    if !streams {
+    let instance = place.id;
+    let mut response = if streams {
+        streamed(app, place, info.id, api_request)
+    } else {
         if let Some(report) = &mut info.report {
-            say_why_cut(app, place.id, report).await;
+            say_why_cut(app, instance, report).await;
         }
-        return answer::json(&output::exec(info));
+        answer::json(&output::exec(info))?
+    };
+    if noun == Noun::Workloads {
+        answer::set_instance(&mut response, instance);
     }
-    Ok(streamed(app, place, info.id, api_request))
+    Ok(response)
 }
 
 /// `GET /sandboxes/{id}/execs/{exec}/events`
@@ -252,14 +276,14 @@ pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
 
 fn streamed(
     app: &Arc<App>,
-    place: LocatedSandbox,
+    place: LocatedInstance,
     exec: String,
     api_request: ApiRequest,
 ) -> Response<Body> {
     let streamer = Streamer {
         app: app.clone(),
         node: place.node,
-        sandbox: place.id,
+        instance: place.id,
         exec,
         bulk: api_request
             .header("accept")
@@ -279,7 +303,7 @@ fn streamed(
 struct Streamer {
     app: Arc<App>,
     node: Arc<dyn NodeRpc>,
-    sandbox: InstanceId,
+    instance: InstanceId,
     exec: String,
     /// See [`prism_api::BULK_LINES`].
     bulk: bool,
@@ -335,9 +359,9 @@ impl Streamer {
         loop {
             let info = self
                 .node
-                .exec_info(self.sandbox, self.exec.clone(), Some(WAIT));
+                .exec_info(self.instance, self.exec.clone(), Some(WAIT));
             if let Some(mut report) = info.await?.report {
-                say_why_cut(&self.app, self.sandbox, &mut report).await;
+                say_why_cut(&self.app, self.instance, &mut report).await;
                 let last = ExecEvent {
                     exit: Some(output::exit(&report)),
                     ..ExecEvent::empty()
@@ -352,7 +376,7 @@ impl Streamer {
     async fn copy(&self, stream: Stream, sink: &Sink) -> Result<(), ExecStreamEnd> {
         let log_source = LogSource {
             node: self.node.clone(),
-            of: LogOf::Exec(self.sandbox, self.exec.clone()),
+            of: LogOf::Exec(self.instance, self.exec.clone()),
             stream: output::link_stream(stream),
         };
         // What is read from there on follows what is held: the beginning of a character.
@@ -399,7 +423,7 @@ impl Streamer {
 }
 
 /// Gives a command that the end of its sandbox cut off the reason, while the sandbox still tells of that end.
-async fn say_why_cut(app: &App, sandbox: InstanceId, report: &mut RunReport) {
+async fn say_why_cut(app: &App, instance: InstanceId, report: &mut RunReport) {
     /// The two ends are further apart than this when the sandbox was started again in between.
     const APART_MS: u64 = 30_000;
     if report.cause != StopCause::Requested {
@@ -407,7 +431,7 @@ async fn say_why_cut(app: &App, sandbox: InstanceId, report: &mut RunReport) {
     }
     let ended = report.started.after(report.wall);
     let why = |state: &prism_state::State| {
-        let record = state.sandbox(sandbox)?;
+        let record = state.instance(instance)?;
         let is_that_end = match record.finished {
             Some(at) => at.0.abs_diff(ended.0) < APART_MS,
             None => record.state == InstanceState::Stopping,
@@ -417,7 +441,17 @@ async fn say_why_cut(app: &App, sandbox: InstanceId, report: &mut RunReport) {
         is_that_end.then(|| format!(": {why}"))
     };
     let why = app.control.read(why).await.unwrap_or_default();
-    report.replace_detail(format!("its sandbox was stopped{why}"));
+    let is_sandbox = |state: &prism_state::State| {
+        state
+            .instance(instance)
+            .is_none_or(|record| record.is_sandbox())
+    };
+    let noun = if app.control.read(is_sandbox).await {
+        "sandbox"
+    } else {
+        "instance"
+    };
+    report.replace_detail(format!("its {noun} was stopped{why}"));
 }
 
 /// Length without a character at the end that is cut in two; everything, if it is no such text.
@@ -488,7 +522,7 @@ pub(crate) async fn get(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<R
 
 /// The exec of a request, after its end or so long.
 pub(crate) async fn look(
-    app: &App,
+    app: &Arc<App>,
     api_request: &ApiRequest,
     wait: Option<Duration>,
 ) -> ApiResult<ExecView> {
@@ -571,7 +605,7 @@ pub(crate) async fn signal(app: &Arc<App>, api_request: &ApiRequest) -> ApiResul
             .await
             .map_err(|why| legacy::with_exec_label(why, place.id))
     };
-    app.on_node(api_request, Subject::Sandbox(place.id), work)
+    app.on_node(api_request, place.subject.clone(), work)
         .await?;
     Ok(answer::nothing())
 }
@@ -585,10 +619,7 @@ pub(crate) async fn signal_all(
     let running = place.node.execs(place.id).await?;
     for exec in running.into_iter().filter(|e| e.report.is_none()) {
         let work = place.node.exec_signal(place.id, exec.id, number);
-        match app
-            .on_node(api_request, Subject::Sandbox(place.id), work)
-            .await
-        {
+        match app.on_node(api_request, place.subject.clone(), work).await {
             Ok(()) => {}
             // It ended in between.
             Err(e) if matches!(e.rejection.reason, Reason::WrongState | Reason::NotFound) => {}

@@ -31,6 +31,7 @@ enum Subject {
     Task(JobId, u32),
     Sandbox(String),
     Workload(WorkloadId),
+    Instance(prism_types::InstanceId),
     Node,
 }
 
@@ -63,6 +64,13 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
             sandbox.state.to_string(),
             sandbox.reason,
         ));
+    }
+    if let Some(instance) = text.parse().ok().and_then(|id| state.instance(id))
+        && state
+            .workload_of(instance)
+            .is_some_and(|workload| visibility.sees(&workload.namespace))
+    {
+        return Ok((Subject::Instance(instance.id), String::new(), None));
     }
     match state.find_node(text) {
         Ok(node) => Ok((Subject::Node, node.record().state.to_string(), None)),
@@ -106,6 +114,9 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             filled(blank("sandbox"), found)
         }
         Subject::Workload(id) => return answer::json(&workloads::explanation(app, id).await?),
+        Subject::Instance(id) => {
+            return answer::json(&workloads::instance_explanation(app, id).await?);
+        }
         Subject::Task(job, index) => task(app, job, index, blank("task")).await?,
         Subject::Node => node(app, text, blank("node")).await?,
     };

@@ -107,7 +107,8 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
         // These are no command with the key, so it is not stored. Who hangs up is the one who repeats.
         ExecInput | ChannelWrite | SnapshotCreate | FilePut | FileDelete | ArchivePut
         | ExecSignal | ExecResize | SandboxSignal | SecretSet | VolumePut | VolumeRemove
-        | ImageRemove | SnapshotDelete | WebhookTest => {
+        | ImageRemove | SnapshotDelete | WebhookTest | WorkloadExecInput | WorkloadExecSignal
+        | WorkloadExecResize => {
             return to_the_end(remembered(app.clone(), key, request)).await;
         }
         ChannelOpen | ChannelClose => return remembered(app.clone(), key, request).await,

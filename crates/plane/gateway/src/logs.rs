@@ -20,7 +20,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::log_source::LogSource;
-use crate::sandboxes::{self, LocatedSandbox};
+use crate::sandboxes::{self, LocatedInstance};
 use crate::stream::{self, Sink};
 use crate::tasks;
 
@@ -191,7 +191,7 @@ pub(crate) async fn sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<R
 }
 
 /// The one that is named, or else the last.
-pub(crate) async fn which_exec(request: &ApiRequest, place: &LocatedSandbox) -> ApiResult<String> {
+pub(crate) async fn which_exec(request: &ApiRequest, place: &LocatedInstance) -> ApiResult<String> {
     Ok(
         match request.param("exec").ok().or(request.query.text("exec")) {
             Some(exec) => exec.to_owned(),

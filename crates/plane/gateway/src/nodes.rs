@@ -1,17 +1,18 @@
 //! Handlers for `/nodes`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{
-    DrainBody, DrainView, LabelsBody, NodeFactsView, NodeHealth, NodeReadings, NodeResources,
-    NodeView, Op,
+    DrainBody, DrainView, DriverView, LabelsBody, NodeFactsView, NodeHealth, NodeReadings,
+    NodeResources, NodeView, Op,
 };
 use prism_control::Control;
 use prism_protocol::{NodeFacts, Readings};
 use prism_state::{Command, DrainStage, IdempotencyKey, Node, State, answered};
-use prism_types::{Millis, NodeState, Reason, parse_duration};
+use prism_types::{Millis, NodeOffers, NodeState, Reason, parse_duration};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
@@ -69,6 +70,22 @@ fn drain_view(state: &State, node: &Node) -> Option<DrainView> {
     })
 }
 
+fn drivers(offers: &NodeOffers) -> Vec<DriverView> {
+    let kinds: BTreeSet<&String> = offers.kinds.iter().chain(offers.drivers.keys()).collect();
+    let views = kinds.into_iter().map(|kind| {
+        let status = offers.drivers.get(kind);
+        let error = status.and_then(|status| status.error.clone());
+        DriverView {
+            kind: kind.clone(),
+            available: offers.kinds.contains(kind) && error.is_none(),
+            version: status.and_then(|status| status.version.clone()),
+            error,
+            privileged: status.is_some_and(|status| status.privileged),
+        }
+    });
+    views.collect()
+}
+
 fn view(control: &Control, state: &State, node: &Node) -> NodeView {
     let record = node.record();
     let live = control.readings(record.id);
@@ -90,6 +107,7 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
             .last_heard(record.id)
             .or_else(|| (record.state == NodeState::Offline).then_some(record.since)),
         connected: live.as_ref().map(|l| l.since),
+        drivers: Some(drivers(&record.offers)),
         facts: live.map(|l| facts(l.facts)),
     }
 }

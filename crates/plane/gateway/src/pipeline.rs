@@ -412,6 +412,7 @@ fn adds(op: Op) -> bool {
             | Op::SweepExtend
             | Op::SandboxCreate
             | Op::WorkloadApply
+            | Op::WorkloadPlan
             | Op::SnapshotCreate
             | Op::ImageLoad
             | Op::ImagePull

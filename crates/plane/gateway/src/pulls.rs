@@ -167,6 +167,15 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             format!("an active job uses {name}"),
         ));
     }
+    let user = |s: &prism_state::State| {
+        crate::workloads::in_use::image_user(s, |own| short(own) == short(name))
+    };
+    if let Some(user) = app.control.read(user).await {
+        return Err(ApiError::new(
+            Reason::Conflict,
+            format!("the image is in use by {user}"),
+        ));
+    }
     let mut answer = Err(ApiError::not_found(format!(
         "no connected node has the image {name}"
     )));

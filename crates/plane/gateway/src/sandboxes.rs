@@ -8,7 +8,7 @@ use axum::http::Response;
 use prism_api::{SandboxView, TimeoutBody};
 use prism_protocol::NodeRpc;
 use prism_spec::{ImageRef, KindSpec};
-use prism_state::{Command, InstanceRecord, State};
+use prism_state::{Command, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -234,12 +234,14 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Re
     by_id(app, id).await
 }
 
-/// A sandbox and the node that has it.
+/// A sandbox or workload instance, and its node.
 #[derive(Clone)]
-pub(crate) struct LocatedSandbox {
+pub(crate) struct LocatedInstance {
     pub(crate) id: InstanceId,
     pub(crate) on: prism_types::NodeId,
     pub(crate) node: Arc<dyn NodeRpc>,
+    /// The sandbox or workload, for audit events.
+    pub(crate) subject: Subject,
 }
 
 /// Finds the sandbox of the request and its node. One that is being started is waited for; with `over`, one that has ended
@@ -248,7 +250,7 @@ pub(crate) async fn place(
     app: &App,
     request: &ApiRequest,
     over: bool,
-) -> ApiResult<LocatedSandbox> {
+) -> ApiResult<LocatedInstance> {
     let id = if over {
         with_files(app, request).await?.id
     } else {
@@ -258,7 +260,7 @@ pub(crate) async fn place(
 }
 
 /// The same by its id.
-pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult<LocatedSandbox> {
+pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult<LocatedInstance> {
     let mut state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
     if matches!(
         state,
@@ -304,7 +306,12 @@ pub(crate) async fn place_of(app: &App, id: InstanceId, over: bool) -> ApiResult
         app.await_node(on).await;
     }
     match record.node.and_then(|on| Some((on, app.control.node(on)?))) {
-        Some((on, node)) => Ok(LocatedSandbox { id, on, node }),
+        Some((on, node)) => Ok(LocatedInstance {
+            id,
+            on,
+            node,
+            subject: Subject::Sandbox(id),
+        }),
         None => Err(ApiError::new(
             Reason::Lost,
             format!("the node of sandbox {id} is not connected; try again when it reconnects"),

@@ -1,16 +1,19 @@
 //! Handlers for `/secrets`. Values are write-only in the API and are delivered only to nodes.
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::SecretView;
-use prism_spec::{SecretUse, limits};
-use prism_state::{Command, SecretRecord};
-use prism_types::Name;
+use prism_spec::{Attachments, SecretUse, limits};
+use prism_state::{Command, SecretRecord, State};
+use prism_types::{Name, Reason, TimeMs};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+use crate::workloads::in_use::secret_user;
+use crate::{answer, idempotency, list};
 
 fn view(secret: &SecretRecord) -> SecretView {
     SecretView {
@@ -18,6 +21,25 @@ fn view(secret: &SecretRecord) -> SecretView {
         namespace: secret.namespace.to_string(),
         updated: secret.updated,
     }
+}
+
+/// When each secret of a spec was last set. Fails if one does not exist.
+pub(crate) fn versions(
+    state: &State,
+    namespace: &Name,
+    attached: &Attachments,
+) -> ApiResult<BTreeMap<String, TimeMs>> {
+    let mut versions = BTreeMap::new();
+    for SecretUse { name, .. } in &attached.secrets {
+        let Some(secret) = state.secret(namespace, name) else {
+            let message = format!(
+                "secrets: namespace {namespace} has no secret {name}; create it with: prismctl secret set {name} (local runs have separate secrets)"
+            );
+            return Err(ApiError::invalid(message).detail("field", "secrets"));
+        };
+        versions.insert(name.clone(), secret.updated);
+    }
+    Ok(versions)
 }
 
 async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
@@ -82,6 +104,16 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 
 pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (namespace, name) = named(app, request).await?;
+    if !idempotency::is_repeat(app, request).await?
+        && let Some(user) = app
+            .control
+            .read(|s| secret_user(s, &namespace, &name))
+            .await
+    {
+        let message =
+            format!("secret {name} is in use by {user}; update or delete the workload first");
+        return Err(ApiError::new(Reason::Conflict, message));
+    }
     app.propose(request, Command::RemoveSecret(namespace, name))
         .await?;
     Ok(answer::nothing())

@@ -77,7 +77,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     let (ms, entropy) = app.control.mint();
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
     if is_new(app, key.as_ref()).await {
-        crate::contents::check(app, spec).await?;
+        crate::contents::check(app, &spec.namespace, &spec.project).await?;
         let work = AdmissionRequest {
             noun: "job",
             id: id.0,

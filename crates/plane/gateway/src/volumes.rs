@@ -54,13 +54,16 @@ pub(crate) async fn change(
     });
     let (mut changed, end) = (app.control.changed(), tokio::time::Instant::now() + TOLD);
     app.control.node(node).ok_or_else(away)?.data(call).await?;
-    while app
-        .control
-        .read(|s| find(s, key))
-        .await
-        .map(|(_, size)| size)
-        != size
-    {
+    // A slot that has moved leaves image volumes with the same key on several nodes.
+    let reported = |s: &State| {
+        s.node(node)?
+            .record()
+            .offers
+            .managed_volumes
+            .get(key)
+            .copied()
+    };
+    while app.control.read(reported).await != size {
         tokio::time::timeout_at(end, changed.changed())
             .await
             .ok()
@@ -140,7 +143,8 @@ fn views(state: &State) -> Vec<(String, VolumeView)> {
                 name: parts.next().unwrap_or_default(),
                 owner: parts.next(),
                 node: node.name.to_string(),
-                size: Some(*size),
+                // An image volume without a limit has size 0.
+                size: (size.0 > 0).then_some(*size),
                 used: None,
                 read_only: false,
             };
@@ -338,13 +342,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .sandboxes()
             .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
             .map(|it| format!("sandbox {}", it.id));
-        // Instances of an earlier revision can still have the volume mounted.
-        let workload = crate::workloads::with_specs(s)
-            .find(|(it, spec)| {
-                let mut active = s.instances_of(it.id).filter(|i| !i.state.is_final());
-                uses(&spec.attached) || active.any(|i| uses(&i.spec.attached))
-            })
-            .map(|(it, _)| format!("workload {}", it.name));
+        let workload = crate::workloads::in_use::volume_user(s, &key);
         match job.or(sandbox).or(workload) {
             Some(user) => Err(ApiError::new(Reason::Conflict, format!("the volume is in use by {user}"))),
             None => find(s, &key).ok_or_else(|| {

@@ -1,5 +1,6 @@
 //! Ends streams and long polls when their token is revoked or expires.
 
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -76,15 +77,32 @@ pub(crate) async fn job_end(
 pub(crate) async fn until(
     app: &Arc<App>,
     request: &ApiRequest,
-    (id, limit): (prism_types::Id, Duration),
+    target: (prism_types::Id, Duration),
     holds: impl Fn(&prism_state::State) -> bool,
+) -> ApiResult<()> {
+    let check = move |state: &prism_state::State| match holds(state) {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(Duration::ZERO),
+    };
+    until_paced(app, request, target, check).await
+}
+
+/// Like [`until`], for an expensive check. `Continue` carries the minimum time until the next one.
+pub(crate) async fn until_paced(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    (id, limit): (prism_types::Id, Duration),
+    check: impl Fn(&prism_state::State) -> ControlFlow<(), Duration>,
 ) -> ApiResult<()> {
     let wait = app.control.await_change(id);
     let ended = async {
         loop {
             let change = wait.change();
-            if app.control.read(&holds).await {
+            let ControlFlow::Continue(pause) = app.control.read(&check).await else {
                 break;
+            };
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
             }
             change.await;
         }

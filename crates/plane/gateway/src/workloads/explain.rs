@@ -1,30 +1,52 @@
-//! Explains the state of a workload by its first instance that is not ready.
+//! Explains the state of a workload or of one of its instances.
 
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{ExplainView, InstanceView, ReplicaState, WorkloadState, WorkloadView};
 use prism_scheduler::Explanation;
-use prism_types::{Health, Millis, Reason, TimeMs, WorkloadId};
+use prism_state::State;
+use prism_types::{Health, InstanceId, InstanceRole, Millis, RolloutPhase, TimeMs, WorkloadId};
 use serde_json::json;
 
+use super::locate;
+use super::status::SlotInstance;
+use super::view::instance_view;
 use crate::answer;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::explain::candidates;
 
-/// Adds why pending instances have no node. They share a spec, so the scheduler is asked once.
-pub(super) async fn add_placement(app: &App, view: &mut WorkloadView) -> Option<Explanation> {
-    let revision = view.revision;
-    let is_waiting = |i: &InstanceView| i.status == ReplicaState::Pending && i.revision == revision;
-    let first = view.instances.iter().find(|i| is_waiting(i))?.id;
+/// Adds the scheduler's reason to the first pending instance, and to those with the same needs.
+/// Only one is explained, because that takes a scheduling round.
+pub(super) async fn add_wait_reason(
+    app: &App,
+    instances: &mut [InstanceView],
+) -> Option<Explanation> {
+    let first = instances
+        .iter()
+        .find(|i| i.status == ReplicaState::Pending)?
+        .id;
     let found = app.control.explain(&first.to_string()).await.ok()?;
-    let why = (Some(Reason::NoPlacement), Some(found.sentence.clone()));
-    for instance in view.instances.iter_mut().filter(|i| is_waiting(i)) {
-        (instance.reason, instance.message) = why.clone();
-    }
-    if view.status == WorkloadState::Pending {
-        (view.reason, view.message) = why;
-    }
+    let fill = |s: &State| {
+        let needs = |id: InstanceId| {
+            let i = SlotInstance::of(s.instance(id)?)?;
+            (i.state() == ReplicaState::Pending).then_some((
+                i.revision,
+                i.record.role,
+                i.record.affinity,
+            ))
+        };
+        let explained = needs(first)?;
+        for instance in instances
+            .iter_mut()
+            .filter(|i| needs(i.id) == Some(explained))
+        {
+            instance.message = Some(found.sentence.clone());
+        }
+        Some(())
+    };
+    app.control.read(fill).await?;
     Some(found)
 }
 
@@ -35,51 +57,139 @@ pub(crate) async fn explain(app: &App, request: &ApiRequest) -> ApiResult<Respon
 
 pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainView> {
     let found = app.control.read(|s| super::view(s, id)).await;
-    let mut view = found.ok_or_else(|| super::removed(id))?;
-    let placement = add_placement(app, &mut view).await;
-    let mut summary = format!("{} of {} replicas are ready", view.ready, view.replicas);
-    if view.up_to_date < view.ready {
-        summary += &format!(
-            ", {} with the current revision {}",
-            view.up_to_date, view.revision
-        );
+    let view = found.ok_or_else(|| super::removed(id))?;
+    let mut summary = describe_workload(&view);
+    // Instances with problems come first. A finished one of another revision is history.
+    let chosen = view
+        .instances
+        .iter()
+        .find(|i| !view.stopped && i.revision == view.revision || i.finished.is_none());
+    let mut verdicts = Vec::new();
+    if let Some(instance) = chosen
+        && let Ok(found) = app.control.explain(&instance.id.to_string()).await
+    {
+        summary += &format!("; {}", describe(instance, &found, app.control.now()));
+        verdicts = candidates(found);
     }
-    let unready = view.instances.iter().filter(|i| !i.ready);
-    let culprit = unready.min_by_key(|i| (i.revision != view.revision, i.reason != view.reason));
-    if let Some(instance) = culprit {
-        summary += &format!("; {}", describe(instance, app.control.now()));
-    }
-    let advice = match view.status {
-        WorkloadState::Degraded | WorkloadState::Failed => format!(
-            "check the output: prismctl workload logs {}{}",
-            view.name,
-            match view.namespace.as_str() {
-                "default" => String::new(),
-                other => format!(" --namespace {other}"),
-            }
-        ),
-        _ => String::new(),
-    };
     Ok(ExplainView {
         subject: view.name.clone(),
         kind: "workload".to_owned(),
         status: view.status.to_string(),
         summary,
-        advice,
-        candidates: placement
-            .map(crate::explain::candidates)
-            .unwrap_or_default(),
+        advice: advice(&view, chosen),
+        candidates: verdicts,
         details: json!({
             "code": view.reason.map(|reason| reason.as_code()),
-            "instance": culprit.map(|instance| instance.id),
+            "cause": view.cause,
+            "instance": chosen.map(|instance| instance.id),
             "owner": view.owner,
             "revision": view.revision,
+            "rollout": view.rollout,
         }),
     })
 }
 
-fn describe(instance: &InstanceView, now: TimeMs) -> String {
-    let mut text = format!("instance {} is {}", instance.id, instance.status);
+pub(crate) async fn instance_explanation(app: &App, id: InstanceId) -> ApiResult<ExplainView> {
+    let read = |s: &State| {
+        let record = s.instance(id)?;
+        Some((
+            s.workload_of(record)?.name.clone(),
+            instance_view(s, &SlotInstance::of(record)?),
+        ))
+    };
+    let (workload, instance) = app
+        .control
+        .read(read)
+        .await
+        .ok_or_else(|| locate::removed(id))?;
+    let found = app.control.explain(&id.to_string()).await?;
+    Ok(ExplainView {
+        subject: id.to_string(),
+        kind: "instance".to_owned(),
+        status: instance.status.to_string(),
+        summary: describe(&instance, &found, app.control.now()),
+        advice: String::new(),
+        candidates: candidates(found),
+        details: json!({
+            "code": instance.reason.map(|reason| reason.as_code()),
+            "cause": instance.cause,
+            "revision": instance.revision,
+            "slot": instance.slot,
+            "workload": workload,
+        }),
+    })
+}
+
+fn describe_workload(view: &WorkloadView) -> String {
+    if view.stopped {
+        return "the workload was stopped".to_owned();
+    }
+    let revision = view.revision;
+    let mut text = format!("{} of {} replicas are ready", view.ready, view.replicas);
+    if view.up_to_date < view.ready {
+        text += &format!(", {} with the current revision {revision}", view.up_to_date);
+    }
+    if view.per_node && view.replicas == 0 {
+        text += "; no node is eligible";
+    }
+    if let Some(failure) = &view.rollout.failure {
+        text += &format!(
+            "; revision {} failed ({}): {}",
+            failure.revision, failure.reason, failure.message
+        );
+    }
+    let phase = match view.rollout.phase {
+        RolloutPhase::Fetching => Some("downloading"),
+        RolloutPhase::Hook => Some("running update.before for"),
+        RolloutPhase::Rolling => Some("rolling out"),
+        RolloutPhase::RollingBack => Some("rolling back to"),
+        RolloutPhase::RolledBack => Some("rolled back to"),
+        RolloutPhase::Complete | RolloutPhase::Failed => None,
+    };
+    text.extend(phase.map(|phase| format!("; {phase} revision {revision}")));
+    if !view.stale_secrets.is_empty() {
+        text += &format!("; changed secrets: {}", view.stale_secrets.join(", "));
+    }
+    text
+}
+
+fn advice(view: &WorkloadView, chosen: Option<&InstanceView>) -> String {
+    let command = |verb: &str| match view.namespace.as_str() {
+        "default" => format!("prismctl workload {verb} {}", view.name),
+        other => format!("prismctl workload {verb} {} --namespace {other}", view.name),
+    };
+    let is_broken = matches!(view.status, WorkloadState::Degraded | WorkloadState::Failed);
+    let failing = chosen
+        .filter(|i| is_broken && !i.ready && i.node_id.is_some())
+        .map(|i| i.id);
+    let failed = view
+        .rollout
+        .failure
+        .as_ref()
+        .and_then(|failure| failure.instance);
+    if chosen.is_some_and(|i| i.status == ReplicaState::Disconnected) {
+        "check the node: prismctl node ls".to_owned()
+    } else if view.stopped {
+        format!("to start it: {}", command("start"))
+    } else if let Some(id) = failing.or(failed) {
+        format!("check the output: {} --instance {id}", command("logs"))
+    } else if !view.stale_secrets.is_empty() {
+        format!("to use the new secrets: {}", command("restart"))
+    } else {
+        String::new()
+    }
+}
+
+fn describe(instance: &InstanceView, placement: &Explanation, now: TimeMs) -> String {
+    let role = match instance.role {
+        InstanceRole::Replica => "",
+        InstanceRole::Hook => " (update.before)",
+        InstanceRole::Prefetch => " (download)",
+    };
+    let mut text = format!("instance {}{role} is {}", instance.id, instance.status);
+    if instance.status == ReplicaState::Pending {
+        return format!("{text}: {}", placement.sentence);
+    }
     if let Some(node) = &instance.node {
         text += &format!(" on {node}");
     }
@@ -88,6 +198,8 @@ fn describe(instance: &InstanceView, now: TimeMs) -> String {
         text += &format!(" (restart {} in {left})", instance.restarts);
     } else if instance.status == ReplicaState::Running && instance.health == Health::Starting {
         text += " and has not passed its health check yet";
+    } else if let Some(note) = &instance.placement {
+        text += &format!(" ({note})");
     }
     if let Some(message) = &instance.message {
         text += &format!(": {message}");

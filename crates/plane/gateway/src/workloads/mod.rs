@@ -1,10 +1,20 @@
 //! Handlers for `/workloads`. A name refers to the request's namespace, as for secrets and volumes.
 
 mod apply;
+mod change;
 mod explain;
+mod image;
+pub(crate) mod in_use;
+pub(crate) mod instances;
+pub(crate) mod locate;
 pub(crate) mod logs;
+mod plan;
+mod preconditions;
+mod prepare;
+pub(crate) mod revisions;
 mod status;
 mod view;
+mod wait;
 
 use std::sync::Arc;
 
@@ -12,17 +22,20 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{Role, WorkloadState, WorkloadView};
 use prism_spec::InstanceSpec;
-use prism_state::{Command, State, Visibility, WorkloadRecord};
+use prism_state::{State, Visibility, WorkloadRecord};
 use prism_types::{Reason, Rejection, WorkloadId, nearest};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{Filter, cursor, limit, page, tag};
-use crate::{answer, idempotency, watch};
+use crate::{answer, conditions};
 
 pub(crate) use apply::apply;
-pub(crate) use explain::{explain, explanation};
+pub(crate) use change::{change, delete};
+pub(crate) use explain::{explain, explanation, instance_explanation};
+pub(crate) use image::SuspendedLookups;
+pub(crate) use plan::plan;
 pub(crate) use view::view;
 
 /// Every workload with the spec of its current revision.
@@ -51,7 +64,9 @@ pub(crate) fn search(
 
 /// The workload in the request's path.
 async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
-    let (text, visibility) = (request.param("name")?, request.visibility());
+    // A wait that outlives its leader is pinned to an `id`.
+    let text = request.param("id").or_else(|_| request.param("name"))?;
+    let visibility = request.visibility();
     if let Some(id) = app.control.read(|s| with_id(s, text, &visibility)).await {
         return Ok(id);
     }
@@ -77,21 +92,33 @@ fn removed(id: WorkloadId) -> ApiError {
     ApiError::not_found(format!("workload {id} no longer exists"))
 }
 
+fn count(length: usize) -> u32 {
+    u32::try_from(length).unwrap_or(u32::MAX)
+}
+
+/// Specs contain the environment, which viewers must not see.
+fn may_read_spec(request: &ApiRequest) -> bool {
+    let caller = request.caller.as_ref();
+    caller.is_some_and(|caller| caller.role.satisfies(Role::Submitter))
+}
+
+fn tagged_json(body: &impl serde::Serialize, workload: &WorkloadView) -> ApiResult<Response<Body>> {
+    Ok(conditions::tagged(
+        answer::json(body)?,
+        Some(&workload.tag().to_string()),
+    ))
+}
+
 /// The view with the spec, if the caller may read it, and the scheduler's reason for a pending instance.
 async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> ApiResult<WorkloadView> {
-    let shows_spec = request
-        .caller
-        .as_ref()
-        .is_some_and(|caller| caller.role.satisfies(Role::Submitter));
-    let read = |s: &State| {
-        let mut found = view(s, id)?;
-        if shows_spec {
-            found.spec = view::spec(s, id);
-        }
-        Some(found)
-    };
-    let mut found = app.control.read(read).await.ok_or_else(|| removed(id))?;
-    explain::add_placement(app, &mut found).await;
+    let read = |s: &State| view(s, id).zip(revisions::current_spec(s, id));
+    let (mut found, spec) = app.control.read(read).await.ok_or_else(|| removed(id))?;
+    found.spec = may_read_spec(request).then(|| spec.to_request());
+    if let Some(why) = explain::add_wait_reason(app, &mut found.instances).await
+        && found.status == WorkloadState::Pending
+    {
+        found.message = Some(why.sentence);
+    }
     Ok(found)
 }
 
@@ -113,7 +140,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             ids.reverse();
         }
         ids.into_iter()
-            .filter_map(|id| view(s, id))
+            .filter_map(|id| view::view_with(s, id, 0))
             .filter(|w| request.query.takes_state(w.status.as_str()))
             .take(limit + 1)
             .collect()
@@ -124,35 +151,10 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
-    if let Some(limit) = request.query.duration("wait") {
-        let is_settled = |s: &State| {
-            s.workload(id)
-                .is_none_or(|w| status::summarize(s, w).state.is_settled())
-        };
-        watch::until(app, request, (id.0, limit), is_settled).await?;
-    }
-    answer::json(&detailed_view(app, request, id).await?)
-}
-
-pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let id = id_of(app, request).await?;
-    let mut last = app
-        .control
-        .read(|s| view(s, id))
-        .await
-        .ok_or_else(|| removed(id))?;
-    if idempotency::is_repeat(app, request).await? && last.status != WorkloadState::Deleting {
-        let message = format!(
-            "workload {} was deleted, and a new one has its name",
-            last.name
-        );
-        return Err(ApiError::not_found(message));
-    }
-    // The workload can be gone before the response or a webhook message is built.
-    last.status = WorkloadState::Deleting;
-    (last.ready, last.up_to_date, last.reason, last.message) = (0, 0, None, None);
-    last.instances = Vec::new();
-    app.removed_workloads.keep(id.0, last.clone());
-    app.propose(request, Command::DeleteWorkload { id }).await?;
-    answer::json(&app.control.read(|s| view(s, id)).await.unwrap_or(last))
+    app.control
+        .read(|s| preconditions::check(request, s.workload(id)))
+        .await?;
+    wait::as_requested(app, request, id).await?;
+    let found = detailed_view(app, request, id).await?;
+    tagged_json(&found, &found)
 }

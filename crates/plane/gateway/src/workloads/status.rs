@@ -1,21 +1,37 @@
-//! Derives a workload's summary state from its instances.
+//! Derives a workload's summary state from its rollout and its instances.
 
 use std::collections::BTreeSet;
 
 use prism_api::{ReplicaState, WorkloadState};
-use prism_state::{InstanceRecord, Parent, State, WorkloadRecord};
-use prism_types::{Health, InstanceState, WorkloadId};
+use prism_state::{InstanceRecord, State, WorkloadRecord, instance_misfit};
+use prism_types::{DesiredState, Health, InstanceRole, InstanceState, RolloutPhase, WorkloadId};
+
+use super::count;
 
 /// An instance with its position in the workload.
+#[derive(Clone, Copy)]
 pub(super) struct SlotInstance<'a> {
     pub slot: u32,
     pub revision: u64,
     pub record: &'a InstanceRecord,
 }
 
-impl SlotInstance<'_> {
+impl<'a> SlotInstance<'a> {
+    /// `None` for a sandbox.
+    pub(super) fn of(record: &'a InstanceRecord) -> Option<Self> {
+        let replica = record.parent.replica()?;
+        Some(Self {
+            slot: replica.slot,
+            revision: replica.revision,
+            record,
+        })
+    }
+
     pub(super) fn state(&self) -> ReplicaState {
         match self.record.state {
+            InstanceState::Stopped => ReplicaState::Stopped,
+            InstanceState::Failed => ReplicaState::Failed,
+            _ if self.record.disconnected => ReplicaState::Disconnected,
             InstanceState::Pending => ReplicaState::Pending,
             InstanceState::Starting if self.record.next_restart.is_some() => {
                 ReplicaState::Restarting
@@ -23,21 +39,21 @@ impl SlotInstance<'_> {
             InstanceState::Starting => ReplicaState::Starting,
             InstanceState::Running => ReplicaState::Running,
             InstanceState::Stopping => ReplicaState::Stopping,
-            InstanceState::Stopped => ReplicaState::Stopped,
-            InstanceState::Failed => ReplicaState::Failed,
         }
     }
 
-    /// Whether the instance has exited under its restart policy, so that it is not replaced.
-    fn has_ended(&self) -> bool {
-        let record = self.record;
-        record.state.is_final() && !record.is_deleted() && !record.is_evicted()
+    pub(super) fn is_replica(&self) -> bool {
+        self.record.role == InstanceRole::Replica
     }
 
-    fn is_failing(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
+        !self.record.state.is_final()
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
         let record = self.record;
         match self.state() {
-            ReplicaState::Restarting | ReplicaState::Failed => true,
+            ReplicaState::Restarting | ReplicaState::Failed | ReplicaState::Disconnected => true,
             ReplicaState::Running => {
                 record.health == Health::Unhealthy || record.restarts > 0 && !record.is_ready()
             }
@@ -46,73 +62,102 @@ impl SlotInstance<'_> {
     }
 }
 
-/// All instances of a workload, including replaced ones, by slot and then oldest first.
-pub(super) fn slot_instances(state: &State, id: WorkloadId) -> Vec<SlotInstance<'_>> {
-    let mut all: Vec<_> = state
-        .instances_of(id)
-        .filter_map(|record| match record.parent {
-            Parent::Workload { slot, revision, .. } => Some(SlotInstance {
-                slot,
-                revision,
-                record,
-            }),
-            Parent::Sandbox => None,
-        })
-        .collect();
-    all.sort_by_key(|i| (i.slot, i.revision, !i.record.is_deleted(), i.record.created));
-    all
+/// A workload's instances, without replaced ones that have stopped.
+pub(super) fn listed_instances(
+    state: &State,
+    id: WorkloadId,
+) -> impl Iterator<Item = SlotInstance<'_>> {
+    let all = state.instances_of(id).filter_map(SlotInstance::of);
+    all.filter(|i| i.is_active() || !i.record.is_deleted())
 }
 
 /// The state of a workload as a whole.
 pub(super) struct WorkloadSummary<'a> {
     pub state: WorkloadState,
+    pub replicas: u32,
     pub ready: u32,
     pub up_to_date: u32,
-    /// The instance that makes the workload degraded or failed.
-    pub failing: Option<&'a InstanceRecord>,
-    /// Without replaced instances that have stopped.
+    /// The instance that makes the workload pending, degraded or failed.
+    pub problem: Option<SlotInstance<'a>>,
     pub instances: Vec<SlotInstance<'a>>,
 }
 
 pub(super) fn summarize<'a>(state: &'a State, workload: &WorkloadRecord) -> WorkloadSummary<'a> {
-    let mut instances = slot_instances(state, workload.id);
-    instances.retain(|i| !(i.record.is_deleted() && i.record.state.is_final()));
+    let instances: Vec<_> = listed_instances(state, workload.id).collect();
+    let (replicas, rollout) = (state.desired_replicas(workload), &workload.rollout);
+    let active = || instances.iter().copied().filter(SlotInstance::is_active);
     let wanted = || {
-        instances
-            .iter()
-            .filter(|i| i.slot < workload.replicas && !i.record.is_deleted())
+        instances.iter().copied().filter(|i| {
+            i.is_replica()
+                && i.record.desired == DesiredState::Running
+                && (workload.policy.per_node || i.slot < replicas)
+        })
     };
-    let current = || wanted().filter(|i| i.revision == workload.revision);
-    let ready = count_slots(wanted().filter(|i| i.record.is_ready()));
-    let up_to_date = count_slots(current().filter(|i| i.record.is_ready()));
-    let ended = count_slots(current().filter(|i| i.has_ended()));
-    let failing = current().find(|i| i.is_failing()).map(|i| i.record);
-    let is_over = ended == workload.replicas && instances.iter().all(|i| i.record.state.is_final());
-    let state = if workload.deleting {
-        WorkloadState::Deleting
+    let current =
+        || wanted().filter(|i| i.revision == workload.revision || is_frozen(state, workload, i));
+    let ready = || wanted().filter(|i| i.record.is_ready());
+    let serving = slots(current().filter(|i| i.record.is_ready()));
+    // These exited under their restart policy, and are not replaced.
+    let ended = slots(current().filter(|i| !i.is_active() && !i.record.is_evicted())).len();
+    let unreachable = active().filter(|i| i.record.disconnected);
+    let failing = current()
+        .filter(SlotInstance::is_failing)
+        .chain(unreachable)
+        .find(|i| !serving.contains(&i.slot));
+    let pending = active().find(|i| i.state() == ReplicaState::Pending);
+    let connected = active()
+        .filter(|i| i.is_replica() && !i.record.disconnected)
+        .count();
+    let has_surplus = connected > slots(current().filter(SlotInstance::is_active)).len();
+    let is_idle = active().next().is_none();
+    let has_failed = failing.is_some() || rollout.phase == RolloutPhase::Failed;
+    let is_over = match rollout.hook_done {
+        true => is_idle && count(ended) >= replicas,
+        false => is_idle && has_failed,
+    };
+    let (status, problem) = if workload.deleting {
+        (WorkloadState::Deleting, None)
+    } else if workload.stopped && active().any(|i| !i.record.disconnected) {
+        (WorkloadState::Updating, None)
+    } else if workload.stopped && is_idle || is_over && !has_failed {
+        (WorkloadState::Stopped, None)
     } else if is_over {
-        failing.map_or(WorkloadState::Stopped, |_| WorkloadState::Failed)
-    } else if failing.is_some() {
-        WorkloadState::Degraded
-    } else if current().any(|i| i.state() == ReplicaState::Pending) {
-        WorkloadState::Pending
-    } else if instances.len() > count_slots(current()) as usize {
-        WorkloadState::Updating
-    } else if up_to_date + ended == workload.replicas {
-        WorkloadState::Running
+        (WorkloadState::Failed, failing)
+    } else if has_failed {
+        (WorkloadState::Degraded, failing)
+    } else if pending.is_some() {
+        (WorkloadState::Pending, pending)
+    } else if has_surplus || rollout.is_active() && workload.last_revision > 1 {
+        (WorkloadState::Updating, None)
+    } else if rollout.hook_done && count(serving.len() + ended) >= replicas {
+        (WorkloadState::Running, None)
     } else {
-        WorkloadState::Starting
+        (WorkloadState::Starting, None)
     };
+    let up_to_date = count(slots(ready().filter(|i| i.revision == workload.revision)).len());
+    let ready = count(slots(ready()).len());
     WorkloadSummary {
-        state,
+        state: status,
+        replicas,
         ready,
         up_to_date,
-        failing,
+        problem,
         instances,
     }
 }
 
-fn count_slots<'a, 'b: 'a>(instances: impl Iterator<Item = &'a SlotInstance<'b>>) -> u32 {
-    let slots: BTreeSet<u32> = instances.map(|i| i.slot).collect();
-    u32::try_from(slots.len()).unwrap_or(u32::MAX)
+/// Whether a `per_node` instance keeps its revision, because its node accepts no new instance.
+fn is_frozen(state: &State, workload: &WorkloadRecord, instance: &SlotInstance<'_>) -> bool {
+    if !workload.policy.per_node {
+        return false;
+    }
+    let node = instance.record.node.and_then(|id| state.node(id));
+    node.zip(state.workload_spec(workload.id))
+        .is_some_and(|(node, spec)| {
+            !node.is_open() || instance_misfit(node.record(), spec).is_some()
+        })
+}
+
+fn slots<'a>(instances: impl Iterator<Item = SlotInstance<'a>>) -> BTreeSet<u32> {
+    instances.map(|i| i.slot).collect()
 }

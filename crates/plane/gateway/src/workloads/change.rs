@@ -1,0 +1,157 @@
+//! Handlers that scale, stop, start, restart, roll back and delete a workload.
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{Op, ROUTES, RollbackBody, ScaleBody, WorkloadState};
+use prism_state::{Command, RevisionRecord, State, WorkloadChange, WorkloadRecord};
+use prism_types::{Reason, WorkloadId};
+use tokio::sync::OwnedMutexGuard;
+
+use super::{apply, preconditions, removed, revisions, view};
+use crate::api_error::{ApiError, ApiResult};
+use crate::api_request::ApiRequest;
+use crate::app::App;
+use crate::{idempotency, secrets};
+
+async fn find_and_lock(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<(WorkloadId, OwnedMutexGuard<()>)> {
+    let id = super::id_of(app, request).await?;
+    let names = |s: &State| {
+        s.workload(id)
+            .map(|w| (w.namespace.clone(), w.name.clone()))
+    };
+    let (namespace, name) = app.control.read(names).await.ok_or_else(|| removed(id))?;
+    Ok((id, preconditions::lock(app, &namespace, &name).await))
+}
+
+pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let (id, _lock) = find_and_lock(app, request).await?;
+    if let Some(applied) = apply::replay(app, request).await? {
+        return apply::respond(&applied);
+    }
+    let mut change = requested_change(request)?;
+    let check = |s: &State| {
+        let workload = s.workload(id).ok_or_else(|| removed(id))?;
+        let expected = preconditions::check(request, Some(workload))?;
+        ApiResult::Ok((expected, resolve(s, workload, &mut change)?))
+    };
+    let (expected, warnings) = app.control.read(check).await?;
+    let reply = app
+        .propose(
+            request,
+            Command::ChangeWorkload {
+                id,
+                expected,
+                change,
+            },
+        )
+        .await;
+    let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
+    let mut applied = apply::outcome(app, request, reply).await?;
+    applied.warnings = warnings;
+    apply::respond(&applied)
+}
+
+fn requested_change(request: &ApiRequest) -> ApiResult<WorkloadChange> {
+    Ok(match request.route.op {
+        Op::WorkloadScale => WorkloadChange::Scale(request.json::<ScaleBody>()?.replicas),
+        Op::WorkloadStop => WorkloadChange::Stop,
+        Op::WorkloadStart => WorkloadChange::Start,
+        Op::WorkloadRestart => WorkloadChange::Restart {
+            secret_versions: Default::default(),
+        },
+        _ if request.no_body().is_ok() => WorkloadChange::Rollback { to: None },
+        _ => WorkloadChange::Rollback {
+            to: request.json::<RollbackBody>()?.revision,
+        },
+    })
+}
+
+/// Completes and checks the inputs of a change, and returns its warnings.
+fn resolve(
+    state: &State,
+    workload: &WorkloadRecord,
+    change: &mut WorkloadChange,
+) -> ApiResult<Vec<String>> {
+    let versions = |revision: &RevisionRecord| {
+        secrets::versions(state, &workload.namespace, &revision.spec.attached)
+    };
+    let mut warnings = Vec::new();
+    match change {
+        WorkloadChange::Restart { secret_versions } => {
+            if let Some(target) = state.revision(workload.id, workload.revision) {
+                *secret_versions = versions(target)?;
+            }
+        }
+        WorkloadChange::Rollback { to } => {
+            let target = match to {
+                Some(number) => state.revision(workload.id, *number),
+                None => state.previous_revision(workload),
+            };
+            if let Some(target) = target.filter(|target| target.number != workload.revision) {
+                if versions(target)? != target.spec.resolved.secret_versions {
+                    warnings.push("Secrets have changed since that revision; new instances get the current values.".to_owned());
+                }
+                let preview =
+                    prism_controllers::preview(state, &revisions::spec_of(workload, target));
+                warnings.extend(preview.gap.into_iter().chain(preview.warnings));
+            }
+        }
+        WorkloadChange::Scale(_) if workload.stopped => {
+            warnings
+                .push("The workload is stopped; changes take effect when it starts.".to_owned());
+        }
+        WorkloadChange::Scale(_) if workload.policy.scale.is_some() => {
+            warnings.push("Autoscaling can change the count again after its cool-down.".to_owned());
+        }
+        WorkloadChange::Scale(_) | WorkloadChange::Stop | WorkloadChange::Start => {}
+    }
+    Ok(warnings)
+}
+
+fn may_delete_volumes(request: &ApiRequest) -> bool {
+    request.caller.as_ref().is_none_or(|caller| {
+        ROUTES.iter().any(|route| {
+            route.op == Op::VolumeRemove && route.admits(caller.role, &caller.scope).is_ok()
+        })
+    })
+}
+
+/// The leader removes the volumes once the instances have stopped.
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let volumes = request.query.flag("volumes");
+    if volumes && !may_delete_volumes(request) {
+        let message =
+            "deleting a workload's volumes requires a token with delete access to volumes";
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    let (id, _lock) = find_and_lock(app, request).await?;
+    let mut last = app
+        .control
+        .read(|s| view(s, id))
+        .await
+        .ok_or_else(|| removed(id))?;
+    if !idempotency::is_repeat(app, request).await? {
+        app.control
+            .read(|s| preconditions::check(request, s.workload(id)))
+            .await?;
+    } else if last.status != WorkloadState::Deleting {
+        let message = format!(
+            "workload {} was deleted, and a new one has its name",
+            last.name
+        );
+        return Err(ApiError::not_found(message));
+    }
+    // The workload can be gone before the response or a webhook message is built.
+    last.status = WorkloadState::Deleting;
+    (last.ready, last.up_to_date, last.instances_total) = (0, 0, 0);
+    (last.reason, last.cause, last.message) = (None, None, None);
+    last.instances = Vec::new();
+    app.removed_workloads.keep(id.0, last.clone());
+    app.propose(request, Command::DeleteWorkload { id, volumes })
+        .await?;
+    let last = app.control.read(|s| view(s, id)).await.unwrap_or(last);
+    super::tagged_json(&last, &last)
+}

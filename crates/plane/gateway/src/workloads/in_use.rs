@@ -1,0 +1,89 @@
+//! Finds the workload that keeps a volume, image or secret from being removed.
+
+use prism_spec::{DockerSpec, image_volume_name, is_image_volume_of};
+use prism_state::{RevisionRecord, State, WorkloadRecord};
+use prism_types::Name;
+
+use super::status::listed_instances;
+use super::view::pinned_image;
+
+/// Names a retained revision that passes `uses`, preferring a current one.
+fn user(state: &State, uses: impl Fn(&WorkloadRecord, &RevisionRecord) -> bool) -> Option<String> {
+    let users = state
+        .retained_revisions()
+        .filter(|(workload, revision)| uses(workload, revision));
+    let (workload, revision) =
+        users.max_by_key(|(workload, revision)| revision.number == workload.revision)?;
+    Some(match revision.number == workload.revision {
+        true => format!("workload {}", workload.name),
+        false => format!(
+            "revision {} of workload {}, which is kept for a rollback",
+            revision.number, workload.name
+        ),
+    })
+}
+
+/// `key` is that of a persistent managed volume.
+pub(crate) fn volume_user(state: &State, key: &str) -> Option<String> {
+    let (namespace, name) = key.split_once('.')?;
+    user(state, |workload, revision| {
+        let mut volumes = revision.spec.attached.volumes.iter();
+        volumes.any(|volume| volume.managed.as_deref() == Some(key))
+            || workload.namespace.as_str() == namespace
+                && uses_image_volume(state, workload, revision, name)
+    })
+}
+
+/// The volumes of a slot that was scaled away are not in use.
+fn uses_image_volume(
+    state: &State,
+    workload: &WorkloadRecord,
+    revision: &RevisionRecord,
+    name: &str,
+) -> bool {
+    let paths = revision.spec.image_volumes();
+    if paths.is_empty() || !is_image_volume_of(&workload.name, name) {
+        return false;
+    }
+    let Some(slot) = name
+        .rsplit('-')
+        .nth(1)
+        .and_then(|slot| slot.parse::<u32>().ok())
+    else {
+        return false;
+    };
+    let has_slot = !workload.policy.per_node && slot < workload.replicas
+        || listed_instances(state, workload.id).any(|i| i.slot == slot);
+    has_slot
+        && paths
+            .iter()
+            .any(|path| image_volume_name(&workload.name, slot, path).as_str() == name)
+}
+
+/// A Docker engine has its own copies, so only the other kinds count.
+pub(crate) fn image_user(state: &State, matches: impl Fn(&str) -> bool) -> Option<String> {
+    user(state, |_, revision| {
+        let spec = &revision.spec;
+        spec.kind.name() != DockerSpec::KIND
+            && (spec.written_image().is_some_and(&matches)
+                || pinned_image(spec).is_some_and(|name| matches(&name)))
+    })
+}
+
+/// Only the target and the stable revision count, so that a secret can be removed once it is out
+/// of use. A rollback to another revision checks its secrets.
+pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option<String> {
+    user(state, |workload, revision| {
+        let can_start = revision.number == workload.revision
+            || Some(revision.number) == workload.stable_revision;
+        can_start
+            && !workload.deleting
+            && workload.namespace == *namespace
+            && revision
+                .spec
+                .attached
+                .secrets
+                .iter()
+                .any(|secret| secret.name == name)
+    })
+}

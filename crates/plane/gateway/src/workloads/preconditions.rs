@@ -1,0 +1,93 @@
+//! Rights and `If-Match` conditions of workload requests. Both are checked before any side effect.
+
+use prism_api::WorkloadTag;
+use prism_spec::InstanceSpec;
+use prism_state::{ExpectedVersion, State, WorkloadRecord, instance_reaches_node};
+use prism_types::{Name, Reason, Rejection};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::api_error::{ApiError, ApiResult};
+use crate::api_request::ApiRequest;
+use crate::app::App;
+use crate::conditions::failed;
+
+/// Serialises the changes to one name. Commands carry no condition for creating or deleting, so
+/// this lock makes those checks atomic. It is never held during a pull.
+pub(super) async fn lock(app: &App, namespace: &Name, name: &Name) -> OwnedMutexGuard<()> {
+    app.locks.turn(format!("workload {namespace} {name}")).await
+}
+
+pub(super) fn tag_of(workload: &WorkloadRecord) -> WorkloadTag {
+    WorkloadTag {
+        revision: workload.revision,
+        version: Some(workload.version),
+    }
+}
+
+fn matching_tag(header: &str, workload: &WorkloadRecord) -> Option<WorkloadTag> {
+    let mut tags = header
+        .split(',')
+        .filter_map(|tag| tag.parse::<WorkloadTag>().ok());
+    tags.find(|tag| tag.matches(workload.revision, workload.version))
+}
+
+/// Evaluates `If-Match` and `If-None-Match`, and returns the condition for the command.
+pub(super) fn check(
+    request: &ApiRequest,
+    workload: Option<&WorkloadRecord>,
+) -> ApiResult<Option<ExpectedVersion>> {
+    if let Some((header, workload)) = request.header("if-none-match").zip(workload)
+        && request.route.changes()
+        && (header == "*" || matching_tag(&header, workload).is_some())
+    {
+        return Err(failed(&format!(
+            "If-None-Match failed: workload {} already exists",
+            workload.name
+        )));
+    }
+    let Some(header) = request.header("if-match") else {
+        return Ok(None);
+    };
+    let workload =
+        workload.ok_or_else(|| failed("If-Match failed: the workload does not exist"))?;
+    match matching_tag(&header, workload) {
+        Some(WorkloadTag { revision, version }) => Ok(Some(ExpectedVersion { revision, version })),
+        None if header == "*" => Ok(None),
+        None => {
+            let (name, tag) = (&workload.name, tag_of(workload));
+            let problem = format!(
+                "If-Match failed: workload {name} has the ETag {tag}, not {header:.60}, so get it again"
+            );
+            Err(failed(&problem).detail("etag", tag.to_string()))
+        }
+    }
+}
+
+/// Converts the rejection of a command. A version conflict is a 412 only if the client asked for
+/// the condition.
+pub(super) fn command_error(request: &ApiRequest, rejection: Rejection) -> ApiError {
+    let is_mismatch = rejection.reason == Reason::Conflict && !rejection.retryable;
+    let error = ApiError::from(rejection);
+    match (is_mismatch, request.headers.contains_key("if-match")) {
+        (true, true) => error.with_status(412),
+        (true, false) => error.retryable(),
+        (false, _) => error,
+    }
+}
+
+/// Refuses a spec with access to its node, unless the token has `--allow-plain`.
+pub(super) fn check_host_access(
+    state: &State,
+    request: &ApiRequest,
+    spec: &InstanceSpec,
+) -> ApiResult<()> {
+    match instance_reaches_node(spec).filter(|_| !request.may_run_plain(state)) {
+        Some(why) => Err(ApiError::new(
+            Reason::Forbidden,
+            format!(
+                "{why}, which this token does not allow: use a token created with `prismctl token create --allow-plain`"
+            ),
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,92 @@
+//! Long polls on a workload. Checking one reads all its instances, so the checks of a large
+//! workload are spaced out instead of following every commit.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_state::{State, WorkloadRecord};
+use prism_types::WorkloadId;
+
+use super::status::{listed_instances, summarize};
+use crate::api_error::{ApiError, ApiResult};
+use crate::api_request::ApiRequest;
+use crate::app::App;
+use crate::watch;
+
+/// Each millisecond between two checks pays for reading this many instance records.
+const RECORDS_PER_MS: usize = 100;
+
+fn scan_interval(records: usize) -> Duration {
+    Duration::from_millis((records / RECORDS_PER_MS) as u64)
+}
+
+/// The result of a check that has read all instances, for [`watch::until_paced`].
+pub(super) fn after_scan(
+    state: &State,
+    id: WorkloadId,
+    is_done: bool,
+) -> ControlFlow<(), Duration> {
+    match is_done {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(scan_interval(state.instances_of(id).count())),
+    }
+}
+
+/// A hash of what clients watch. It has no seed and no times, so that it survives a change of leader.
+pub(super) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
+    let (mut hasher, rollout) = (DefaultHasher::new(), &workload.rollout);
+    (
+        workload.id,
+        workload.version,
+        workload.replicas,
+        workload.deleting,
+    )
+        .hash(&mut hasher);
+    (rollout.phase as u8, rollout.hook_done).hash(&mut hasher);
+    for instance in listed_instances(state, workload.id) {
+        let record = instance.record;
+        (record.id, instance.state(), record.generation, record.node).hash(&mut hasher);
+        (record.health as u8, record.restarts, &record.message).hash(&mut hasher);
+    }
+    format!("{:016x}", hasher.finish())
+}
+
+/// Waits as the query parameters `wait` and `changed_since` ask.
+pub(super) async fn as_requested(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    id: WorkloadId,
+) -> ApiResult<()> {
+    let known = request.query.text("changed_since");
+    let Some(limit) = request.query.duration("wait") else {
+        return known.map_or(Ok(()), |_| {
+            Err(
+                ApiError::invalid("query parameter changed_since needs wait, such as wait=30s")
+                    .detail("field", "changed_since"),
+            )
+        });
+    };
+    let check = |s: &State| match (s.workload(id), known) {
+        (None, _) => ControlFlow::Break(()),
+        (Some(w), Some(known)) => after_scan(s, id, change_token(s, w) != known),
+        // The rollout of a stopped workload does not advance.
+        (Some(w), None) if w.deleting || w.rollout.is_active() && !w.stopped => {
+            ControlFlow::Continue(Duration::ZERO)
+        }
+        (Some(w), None) => after_scan(s, id, summarize(s, w).state.is_settled()),
+    };
+    watch::until_paced(app, request, (id.0, limit), check).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_large_workloads_pause_between_checks() {
+        assert_eq!(scan_interval(99), Duration::ZERO);
+        assert_eq!(scan_interval(10_000), Duration::from_millis(100));
+    }
+}

@@ -271,6 +271,24 @@ async fn a_stream_ends_when_its_token_expires() {
     assert!(server.control.now() >= soon);
 }
 
+async fn change_a_workload(a: &As<'_>) {
+    let workload = json!({"workload": "w", "command": ["x"], "env": {"PASSWORD": "hunter2"}});
+    a.ok("PUT", "/workloads/w", workload).await;
+    a.ok("GET", "/workloads/w?wait=20s", Value::Null).await;
+    for (action, body) in [
+        ("exec", json!({"id": "e", "argv": ["cat", "hunter2"]})),
+        ("execs/e/signal", json!({"signal": "TERM"})),
+        ("scale", json!({"replicas": 2})),
+        ("stop", Value::Null),
+        ("start", Value::Null),
+        ("restart", Value::Null),
+        ("rollback", json!({"revision": 1})),
+    ] {
+        a.ok("POST", &format!("/workloads/w/{action}"), body).await;
+    }
+    a.ok("DELETE", "/workloads/w", Value::Null).await;
+}
+
 /// Changes of every kind, made one after the other; the text of a token that was made among them.
 async fn change_everything(server: &Server, a: &As<'_>) -> String {
     let none = Value::Null;
@@ -298,9 +316,7 @@ async fn change_everything(server: &Server, a: &As<'_>) -> String {
     a.ok("PUT", &file, json!("hunter2")).await;
     a.ok("DELETE", &file, none.clone()).await;
     a.ok("DELETE", &at(""), none.clone()).await;
-    let workload = json!({"workload": "w", "command": ["x"], "env": {"PASSWORD": "hunter2"}});
-    a.ok("PUT", "/workloads/w", workload).await;
-    a.ok("DELETE", "/workloads/w", none.clone()).await;
+    change_a_workload(a).await;
     let token = a
         .post("/tokens", json!({"name": "t", "role": "viewer"}))
         .await;
@@ -351,7 +367,7 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         // The first three need a real node; the end-to-end tests of sandboxes look for their audit.
         Op::ArchivePut, Op::ChannelOpen, Op::SnapshotDelete, Op::ChannelWrite, Op::ChannelClose,
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,
-        Op::ClusterRestore,
+        Op::ClusterRestore, Op::WorkloadPlan, Op::WorkloadExecInput, Op::WorkloadExecResize,
         // Uploads are part of a submission; the tests of projects look for the others.
         Op::ContentMissing, Op::ContentWrite, Op::WebhookPut, Op::WebhookRemove, Op::WebhookTest, Op::SecretSet, Op::SecretRemove, Op::VolumePut, Op::VolumeRemove, Op::ImagePull, Op::ImageRemove,
     ];

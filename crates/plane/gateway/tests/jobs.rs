@@ -472,13 +472,14 @@ fn every_kind_of_event_is_listed() {
     let mut found = std::collections::BTreeSet::new();
     let is_word =
         |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
-    for file in std::fs::read_dir(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../core/state/src/decide"
-    ))
-    .unwrap()
-    {
-        let source = std::fs::read_to_string(file.unwrap().path()).unwrap();
+    let mut paths =
+        vec![std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/state/src/decide")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let source = std::fs::read_to_string(path).unwrap();
         let kinds = source.split('"').filter(|text| {
             text.split_once('.')
                 .is_some_and(|(a, b)| is_word(a) && is_word(b))

@@ -109,7 +109,9 @@ impl World {
             Noun::Sweeps => self.sweep.clone(),
             Noun::Sandboxes if route.op == Op::SnapshotDelete => "snap-0".to_owned(),
             Noun::Sandboxes => self.sandbox.clone(),
-            Noun::Workloads if route.op == Op::WorkloadApply => "applied".to_owned(),
+            Noun::Workloads if matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan) => {
+                "applied".to_owned()
+            }
             Noun::Workloads if route.op == Op::WorkloadDelete => {
                 let name = format!("spare-{:x}", self.server.control.mint().1);
                 create_workload(&self.server, &self.admin, &name).await
@@ -145,11 +147,12 @@ fn request(route: &Route, subject: &str) -> Request {
         Op::NodeLabel => json!({}),
         Op::NodeDrain => json!({"deadline": "none"}),
         Op::SandboxTimeout => json!({"timeout": "1h"}),
-        Op::WorkloadApply => json!({"workload": "applied", "command": ["x"]}),
+        Op::WorkloadScale => json!({"replicas": 1}),
+        Op::WorkloadApply | Op::WorkloadPlan => json!({"workload": "applied", "command": ["x"]}),
         Op::ChannelOpen => json!({"connect": 80}),
-        Op::ExecStart => json!({"argv": ["true"]}),
-        Op::ExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
-        Op::ExecResize => json!({"rows": 24, "columns": 80}),
+        Op::ExecStart | Op::WorkloadExecStart => json!({"argv": ["true"]}),
+        Op::ExecSignal | Op::WorkloadExecSignal | Op::SandboxSignal => json!({"signal": "TERM"}),
+        Op::ExecResize | Op::WorkloadExecResize => json!({"rows": 24, "columns": 80}),
         _ => return request,
     };
     request.body = body.to_string().into_bytes();
@@ -157,10 +160,10 @@ fn request(route: &Route, subject: &str) -> Request {
 }
 
 /// Secrets, volumes and webhooks have no id: a name means that of the caller's own namespace. The tests of projects try another's.
-/// The same holds for applying a workload.
+/// The same holds for applying or planning a workload.
 fn is_about_one(route: &Route) -> bool {
     route.path_params().next().is_some()
-        && route.op != Op::WorkloadApply
+        && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
         && !matches!(route.noun, Noun::Secrets | Noun::Volumes | Noun::Webhooks)
 }
 

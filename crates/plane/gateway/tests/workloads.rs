@@ -1,5 +1,9 @@
 //! Tests the workload routes with a fake node.
 
+mod instances;
+mod revisions;
+mod storage;
+
 use std::sync::Arc;
 
 use prism_api::Role;
@@ -21,16 +25,22 @@ struct TestClient {
 
 /// A request that applies the workload `web` with these additional fields.
 fn put_web(fields: Value) -> Request {
-    let mut body = json!({"workload": "web", "command": ["serve"]});
+    let mut body =
+        json!({"workload": "web", "command": ["serve"], "update": {"min_healthy": "1ms"}});
     for (name, value) in fields.as_object().unwrap() {
         body[name] = value.clone();
     }
     Request::put(WEB, body.to_string())
 }
 
+fn post_web(action: &str, body: &str) -> Request {
+    Request::post(&format!("{WEB}/{action}"), body)
+}
+
 impl TestClient {
     async fn new() -> Self {
         let server = server().await;
+        server.node.data.enable();
         let token = server.token(Role::Submitter).await;
         Self { server, token }
     }
@@ -50,7 +60,63 @@ impl TestClient {
     /// Applies `web`, and returns its view once it has settled.
     async fn deploy(&self, fields: Value) -> Value {
         self.send(put_web(fields)).await.ok();
+        self.settled().await
+    }
+
+    async fn act(&self, action: &str, body: &str) -> Value {
+        self.send(post_web(action, body)).await.ok();
+        self.settled().await
+    }
+
+    async fn settled(&self) -> Value {
         self.json("workloads/web?wait=20s").await
+    }
+
+    async fn next_change(&self, view: &Value) -> Value {
+        let token = view["change_token"].as_str().unwrap();
+        let next = self
+            .json(&format!("workloads/web?wait=20s&changed_since={token}"))
+            .await;
+        assert_ne!(next["change_token"], token, "{next}");
+        next
+    }
+
+    async fn watch(&self, is_done: impl Fn(&Value) -> bool) -> Value {
+        let mut view = self.json("workloads/web").await;
+        for _ in 0..100 {
+            if is_done(&view) {
+                return view;
+            }
+            view = self.next_change(&view).await;
+        }
+        panic!("the workload keeps changing: {view}");
+    }
+
+    /// Gives the secret `KEY` a new version, which is its time of change.
+    async fn set_secret(&self) {
+        let before = self.server.control.now();
+        self.server.until(|c| async move { c.now() > before }).await;
+        self.send(Request::put("/api/v1/secrets/KEY", "value"))
+            .await
+            .ok();
+    }
+
+    fn lookups(&self) -> usize {
+        self.server.node.data.lookups.lock().unwrap().len()
+    }
+
+    async fn admin() -> Self {
+        let mut client = Self::new().await;
+        client.token = client.server.token(Role::Admin).await;
+        client
+    }
+
+    async fn drop_allow_plain(&mut self) {
+        // The harness's tokens have no creator, which gives them that right.
+        let admin = self.server.token(Role::Admin).await;
+        let create = Request::post("/api/v1/tokens", r#"{"name": "ci", "role": "submitter"}"#);
+        let created = self.server.ask(create.token(&admin)).await.json();
+        self.token = created["token"].as_str().unwrap().to_owned();
     }
 }
 
@@ -116,12 +182,16 @@ async fn a_viewer_does_not_see_the_environment() {
 async fn a_broken_revision_is_reported_beside_the_working_one() {
     let client = TestClient::new().await;
     client.deploy(json!({})).await;
-    let view = client.deploy(json!({"env": {"EXIT": "3"}})).await;
+    client
+        .send(put_web(json!({"env": {"EXIT": "3"}})))
+        .await
+        .ok();
+    let view = client.watch(|view| view["status"] == "DEGRADED").await;
     assert_eq!(
         pick(&view, "status ready up_to_date reason"),
         json!(["DEGRADED", 1, 0, "exit_code"])
     );
-    let broken = &view["instances"][1];
+    let broken = &view["instances"][0];
     assert_eq!(
         pick(broken, "status revision restarts"),
         json!(["RESTARTING", 2, 1])
@@ -196,11 +266,7 @@ async fn a_kind_that_a_node_offers_is_accepted() {
 #[tokio::test]
 async fn host_paths_and_published_ports_need_allow_plain() {
     let mut client = TestClient::new().await;
-    // The harness's tokens have no creator, which gives them that right.
-    let admin = client.server.token(Role::Admin).await;
-    let create = Request::post("/api/v1/tokens", r#"{"name": "ci", "role": "submitter"}"#);
-    let created = client.server.ask(create.token(&admin)).await.json();
-    client.token = created["token"].as_str().unwrap().to_owned();
+    client.drop_allow_plain().await;
     for fields in [
         json!({"volumes": ["/srv/data"]}),
         json!({"publish": [8080]}),

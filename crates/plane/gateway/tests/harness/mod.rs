@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test file uses its own part")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
+pub mod data;
 pub mod http;
 pub mod node;
 
@@ -80,6 +81,11 @@ impl Server {
     /// Connects the played node.
     pub async fn connect(&self) {
         let (control_end, worker_end) = prism_protocol::pair();
+        let _first_only = self
+            .node
+            .data
+            .session
+            .set(worker_end.to_control.downgrade());
         let control = self.control.clone();
         let service = self.node.clone();
         let session = async move { control.serve_worker(control_end, service).await };

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prism_protocol::{
-    BoxFuture, Chunk, ExecInfo, ExecRequest, FileEntry, FileKind, Hello, LogOf, NodeError,
-    NodeFacts, NodeRpc, Readings, SnapshotInfo, Stream, TaskOutcome, ToControl, ToWorker,
-    WorkerEnd, not_found,
+    BoxFuture, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest, FileEntry, FileKind, Hello,
+    LogOf, NodeError, NodeFacts, NodeRpc, Readings, SnapshotInfo, Stream, TaskOutcome, ToControl,
+    ToWorker, WorkerEnd, not_found,
 };
 use prism_spec::InstanceOrder;
 use prism_types::{
@@ -54,7 +54,7 @@ fn outcome(task: TaskRef) -> TaskOutcome {
 }
 
 /// What it says first.
-fn hello() -> Hello {
+pub(super) fn hello() -> Hello {
     Hello {
         capacity: Resources {
             cpu: "8".parse().unwrap(),
@@ -136,6 +136,9 @@ fn status_after(order: &InstanceOrder) -> InstanceStatus {
         return status(InstancePhase::Exited(report(ExitStatus::Signal(9))));
     }
     let (spec, since) = (order.spec.as_ref().unwrap(), TimeMs(1_700_000_000_000));
+    if spec.fetch_only {
+        return status(InstancePhase::Exited(report(ExitStatus::Code(0))));
+    }
     let Some(code) = spec.env.get("EXIT") else {
         return status(InstancePhase::Running { since });
     };
@@ -164,6 +167,7 @@ pub struct FakeNode {
     execs: Mutex<BTreeMap<(InstanceId, String), Exec>>,
     files: Mutex<BTreeMap<String, Bytes>>,
     snapshots: Mutex<Vec<SnapshotInfo>>,
+    pub data: super::data::FakeData,
     pub signals: Mutex<Vec<i32>>,
 }
 
@@ -282,6 +286,10 @@ fn now<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
 }
 
 impl NodeRpc for FakeNode {
+    fn data(&self, call: DataCall) -> BoxFuture<'_, Result<DataAnswer, NodeError>> {
+        Box::pin(self.data.answer(call))
+    }
+
     fn exec(
         &self,
         sandbox: InstanceId,

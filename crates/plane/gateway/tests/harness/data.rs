@@ -1,0 +1,78 @@
+//! The fake node's registry and managed volumes. Data calls are refused until a test enables them.
+
+use std::sync::{Mutex, OnceLock};
+
+use prism_protocol::{DataAnswer, DataCall, NodeError, ToControl, not_found};
+use prism_types::{ImageConfig, NodeOffers, Reason, Rejection, ResolvedImage};
+use tokio::sync::mpsc::WeakSender;
+
+use super::node::hello;
+
+#[derive(Debug, Default)]
+pub struct FakeData {
+    pub(super) session: OnceLock<WeakSender<ToControl>>,
+    offers: Mutex<Option<NodeOffers>>,
+    /// The digest that every tag has in the registry.
+    pub digest: Mutex<u8>,
+    /// The image names that were looked up.
+    pub lookups: Mutex<Vec<String>>,
+}
+
+impl FakeData {
+    pub fn enable(&self) {
+        *self.offers.lock().unwrap() = Some(hello().offers);
+    }
+
+    /// Changes the node's offers and reports them.
+    pub async fn offer(&self, change: impl FnOnce(&mut NodeOffers)) {
+        let mut hello = Box::new(hello());
+        hello.offers = {
+            let mut offers = self.offers.lock().unwrap();
+            change(offers.as_mut().unwrap());
+            offers.clone().unwrap()
+        };
+        let session = self.session.get().unwrap().upgrade().unwrap();
+        session.send(ToControl::Hello(hello)).await.unwrap();
+    }
+
+    pub(super) async fn answer(&self, call: DataCall) -> Result<DataAnswer, NodeError> {
+        if self.offers.lock().unwrap().is_none() {
+            return Err(Rejection::new(
+                Reason::Unsupported,
+                "data calls are disabled",
+            ));
+        }
+        match call {
+            DataCall::ResolveImage { name, .. } => return self.resolve(&name),
+            DataCall::Hold(..) => return Err(not_found("the tree was not uploaded")),
+            DataCall::CreateVolume(key, size) => {
+                self.offer(|offers| _ = offers.managed_volumes.insert(key, size))
+                    .await
+            }
+            DataCall::RemoveVolume(key) => {
+                self.offer(|offers| _ = offers.managed_volumes.remove(&key))
+                    .await
+            }
+            _ => {}
+        }
+        Ok(DataAnswer::Done)
+    }
+
+    /// The image `missing` does not exist, `slow` never arrives, and `database` declares a volume.
+    fn resolve(&self, name: &str) -> Result<DataAnswer, NodeError> {
+        self.lookups.lock().unwrap().push(name.to_owned());
+        let mut config = ImageConfig::default();
+        match name {
+            "missing" => return Err(not_found("manifest unknown")),
+            "slow" => return Ok(DataAnswer::StillPulling),
+            "database" => config.volumes.push("/data".to_owned()),
+            _ => {}
+        }
+        let reference = format!("{name}@sha256:{:064x}", *self.digest.lock().unwrap());
+        Ok(DataAnswer::Resolved(Box::new(ResolvedImage {
+            reference,
+            local: false,
+            config,
+        })))
+    }
+}

@@ -242,7 +242,9 @@ impl NodeError {
             Self::Directory(..) | Self::Worker(WorkerError::Directory(..)) => {
                 data_dir!("choose a directory that this user can write to", recovery)
             }
-            Self::Newer(_) | Self::Store(OpenError::Newer { .. }) => {
+            Self::Newer(_)
+            | Self::Store(OpenError::Newer { .. })
+            | Self::Etcd(prism_etcd::OpenError::Newer { .. }) => {
                 "start the version of prismd that wrote it, or a newer one"
             }
             Self::Store(OpenError::Io { .. }) => {
@@ -269,9 +271,6 @@ impl NodeError {
             Self::NoIdentity(_) => "restore identity.json from a copy",
             Self::StoreGone(_) => {
                 "run `prismctl peer rm NAME` on another server, then rejoin with an empty data directory. If this is the only server, put the store back or restore a backup into a new directory"
-            }
-            Self::Etcd(prism_etcd::OpenError::Newer { .. }) => {
-                "start the version of prismd that wrote it"
             }
             Self::Etcd(prism_etcd::OpenError::Foreign { .. }) | Self::ForeignState(_) => {
                 "use a data directory and prefix from the same cluster: --data-dir DIR --etcd-prefix /PREFIX/"

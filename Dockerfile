@@ -1,6 +1,9 @@
 # Build with `docker build -t prism .`. See docs/how-to/containers.md for how to run it.
 #
 # Tasks and sandboxes use this image's programs. To add more, build an image `FROM prism`.
+#
+# To run workloads on the host's Docker engine, which gives Prism root access to the host:
+#   docker run -d -v prism:/var/lib/prism -v /var/run/docker.sock:/var/run/docker.sock prism --docker-driver
 
 # To skip the build, set PROGRAMS to an image that has both binaries in /out/bin.
 ARG PROGRAMS=build

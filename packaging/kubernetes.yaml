@@ -7,6 +7,7 @@
 #   kubectl -n prism exec server-0 -- prismctl node cordon server-0
 #
 # Cordon the server because a worker already offers that machine's capacity.
+# To run workloads on the nodes' Docker engines, add kubernetes-docker.yaml.
 #
 # Sandboxes see the pod's /proc, so `ps` and `pkill` do not work in them. To fix this on Kubernetes 1.33 and later, set
 # `hostUsers: false` on the pod and `procMount: Unmasked` in the container's securityContext.

@@ -1,22 +1,38 @@
-//! Tests `prismctl workload` against real nodes.
+//! Tests `prismctl workload` against real nodes. Tests that need images are in `docker`.
+
+mod inputs;
+mod rollouts;
+mod scaling;
 
 use prism_e2e::{Leftovers, Place, Server};
 
-/// `apply FIELDS [FLAGS]` applies the workload `web`. `$nap` is a command that no other test runs.
-const HELPERS: &str = r#"export PRISM_PRESSURE_THRESHOLD=1
-wl() { prismctl workload "$@"; }
-apply() { echo "--- {workload: web, resources: {memory: 32Mi}, grace: 1s, $1}" | wl apply - "${@:2}"; }
-logs() { wl logs web "$@" 2>&1; }
-nap="sleep 600.$$"
-naps() { pgrep -xf "$nap"; }
-"#;
-
-fn script(lines: &str) -> String {
-    format!("{}{HELPERS}{lines}", include_str!("operations/machines.sh"))
+/// Prepends the shell helpers.
+pub(crate) fn script(lines: &str) -> String {
+    let repo = format!("repo='{}'\n", Place::repo("."));
+    [
+        include_str!("operations/machines.sh"),
+        include_str!("workloads/helpers.sh"),
+        &repo,
+        lines,
+    ]
+    .concat()
 }
 
-fn on_one_node(lines: &str) {
-    let server = Server::start_with(&["--allow-plain"]);
+fn start_node() -> Server {
+    Server::start_with(&["--allow-plain", "--pressure-threshold=1"])
+}
+
+/// Stops the server and checks that no process, mount or cgroup remains.
+pub(crate) fn assert_clean_stop(server: &mut Server) {
+    let mut leftovers = Leftovers::default();
+    leftovers.note(&server.place);
+    server.stop().expect(0);
+    leftovers.assert_none(&server.place);
+    server.place.assert_no_panic();
+}
+
+pub(crate) fn on_one_node(lines: &str) {
+    let server = start_node();
     server.bash(&script(lines));
     server.place.assert_no_panic();
 }
@@ -29,7 +45,7 @@ fn in_cluster(lines: &str) {
 
 #[test]
 fn a_workload_is_applied_updated_and_removed_without_leftovers() {
-    let mut server = Server::start();
+    let mut server = start_node();
     server.bash(&script(
         r#"version() { apply "command: 'echo out $1; echo err $1 >&2; exec $nap'"; }
 says 'created \(revision 1\)' version 1; before=$(naps)
@@ -62,17 +78,39 @@ same "$(sort followed | xargs)" '[0] one [0] one [0] two [1] one [1] one [1] two
 fn a_crashing_program_fails_the_apply_and_restarts_with_backoff() {
     on_one_node(
         r#"ends 1 apply "command: 'echo starting; echo no database >&2; exit 7'" 2> error
-says '^  starting' cat error; says '^  no database' cat error
+says '^ *starting' cat error; says '^ *no database' cat error
 soon says 'RESTARTING +unchecked +[3-9] .*next start at' wl get web
 [ "$(logs | grep -c starting)" -ge 3 ]; wl rm web"#,
     );
 }
 
 #[test]
-fn a_broken_revision_leaves_the_working_one_running() {
+fn the_example_is_healed_updated_rolled_back_and_removed() {
+    let mut server = start_node();
+    server.bash(&script(concat!(
+        "kind=process\n",
+        include_str!("workloads/example.sh")
+    )));
+    assert_clean_stop(&mut server);
+}
+
+#[test]
+fn exec_passes_input_output_and_the_exit_code_of_one_replica() {
     on_one_node(
-        r#"apply "command: exec $nap"; before=$(naps)
-fails 'revision 1 is still running' apply 'command: exit 1'; same "$(naps)" "$before"; wl rm web"#,
+        r#"apply "replicas: 2, command: exec $nap"
+same "$(wl exec web --slot 1 -- printenv PRISM_SLOT)" 1
+same "$(echo hello | wl exec -i web -- cat)" hello
+ends 7 in_web 'exit 7'; wl rm web"#,
+    );
+}
+
+#[test]
+fn a_stopped_workload_starts_again_with_its_files() {
+    on_one_node(
+        r#"apply "command: 'echo run >> runs; exec $nap'"
+wl stop web; has status STOPPED; ends 1 naps
+wl start web; soon naps; same "$(in_web 'cat runs' | xargs)" 'run run'
+has revision 1; wl rm web"#,
     );
 }
 

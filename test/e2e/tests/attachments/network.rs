@@ -64,8 +64,9 @@ fn a_workload_fails_to_start_until_its_published_port_is_free() {
     in_world(
         r#"server --allow-plain
 apply() { echo "--- {workload: $1, command: exec sleep 600, resources: {memory: 32Mi}, grace: 1s, publish: ['8080']}" | prismctl workload apply -; }
-has_status() { prismctl workload ls | grep -E "^second +$1"; }
-apply first; fails 'in use' apply second; has_status DEGRADED
-prismctl workload rm first; soon has_status RUNNING; prismctl workload rm second"#,
+has_status() { prismctl workload ls | grep -E "^web +$1"; }
+/usr/bin/python3 -m http.server -b 127.0.0.1 8080 &> /dev/null & soon curl -f 127.0.0.1:8080
+fails 'in use' apply web; soon has_status DEGRADED
+kill $!; soon has_status RUNNING; prismctl workload rm web"#,
     );
 }

@@ -1,5 +1,9 @@
 """All that is out there, in a network namespace: web servers, an echo by UDP, and a name server that lies."""
-import ipaddress, socket, ssl, struct, threading
+import ipaddress
+import socket
+import ssl
+import struct
+import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 NAMES = {"good.test": "11.0.0.2", "twin.test": "11.0.0.2", "other.test": "11.0.0.3", "six.test": "2a00:1::2",

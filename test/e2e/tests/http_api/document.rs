@@ -43,9 +43,9 @@ fn a_generated_rust_client_works() {
 
 #[test]
 fn the_examples_of_requests_are_taken() {
-    // There is no such archive and no registry.
+    // There is no such archive, no registry and no Vault.
     without_network(
-        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "ImageLoad ImagePull""#,
+        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "ImageLoad ImagePull SecretLink""#,
     );
 }
 

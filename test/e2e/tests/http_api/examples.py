@@ -13,10 +13,14 @@ for path in sorted(paths, key=lambda path: "drain" in path):
     for method, operation in paths[path].items():
         if body := operation.get("requestBody", {}).get("content", {}).get("application/json"):
             names = {"nodes": node, "sweeps": "lowest", "sandboxes": "box"}
+            is_workload = "/workloads/" in path
+            if is_workload:
+                session.get(api + "/workloads/clock?wait=1m")
             if "{exec}" in path:
+                parent = "/workloads/clock" if is_workload else "/sandboxes/box"
                 terminal = {"argv": ["sleep", "600"], "tty": {"rows": 9, "columns": 9}}
-                names["exec"] = session.post(api + "/sandboxes/box/exec", json=terminal).json()["id"]
-            name = body["example"]["workload"] if "/workloads/" in path else "it"
+                names["exec"] = session.post(api + parent + "/exec", json=terminal).json()["id"]
+            name = "clock" if is_workload else body["example"]["job"] if "/schedules/" in path else "it"
             url = api + path.removeprefix("/api/v1").format(id=names.get(operation["tags"][0]), name=name, exec=names.get("exec"))
             answer = session.request(method, url, json=body["example"])
             if not answer.ok:

@@ -1,5 +1,13 @@
 """A registry whose repositories behave as they are called, and a bucket. Writes its address to `address` and its requests to `asked`."""
-import base64, gzip, hashlib, io, json, os, platform, shutil, tarfile
+import base64
+import gzip
+import hashlib
+import io
+import json
+import os
+import platform
+import shutil
+import tarfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 

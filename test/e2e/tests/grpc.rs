@@ -1,0 +1,51 @@
+//! Tests the gRPC node service with third-party clients. Needs root.
+
+use prism_e2e::Place;
+
+use crate::docker::{bash_beside, engine_with_registry};
+
+/// `agent FLAGS` starts a stand-alone node and issues a client certificate. `request` prints an apply.
+const HELPERS: &str = r#"endpoint=127.0.0.1:50051
+agent() {
+    first --grpc $endpoint --allow-plain "$@"; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1
+    prismctl ca issue agent --allow-plain
+}
+mkdir -m 777 site
+request() { sed "s|@IMAGE@|$busybox|; s|@SITE@|$PWD/site|" "$repo/test/e2e/tests/grpc/apply.json"; }
+"#;
+
+fn bash(lines: &str) {
+    bash_beside(
+        &engine_with_registry(),
+        &Place::new(),
+        &[HELPERS, lines].concat(),
+    );
+}
+
+#[test]
+fn grpcurl_drives_a_docker_node_through_reflection() {
+    bash(
+        r#"agent --docker-host $DOCKER_HOST
+grpcurl() { /opt/prism-test/tools/bin/grpcurl -max-time 90 -emit-defaults -cacert agent-ca.pem "$@"; }
+call() { grpcurl -cert agent.pem -key agent.key -d "$2" $endpoint prism.node.v1.NodeService/$1; }
+returns() { same "$(call "$1" "$2" | field "$3")" "$4"; }
+web='{"id": "web"}'
+fails Unauthenticated grpcurl $endpoint list
+soon returns HealthCheck {} healthy true; says '"memory_?[bB]ytes": "[1-9]' call GetResources {}
+returns ApplyWorkload "$(request)" applied true; returns ApplyWorkload "$(request)" skipped true
+soon says ACTUAL_STATE_RUNNING call GetWorkloadStatus "$web"; soon says hello curl -fsS 127.0.0.1:8080
+returns ListWorkloads {} workloads.0.kind docker; says hello cat site/index.html
+same "$(docker inspect -f '{{.HostConfig.CpuShares}} {{.HostConfig.Memory}}' $(docker ps -q))" '512 67108864'
+returns DeleteWorkload "$web" existed true; soon fails NotFound call GetWorkloadStatus "$web"
+soon lacks . docker ps -aq"#,
+    );
+}
+
+#[test]
+fn a_generated_python_client_drives_a_node_without_docker() {
+    bash(
+        r#"agent; python=/opt/prism-test/clients/bin/python
+$python -m grpc_tools.protoc -I "$repo/proto" --python_out=. --grpc_python_out=. prism/node/v1/node.proto
+request | PYTHONPATH=. $python "$repo/test/e2e/tests/grpc/client.py" $endpoint"#,
+    );
+}

@@ -14,8 +14,10 @@ use crate::repo::Repo;
 pub enum Suite {
     Clients,
     Cluster,
+    Docker,
     EndToEnd,
     Etcd,
+    Grpc,
     Networks,
     Programs,
     Sandbox,
@@ -55,6 +57,9 @@ impl TestRun {
     pub fn suite(&self) -> Suite {
         match (self.program.package.as_str(), self.module()) {
             ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
+            ("prism-e2e", "docker") => Suite::Docker,
+            ("prism-driver-docker", _) if self.is_integration() => Suite::Docker,
+            ("prism-e2e", "grpc") => Suite::Grpc,
             ("prism-e2e", "programs") => Suite::Programs,
             ("prism-e2e", "http_api") => Suite::Clients,
             ("prism-e2e", "attachments" | "capture" | "lan" | "single_instance" | "tls")

@@ -9,6 +9,9 @@ use super::report::Outcome;
 use super::session::{BUILD_LIMIT, Session};
 use crate::tidy;
 
+/// The Python linter that `scripts/setup-test-host` installs.
+pub const RUFF: &str = "/opt/prism-test/clients/bin/ruff";
+
 /// Runs the tree checks, rustfmt and clippy.
 pub fn lints(session: &Session<'_>) -> Result<Outcome> {
     let mut problems = tidy::problems(session.repo)?;
@@ -43,6 +46,19 @@ pub fn lints(session: &Session<'_>) -> Result<Outcome> {
         ok: problems.is_empty(),
         output: problems.join("\n"),
     })
+}
+
+/// Lints the Python files, except the escape probes, which are fragments of one program.
+pub fn python(session: &Session<'_>) -> Result<Outcome> {
+    let mut command = Command::new(RUFF);
+    command.current_dir(&session.repo.root).args([
+        "check",
+        "--isolated",
+        "--no-cache",
+        "--select=E4,E7,E9,F",
+        "--extend-exclude=target,crates/engine/sandbox/tests/probes",
+    ]);
+    session.check(&mut command)
 }
 
 /// Builds the API documentation, denying warnings.

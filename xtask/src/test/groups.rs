@@ -53,6 +53,14 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Check(checks::lints),
     },
     Group {
+        name: "python",
+        about: "ruff on the Python examples and tests",
+        phase: GroupPhase::Lint,
+        long_only: false,
+        skip_reason: |_| host::missing(&[checks::RUFF]),
+        work: GroupWork::Check(checks::python),
+    },
+    Group {
         name: "doc",
         about: "rustdoc without warnings",
         phase: GroupPhase::Lint,
@@ -147,6 +155,22 @@ pub const GROUPS: &[Group] = &[
         long_only: false,
         skip_reason: host::clients,
         work: GroupWork::Tests(Suite::Clients, RunAs::Caller),
+    },
+    Group {
+        name: "docker",
+        about: "the Docker driver and image workloads, with a private engine and registry",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::docker,
+        work: GroupWork::Tests(Suite::Docker, RunAs::Caller),
+    },
+    Group {
+        name: "grpc",
+        about: "the node service through grpcurl and a Python client",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::grpc,
+        work: GroupWork::Tests(Suite::Grpc, RunAs::Caller),
     },
     Group {
         name: "readme",

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::session::{RunAs, Session, command_as, is_root};
 
-/// Requires these programs on `PATH`.
+/// Requires these programs, given as absolute paths or as names on `PATH`.
 pub fn missing(programs: &[&str]) -> Option<String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_not_there =
@@ -73,6 +73,31 @@ pub fn clients(session: &Session<'_>) -> Option<String> {
     let absent = !Path::new("/opt/prism-test/clients").exists();
     root(session)
         .or(absent.then(|| "no clients; sudo scripts/setup-test-host installs them".to_owned()))
+}
+
+/// Requires the programs of a private Docker engine and registry.
+pub fn docker(session: &Session<'_>) -> Option<String> {
+    const PROGRAMS: &[&str] = &[
+        "busybox",
+        "curl",
+        "docker",
+        "dockerd",
+        "docker-registry",
+        "nsenter",
+        "strip",
+    ];
+    root(session)
+        .or_else(|| missing(PROGRAMS))
+        .or_else(|| networks(session))
+}
+
+/// Requires Docker and the gRPC clients.
+pub fn grpc(session: &Session<'_>) -> Option<String> {
+    const CLIENTS: &[&str] = &[
+        "/opt/prism-test/tools/bin/grpcurl",
+        "/opt/prism-test/clients/bin/python-grpc-tools-protoc",
+    ];
+    docker(session).or_else(|| missing(CLIENTS))
 }
 
 fn probe(session: &Session<'_>, mut command: Command, problem: &str) -> Option<String> {

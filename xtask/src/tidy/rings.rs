@@ -43,6 +43,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-network", &["prism-sys"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),
+    ("prism-grpc", &["prism-gateway"]),
     (
         "prism-cluster",
         &["prism-control", "prism-pki", "prism-transport"],

@@ -20,7 +20,7 @@ pub(crate) struct IssuerArgs {
     #[arg(long, global = true, env = "PRISM_ISSUER")]
     #[arg(help_heading = help::ISSUER)]
     issuer: Option<String>,
-    /// Vault URL, as https://HOST:PORT; http:// is allowed only on loopback
+    /// Vault URL for certificates and `prismctl secret set --vault`, as https://HOST:PORT; http:// is allowed only on loopback
     #[arg(long, global = true, env = "PRISM_VAULT_ADDRESS", value_name = "URL")]
     #[arg(help_heading = help::ISSUER)]
     vault_address: Option<String>,
@@ -80,12 +80,19 @@ pub(crate) const FILE_KEYS: [&str; 7] = [
     "vault_namespace",
 ];
 
-/// The Vault that signs, if one is to.
+/// What this server uses Vault for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct VaultSettings {
+    pub(crate) issuer: Option<VaultConfig>,
+    pub(crate) secrets: Option<VaultConfig>,
+}
+
+/// The connection settings enable secrets; `--issuer=vault` adds certificates.
 pub(crate) fn read(
     args: IssuerArgs,
     file: IssuerFile,
     mode: Mode,
-) -> Result<Option<VaultConfig>, String> {
+) -> Result<VaultSettings, String> {
     let issuer = args.issuer.or(file.issuer);
     let address = args.vault_address.or(file.vault_address);
     let mount = args.vault_mount.or(file.vault_mount);
@@ -93,38 +100,41 @@ pub(crate) fn read(
     let token_file = args.vault_token_file.or(file.vault_token_file);
     let ca = args.vault_ca.or(file.vault_ca);
     let namespace = args.vault_namespace.or(file.vault_namespace);
+    let told = issuer.as_deref().unwrap_or("prism");
+    let signs = one_of("--issuer", told, &["prism", "vault"])? == "vault";
+    if !signs && (mount.is_some() || role.is_some()) {
+        let name = mount.map_or("--vault-role", |_| "--vault-mount");
+        return Err(format!(
+            "{name} requires --issuer=vault; by default, the cluster uses its built-in certificate authority"
+        ));
+    }
     let given = [
+        ("--issuer=vault", signs),
         ("--vault-address", address.is_some()),
-        ("--vault-mount", mount.is_some()),
-        ("--vault-role", role.is_some()),
         ("--vault-token-file", token_file.is_some()),
         ("--vault-ca", ca.is_some()),
         ("--vault-namespace", namespace.is_some()),
     ];
-    let told = issuer.as_deref().unwrap_or("prism");
-    if one_of("--issuer", told, &["prism", "vault"])? == "prism" {
-        return match given.iter().find(|(_, given)| *given) {
-            Some((name, _)) => Err(format!(
-                "{name} requires --issuer=vault; by default, the cluster uses its built-in certificate authority"
-            )),
-            None => Ok(None),
-        };
-    }
+    let Some((flag, _)) = given.into_iter().find(|(_, given)| *given) else {
+        return Ok(VaultSettings::default());
+    };
     match mode {
         Mode::Worker => {
-            return Err("--issuer is for servers: workers get their certificates from a server and never contact Vault".to_owned());
+            return Err(format!(
+                "{flag} is for servers: workers never contact Vault"
+            ));
         }
-        Mode::Dev => {
+        Mode::Dev if signs => {
             return Err("--issuer=vault cannot be used with `dev`; use --bootstrap, --bootstrap-expect or --join".to_owned());
         }
-        Mode::Bootstrap | Mode::Join | Mode::Expect => {}
+        Mode::Dev | Mode::Bootstrap | Mode::Join | Mode::Expect => {}
     }
-    let address = address.ok_or(
-        "--issuer=vault needs --vault-address, such as --vault-address=https://vault:8200",
-    )?;
-    let token_file = token_file.ok_or(
-        "--issuer=vault needs --vault-token-file, with a token allowed to sign using the PKI role",
-    )?;
+    let address = address.ok_or_else(|| {
+        format!("{flag} needs --vault-address, such as --vault-address=https://vault:8200")
+    })?;
+    let token_file = token_file.ok_or_else(|| {
+        format!("{flag} needs --vault-token-file, with this server's Vault token")
+    })?;
     if address.starts_with("https://") && ca.is_none() {
         return Err(
             "an https --vault-address needs --vault-ca, the CA certificates used to verify Vault"
@@ -135,14 +145,18 @@ pub(crate) fn read(
         return Err("--vault-ca is for an address that begins with https://".to_owned());
     }
     let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
-    Ok(Some(VaultConfig {
+    let config = VaultConfig {
         address,
         mount: mount.unwrap_or_else(|| MOUNT.to_owned()),
         role: role.unwrap_or_else(|| ROLE.to_owned()),
         token_file: absolute(token_file),
         ca: ca.map(absolute),
         namespace,
-    }))
+    };
+    Ok(VaultSettings {
+        issuer: signs.then(|| config.clone()),
+        secrets: Some(config),
+    })
 }
 
 #[cfg(test)]
@@ -163,14 +177,19 @@ mod tests {
     }
 
     #[test]
+    fn secrets_need_no_vault_issuer() {
+        let vault = read(args(|a| a.issuer = None), IssuerFile::default(), Mode::Dev).unwrap();
+        assert!(vault.secrets.is_some() && vault.issuer.is_none());
+    }
+
+    #[test]
     fn what_does_not_go_together_is_said() {
         let none = read(IssuerArgs::default(), IssuerFile::default(), Mode::Dev);
-        assert!(none.unwrap().is_none());
+        assert_eq!(none.unwrap(), VaultSettings::default());
         type Change = fn(&mut IssuerArgs);
-        let cases: [(Mode, &str, Change); 9] = [
+        let cases: [(Mode, &str, Change); 8] = [
             (Mode::Worker, "is for servers", |_| {}),
             (Mode::Dev, "--bootstrap", |_| {}),
-            (Mode::Join, "requires --issuer=vault", |a| a.issuer = None),
             (Mode::Join, "requires --issuer=vault", |a| {
                 *a = IssuerArgs {
                     vault_mount: Some("pki".to_owned()),
@@ -196,7 +215,7 @@ mod tests {
             assert!(said.contains(says), "{said}");
         }
         let all = read(args(|_| {}), IssuerFile::default(), Mode::Bootstrap);
-        let all = all.unwrap().unwrap();
+        let all = all.unwrap().issuer.unwrap();
         assert_eq!((&*all.mount, &*all.role), (MOUNT, ROLE));
         assert!(all.token_file.is_absolute());
     }

@@ -247,7 +247,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.serf = settings.serf;
     config.advertise = settings.advertise.clone();
     config.etcd = settings.etcd.clone();
-    config.vault = settings.vault.clone();
+    config.vault = settings.vault.issuer.clone();
+    config.secrets_vault = settings.vault.secrets.clone();
     config.strict_join = settings.strict_join;
     config.announce_mdns = settings.announce_mdns;
     config.forget_workers_after = settings.forget_workers_after;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use prism_daemon::{EtcdConfig, ExpectConfig, JoinConfig, StartedAs, TlsFiles, VaultConfig};
+use prism_daemon::{EtcdConfig, ExpectConfig, JoinConfig, StartedAs, TlsFiles};
 use prism_types::{Labels, Name, nearest};
 use serde::Deserialize;
 
@@ -264,7 +264,7 @@ pub(crate) struct Settings {
     /// The token file that was named, if it is not there. A member needs none.
     pub(crate) absent_token_file: Option<PathBuf>,
     pub(crate) etcd: Option<EtcdConfig>,
-    pub(crate) vault: Option<VaultConfig>,
+    pub(crate) vault: issuer::VaultSettings,
     pub(crate) strict_join: bool,
     pub(crate) remove_gone_after: Option<Duration>,
     pub(crate) forget_workers_after: Option<Duration>,
@@ -337,7 +337,7 @@ impl Settings {
             join,
             absent_token_file: token_file.filter(|path| !path.exists()),
             etcd: etcd::read(args.store, file.store, mode)?,
-            grpc: grpc(args.grpc.or(file.grpc), mode, vault.is_some())?,
+            grpc: grpc(args.grpc.or(file.grpc), mode, vault.issuer.is_some())?,
             vault,
             strict_join,
             announce_mdns: args.announce_mdns || file.announce_mdns.unwrap_or(false),

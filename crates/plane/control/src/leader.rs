@@ -523,7 +523,11 @@ impl Leader {
                         self.control.shared.waits.changed(id.0);
                         self.control.shared.revisions_changed.notify_one();
                     }
-                    Change::Revision(..) | Change::RevisionRemoved(..) => {
+                    Change::Schedule(record) => self.control.hold_scheduled_run(record),
+                    Change::Revision(..)
+                    | Change::RevisionRemoved(..)
+                    | Change::ScheduledSpec(..)
+                    | Change::ScheduleRemoved(_) => {
                         self.control.shared.revisions_changed.notify_one();
                     }
                     Change::Job(record) => self.control.shared.waits.changed(record.id.0),

@@ -1,10 +1,11 @@
-//! Keeps every node informed of the images and trees that a restart or rollback may need.
+//! Keeps every node informed of the images and trees that a restart, rollback or schedule may need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prism_protocol::{DataCall, NodeRpc, RetainedInputs};
+use prism_spec::ImageRef;
 use prism_state::State;
 use prism_types::{Name, NodeId};
 
@@ -20,6 +21,18 @@ fn collect(state: &State) -> RetainedInputs {
     let mut inputs = RetainedInputs::default();
     for (_, revision) in state.retained_revisions() {
         inputs.add(&revision.spec);
+    }
+    for spec in state.scheduled_specs() {
+        if let ImageRef::Named(reference) = &spec.image
+            && spec.image.digest().is_some()
+        {
+            inputs.images.insert(reference.clone());
+        }
+        for tree in &spec.project.trees {
+            inputs
+                .trees
+                .insert((spec.namespace.clone(), tree.sha256.clone()));
+        }
     }
     inputs
 }

@@ -108,6 +108,31 @@ impl Control {
         }
     }
 
+    /// Pins the files of a schedule's latest job on every server, so that they outlast a change of the schedule.
+    pub(crate) fn hold_scheduled_run(&self, schedule: &prism_state::ScheduleRecord) {
+        let Some(job) = schedule.runs.last().and_then(|run| run.job) else {
+            return;
+        };
+        let control = self.clone();
+        tokio::spawn(async move {
+            let hold = |s: &prism_state::State| {
+                let spec = s.job(job)?.spec();
+                (!spec.project.trees.is_empty() || spec.has_outputs())
+                    .then(|| DataCall::hold(spec, Some(job)))
+            };
+            let Some(call) = control.read(hold).await else {
+                return;
+            };
+            for node in control.data_nodes().await {
+                if node.is_server
+                    && let Err(error) = node.service.data(call.clone()).await
+                {
+                    tracing::warn!(%job, node = %node.id, %error, "could not pin a scheduled job's files");
+                }
+            }
+        });
+    }
+
     /// Nothing can read the own volumes of a completed job again, unless it is a sweep, which can be extended.
     pub(crate) async fn remove_scratch_volumes(&self, job: prism_types::JobId) {
         let own = |s: &prism_state::State| {

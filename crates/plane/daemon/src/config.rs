@@ -35,6 +35,8 @@ pub struct NodeConfig {
     pub etcd: Option<prism_etcd::Config>,
     /// The Vault that signs for the cluster's members; `None`: its own authority does.
     pub vault: Option<prism_vault::Config>,
+    /// The Vault from which secrets can be read. Its mount and role are unused.
+    pub secrets_vault: Option<prism_vault::Config>,
     /// Others with which it founds a cluster, unless it is of one or hears of one; they are among those that it joins.
     pub expect: Option<ExpectConfig>,
     /// Whether it does not start while any server of `join` can't be reached or is of another cluster.
@@ -104,6 +106,7 @@ impl NodeConfig {
             join: None,
             etcd: None,
             vault: None,
+            secrets_vault: None,
             expect: None,
             strict_join: false,
             announce_mdns: false,

@@ -42,6 +42,7 @@ mod session;
 mod store_backend;
 mod timeouts;
 mod unused;
+mod vault_secrets;
 mod worker_dialer;
 mod worker_node;
 mod worker_status;

@@ -271,6 +271,7 @@ fn gateway_config(
     gateway.store = store.gauge();
     gateway.spool = config.data_dir.clone();
     gateway.cors_origins = config.cors_origins.clone();
+    gateway.secret_reader = crate::vault_secrets::reader(config)?;
     gateway.tls = config.api_tls;
     gateway.memory = (!config.is_brief).then(retention::memory);
     gateway.connections_max = open_files::for_api();

@@ -51,6 +51,7 @@ fn is_used(state: &State) -> bool {
     state.jobs().next().is_some()
         || state.sandboxes().next().is_some()
         || state.workloads().next().is_some()
+        || state.schedules().next().is_some()
         || state.tokens().count() > 1
         || state.nodes().count() > 1
         || state.servers().count() > 1

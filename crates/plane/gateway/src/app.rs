@@ -385,6 +385,13 @@ pub(crate) async fn dispatch(
         Op::JobFile => crate::outputs::get(app, &request).await,
         Op::SecretList => crate::secrets::list(app, &request).await,
         Op::SecretGet => crate::secrets::get(app, &request).await,
+        Op::ScheduleList => crate::schedules::list(app, &request).await,
+        Op::ScheduleGet => crate::schedules::get(app, &request).await,
+        Op::ScheduleApply => crate::schedules::apply(app, &request).await,
+        Op::SchedulePause | Op::ScheduleResume | Op::ScheduleRun | Op::ScheduleRemove => {
+            crate::schedules::change(app, &request).await
+        }
+        Op::SecretLink => crate::vault_secrets::link(app, &request).await,
         Op::SecretSet => crate::secrets::set(app, &request).await,
         Op::SecretRemove => crate::secrets::remove(app, &request).await,
         Op::VolumeList => crate::volumes::list(app, &request).await,

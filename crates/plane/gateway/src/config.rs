@@ -177,6 +177,10 @@ pub struct GatewayConfig {
     pub memory: Option<prism_types::Bytes>,
     /// How long open requests may go on after the end is asked for.
     pub drain: Duration,
+    /// Reads secrets from Vault, if this server has Vault settings.
+    pub secret_reader: Option<Arc<dyn crate::SecretReader>>,
+    /// The pause between refreshes of those secrets.
+    pub secret_refresh: Duration,
 }
 
 impl GatewayConfig {
@@ -212,6 +216,8 @@ impl GatewayConfig {
             store: None,
             spool: std::env::temp_dir(),
             drain: Duration::from_secs(3),
+            secret_reader: None,
+            secret_refresh: Duration::from_secs(60),
         }
     }
 }

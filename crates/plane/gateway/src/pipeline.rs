@@ -410,6 +410,8 @@ fn adds(op: Op) -> bool {
         Op::JobSubmit
             | Op::SweepSubmit
             | Op::SweepExtend
+            | Op::ScheduleApply
+            | Op::ScheduleRun
             | Op::SandboxCreate
             | Op::WorkloadApply
             | Op::WorkloadPlan

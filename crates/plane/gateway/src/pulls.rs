@@ -168,7 +168,9 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
         ));
     }
     let user = |s: &prism_state::State| {
-        crate::workloads::in_use::image_user(s, |own| short(own) == short(name))
+        let is_meant = |own: &str| short(own) == short(name);
+        crate::workloads::in_use::image_user(s, is_meant)
+            .or_else(|| crate::schedules::image_user(s, is_meant))
     };
     if let Some(user) = app.control.read(user).await {
         return Err(ApiError::new(

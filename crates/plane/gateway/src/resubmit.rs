@@ -140,6 +140,7 @@ async fn with_files(app: &App, spec: JobSpec) -> ApiResult<Submission> {
         spec,
         blobs,
         local: Default::default(),
+        schedule: None,
     })
 }
 

@@ -20,6 +20,11 @@ fn view(secret: &SecretRecord) -> SecretView {
         name: secret.name.clone(),
         namespace: secret.namespace.to_string(),
         updated: secret.updated,
+        vault: secret.vault.as_ref().map(|source| source.reference.clone()),
+        error: secret
+            .vault
+            .as_ref()
+            .and_then(|source| source.error.clone()),
     }
 }
 
@@ -42,7 +47,7 @@ pub(crate) fn versions(
     Ok(versions)
 }
 
-async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
+pub(crate) async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
     let name = request.param("name")?;
     SecretUse::check_name(name).map_err(ApiError::invalid)?;
     Ok((app.namespace(request).await?, name.to_owned()))
@@ -87,6 +92,7 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
         )));
     }
     let secret = SecretRecord {
+        vault: None,
         sealed: app.control.seal(&namespace, &name, &request.body).await?,
         updated: app.control.now(),
         namespace,

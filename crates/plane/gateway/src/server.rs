@@ -132,6 +132,8 @@ async fn accept(
         handed_on: false,
     });
     let service = crate::cors::allow(service, &config.cors_origins);
+    let refresh = crate::vault_secrets::refresh_while_leading(gateway.router.clone());
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(refresh));
     let graceful = GracefulShutdown::new();
     loop {
         let (stream, peer) = tokio::select! {

@@ -17,7 +17,7 @@ use crate::app::App;
 use crate::{idempotency, jobs, sandboxes, sweeps};
 
 /// A body up to this many bytes is read where it came in.
-const SMALL: usize = 16 << 10;
+pub(crate) const SMALL: usize = 16 << 10;
 /// Sandboxes that name no disk share half of a quota: so many, unless it says how many there may be.
 const DISK_PARTS: u32 = 5;
 
@@ -77,20 +77,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     let (ms, entropy) = app.control.mint();
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
     if is_new(app, key.as_ref()).await {
-        crate::contents::check(app, &spec.namespace, &spec.project).await?;
-        let work = AdmissionRequest {
-            noun: "job",
-            id: id.0,
-            namespace: &spec.namespace,
-            image: &mut spec.image,
-            attached: &mut spec.attached,
-            paths: &spec.volumes,
-            isolation: spec.isolation,
-            instance: None,
-            resources: spec.resources,
-            may_run_plain,
-        };
-        work.admit(app, fit).await?;
+        admit_job(app, id, spec, may_run_plain, fit).await?;
     }
     let spec = Arc::new(submission.spec);
     let command = Command::SubmitJob(Submission {
@@ -114,6 +101,30 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
         }
         other => Err(unexpected(&other)),
     }
+}
+
+/// Checks the uploads of a job, and resolves its image and volumes.
+pub(crate) async fn admit_job(
+    app: &App,
+    id: JobId,
+    spec: &mut prism_spec::JobSpec,
+    may_run_plain: bool,
+    fit: Option<bool>,
+) -> ApiResult<()> {
+    crate::contents::check(app, &spec.namespace, &spec.project).await?;
+    let work = AdmissionRequest {
+        noun: "job",
+        id: id.0,
+        namespace: &spec.namespace,
+        image: &mut spec.image,
+        attached: &mut spec.attached,
+        paths: &spec.volumes,
+        isolation: spec.isolation,
+        instance: None,
+        resources: spec.resources,
+        may_run_plain,
+    };
+    work.admit(app, fit).await
 }
 
 /// Takes the namespace of the query.
@@ -143,7 +154,7 @@ async fn is_new(app: &App, key: Option<&prism_state::IdempotencyKey>) -> bool {
 }
 
 /// All results are in the server's memory, and a server that is killed for it does not come up again.
-async fn refuse_without_memory(app: &App) -> ApiResult<()> {
+pub(crate) async fn refuse_without_memory(app: &App) -> ApiResult<()> {
     let taken = app.control.read(State::footprint).await;
     let Some(memory) = app.config.memory.filter(|memory| taken.0 > memory.0 / 2) else {
         return Ok(());

@@ -69,13 +69,13 @@ fn scope_of(body: &TokenCreate) -> ApiResult<Scope> {
 
 /// Refuses a scope that would prevent a server of an earlier release from loading the state.
 pub(crate) fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()> {
-    let names_workloads = scope
+    let names_new_noun = scope
         .nouns
         .iter()
         .flatten()
-        .any(|noun| *noun == Noun::Workloads);
-    if names_workloads && format == DataFormat::Legacy {
-        let message = "older servers cannot read a token for workloads; upgrade all servers first";
+        .any(|noun| matches!(noun, Noun::Workloads | Noun::Schedules));
+    if names_new_noun && format == DataFormat::Legacy {
+        let message = "older servers cannot read a token for workloads or schedules; upgrade all servers first";
         return Err(ApiError::new(Reason::WrongState, message)
             .retryable()
             .detail("field", "resources"));

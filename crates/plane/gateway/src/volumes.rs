@@ -343,7 +343,11 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
             .map(|it| format!("sandbox {}", it.id));
         let workload = crate::workloads::in_use::volume_user(s, &key);
-        match job.or(sandbox).or(workload) {
+        let schedule = s
+            .scheduled_specs()
+            .find(|spec| uses(&spec.attached))
+            .map(|spec| format!("schedule {}", spec.name));
+        match job.or(sandbox).or(workload).or(schedule) {
             Some(user) => Err(ApiError::new(Reason::Conflict, format!("the volume is in use by {user}"))),
             None => find(s, &key).ok_or_else(|| {
                 ApiError::not_found(format!(

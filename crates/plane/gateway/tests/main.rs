@@ -12,6 +12,8 @@ mod matrix;
 mod outcome;
 mod repeated;
 mod sandboxes;
+mod schedules;
 mod slow;
 mod tls;
+mod vault_secrets;
 mod workloads;

@@ -164,7 +164,10 @@ fn request(route: &Route, subject: &str) -> Request {
 fn is_about_one(route: &Route) -> bool {
     route.path_params().next().is_some()
         && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
-        && !matches!(route.noun, Noun::Secrets | Noun::Volumes | Noun::Webhooks)
+        && !matches!(
+            route.noun,
+            Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Schedules
+        )
 }
 
 /// The message of an error, without what was asked about.
@@ -209,7 +212,7 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                     );
                     if answer.status == 404
                         && route.reach == Reach::Namespaced
-                        && !matches!(route.noun, Noun::Secrets | Noun::Webhooks)
+                        && !matches!(route.noun, Noun::Secrets | Noun::Webhooks | Noun::Schedules)
                     {
                         let said = message(&answer, &subject);
                         assert!(!said.contains("IT"), "{cell}: {said}");

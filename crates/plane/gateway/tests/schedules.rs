@@ -104,3 +104,22 @@ async fn resume_takes_over_from_a_revoked_owner() {
         "report"
     );
 }
+
+#[tokio::test]
+async fn every_change_is_audited() {
+    let server = server().await;
+    let token = server.token(Role::Admin).await;
+    let action = |name: &str| Request::post(&format!("{PATH}/{name}"), "");
+    for (verb, request) in [
+        ("apply", Request::put(PATH, body("0 0 29 2 *"))),
+        ("pause", action("pause")),
+        ("resume", action("resume")),
+        ("run", action("run")),
+        ("remove", Request::new("DELETE", PATH)),
+    ] {
+        server.ask(request.token(&token)).await.ok();
+        let events = Request::get(&format!("/api/v1/events?kind=audit.schedule_{verb}"));
+        let events = server.ask(events.token(&token)).await.ok().json();
+        assert_eq!(events["items"].as_array().unwrap().len(), 1, "{verb}");
+    }
+}

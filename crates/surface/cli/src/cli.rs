@@ -89,6 +89,9 @@ pub enum Command {
     /// Deploy and manage long-running services
     #[command(subcommand)]
     Workload(verb::workload::WorkloadCommand),
+    /// Manage jobs and sweeps that run at set times
+    #[command(subcommand)]
+    Schedule(verb::schedule::ScheduleCommand),
     /// Pull, load, list and remove container images
     #[command(subcommand)]
     Image(verb::image::ImageCommand),
@@ -155,6 +158,7 @@ impl Command {
                 true,
                 (None, !matches!(c, verb::volume::VolumeCommand::Ls(_))),
             ),
+            Self::Schedule(c) => ("schedule", true, c.about()),
             Self::Webhook(c) => (
                 "webhook",
                 true,

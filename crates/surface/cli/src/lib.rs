@@ -383,6 +383,7 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
         Command::Workload(command) => verb::workload::run(command, server, out).await,
         Command::Image(command) => verb::image::run(command, server, out).await,
         Command::Volume(command) => verb::volume::run(command, server, out).await,
+        Command::Schedule(command) => verb::schedule::run(command, server, out).await,
         Command::Webhook(command) => verb::webhook::run(command, server, out).await,
         Command::Secret(args) => verb::secret::run(args, Some(server), out).await,
         Command::Node(command) => verb::node::run(command, server, out).await,

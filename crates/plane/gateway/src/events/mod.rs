@@ -35,6 +35,7 @@ fn subject(subject: &Subject) -> String {
         Subject::Job(id) => id.to_string(),
         Subject::Task(id, index) => format!("{id}.{index}"),
         Subject::Sandbox(id) => id.to_string(),
+        Subject::Schedule(id) => id.to_string(),
         Subject::Workload(id) => id.to_string(),
         Subject::Token(id) => id.to_string(),
         Subject::Namespace(name) => name.to_string(),

@@ -129,8 +129,23 @@ impl Lookup<'_> {
         Some((MatchRank::Now, found.map(|id| id.to_string())))
     }
 
+    /// A schedule shares its name with its jobs, which take precedence unless the kinds select the schedule.
+    fn schedule(&self, name: &str) -> NameMatch {
+        match self.state.find_schedule(name, self.visibility) {
+            Ok(it)
+                if self
+                    .last
+                    .is_some_and(|last| last.subject == Subject::Schedule(it.id)) =>
+            {
+                Some((MatchRank::Last, Ok(it.id.to_string())))
+            }
+            Err(why) if why.reason == Reason::NotFound => None,
+            found => Some((MatchRank::Gone, found.map(|it| it.id.to_string()))),
+        }
+    }
+
     /// Each sort in the order in which it is preferred, with the families of its events.
-    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 6] {
+    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 7] {
         let lasting = |id: Option<String>| {
             let rank = match self.last {
                 Some(last) if Some(super::subject(&last.subject)) == id => MatchRank::Last,
@@ -158,6 +173,7 @@ impl Lookup<'_> {
             ("job", &["job", "task", "sweep"], self.job(name)),
             ("sandbox", &["sandbox"], self.sandbox(name)),
             ("workload", &["workload", "instance"], self.workload(name)),
+            ("schedule", &["schedule"], self.schedule(name)),
             ("node", &["node", "member", "server"], lasting(node)),
             (
                 "namespace",

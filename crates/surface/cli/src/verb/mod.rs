@@ -20,6 +20,7 @@ pub mod recover;
 mod repin;
 pub mod run;
 pub mod sandbox;
+pub mod schedule;
 pub mod secret;
 pub mod server;
 pub mod sweep;

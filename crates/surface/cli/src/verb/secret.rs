@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use prism_api::{Op, SecretView};
+use prism_api::{Op, SecretView, VaultSecretBody};
 use prism_client::RawRequest;
 use prism_local::secrets::Secrets;
 use prism_spec::{SecretUse, limits};
@@ -41,6 +41,9 @@ enum SecretCommand {
         /// Read the value from this file
         #[arg(long, visible_alias = "from-file")]
         file: Option<PathBuf>,
+        /// Have the server read the value from Vault's KV store, and refresh it every minute (admins only)
+        #[arg(long, value_name = "MOUNT/PATH#FIELD", conflicts_with = "file")]
+        vault: Option<String>,
     },
     /// List secrets without their values
     Ls(WatchArgs),
@@ -82,7 +85,12 @@ fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
 /// What the server or the disk says.
 pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
     let (name, file) = match args.command {
-        SecretCommand::Set { name, file } => (name, Some(file)),
+        SecretCommand::Set {
+            name,
+            vault: Some(vault),
+            ..
+        } => return link(&name, vault, server, out).await,
+        SecretCommand::Set { name, file, .. } => (name, Some(file)),
         SecretCommand::Rm { name } => (name, None),
         SecretCommand::Ls(watch) => {
             let render = async || {
@@ -128,14 +136,52 @@ pub async fn run(args: SecretArgs, server: Option<&Server>, out: &CliOutput) -> 
     Ok(Exit::Ok)
 }
 
+async fn link(name: &str, vault: String, server: Option<&Server>, out: &CliOutput) -> CliResult {
+    SecretUse::check_name(name).map_err(Failure::usage)?;
+    let server = server.ok_or_else(|| {
+        Failure::usage("--vault needs a server; local runs cannot read from Vault")
+    })?;
+    let body = VaultSecretBody { vault };
+    let request = RawRequest::new(Op::SecretLink).at(name).json(&body);
+    server
+        .ask(request.patient(std::time::Duration::from_secs(30)))
+        .await?;
+    out.note(&format!(
+        "secret {name} is set from {} and is refreshed every minute",
+        body.vault
+    ));
+    Ok(Exit::Ok)
+}
+
 fn table(items: &[Value]) -> Result<Table, Failure> {
-    let mut table = Table::new([
+    let secrets = typed_all::<SecretView>(items)?;
+    let mut columns = vec![
         ("name", Column::Whole),
         ("namespace", Column::Cut),
         ("set", Column::Whole),
-    ]);
-    for secret in typed_all::<SecretView>(items)? {
-        table.row([secret.name, secret.namespace, human::moment(secret.updated)]);
+    ];
+    if secrets.iter().any(|secret| secret.vault.is_some()) {
+        columns.extend([("vault", Column::Cut), ("error", Column::Cut)]);
+    }
+    let width = columns.len();
+    let mut table = Table::with(
+        columns
+            .into_iter()
+            .map(|(name, column)| (name.to_owned(), column)),
+    );
+    for secret in secrets {
+        let has_error = secret.error.is_some();
+        let cells = [
+            secret.name,
+            secret.namespace,
+            human::moment(secret.updated),
+            secret.vault.unwrap_or_default(),
+            secret.error.unwrap_or_default(),
+        ];
+        match has_error {
+            true => table.row_uncut(&cells),
+            false => table.row(&cells[..width]),
+        }
     }
     Ok(table)
 }

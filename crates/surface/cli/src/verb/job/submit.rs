@@ -29,7 +29,7 @@ Examples:
 
 Prints the job ID on standard output. With --wait, prints the final status
 instead (-o json includes the ID). It is safe to repeat a submission with the
-same --key."
+same --key. A file with a `schedule` creates or updates a schedule instead."
 )]
 pub struct SubmitArgs {
     #[command(flatten)]
@@ -64,8 +64,15 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResul
     spec.priority = args.priority.unwrap_or(spec.priority);
     spec.group = args.group.or(spec.group.take());
     spec_file::place(&mut submission, server.target().namespace.as_ref());
+    if args.wait && submission.schedule.is_some() {
+        return Err(Failure::usage("--wait cannot be used with a `schedule`")
+            .next("submit the file without --wait"));
+    }
     let has_key = args.key.is_some();
     let answer = send(server, &submission, args.key, args.what.attached.queue).await?;
+    if submission.schedule.is_some() {
+        return crate::verb::schedule::report(&answer, out);
+    }
     if let Ok(job) = typed(&answer) {
         note_over(&job, has_key, out);
     }
@@ -108,13 +115,16 @@ pub async fn send(
         use std::io::Write;
         let _nobody_reads_it = writeln!(crate::stdio::stderr(), "{doubt}");
     }
-    let op = if submission.spec.sweep().is_some() {
-        Op::SweepSubmit
-    } else {
-        Op::JobSubmit
+    let spec = &submission.spec;
+    let request = match submission.schedule {
+        Some(_) if server.is_embedded => return Err(crate::verb::schedule::needs_submit()),
+        Some(_) => RawRequest::new(Op::ScheduleApply)
+            .at(spec.name.as_str())
+            .query("namespace", &spec.namespace),
+        None if spec.sweep().is_some() => RawRequest::new(Op::SweepSubmit),
+        None => RawRequest::new(Op::JobSubmit),
     };
-    let mut ask =
-        RawRequest::new(op).json(&crate::project::upload::body(server, submission).await?);
+    let mut ask = request.json(&crate::project::upload::body(server, submission).await?);
     if submission.spec.has_project() || !submission.local.environments.is_empty() {
         ask = ask.patient(crate::project::upload::PATIENCE);
     }
@@ -195,7 +205,7 @@ pub async fn never(id: &str, server: &Server) -> Option<String> {
 }
 
 /// Prints the id; or waits and prints what came of it, knowing where it is from.
-async fn submitted(
+pub async fn submitted(
     answer: &Value,
     wait: Option<&Origin>,
     server: &Server,

@@ -111,6 +111,9 @@ async fn try_server(
     let Some(mut submission) = args.what.submission(&runs_here, out)? else {
         return Ok(Break(Exit::Ok));
     };
+    if submission.schedule.is_some() {
+        return Err(super::schedule::needs_submit());
+    }
     if globals.typed_timeout().is_some() {
         out.note(job::NO_TIME_LIMIT);
     }

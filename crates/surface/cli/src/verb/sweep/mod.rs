@@ -250,6 +250,9 @@ async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliRes
         .iter()
         .for_each(|doubt| out.note(doubt));
     let answer = job::send(server, &submission, None, args.queue).await?;
+    if submission.schedule.is_some() {
+        return super::schedule::report(&answer, out);
+    }
     let sweep: SweepView = typed(&answer)?;
     if !args.detach {
         out.note(&format!("submitted sweep {}", sweep.id));

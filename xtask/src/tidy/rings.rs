@@ -61,6 +61,7 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-transport",
         ],
     ),
+    ("prism-grpc", &["prism-gateway"]),
     ("prism-local", &["prism-client"]),
     ("prism-cli", &["prism-client", "prism-local"]),
 ];

@@ -59,6 +59,29 @@ pub(crate) fn with_file<T>(
     read(&Cursor::root(name, false, &node))
 }
 
+/// Finds a field such as `volumes[1].size` in a file, or else its closest parent. Returns line 0
+/// if the file has neither.
+pub fn locate_field(name: &str, bytes: &[u8], field: &str) -> TextPosition {
+    let found = with_file(name, bytes, |top| Ok(locate(top, field)));
+    found.ok().flatten().unwrap_or_default()
+}
+
+fn locate(parent: &Cursor<'_>, path: &str) -> Option<TextPosition> {
+    // A key can contain dots.
+    if let Some(child) = parent.get(path) {
+        return Some(child.spot().place);
+    }
+    let (step, rest) = path.split_once(['.', '[']).unwrap_or((path, ""));
+    let child = match step.strip_suffix(']') {
+        Some(index) => {
+            let mut items = parent.items("a list", usize::MAX).ok()?;
+            items.nth(index.parse().ok()?)?
+        }
+        None => parent.get(step)?,
+    };
+    locate(&child, rest).or(Some(child.spot().place))
+}
+
 impl Document {
     /// The word at its top: `job`, `sweep` or `sandbox`.
     pub fn noun(&self) -> &'static str {

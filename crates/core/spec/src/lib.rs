@@ -46,7 +46,7 @@ pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
 pub use best::BestRef;
 pub use contents::items_of;
-pub use document::{Document, parse_file};
+pub use document::{Document, locate_field, parse_file};
 pub use draft::{RequiredFile, Submission, UnresolvedJob};
 pub use error::{SpecCause, SpecError, TextPosition};
 pub use expand::{

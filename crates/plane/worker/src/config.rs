@@ -63,6 +63,8 @@ pub struct Config {
     pub heartbeat: Millis,
     /// Time between comparisons of the instances with their drivers' inventories.
     pub reconcile_interval: Millis,
+    /// Kinds that the node does not offer. Their drivers still manage existing instances.
+    pub disabled_kinds: Vec<String>,
     /// Maximum number of instances on this node, including stopped ones.
     pub sandboxes_max: u32,
 }
@@ -92,6 +94,7 @@ impl Config {
             grace: prism_types::GRACE,
             heartbeat: Millis(2_000),
             reconcile_interval: Millis(30_000),
+            disabled_kinds: Vec::new(),
             sandboxes_max: 20_000,
         }
     }

@@ -52,10 +52,12 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         .unwrap_or_else(PoisonError::into_inner)
         .clone();
     let gpus = u32::try_from(shared.gpus.all.len()).unwrap_or(u32::MAX);
+    let mut kinds = shared.drivers.offered_kinds();
+    kinds.retain(|kind| !shared.config.disabled_kinds.contains(kind));
     NodeOffers {
         gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
         managed_volumes: crate::staging::volumes::list(&shared.config),
-        kinds: shared.drivers.offered_kinds(),
+        kinds,
         drivers: shared.drivers.statuses(),
         ..present
     }

@@ -368,7 +368,7 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         Op::ArchivePut, Op::ChannelOpen, Op::SnapshotDelete, Op::ChannelWrite, Op::ChannelClose,
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,
         Op::ClusterRestore, Op::WorkloadPlan, Op::WorkloadExecInput, Op::WorkloadExecResize,
-        // The tests of schedules and Vault secrets cover these.
+        // These need a schedule or a Vault; see schedules.rs and vault_secrets.rs.
         Op::ScheduleApply, Op::SchedulePause, Op::ScheduleResume, Op::ScheduleRun, Op::ScheduleRemove, Op::SecretLink,
         // Uploads are part of a submission; the tests of projects look for the others.
         Op::ContentMissing, Op::ContentWrite, Op::WebhookPut, Op::WebhookRemove, Op::WebhookTest, Op::SecretSet, Op::SecretRemove, Op::VolumePut, Op::VolumeRemove, Op::ImagePull, Op::ImageRemove,

@@ -43,6 +43,7 @@ async fn a_secret_is_updated_only_when_its_value_in_vault_changes() {
     })
     .await;
     server.connect().await;
+    server.node.data.enable();
     let token = server.token(Role::Admin).await;
     let link = Request::put("/api/v1/secrets/key/vault", r#"{"vault": "kv/app#key"}"#);
     server.ask(link.token(&token)).await.ok();

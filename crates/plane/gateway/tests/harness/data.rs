@@ -12,6 +12,7 @@ use super::node::hello;
 pub struct FakeData {
     pub(super) session: OnceLock<WeakSender<ToControl>>,
     offers: Mutex<Option<NodeOffers>>,
+    sealing_key: Mutex<Vec<u8>>,
     /// The digest that every tag has in the registry.
     pub digest: Mutex<u8>,
     /// The image names that were looked up.
@@ -43,6 +44,10 @@ impl FakeData {
             ));
         }
         match call {
+            DataCall::KeepKey(_, key) => *self.sealing_key.lock().unwrap() = key.0.to_vec(),
+            DataCall::Key(_) => {
+                return Ok(DataAnswer::bytes(self.sealing_key.lock().unwrap().clone()));
+            }
             DataCall::ResolveImage { name, .. } => return self.resolve(&name),
             DataCall::Hold(..) => return Err(not_found("the tree was not uploaded")),
             DataCall::CreateVolume(key, size) => {

@@ -63,6 +63,8 @@ impl Secrets {
                 name,
                 namespace: "default".to_owned(),
                 updated: TimeMs(changed(path)),
+                vault: None,
+                error: None,
             })
             .collect()
     }

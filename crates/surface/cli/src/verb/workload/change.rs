@@ -9,7 +9,7 @@ use super::rollout;
 use super::verdict::WaitGoal;
 use super::wait::TimeLimit;
 use crate::bulk;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 
@@ -40,9 +40,10 @@ impl ChangeArgs {
     ) -> Result<(), Failure> {
         let is_table = out.format == Format::Table;
         let (name, revision) = (applied.workload.name.clone(), applied.revision);
+        let mut printed = Ok(());
         if is_table {
             let verb = if applied.changed { verb } else { "unchanged" };
-            out.print(&format!("workload {name} {verb} (revision {revision})\n"))?;
+            printed = out.print(&format!("workload {name} {verb} (revision {revision})\n"));
         }
         for warning in &applied.warnings {
             out.note(&format!("warning: {warning}"));
@@ -55,14 +56,22 @@ impl ChangeArgs {
         }
         let result = rollout::wait(view, goal, self.detach, limit, server, out).await;
         if !is_table {
-            out.doc(&json!(applied), Table::fields)?;
-        } else if result.is_ok() && !self.detach {
-            out.print(&format!(
+            printed = out.doc(&json!(applied), Table::fields);
+        } else if result.is_ok() && printed.is_ok() && !self.detach {
+            printed = out.print(&format!(
                 "workload {name} is {}: {}/{} ready\n",
                 view.status, view.ready, view.replicas
-            ))?;
+            ));
         }
-        result.map_err(Failure::after_change)
+        outcome(result, printed).map_err(Failure::after_change)
+    }
+}
+
+/// Ignores a closed pipe, whose exit status 0 would hide a failed rollout or skip other workloads.
+fn outcome(waited: Result<(), Failure>, printed: Result<(), Failure>) -> Result<(), Failure> {
+    match printed {
+        Err(error) if error.exit() == Exit::Ok => waited,
+        _ => waited.and(printed),
     }
 }
 
@@ -141,5 +150,20 @@ impl WorkloadAction {
         goal.stops = matches!(self, Self::Stop | Self::Scale(0));
         args.finish(applied, self.verb(), goal, limit, server, out)
             .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Error, ErrorKind};
+
+    use super::*;
+
+    #[test]
+    fn a_closed_pipe_does_not_change_the_outcome() {
+        for waited in [Ok(()), Err(Failure::defect("revision 2 failed"))] {
+            let closed = Failure::from(Error::from(ErrorKind::BrokenPipe));
+            assert_eq!(outcome(waited.clone(), Err(closed)), waited);
+        }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) const LIMIT: Param = param(
 pub(crate) const FIT: Param = param(
     "fit",
     ParamKind::Flag,
-    "`true` rejects work that no current node could ever run; `false` queues it. By default, only work that needs unavailable GPUs, devices or named volumes is rejected",
+    "`true` rejects work that no current node could ever run; `false` queues it. By default, only work with GPUs, devices, named volumes or `constraints` is checked",
 );
 pub(crate) const CURSOR: Param = param(
     "cursor",

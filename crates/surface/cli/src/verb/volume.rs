@@ -92,7 +92,7 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ("kind", Column::Cut),
     ]);
     for volume in typed_all::<VolumeView>(items)? {
-        let kind = match (volume.owner, volume.size) {
+        let kind = match (volume.owner, &volume.namespace) {
             (Some(owner), _) => format!("deleted with {owner}"),
             (None, Some(_)) => "kept".to_owned(),
             (None, None) => format!(
@@ -110,4 +110,21 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ]);
     }
     Ok(table)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_volume_without_a_size_is_offered_only_if_it_has_no_namespace() {
+        for (namespace, kind) in [(Some("default"), "kept"), (None, "offered")] {
+            let volume =
+                json!({"name": "db", "node": "n1", "namespace": namespace, "read_only": false});
+            let text = table(&[volume]).unwrap().render(None, |_| None);
+            assert!(text.contains(kind), "{text}");
+        }
+    }
 }

@@ -63,8 +63,8 @@ pub struct ImageInfo {
     pub layers: Vec<PathBuf>,
     /// Environment variables that the image sets.
     pub env: Vec<(String, String)>,
-    /// Settings for the main program.
-    pub config: ImageConfig,
+    /// Settings for the main program. `None` if an older release stored only some of them.
+    pub config: Option<ImageConfig>,
 }
 
 /// The host side of a channel.

@@ -35,6 +35,8 @@ impl DockerHost {
         body.labels = Some(labels(self.config.node, id, spec, staged.replica.as_ref()));
         let settings = translate::digest(&body);
         let exists = self.observe(&instance, &mut record).await?;
+        // A volume may have been replaced since the container's last run.
+        self.seed_volumes(&engine, id, &body, staged).await?;
         if !exists || staged.disk != DiskSource::Existing || record.settings != settings {
             if !record.container.is_empty() {
                 engine.remove(&record.container).await?;
@@ -44,7 +46,6 @@ impl DockerHost {
                 ignore_missing(std::fs::remove_file(cursor))
             })
             .await?;
-            self.seed_volumes(&engine, id, &body, staged).await?;
             let container = self
                 .create(&engine, &container_name(id, spec), body)
                 .await?;

@@ -106,3 +106,24 @@ fn a_command_is_killed_at_its_timeout() {
         (!rig.fixture.on_container(&["top"]).contains("sleep 777")).then_some(())
     });
 }
+
+#[test]
+fn a_volume_that_was_replaced_between_runs_is_seeded_again() {
+    let rig = open();
+    let (spec, mut staged) = script(&rig, "cat /data/file");
+    let path = rig.fixture.directory().join("volume");
+    staged.volumes.push(Volume {
+        path: path.clone(),
+        at: "/data".into(),
+        read_only: false,
+    });
+    staged.seed.push("/data".into());
+    for disk in [DiskSource::Empty, DiskSource::Existing] {
+        staged.disk = disk;
+        fs::create_dir(&path).unwrap();
+        let since = rig.start_spec(FIRST, &spec, &staged);
+        assert_eq!(rig.wait_exit(FIRST, since).exit, ExitStatus::Code(0));
+        rig.call(rig.driver.release(FIRST)).unwrap();
+        fs::remove_dir_all(&path).unwrap();
+    }
+}

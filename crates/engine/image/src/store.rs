@@ -42,6 +42,8 @@ pub struct LoadedImage {
     pub layers: Vec<PathBuf>,
     /// How the image wants to be started.
     pub config: StartConfig,
+    /// False if an older release loaded it, without `STOPSIGNAL`, `HEALTHCHECK` and `VOLUME`.
+    pub has_full_config: bool,
 }
 
 /// What a collection of garbage removed.
@@ -58,6 +60,8 @@ struct Record {
     /// Diff digests (hex), topmost first.
     layers: Vec<String>,
     config: StartConfig,
+    #[serde(default)]
+    has_full_config: bool,
 }
 
 /// The images of one node.
@@ -139,6 +143,7 @@ impl ImageStore {
             digest: found.digest,
             layers,
             config: found.start,
+            has_full_config: true,
         };
         for name in &names {
             self.write(name, &record)?;
@@ -270,6 +275,7 @@ impl ImageStore {
             digest: record.digest,
             layers,
             config: record.config,
+            has_full_config: record.has_full_config,
         })
     }
 
@@ -295,7 +301,12 @@ impl ImageStore {
         };
         let dir = self.dir.join("replaced");
         fs::create_dir_all(&dir)?;
-        match fs::hard_link(path, self.replaced_path(&old.digest)) {
+        let kept = self.replaced_path(&old.digest);
+        if old.has_full_config && matches!(read_record(&kept), Ok(Some(r)) if !r.has_full_config) {
+            // Until the link is made, `path` still serves this digest.
+            fs::remove_file(&kept)?;
+        }
+        match fs::hard_link(path, kept) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(e),
             _ => layer::sync_directory(&dir),
         }
@@ -317,6 +328,7 @@ impl ImageStore {
             digest: record.digest.clone(),
             layers: record.layers.clone(),
             config: record.config.clone(),
+            has_full_config: record.has_full_config,
         };
         let refuse = |error: io::Error| ImageError::store("cannot write", &path, error);
         let bytes = serde_json::to_vec(&named).map_err(|error| refuse(error.into()))?;

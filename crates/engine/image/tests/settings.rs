@@ -57,3 +57,19 @@ fn an_image_is_found_by_digest_after_its_tag_moved_and_garbage_was_collected() {
     assert_eq!(store.resolve("app").unwrap(), new);
     assert_eq!(store.resolve(&format!("app@{}", old.digest)).unwrap(), old);
 }
+
+#[test]
+fn loading_again_completes_the_record_of_an_older_release() {
+    let dir = scratch();
+    let settings = json!({"Volumes": {"/data": {}}});
+    let (store, image) = load(dir.path(), settings.clone());
+    let mut records = std::fs::read_dir(dir.path().join("store/images")).unwrap();
+    let old = json!({"name": "app:latest", "digest": image.digest, "layers": [], "config": {}});
+    std::fs::write(records.next().unwrap().unwrap().path(), old.to_string()).unwrap();
+    let pinned = format!("app@{}", image.digest);
+    assert!(!store.resolve(&pinned).unwrap().has_full_config);
+    for (next, is_full) in [(json!({}), false), (settings, true), (json!({}), true)] {
+        load(dir.path(), next);
+        assert_eq!(store.resolve(&pinned).unwrap().has_full_config, is_full);
+    }
+}

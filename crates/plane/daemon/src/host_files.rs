@@ -250,7 +250,7 @@ impl HostFiles for EngineFiles {
             name: found.name.to_string(),
             digest: found.digest,
             layers: found.layers,
-            config: found.config.settings(),
+            config: found.has_full_config.then(|| found.config.settings()),
             env: env.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
         })
     }

@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
-use prism_runtime::{Isolation, Launch, Runtime, Volume, WorkloadOptions};
+use prism_runtime::{Image, Isolation, Launch, Runtime, Volume, WorkloadOptions};
 use prism_types::{ExitStatus, Millis, StopCause, with_user};
 
 use super::workloads::{NAME, relaunch, workload};
@@ -22,6 +22,7 @@ pub const CASES: &[Case] = cases![
     the_user_of_an_exec_has_no_capabilities,
     an_empty_volume_gets_the_files_owner_and_mode_of_the_image,
     a_volume_that_the_image_lacks_belongs_to_the_user,
+    a_volume_below_usr_of_an_image_is_mounted_and_seeded,
     logs_stay_bounded_across_restarts,
 ];
 
@@ -185,6 +186,36 @@ fn a_volume_that_the_image_lacks_belongs_to_the_user() {
     node.run(launch.clone());
     relaunch(&node, launch);
     assert_eq!(node.stdout(NAME), format!("{0}\n{0}\n", service_id()));
+}
+
+fn a_volume_below_usr_of_an_image_is_mounted_and_seeded() {
+    const HTML: &str = "/usr/share/nginx/html";
+    let node = Node::new();
+    let image = node.dir.join("image");
+    fs::create_dir_all(image.join(&HTML[1..])).unwrap();
+    fs::write(image.join(&HTML[1..]).join("index"), "page").unwrap();
+    let mut launch = container(&node, 0, &format!("cd {HTML}; /bin/cat index >copy"));
+    launch.image = Image::Layers(vec![image]);
+    launch.workload.as_mut().unwrap().seed = vec![HTML.into()];
+    let path = node.dir.join("volume");
+    fs::create_dir(&path).unwrap();
+    launch.volumes.push(Volume {
+        path,
+        at: HTML.into(),
+        read_only: false,
+    });
+    // The image borrows the host's programs.
+    for at in ["/bin", "/lib", "/lib64"] {
+        if let Ok(path) = fs::canonicalize(at) {
+            launch.volumes.push(Volume {
+                path,
+                at: at.into(),
+                read_only: true,
+            });
+        }
+    }
+    output(&node, launch);
+    assert_eq!(fs::read(node.dir.join("volume/copy")).unwrap(), b"page");
 }
 
 fn logs_stay_bounded_across_restarts() {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use prism_content::{IMAGES_SCOPE, ImageCache, Progress, Reference, entries};
 use prism_runtime::{ImageInfo, PULLED};
 use prism_spec::ImageRef;
-use prism_types::ResolvedImage;
+use prism_types::{ImageConfig, ResolvedImage};
 
 use crate::session::WorkerShared;
 
@@ -40,13 +40,22 @@ fn pinned(name: &str, digest: &str) -> String {
 /// Resolves a workload's image: a loaded one locally, and a registry's tag always anew.
 pub(crate) fn inspect(shared: &WorkerShared, name: &str) -> io::Result<ResolvedImage> {
     let (local, (digest, config)) = match shared.files.image(name) {
-        Ok(here) if !here.name.starts_with(PULLED) => (true, (hex(&here), here.config)),
+        Ok(here) if !here.name.starts_with(PULLED) => (true, (hex(&here), full_config(here)?)),
         _ => (false, cache(shared).inspect(&Reference::parse(name)?)?),
     };
     Ok(ResolvedImage {
         reference: pinned(name, &digest),
         local,
         config,
+    })
+}
+
+fn full_config(loaded: ImageInfo) -> io::Result<ImageConfig> {
+    loaded.config.ok_or_else(|| {
+        io::Error::other(format!(
+            "an older version of Prism loaded {} without its STOPSIGNAL, HEALTHCHECK and VOLUME; load it again with `prismctl image load`",
+            loaded.name
+        ))
     })
 }
 

@@ -1,7 +1,11 @@
 //! Tests scaling by CPU use and queue length.
 
+use std::sync::Arc;
+
 use prism_controllers::{ScaleHistory, autoscale};
-use prism_state::WorkloadChange;
+use prism_spec::{WireKind, parse_wire};
+use prism_state::{Command, Submission, WorkloadChange};
+use prism_types::{Id, JobId};
 
 use crate::cluster::*;
 
@@ -86,4 +90,24 @@ fn an_empty_queue_scales_to_zero() {
         "scale: {min: 0, max: 8, queue: {job: work, per_replica: 5}}",
     ));
     assert_eq!(replicas_after(&mut cluster, None, 70), 0);
+}
+
+#[test]
+fn a_growing_queue_scales_up_from_zero_to_the_maximum() {
+    let policy = "scale: {min: 0, max: 4, cooldown: 20s, queue: {job: work, per_replica: 2}}";
+    let mut cluster = TestCluster::running(&[8], spec_with("a", policy));
+    assert_eq!(replicas_after(&mut cluster, None, 25), 0);
+    let job = parse_wire(WireKind::Job, br#"{"job": "work", "command": ["x"]}"#).unwrap();
+    let spec = Arc::new(job.spec);
+    for (ids, seconds, expected) in [(1..4, 1, 2), (4..20, 25, 4)] {
+        for id in ids {
+            cluster.run(Command::SubmitJob(Submission {
+                id: JobId(Id(id)),
+                spec: Arc::clone(&spec),
+                blobs: Vec::new(),
+                seed: 0,
+            }));
+        }
+        assert_eq!(replicas_after(&mut cluster, None, seconds), expected);
+    }
 }

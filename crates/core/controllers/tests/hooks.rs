@@ -1,7 +1,7 @@
 //! Tests the download and the hook that precede a rollout.
 
 use prism_state::WorkloadChange;
-use prism_types::{InstanceRole, RolloutPhase, WorkloadReason};
+use prism_types::{InstancePhase, InstanceRole, RolloutPhase, WorkloadReason};
 
 use crate::cluster::*;
 
@@ -69,4 +69,41 @@ fn a_first_revision_starts_nothing_until_its_hook_succeeds() {
     assert_eq!(cluster.active().count(), 0);
     cluster.roll_out(spec_with("a", "update: {before: [migrate]}"));
     assert_eq!(cluster.serving(), [(0, "a")]);
+}
+
+#[test]
+fn a_lost_replica_is_replaced_during_the_download_and_the_hook() {
+    for (fields, phase) in [
+        (
+            "image: registry.example/web:2\nupdate: {order: stop-first}",
+            RolloutPhase::Fetching,
+        ),
+        ("update: {before: [migrate]}", RolloutPhase::Hook),
+    ] {
+        let mut cluster = TestCluster::running(&[1, 8], spec("a", 2));
+        cluster.apply(spec_with("b", fields));
+        cluster.reconcile();
+        cluster.disconnect(0);
+        cluster.reconcile();
+        assert_eq!(cluster.phase(), phase);
+        let replicas = cluster.with_role(InstanceRole::Replica);
+        assert_eq!(replicas.len(), 3);
+        assert!(replicas.iter().all(|i| i.spec.env["PROGRAM"] == "a"));
+        cluster.settle();
+        assert_eq!(cluster.serving(), [(0, "b"), (1, "b")]);
+    }
+}
+
+#[test]
+fn lost_replicas_are_replaced_after_a_failed_hook() {
+    let mut cluster = TestCluster::running(&[1, 8], spec("a", 2));
+    cluster.roll_out(spec_with("b", "update: {before: [fail], rollback: false}"));
+    cluster.disconnect(0);
+    cluster.report(cluster.ready_ids()[0], InstancePhase::Gone);
+    cluster.settle();
+    assert_eq!(cluster.serving(), [(0, "a"), (1, "a")]);
+    cluster.reconnect(0, 1);
+    cluster.settle();
+    assert_eq!(cluster.active().count(), 2);
+    assert_eq!(cluster.phase(), RolloutPhase::Failed);
 }

@@ -60,13 +60,17 @@ impl<'a> WorkloadQueue<'a> {
         let due = self.waiting.split_off(&urgency);
         for mut groups in due.into_values().rev() {
             let mut competitions = BTreeMap::new();
+            let mut replacements = Vec::new();
             for group in &mut groups {
                 let workload = group.workload;
                 let competition = competitions
                     .entry(&workload.namespace)
                     .or_insert_with(|| Competition::new(pool, quotas, &workload.namespace));
                 group.share = competition.share(pool, &group.search.need, group.urgency);
+                replacements.extend(group.split_replacements(pool, &self.config));
             }
+            groups.retain(|group| !group.is_done());
+            let mut groups: Vec<_> = replacements.into_iter().chain(groups).collect();
             take_turns(&mut groups, &self.config, pool, quotas, plan);
             self.over_share
                 .extend(groups.into_iter().filter(|group| group.is_over_share));

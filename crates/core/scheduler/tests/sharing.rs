@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use prism_state::Command;
+use prism_types::InstancePhase;
 
 use crate::common::*;
 use crate::rounds::*;
@@ -105,4 +106,26 @@ fn a_workload_goes_between_jobs_of_higher_and_lower_priority() {
     w.submit(2, tasks_of("default", -1, 100));
     round(&mut w, &v);
     assert_eq!((lanes(&w, high), layout(&w, 1)), (3, vec![1]));
+}
+
+#[test]
+fn a_rollout_above_the_fair_share_keeps_its_capacity() {
+    let (mut w, v) = cluster_of(1);
+    let olds = deploy(&mut w, service(1, 4, |_| {}));
+    round(&mut w, &v);
+    let job = w.submit(1, tasks_of("team", 0, 10_000));
+    let update = service(1, 4, |s| {
+        s.env.insert("VERSION".into(), "2".into());
+    });
+    deploy(&mut w, update);
+    for id in olds {
+        w.ok(Command::DeleteInstance {
+            id,
+            reason: None,
+            message: String::new(),
+        });
+        w.report_phase(id, w.instance(id).generation, InstancePhase::Gone);
+        round(&mut w, &v);
+    }
+    assert_eq!((layout(&w, 1), lanes(&w, job)), (vec![4], 0));
 }

@@ -352,6 +352,11 @@ pub enum Command {
         /// The instances.
         instances: Vec<NewInstance>,
     },
+    /// Adds a pending replica with the slot and revision of a lost one.
+    RecreateReplica {
+        /// The lost replica.
+        id: InstanceId,
+    },
     /// Stops a workload instance and keeps its files, or schedules a finished one on its node again.
     SetInstanceDesired {
         /// The instance.

@@ -6,6 +6,7 @@ mod commands;
 mod outcome;
 mod prepare;
 mod preview;
+mod repair;
 mod rollout;
 mod slot;
 mod strategy;
@@ -161,7 +162,13 @@ impl<'a> WorkloadVisit<'a> {
                 self.replace_outgoing(&survey);
             }
         }
-        self.record_outcome(&survey);
+        if !matches!(
+            self.result.commands.last(),
+            Some(Command::AdvanceRollout { .. })
+        ) {
+            self.repair_stable(&survey);
+            self.record_outcome(&survey);
+        }
     }
 
     /// Whether instances of other revisions may be replaced. A failed rollout continues only if

@@ -1,6 +1,6 @@
 //! Decides whether a rollout has made progress, is complete or has failed.
 
-use prism_state::{Command, InstanceRecord, RolloutFailure, RolloutStep};
+use prism_state::{InstanceRecord, RolloutFailure, RolloutStep};
 use prism_types::{Health, InstanceState, Millis, NodeId, NodeState, RolloutPhase, WorkloadReason};
 
 use super::strategy::accepts;
@@ -61,12 +61,6 @@ impl WorkloadVisit<'_> {
 
     pub(super) fn record_outcome(&mut self, survey: &InstanceSurvey<'_>) {
         let workload = self.workload;
-        if matches!(
-            self.result.commands.last(),
-            Some(Command::AdvanceRollout { .. })
-        ) {
-            return;
-        }
         let is_idle = self.result.commands.is_empty();
         if is_idle && self.is_complete(survey) {
             return self.advance(RolloutStep::Complete);

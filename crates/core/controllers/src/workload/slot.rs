@@ -25,6 +25,8 @@ pub(super) struct ReplicaSlot<'a> {
     pub(super) stable_since: Option<TimeMs>,
     /// An instance with another revision or on a draining node.
     pub(super) outgoing: Option<&'a InstanceRecord>,
+    /// The latest evicted replica of the stable revision, kept until it has been recreated.
+    pub(super) lost: Option<&'a InstanceRecord>,
     /// Instances on offline nodes. They stay wanted until a replacement is stable.
     pub(super) disconnected: Vec<&'a InstanceRecord>,
     /// The number of unfinished replicas that are not disconnected, including stopping ones.
@@ -53,6 +55,12 @@ impl<'a> WorkloadVisit<'a> {
     pub(super) fn classify(&mut self, slot: &mut ReplicaSlot<'a>, instance: &'a InstanceRecord) {
         if instance.disconnected && !instance.state.is_final() {
             return slot.disconnected.push(instance);
+        }
+        if self.is_lost(instance) && self.may_recreate(slot, instance) {
+            if let Some(earlier) = slot.lost.replace(instance) {
+                self.delete(earlier, "replaced by another instance");
+            }
+            return;
         }
         let role = if self.is_outdated(instance) {
             // An old instance may recover, so it stays while nothing can replace it.

@@ -1,10 +1,10 @@
 //! Places the pending instances of one revision and role, or claims capacity for them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use prism_state::{InstanceRecord, Plan, WorkloadRecord};
-use prism_types::{InstanceRole, Resources, TimeMs};
+use prism_types::{InstanceRole, Resources, RolloutPhase, TimeMs};
 
 use crate::Config;
 use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
@@ -68,6 +68,36 @@ impl<'a> PendingGroup<'a> {
             is_first,
             instances: instances.iter().copied().collect(),
         })
+    }
+
+    /// Moves the replicas that replace ones at least as large to a group without a share limit. Otherwise a rollout
+    /// would lose the capacity of each stopped replica to the waiting jobs.
+    pub fn split_replacements(&mut self, pool: &Pool<'a>, config: &Config) -> Option<Self> {
+        let rollout = &self.workload.rollout;
+        if self.share.is_none() || !rollout.is_active() {
+            return None;
+        }
+        let slot_of = |i: &InstanceRecord| {
+            i.parent
+                .replica()
+                .filter(|_| i.role == InstanceRole::Replica)
+                .map(|replica| replica.slot)
+        };
+        let is_rollback = rollout.phase == RolloutPhase::RollingBack;
+        let held: BTreeSet<u32> = pool
+            .state
+            .instances_of(self.workload.id)
+            .filter(|old| old.node.is_some())
+            .filter(|old| is_rollback || self.search.need.resources.fits(&old.spec.reserves()))
+            .filter_map(slot_of)
+            .collect();
+        let (replacements, added): (Vec<&'a InstanceRecord>, Vec<_>) = self
+            .instances
+            .drain(..)
+            .partition(|i| slot_of(i).is_some_and(|slot| held.contains(&slot)));
+        self.instances = added.into();
+        self.is_first &= replacements.is_empty();
+        Self::new(pool, config, &replacements)
     }
 
     pub fn is_done(&self) -> bool {

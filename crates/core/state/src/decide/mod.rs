@@ -194,6 +194,7 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
             workload,
             instances,
         } => replica::create(d, *workload, instances),
+        Command::RecreateReplica { id } => replica::recreate(d, *id),
         Command::SetInstanceDesired { id, desired } => replica::set_desired(d, *id, *desired),
         Command::DeleteInstance {
             id,

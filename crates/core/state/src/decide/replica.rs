@@ -12,7 +12,8 @@ use sha2::{Digest, Sha256};
 use super::draft::ChangeBuilder;
 use super::instance;
 use crate::{
-    INSTANCES_MAX, InstanceRecord, NewInstance, NodeAffinity, Parent, Reply, State, WorkloadRecord,
+    INSTANCES_MAX, InstanceRecord, NewInstance, NodeAffinity, Parent, Reply, RevisionRecord, State,
+    WorkloadRecord,
 };
 
 pub(super) fn create(
@@ -20,9 +21,39 @@ pub(super) fn create(
     id: WorkloadId,
     instances: &[NewInstance],
 ) -> Result<Reply, Rejection> {
+    let workload = super::workload::known(d.state, id)?;
+    let target = super::workload::target(d.state, workload)?;
+    create_from(d, id, target, instances)
+}
+
+pub(super) fn recreate(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, Rejection> {
+    let state = d.state;
+    let lost = known(state, id)?;
+    if lost.role == InstanceRole::Replica
+        && let Some(replica) = lost.parent.replica()
+        && let Some(revision) = state.revision(replica.workload, replica.revision)
+    {
+        let new = NewInstance {
+            slot: replica.slot,
+            role: lost.role,
+            affinity: None,
+        };
+        return create_from(d, replica.workload, revision, &[new]);
+    }
+    Err(Rejection::new(
+        Reason::WrongState,
+        format!("instance {id} is not a replica"),
+    ))
+}
+
+fn create_from(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    target: &RevisionRecord,
+    instances: &[NewInstance],
+) -> Result<Reply, Rejection> {
     let state = d.state;
     let mut workload = super::workload::known(state, id)?.clone();
-    let target = super::workload::target(state, &workload)?;
     if workload.deleting {
         return Err(wrong_state(&workload, "is being deleted"));
     }

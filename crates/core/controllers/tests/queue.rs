@@ -51,8 +51,9 @@ fn visits_to_a_large_workload_are_rate_limited() {
     cluster.apply(spec("a", 1_000));
     cluster.reconcile();
     cluster.now = cluster.now.stepped(100);
-    cluster.reconcile();
     cluster.apply(spec("a", 1_001));
+    assert_eq!(cluster.queue.take_due(cluster.now, 8), [FIRST]);
+    cluster.apply(spec("a", 1_002));
     assert!(cluster.queue.take_due(cluster.now, 8).is_empty());
     assert_eq!(cluster.queue.take_due(cluster.now.stepped(10), 8), [FIRST]);
 }

@@ -202,7 +202,7 @@ fn a_new_leader_whose_clock_is_behind_continues_the_rollout() {
     // With one CPU, the wait counts from the new instance's creation instead of its start.
     for cpus in [1, 8] {
         let mut cluster = TestCluster::running(&[cpus], spec("a", 1));
-        cluster.apply(spec("b", 1));
+        cluster.apply(spec_with("b", "update: {max_unavailable: 1}"));
         cluster.steps(2);
         cluster.now = cluster.now.stepped(-600_000);
         cluster.queue = ReconcileQueue::default();

@@ -69,13 +69,18 @@ fn scaling_down_does_not_forget_a_disconnected_writer() {
 #[test]
 fn a_drain_does_not_move_an_instance_away_from_its_data() {
     let mut cluster = TestCluster::running(&[2, 2], with_volume("a", ""));
-    let before = cluster.ready_ids();
     cluster.run(Command::Drain {
         id: node(0),
         limit: None,
     });
     cluster.settle();
-    assert_eq!(cluster.ready_ids(), before);
+    assert_eq!(cluster.ready().count(), 0);
+    cluster.run(Command::Cordon {
+        id: node(0),
+        on: false,
+    });
+    cluster.settle();
+    assert_eq!((cluster.ready_on(0), cluster.ready_on(1)), (1, 0));
 }
 
 #[test]

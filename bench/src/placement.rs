@@ -68,7 +68,7 @@ pub fn cluster(nodes: u32) -> Result<(State, BTreeMap<NodeId, NodeView>)> {
             .kinds
             .insert(ProcessSpec::KIND.to_owned());
         views.insert(registration.id, NodeView::default());
-        carry_out(&mut state, &Command::RegisterNode(registration))?;
+        carry_out(&mut state, &Command::RegisterNode(Box::new(registration)))?;
     }
     Ok((state, views))
 }

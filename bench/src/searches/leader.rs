@@ -32,7 +32,7 @@ impl Sweep {
             id,
             node,
         };
-        sweep.run(&Command::RegisterNode(Registration {
+        sweep.run(&Command::RegisterNode(Box::new(Registration {
             id: node,
             name: "bench".parse()?,
             labels: Labels::new(),
@@ -43,7 +43,7 @@ impl Sweep {
                 isolation: true,
                 ..NodeFacts::default()
             },
-        }))?;
+        })))?;
         let spec = Arc::new(parse_wire(WireKind::Sweep, file.to_string())?.spec);
         sweep.run(&Command::SubmitJob(Submission {
             id,

@@ -194,7 +194,7 @@ impl Server {
                 ..NodeFacts::default()
             },
         };
-        let command = Command::RegisterNode(registration);
+        let command = Command::RegisterNode(Box::new(registration));
         let reports_first = has_disconnected(&control.state, node);
         let serve = Serve {
             node,

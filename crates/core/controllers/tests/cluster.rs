@@ -131,7 +131,7 @@ impl TestCluster {
             },
         };
         edit(&mut registration);
-        self.run(Command::RegisterNode(registration));
+        self.run(Command::RegisterNode(Box::new(registration)));
     }
 
     pub fn disconnect(&mut self, number: u32) {

@@ -264,7 +264,7 @@ proptest! {
                 }
             } else {
                 for n in 0..nodes {
-                    w.ok(Command::RegisterNode(registration(n, 2)));
+                    w.ok(Command::RegisterNode(Box::new(registration(n, 2))));
                 }
             }
             end_one_per_lane(&mut w, nodes, &report);

@@ -24,7 +24,7 @@ fn one_special(nodes: u32) -> World {
     for n in 0..nodes {
         let mut registration = registration(n, 2);
         registration.allow_plain = n == 0;
-        w.ok(Command::RegisterNode(registration));
+        w.ok(Command::RegisterNode(Box::new(registration)));
     }
     w
 }

@@ -81,7 +81,7 @@ pub enum Command {
         cluster: Id,
     },
     /// A node says that it is there, and what it has. Makes it `HEALTHY`.
-    RegisterNode(Registration),
+    RegisterNode(Box<Registration>),
     /// A node's lease changed state. `OFFLINE` is said only of a node that was silent for [`crate::State::offline_after`].
     SetNodeState {
         /// The node.

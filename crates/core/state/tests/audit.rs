@@ -293,7 +293,7 @@ fn records_of_the_version_before_are_read_and_written_anew() {
     };
     w.store.insert(b"meta".to_vec(), meta);
     w.store.insert(key, event);
-    w.ok(Command::RegisterNode(registration(0, 2)));
+    w.ok(Command::RegisterNode(Box::new(registration(0, 2))));
     w.propose(&asked("job_submit", submission(1, array(1))))
         .unwrap();
     let found = w.audit_check();

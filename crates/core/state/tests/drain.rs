@@ -189,7 +189,7 @@ fn a_node_that_is_lost_while_it_is_emptied_is_empty() {
     w.pass(0);
     assert_eq!(phase(&w), Some(DrainStage::Done));
     // When it comes back it is still to be taken away.
-    w.ok(Command::RegisterNode(registration(0, 4)));
+    w.ok(Command::RegisterNode(Box::new(registration(0, 4))));
     assert_eq!(phase(&w), Some(DrainStage::Done));
     assert_eq!(w.place(job, 0, [0]), 0);
     w.check();

@@ -137,7 +137,7 @@ fn an_offline_node_is_back_only_with_a_greeting() {
         assert_eq!(w.err(set(state)).reason, Reason::WrongState);
     }
     w.ok(set(NodeState::Offline));
-    w.ok(Command::RegisterNode(registration(0, 4)));
+    w.ok(Command::RegisterNode(Box::new(registration(0, 4))));
     let node = w.state.node(id).unwrap();
     assert_eq!(node.record().state, NodeState::Healthy);
 }
@@ -157,7 +157,7 @@ fn a_lost_node_costs_no_retry_but_not_for_ever() {
         w.check();
         assert_eq!(w.task(job, 0).losses, loss);
         assert_eq!(w.task(job, 0).failures, 0);
-        w.ok(Command::RegisterNode(registration(0, 2)));
+        w.ok(Command::RegisterNode(Box::new(registration(0, 2))));
         w.pass(100_000);
     }
     assert_eq!(w.task(job, 0).state, TaskState::Failed);
@@ -442,7 +442,7 @@ fn a_node_that_shrinks_loses_grants() {
     let b = w.submit(2, array(4));
     w.place(a, 0, 0..4);
     w.place(b, 0, 0..4);
-    w.ok(Command::RegisterNode(registration(0, 1)));
+    w.ok(Command::RegisterNode(Box::new(registration(0, 1))));
     w.check();
     assert_eq!(w.job(a).lanes_total(), 2);
     assert_eq!(w.job(b).counts().of(TaskState::Queued), 4);

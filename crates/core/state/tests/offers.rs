@@ -16,7 +16,7 @@ fn gpu_node() -> Registration {
 #[test]
 fn offers_survive_a_reload() {
     let mut w = World::new(0, 0);
-    w.ok(Command::RegisterNode(gpu_node()));
+    w.ok(Command::RegisterNode(Box::new(gpu_node())));
     w.check();
     let state = w.reloaded();
     let record = state.node(node_id(0)).unwrap().record();
@@ -29,10 +29,10 @@ fn registering_again_after_a_reload_emits_no_event() {
     let mut node = gpu_node();
     node.facts.data_format = DATA_FORMAT;
     let mut w = World::new(0, 0);
-    w.ok(Command::RegisterNode(node.clone()));
+    w.ok(Command::RegisterNode(Box::new(node.clone())));
     let events = w.events().len();
     w.state = w.reloaded();
-    w.ok(Command::RegisterNode(node));
+    w.ok(Command::RegisterNode(Box::new(node)));
     assert_eq!(w.events().len(), events);
     let record = w.state.node(node_id(0)).unwrap().record();
     assert_eq!(record.facts.data_format, DATA_FORMAT);

@@ -188,7 +188,7 @@ impl Run {
             }
             31 => {
                 let again = registration(u32::from(s.a) % NODES, 1 + u32::from(s.b % 2));
-                self.send(Command::RegisterNode(again));
+                self.send(Command::RegisterNode(Box::new(again)));
             }
             32 => self.send(Command::CancelJob { id: job }),
             33 => self.send(Command::PauseJob { id: job }),
@@ -288,7 +288,7 @@ impl Run {
     /// With living nodes and time, every job comes to its end.
     fn finish_all(&mut self) {
         for n in 0..NODES {
-            self.send(Command::RegisterNode(registration(n, 2)));
+            self.send(Command::RegisterNode(Box::new(registration(n, 2))));
             self.send(Command::Cordon {
                 id: node_id(n),
                 on: false,

@@ -90,11 +90,11 @@ fn new() -> World {
     w.ok(Command::Init {
         cluster: Id::new(2, 2),
     });
-    w.ok(Command::RegisterNode(Registration {
+    w.ok(Command::RegisterNode(Box::new(Registration {
         id: node_id(40),
         name: name("fresh"),
         ..registration(40, 8)
-    }));
+    })));
     w.ok(token(1));
     w
 }
@@ -171,7 +171,7 @@ fn a_restore_releases_slots_from_the_old_nodes() {
     let mut node = registration(0, 2);
     node.offers.kinds.insert("process".into());
     node.allow_plain = true;
-    old.ok(Command::RegisterNode(node));
+    old.ok(Command::RegisterNode(Box::new(node)));
     old.ok(apply_workload(1, 1, spec));
     let id = old.add_instance(1, 0);
     old.run_instance(id);

@@ -252,7 +252,7 @@ fn its_own_files_take_no_room_from_a_sandbox_when_its_node_greets_again() {
     let greet = |w: &mut World, free| {
         let mut node = registration(0, 2);
         node.capacity.disk = Bytes::mib(free);
-        w.ok(Command::RegisterNode(node));
+        w.ok(Command::RegisterNode(Box::new(node)));
         w.check();
         w.state.node(node_id(0)).unwrap().record().capacity.disk
     };

@@ -86,7 +86,7 @@ fn a_node_that_comes_back_smaller_may_run_it_still() {
     let job = single(&mut w);
     w.place(job, 0, [0]);
     w.start(job, 0, 0);
-    w.ok(Command::RegisterNode(registration(0, 0)));
+    w.ok(Command::RegisterNode(Box::new(registration(0, 0))));
     assert_eq!(wait(&w, job), LEASE_WAIT.0);
     w.check();
 }
@@ -242,7 +242,8 @@ impl Model {
     /// A node greets: it is told what to stop, and what it does not have is lost.
     fn greet(&mut self, n: usize) {
         let no = u32::try_from(n).unwrap();
-        self.w.ok(Command::RegisterNode(registration(no, 4)));
+        self.w
+            .ok(Command::RegisterNode(Box::new(registration(no, 4))));
         let desired = self.w.state.desired_for(node_id(no));
         let held = desired.jobs.iter().flat_map(|j| &j.tasks);
         let held = held.map(|t| t.attempt).next();

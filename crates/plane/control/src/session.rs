@@ -298,7 +298,7 @@ impl Control {
             allow_plain: f.allow_plain,
             facts,
         };
-        self.propose(Command::RegisterNode(registration), None)
+        self.propose(Command::RegisterNode(Box::new(registration)), None)
             .await
             .map(|_| kept.is_some())
     }

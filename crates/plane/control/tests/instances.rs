@@ -42,7 +42,7 @@ fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) {
 }
 
 fn register() -> Command {
-    Command::RegisterNode(Registration {
+    Command::RegisterNode(Box::new(Registration {
         id: NODE,
         name: "n".parse().unwrap(),
         labels: Labels::new(),
@@ -61,7 +61,7 @@ fn register() -> Command {
             isolation: true,
             ..NodeFacts::default()
         },
-    })
+    }))
 }
 
 fn place_replica(state: &mut State) -> InstanceId {

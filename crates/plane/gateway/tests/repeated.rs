@@ -58,7 +58,7 @@ async fn register(server: &Server) {
         allow_plain: false,
         facts: NodeFacts::default(),
     };
-    let command = Command::RegisterNode(registration);
+    let command = Command::RegisterNode(Box::new(registration));
     server.control.propose(command, None).await.unwrap();
 }
 

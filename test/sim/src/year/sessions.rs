@@ -95,7 +95,8 @@ impl Year {
                 ..NodeFacts::default()
             },
         };
-        self.commit(&Command::RegisterNode(registration)).is_ok()
+        self.commit(&Command::RegisterNode(Box::new(registration)))
+            .is_ok()
     }
 
     fn report(&mut self, at: usize) -> Held {

@@ -23,7 +23,7 @@ pub fn zoned_cluster(zones: &[&str]) -> (World, Views) {
         if !zone.is_empty() {
             node.labels.insert("zone".into(), (*zone).into());
         }
-        w.ok(Command::RegisterNode(node));
+        w.ok(Command::RegisterNode(Box::new(node)));
     }
     (w, views(zones.len() as u32, 8))
 }

@@ -53,7 +53,7 @@ impl World {
         world.ok(Command::UpgradeFormat);
         let mut node = registration(0, 2);
         node.offers.kinds.insert(ProcessSpec::KIND.to_owned());
-        world.ok(Command::RegisterNode(node));
+        world.ok(Command::RegisterNode(Box::new(node)));
         world
     }
 

@@ -37,7 +37,7 @@ impl World {
             ..Self::default()
         };
         for n in 0..nodes {
-            world.ok(Command::RegisterNode(registration(n, cpus)));
+            world.ok(Command::RegisterNode(Box::new(registration(n, cpus))));
         }
         world
     }

@@ -15,10 +15,10 @@ fn search(more: &str) -> JobSpec {
 
 fn with_volumes() -> World {
     let mut w = World::new(0, 0);
-    w.ok(Command::RegisterNode(Registration {
+    w.ok(Command::RegisterNode(Box::new(Registration {
         allow_plain: true,
         ..registration(0, 2)
-    }));
+    })));
     w
 }
 

@@ -80,7 +80,7 @@ fn a_driver_error_excludes_only_nodes_without_a_replica() {
             ..DriverStatus::default()
         };
         node.offers.drivers.insert("process".into(), status);
-        w.ok(Command::RegisterNode(node));
+        w.ok(Command::RegisterNode(Box::new(node)));
     }
     assert!(
         w.state

@@ -72,7 +72,7 @@ pub fn register(n: u32) -> Command {
     let mut node = registration(n, 4);
     node.offers.kinds.insert("process".into());
     node.allow_plain = true;
-    Command::RegisterNode(node)
+    Command::RegisterNode(Box::new(node))
 }
 
 pub fn offline(n: u32) -> Command {

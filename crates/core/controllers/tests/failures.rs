@@ -1,5 +1,6 @@
 //! Tests how rollouts fail and roll back.
 
+use prism_state::WorkloadChange;
 use prism_types::{InstancePhase, InstanceState, RolloutPhase, WorkloadReason};
 
 use crate::cluster::*;
@@ -78,4 +79,43 @@ fn max_unavailable_can_allow_a_gap_for_capacity() {
     let mut cluster = TestCluster::running(&[1], spec("a", 1));
     cluster.roll_out(spec_with("b", "update: {max_unavailable: 1}"));
     assert_eq!(cluster.serving(), [(0, "b")]);
+}
+
+/// A cluster whose first revision is ready, but not yet for `min_healthy`.
+fn barely_ready() -> TestCluster {
+    let mut cluster = TestCluster::new(&[8]);
+    cluster.apply(exclusive("a", 1));
+    cluster.steps(2);
+    assert_eq!(cluster.serving(), [(0, "a")]);
+    assert_eq!(cluster.workload().stable_revision, None);
+    cluster
+}
+
+#[test]
+fn without_a_completed_revision_a_failure_returns_to_the_last_ready_one() {
+    let mut cluster = barely_ready();
+    cluster.apply(exclusive("hang", 1));
+    cluster.steps(8);
+    cluster.roll_out(exclusive("crash", 1));
+    assert_eq!(cluster.phase(), RolloutPhase::RolledBack);
+    assert_eq!(cluster.serving(), [(0, "a")]);
+}
+
+#[test]
+fn a_revision_that_was_ready_before_a_stop_is_a_fallback() {
+    let mut cluster = barely_ready();
+    cluster.change(WorkloadChange::Stop);
+    cluster.settle();
+    cluster.change(WorkloadChange::Start);
+    cluster.roll_out(exclusive("crash", 1));
+    assert_eq!(cluster.serving(), [(0, "a")]);
+}
+
+#[test]
+fn a_failed_revision_is_no_fallback_even_if_it_is_ready() {
+    let mut cluster = TestCluster::running(&[8], spec("crash", 1));
+    let id = cluster.active().next().unwrap().id;
+    cluster.report(id, InstancePhase::Running { since: cluster.now });
+    cluster.roll_out(spec("sick", 1));
+    assert_eq!(cluster.phase(), RolloutPhase::Failed);
 }

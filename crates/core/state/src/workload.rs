@@ -43,7 +43,8 @@ pub struct WorkloadRecord {
     pub last_revision: u64,
     /// The `revision_id` of the last applied spec.
     pub revision_id: Option<String>,
-    /// The revision whose rollout completed last.
+    /// The revision whose rollout completed last. Until one has, the latest that was superseded
+    /// or stopped with all replicas ready and has not failed.
     pub stable_revision: Option<u64>,
     /// When `replicas` last changed.
     pub scaled: TimeMs,

@@ -102,6 +102,10 @@ fn scale(
 
 pub(super) fn set_stopped(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, stopped: bool) {
     if workload.stopped != stopped {
+        // The rollout resumes later and may still fail, so an earlier fallback stays.
+        if stopped && workload.stable_revision.is_none() {
+            revision::keep_as_fallback(d.state, workload);
+        }
         workload.stopped = stopped;
         let (kind, verb) = match stopped {
             true => ("workload.stopped", "stopped"),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
-use prism_types::{RevisionCause, RolloutPhase, WorkloadId};
+use prism_types::{InstanceRole, RevisionCause, RolloutPhase, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::workload::RevisionKey;
@@ -60,12 +60,34 @@ pub(super) fn return_to(
     retarget(d, workload, target, true);
 }
 
+/// Until a rollout has completed, a target that is interrupted with all replicas ready counts as
+/// stable, so that a later failure has a revision to return to.
+pub(super) fn keep_as_fallback(state: &State, workload: &mut WorkloadRecord) {
+    let stable = workload
+        .stable_revision
+        .and_then(|number| state.revision(workload.id, number));
+    if stable.is_some_and(|stable| stable.completed) || workload.rollout.failure.is_some() {
+        return;
+    }
+    let ready: BTreeSet<u32> = state
+        .instances_of(workload.id)
+        .filter(|i| i.role == InstanceRole::Replica && i.is_ready())
+        .filter_map(|i| i.parent.replica())
+        .filter(|replica| replica.revision == workload.revision)
+        .map(|replica| replica.slot)
+        .collect();
+    if !ready.is_empty() && ready.len() >= state.desired_replicas(workload) as usize {
+        workload.stable_revision = Some(workload.revision);
+    }
+}
+
 fn retarget(
     d: &mut ChangeBuilder<'_>,
     workload: &mut WorkloadRecord,
     target: RevisionRecord,
     hook_done: bool,
 ) {
+    keep_as_fallback(d.state, workload);
     if let Some(left) = d.state.revision(workload.id, workload.revision) {
         let failure = workload
             .rollout

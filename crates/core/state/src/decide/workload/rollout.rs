@@ -83,6 +83,10 @@ fn fail(
     if workload.rollout.phase != RolloutPhase::RollingBack {
         workload.rollout.failure = Some(failure.clone());
     }
+    // A revision that was only ready is no fallback once it has failed.
+    if !target.completed && workload.stable_revision == Some(number) {
+        workload.stable_revision = None;
+    }
     let stable = workload
         .stable_revision
         .filter(|stable| *stable != number && workload.policy.update.rollback);

@@ -45,6 +45,7 @@ impl ScheduleSpec {
     pub(crate) fn check_cron(&self) -> Result<(), String> {
         // Expressions have no year field, so any recent date serves.
         const START_OF_2026: TimeMs = TimeMs(1_767_225_600_000);
+        check_steps(&six_fields(&self.cron)?)?;
         self.search_from(START_OF_2026)?;
         match self.next_after(START_OF_2026) {
             Some(_) => Ok(()),
@@ -94,6 +95,36 @@ fn six_fields(cron: &str) -> Result<String, String> {
             "{cron:?} is not a cron expression: expected minute, hour, day, month and weekday, such as \"0 3 * * *\""
         )),
     }
+}
+
+/// A step starts again in each period of the next field, so one beyond the range has no effect.
+fn check_steps(fields: &str) -> Result<(), String> {
+    // The unit, its first value, its number of values and the period that contains them.
+    const RANGES: [(&str, &str, u64, &str); 6] = [
+        ("second", "0", 60, "minute"),
+        ("minute", "0", 60, "hour"),
+        ("hour", "0", 24, "day"),
+        ("day", "1", 31, "month"),
+        ("month", "1", 12, "year"),
+        ("day", "0 (Sunday)", 7, "week"),
+    ];
+    for (field, (unit, first, count, period)) in fields.split_whitespace().zip(RANGES) {
+        for item in field.split(',') {
+            if let Some((range, step)) = item.split_once('/')
+                && step.parse::<u64>().is_ok_and(|step| step > count)
+            {
+                let start = range
+                    .split('-')
+                    .next()
+                    .filter(|start| !matches!(*start, "" | "*"))
+                    .unwrap_or(first);
+                return Err(format!(
+                    "{item:?} would match only {unit} {start} of each {period}, not every {step} {unit}s; use a step of at most {count}, or list the times"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn to_time(time: &ZonedDateTime) -> Option<TimeMs> {

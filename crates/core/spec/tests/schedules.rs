@@ -75,3 +75,17 @@ fn only_a_schedule_request_accepts_a_schedule() {
         "schedule"
     );
 }
+
+#[test]
+fn a_step_beyond_its_range_is_refused_with_its_real_effect() {
+    for (cron, effect) in [
+        ("*/90 * * * *", "only minute 0 of each hour"),
+        ("*/61 * * * * *", "only second 0 of each minute"),
+        ("0 1,5-23/36 * * *", "only hour 5 of each day"),
+        ("0 0 */45 * *", "only day 1 of each month"),
+    ] {
+        let error = parse(&format!("cron: '{cron}'")).unwrap_err();
+        assert!(error.to_string().contains(effect), "{error}");
+    }
+    parse("cron: '*/60 */24 * * *'").unwrap();
+}

@@ -459,3 +459,23 @@ async fn an_unfinished_upgrade_is_reported_before_admission() {
     let answer = server.ask(request.token(&token)).await;
     assert!(answer.text().contains("upgrade all servers"));
 }
+
+#[tokio::test]
+async fn an_unreachable_driver_marks_the_state_as_the_last_known_one() {
+    let client = TestClient::new().await;
+    client.deploy(json!({})).await;
+    let data = &client.server.node.data;
+    data.offer(|offers| {
+        let driver = offers.drivers.entry("process".to_owned()).or_default();
+        driver.error = Some("timed out".to_owned());
+    })
+    .await;
+    client.watch(|view| view["message"].is_string()).await;
+    let note = "last known state, because node n1 cannot reach its process driver: timed out";
+    for path in ["workloads", "workloads/web/instances", "explain/web"] {
+        let text = client.get(path).await.ok().text();
+        assert_eq!(text.matches(note).count(), 1, "{text}");
+    }
+    data.offer(|offers| offers.drivers.clear()).await;
+    client.watch(|view| view["message"].is_null()).await;
+}

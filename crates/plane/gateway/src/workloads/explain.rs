@@ -9,7 +9,7 @@ use prism_types::{Health, InstanceId, InstanceRole, Millis, RolloutPhase, TimeMs
 use serde_json::json;
 
 use super::locate;
-use super::status::SlotInstance;
+use super::status::{SlotInstance, listed_instances};
 use super::view::instance_view;
 use crate::answer;
 use crate::api_error::ApiResult;
@@ -64,12 +64,22 @@ pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainV
         .instances
         .iter()
         .find(|i| !view.stopped && i.revision == view.revision || i.finished.is_none());
-    let mut verdicts = Vec::new();
+    let (mut verdicts, mut described) = (Vec::new(), None);
     if let Some(instance) = chosen
         && let Ok(found) = app.control.explain(&instance.id.to_string()).await
     {
         summary += &format!("; {}", describe(instance, &found, app.control.now()));
         verdicts = candidates(found);
+        described = Some(instance.id);
+    }
+    let unmentioned_outage = |s: &State| {
+        let own = described.and_then(|id| SlotInstance::of(s.instance(id)?)?.driver_outage(s));
+        listed_instances(s, id)
+            .find_map(|i| Some((i.slot, i.driver_outage(s)?)))
+            .filter(|_| own.is_none())
+    };
+    if let Some((slot, outage)) = app.control.read(unmentioned_outage).await {
+        summary += &format!("; for replica {slot}, {outage}");
     }
     Ok(ExplainView {
         subject: view.name.clone(),

@@ -50,6 +50,25 @@ impl<'a> SlotInstance<'a> {
         !self.record.state.is_final()
     }
 
+    /// Why the instance's state may be out of date, if its node cannot reach its driver.
+    pub(super) fn driver_outage(&self, state: &State) -> Option<String> {
+        if !self.is_active() || self.record.disconnected || self.state() == ReplicaState::Pending {
+            return None;
+        }
+        let (node, spec) = (state.node(self.record.node?)?.record(), &self.record.spec);
+        let error = node
+            .offers
+            .drivers
+            .get(spec.required_kind())?
+            .error
+            .as_ref()?;
+        Some(format!(
+            "this is the last known state, because node {} cannot reach its {} driver: {error}",
+            node.name,
+            spec.kind.name()
+        ))
+    }
+
     pub(super) fn is_failing(&self) -> bool {
         let record = self.record;
         match self.state() {

@@ -28,6 +28,11 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         Some(instance) => diagnose(state, instance),
         None => diagnose_rollout(state, record).unwrap_or_default(),
     };
+    let outage = summary
+        .instances
+        .iter()
+        .find_map(|i| i.driver_outage(state));
+    let message = join_messages(message, outage);
     Some(WorkloadView {
         id,
         name: record.name.to_string(),
@@ -110,6 +115,7 @@ pub(super) fn first_views<'a, K: Ord>(
 pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> InstanceView {
     let record = instance.record;
     let (reason, cause, message) = diagnose(state, instance);
+    let message = join_messages(message, instance.driver_outage(state));
     InstanceView {
         id: record.id,
         role: record.role,
@@ -136,6 +142,13 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
             message: exit.message.clone(),
         }),
     }
+}
+
+fn join_messages(first: Option<String>, second: Option<String>) -> Option<String> {
+    first
+        .into_iter()
+        .chain(second)
+        .reduce(|first, second| format!("{first}; {second}"))
 }
 
 fn diagnose(state: &State, instance: &SlotInstance<'_>) -> Diagnosis {

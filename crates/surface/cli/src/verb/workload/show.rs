@@ -21,9 +21,10 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("stale secrets", Column::Extra),
         ("image", Column::Extra),
         ("owner", Column::Extra),
+        ("why", Column::Cut),
     ]);
     for view in typed_all::<WorkloadView>(items)? {
-        table.row([
+        table.row_in_full([
             view.name,
             view.status.to_string(),
             format!("{}/{}", view.ready, view.replicas),
@@ -35,6 +36,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             view.stale_secrets.join(","),
             view.image.unwrap_or_default(),
             view.owner.unwrap_or_default(),
+            view.message.unwrap_or_default(),
         ]);
     }
     Ok(table)

@@ -1,6 +1,6 @@
 //! Resolves a workload's image to a digest and its settings, on a node that has the driver.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use prism_control::DataNode;
@@ -114,6 +114,11 @@ async fn candidates(app: &App, spec: &WorkloadSpec, name: &str) -> Vec<DataNode>
             s.node(node.id)
                 .is_some_and(|node| has_driver(node.record(), &spec.instance))
         });
+        if spec.instance.kind.name() != DockerSpec::KIND {
+            restrict_to_loaded(&mut nodes, name, |node| {
+                Some(&s.node(node.id)?.record().facts.images)
+            });
+        }
         nodes.sort_by_cached_key(|node| {
             s.node(node.id)
                 .map(|node| rank(s, node.record(), spec, name))
@@ -124,6 +129,19 @@ async fn candidates(app: &App, spec: &WorkloadSpec, name: &str) -> Vec<DataNode>
     let rest = nodes.split_off(nodes.len().min(NODES_ASKED));
     nodes.extend(rest.into_iter().find(|node| node.is_server));
     nodes
+}
+
+/// If some nodes have loaded `name`, drops the others, which would find a registry's image instead.
+fn restrict_to_loaded<'a, N>(
+    nodes: &mut Vec<N>,
+    name: &str,
+    images: impl Fn(&N) -> Option<&'a BTreeSet<String>>,
+) {
+    // Pulled images are listed with their digest, and a digest means the same image everywhere.
+    let has_loaded = |node: &N| images(node).is_some_and(|images| has_image(images, name));
+    if !name.contains('@') && nodes.iter().any(&has_loaded) {
+        nodes.retain(has_loaded);
+    }
 }
 
 /// Lower is better: first the nodes that probably have the image, or that will need it.
@@ -208,4 +226,24 @@ fn lookup_error(
     ApiError::invalid(message)
         .with_cause(FailureCause::NoSuitableNode)
         .detail("field", "kind")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loaded_image_is_resolved_only_by_nodes_that_have_it() {
+        let images =
+            ["web:1@sha256:ab", "app:latest"].map(|name| BTreeSet::from([name.to_owned()]));
+        for (name, asked) in [
+            ("app", vec![1_usize]),
+            ("web:1", vec![0, 1]),
+            ("web:1@sha256:ab", vec![0, 1]),
+        ] {
+            let mut nodes = vec![0_usize, 1];
+            restrict_to_loaded(&mut nodes, name, |node| images.get(*node));
+            assert_eq!(nodes, asked, "{name}");
+        }
+    }
 }

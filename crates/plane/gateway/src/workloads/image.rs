@@ -139,7 +139,7 @@ fn restrict_to_loaded<'a, N>(
 ) {
     // Pulled images are listed with their digest, and a digest means the same image everywhere.
     let has_loaded = |node: &N| images(node).is_some_and(|images| has_image(images, name));
-    if !name.contains('@') && nodes.iter().any(&has_loaded) {
+    if !name.contains('@') && nodes.iter().any(has_loaded) {
         nodes.retain(has_loaded);
     }
 }

@@ -250,3 +250,10 @@ fn a_request_cannot_name_local_inputs() {
         assert_eq!(error.field, field);
     }
 }
+
+#[test]
+fn only_the_native_engine_merges_output_streams() {
+    assert!(file("env: {PRISM_STDERR: stdout}").is_ok());
+    assert!(file("env: {PRISM_STDERR: file}").is_err());
+    assert!(file("kind: docker\nimage: a\nenv: {PRISM_STDERR: stdout}").is_err());
+}

@@ -89,7 +89,7 @@ wire! {
         pub revision: u64,
         /// The `revision_id` of the spec that was applied last.
         pub revision_id: Option<String>,
-        /// The last revision whose rollout completed.
+        /// The last revision known to work, to which a failed rollout returns.
         pub stable_revision: Option<u64>,
         /// Counter of user changes and rollbacks. The `ETag` is `"REVISION.VERSION"`.
         pub version: u64,

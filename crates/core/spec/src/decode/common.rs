@@ -85,13 +85,14 @@ fn task_text(top: &Cursor<'_>) -> Result<String, SpecError> {
 
 /// `NAME: value` pairs; numbers and truth values as they are written.
 pub(super) fn env(owner: &Cursor<'_>) -> Result<BTreeMap<String, String>, SpecError> {
-    env_allowing(owner, &[])
+    env_allowing(owner, &[], &[])
 }
 
-/// Like [`env()`], but names may also contain `punctuation`.
+/// Like [`env()`], but names may also contain `punctuation`, or be one of `reserved`.
 pub(super) fn env_allowing(
     owner: &Cursor<'_>,
     punctuation: &[char],
+    reserved: &[&str],
 ) -> Result<BTreeMap<String, String>, SpecError> {
     let Some(table) = owner.get("env") else {
         return Ok(BTreeMap::new());
@@ -111,7 +112,7 @@ pub(super) fn env_allowing(
                 quoted(&entry.key)
             )));
         }
-        if entry.key.starts_with("PRISM_") {
+        if entry.key.starts_with("PRISM_") && !reserved.contains(&&*entry.key) {
             return Err(c.error("variables that start with PRISM_ are reserved"));
         }
         let value = c.scalar("a string or number", limits::ENV_BYTES_MAX)?;

@@ -1,9 +1,9 @@
 //! Decodes a workload spec.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_types::{MilliCpu, Name};
+use prism_types::{MilliCpu, Name, STDERR_VARIABLE};
 
 use super::{common, files, health, kind, policy, project};
 use crate::cursor::Cursor;
@@ -80,7 +80,7 @@ fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpe
         resources,
         requests,
         // Images such as Elasticsearch read settings from variables like `discovery.type`.
-        env: common::env_allowing(top, &['.', '-'])?,
+        env: env(top, &kind)?,
         project: project::project(top, &attached)?,
         attached,
         timeout: None,
@@ -117,6 +117,18 @@ fn revision_id(c: &Cursor<'_>) -> Result<String, SpecError> {
         return Err(c.error(format!("expected {ID}, found {}", quoted(text))));
     }
     Ok(text.to_owned())
+}
+
+/// Prism's own engine can merge the output streams, which saves a file descriptor per instance.
+fn env(top: &Cursor<'_>, kind: &KindSpec) -> Result<BTreeMap<String, String>, SpecError> {
+    let is_native = matches!(kind, KindSpec::Process(_) | KindSpec::Container(_));
+    let reserved = is_native.then_some(STDERR_VARIABLE);
+    let env = common::env_allowing(top, &['.', '-'], reserved.as_slice())?;
+    if env.get(STDERR_VARIABLE).is_some_and(|to| to != "stdout") {
+        let message = format!("{STDERR_VARIABLE} can only be set to stdout");
+        return Err(top.need("env")?.error(message));
+    }
+    Ok(env)
 }
 
 fn name(top: &Cursor<'_>) -> Result<Name, SpecError> {

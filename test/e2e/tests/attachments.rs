@@ -3,6 +3,7 @@
 
 mod devices;
 mod network;
+mod workloads;
 
 use prism_e2e::{Place, SHELL_WORDS};
 

@@ -85,16 +85,6 @@ soon says 'RESTARTING +unchecked +[3-9] .*next start at' wl get web
 }
 
 #[test]
-fn the_example_is_healed_updated_rolled_back_and_removed() {
-    let mut server = start_node();
-    server.bash(&script(concat!(
-        "kind=process\n",
-        include_str!("workloads/example.sh")
-    )));
-    assert_clean_stop(&mut server);
-}
-
-#[test]
 fn exec_passes_input_output_and_the_exit_code_of_one_replica() {
     on_one_node(
         r#"apply "replicas: 2, command: exec $nap"

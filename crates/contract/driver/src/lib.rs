@@ -13,6 +13,7 @@ mod staged;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::pin::Pin;
 
 use prism_spec::{ImageRef, InstanceSpec};
@@ -92,6 +93,12 @@ pub trait Driver: Debug + Send + Sync + 'static {
     /// Lets the driver remove the images that it pulled, except for these pinned references.
     fn retain_images(&self, _keep: BTreeSet<String>) -> DriverFuture<'_, ()> {
         Box::pin(async { Ok(()) })
+    }
+
+    /// Deletes the directory of an unused managed volume, after the worker was denied permission.
+    /// Returns false if the driver has no means to. The parent directory belongs to the worker.
+    fn remove_volume<'a>(&'a self, _dir: &'a Path) -> DriverFuture<'a, bool> {
+        Box::pin(async { Ok(false) })
     }
 
     /// Sets up the disk and the next run. Returns the exact image, if later runs must use it.

@@ -218,4 +218,9 @@ pub trait HostFiles: Send + Sync + 'static {
     /// # Errors
     /// `NotFound`, listing the available names.
     fn image(&self, name: &str) -> Result<ImageInfo, RuntimeError>;
+
+    /// Whether an image was loaded under this name, even if it is now damaged.
+    fn has_loaded_image(&self, name: &str) -> bool {
+        self.image(name).is_ok()
+    }
 }

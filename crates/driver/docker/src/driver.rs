@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::Arc;
 
 use prism_driver::{
@@ -90,6 +91,10 @@ impl Driver for DockerDriver {
 
     fn retain_images(&self, keep: BTreeSet<String>) -> DriverFuture<'_, ()> {
         Box::pin(self.host.retain_images(keep))
+    }
+
+    fn remove_volume<'a>(&'a self, dir: &'a Path) -> DriverFuture<'a, bool> {
+        Box::pin(async move { self.host.remove_volume(dir).await.map(|()| true) })
     }
 
     fn prepare<'a>(

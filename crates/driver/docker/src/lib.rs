@@ -22,6 +22,7 @@ mod runs;
 mod seed;
 mod translate;
 mod user;
+mod volume_removal;
 mod watch;
 
 use std::collections::BTreeMap;

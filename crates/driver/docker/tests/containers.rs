@@ -127,3 +127,18 @@ fn a_volume_that_was_replaced_between_runs_is_seeded_again() {
         fs::remove_dir_all(&path).unwrap();
     }
 }
+
+#[test]
+fn removing_a_volume_spares_link_targets_and_leaves_nothing_in_the_engine() {
+    let rig = open();
+    let parent = rig.fixture.directory().join("volume");
+    let data = parent.join("data");
+    fs::create_dir_all(data.join("nested")).unwrap();
+    fs::write(parent.join("size"), "0").unwrap();
+    std::os::unix::fs::symlink("..", data.join("link")).unwrap();
+    let objects = || ["images", "ps"].map(|list| rig.fixture.engine.docker(&[list, "-aq"]));
+    let before = objects();
+    assert!(rig.call(rig.driver.remove_volume(&data)).unwrap());
+    assert!(!data.exists() && parent.join("size").exists());
+    assert_eq!(objects(), before);
+}

@@ -129,15 +129,19 @@ impl NativeHost {
         spec: &InstanceSpec,
         command: ExecCommand,
     ) -> DriverResult<Program> {
-        let mut env = Env::from_iter([
-            ("PATH", TASK_PATH),
-            ("HOME", "/root"),
-            ("USER", "root"),
-            ("LANG", "C.UTF-8"),
-            ("PYTHONUNBUFFERED", "1"),
-        ]);
+        let mut env = Env::from_iter([("PATH", TASK_PATH), ("HOME", "/root")]);
+        // A workload's image was built for Docker's environment, and may lack this locale.
+        let is_image_workload =
+            spec.program().is_some() && matches!(spec.image(), ImageRef::Named(_));
+        if !is_image_workload {
+            env.extend([
+                ("USER", "root"),
+                ("LANG", "C.UTF-8"),
+                ("PYTHONUNBUFFERED", "1"),
+            ]);
+            env.extend(of_its_share(spec.resources.cpu));
+        }
         let disk = spec.resources.disk.0;
-        env.extend(of_its_share(spec.resources.cpu));
         env.extend((disk > 0).then_some((DISK_VARIABLE, disk)));
         let has_own_user = split_user(&command.argv).0.is_some();
         let user = spec.user().filter(|_| !has_own_user);
@@ -159,7 +163,8 @@ impl NativeHost {
         env.extend(&spec.env);
         command.staged_env.apply_to(&mut env);
         env.extend(command.env);
-        if let Some(path) = env.get("PATH")
+        if !is_image_workload
+            && let Some(path) = env.get("PATH")
             && !path.split(':').any(|dir| dir == TOOLS)
         {
             env.set("PATH", format!("{TOOLS}:{path}"));
@@ -167,10 +172,9 @@ impl NativeHost {
         if command.tty.is_some() {
             env.set_default("TERM", "xterm");
         }
-        let workdir = spec.workdir().unwrap_or(match spec.image() {
-            ImageRef::Named(_) if spec.program().is_some() => "/",
-            _ => TASK_DIR,
-        });
+        let workdir = spec
+            .workdir()
+            .unwrap_or(if is_image_workload { "/" } else { TASK_DIR });
         Ok(Program {
             argv: with_user(user.map(str::to_owned), command.argv),
             env,

@@ -165,6 +165,16 @@ impl ImageStore {
         Ok(images)
     }
 
+    /// The sorted names of all images, including those that have lost a layer.
+    ///
+    /// # Errors
+    /// When a record cannot be read.
+    pub fn names(&self) -> Result<Vec<String>, ImageError> {
+        let mut names: Vec<String> = self.records()?.into_iter().map(|r| r.name).collect();
+        names.sort();
+        Ok(names)
+    }
+
     /// The image called `name` (`name[:tag]`); with `@digest` behind it, the one that was called so with that digest.
     ///
     /// # Errors

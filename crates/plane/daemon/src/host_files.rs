@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_image::ImageStore;
+use prism_image::{ImageError, ImageStore};
 use prism_runtime::{
     Entry, HostFiles, ImageInfo, OpenedChannel, PULLED, Runtime, RuntimeError, SnapshotSize,
 };
@@ -228,12 +228,18 @@ impl HostFiles for EngineFiles {
     }
 
     fn images(&self) -> Result<Vec<String>, RuntimeError> {
-        let list = self.images.list().map_err(image_error)?;
+        let list = self.images.names().map_err(image_error)?;
         Ok(list
             .into_iter()
-            .map(|i| i.name.to_string())
             .filter(|name| !name.starts_with(PULLED))
             .collect())
+    }
+
+    fn has_loaded_image(&self, name: &str) -> bool {
+        !matches!(
+            self.images.resolve(name),
+            Err(ImageError::NotFound(_) | ImageError::Name { .. })
+        )
     }
 
     fn image(&self, name: &str) -> Result<ImageInfo, RuntimeError> {

@@ -106,3 +106,53 @@ soon login; docker pull $busybox; docker tag $busybox $private/app; docker push 
 up() { apply "image: '$private/app', command: [sleep, '600']"; }
 for kind in container docker; do docker logout $private; fails $private up; login; up; wl rm web; done"#);
 }
+
+#[test]
+fn the_user_owns_the_uploaded_project_but_not_the_files_of_the_image() {
+    let node = DockerNode::start();
+    node.engine
+        .push_image("app", "mkdir -p work; touch work/image", &[]);
+    for kind in KINDS {
+        node.bash(
+            kind,
+            r#"mkdir -p site/log; echo old > site/log/old
+apply "image: '$registry/app', user: app, command: [sleep, '600'], project: site"
+in_web 'cd /work; echo >> log/old; touch log/new; test $(stat -c %u image) = 0'; wl rm web"#,
+        );
+    }
+}
+
+#[test]
+fn only_sandboxes_and_jobs_add_host_defaults_to_an_image() {
+    DockerNode::start().bash(
+        "container",
+        r#"cpu=0.1 apply "image: '$busybox', command: [sleep, '600']"
+lacks '^(LANG|PYTHONUNBUFFERED|GOMAXPROCS)=' in_web env; wl rm web
+sb create --name box --image $busybox; says LANG=C.UTF-8 sb exec box -- env; sb rm box
+says LANG=C.UTF-8 prismctl run --image $busybox -- env"#,
+    );
+}
+
+#[test]
+fn a_volume_is_mounted_at_the_target_of_a_link_in_the_image() {
+    let node = DockerNode::start();
+    let files = "mkdir -p srv/db; echo seeded > srv/db/log; ln -s /srv/db link";
+    node.engine.push_image("app", files, &[]);
+    for kind in KINDS {
+        node.bash(kind, r#"apply "image: '$registry/app', command: [sleep, '600'], volumes: [{name: db, at: /link, size: 10Mi, keep: true}]"
+in_web 'test -L /link; echo kept >> /srv/db/log'; wl restart web
+same "$(in_web 'cat /link/log' | xargs)" 'seeded kept'; wl rm web --volumes"#);
+    }
+}
+
+#[test]
+fn a_damaged_loaded_image_is_not_replaced_from_a_registry() {
+    let node = DockerNode::start();
+    let lines = r#"docker pull $busybox; docker save -o image.tar $busybox; prismctl image load image.tar
+find "$data" -path '*/images/layers/*' -prune -exec rm -r {} +
+fails 'layer is missing' apply "image: '$busybox', command: [sleep, '600']""#;
+    node.bash(
+        "container",
+        &format!("data='{}'\n{lines}", node.server.place.data().display()),
+    );
+}

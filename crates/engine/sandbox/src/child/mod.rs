@@ -4,6 +4,7 @@
 
 mod devices;
 mod harden;
+mod mount_paths;
 mod network;
 pub mod own_directory;
 mod pids;
@@ -13,6 +14,7 @@ pub mod reused;
 mod root;
 mod seed;
 pub mod user;
+mod user_files;
 mod volumes;
 mod workload;
 
@@ -239,13 +241,13 @@ fn begin(
     if let Some(task) = launch.id.as_task() {
         pids::begin_apart(task);
     }
-    let new_volumes = enter(ctx, place, launch)?;
+    let user_files = enter(ctx, place, launch)?;
     let each = move_in(ctx, place, launch, &launch.files)?;
     let workload = launch.program.as_ref().zip(launch.workload.as_ref());
     let main = workload
-        .map(|(program, options)| MainProgram::prepare(program, options, &new_volumes))
+        .map(|(program, options)| MainProgram::prepare(program, options, &user_files))
         .transpose()?;
-    drop(new_volumes);
+    drop(user_files);
     let Some(program) = &launch.program else {
         program::place(ctx.wake.fd(), Stdio::default(), None, keep, false)?;
         each.set_open_files()?;
@@ -335,16 +337,20 @@ pub fn is_silent(launch: &Launch) -> bool {
 }
 
 /// Makes and enters everything that separates it but the users; its root is only built. Returns the result of [`root::build`].
-fn enter(ctx: &Context<'_>, place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<Vec<OwnedFd>> {
+fn enter(
+    ctx: &Context<'_>,
+    place: &SlotHandles<'_>,
+    launch: &Launch,
+) -> SetupResult<user_files::UserFiles> {
     let sources = root::open(ctx, place, launch)?;
     network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
     unshare(ctx, UNSHARED)?;
-    let new_volumes = root::build(ctx, place, launch, &sources)?;
+    let user_files = root::build(ctx, place, launch, &sources)?;
     mounts::set_hostname(&launch.hostname).step("set the host name")?;
-    Ok(new_volumes)
+    Ok(user_files)
 }
 
 /// Number of the supervisor's wake-up descriptor once the streams are in place.

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
@@ -12,7 +11,9 @@ use prism_runtime::{Image, Launch, Scratch};
 use prism_sys::mounts::DetachedMount;
 use prism_sys::{creds, mounts};
 
+use super::mount_paths::MountPaths;
 use super::seed::VolumeSeeder;
+use super::user_files::UserFiles;
 use super::{Context, SetupResult, SlotHandles, StepContext, devices, volumes};
 use crate::owners::{self, OwnershipMode};
 use crate::template::MAX_LAYERS;
@@ -92,14 +93,13 @@ fn detach(
     Ok(tree)
 }
 
-/// Builds the root, in a new copy of the template's mount namespace. Returns the empty volumes
-/// that the image has no directory for.
+/// Builds the root, in a new copy of the template's mount namespace.
 pub fn build(
     ctx: &Context<'_>,
     place: &SlotHandles<'_>,
     launch: &Launch,
     sources: &RootMounts,
-) -> SetupResult<Vec<OwnedFd>> {
+) -> SetupResult<UserFiles> {
     sources.devices.add().step("mount the devices")?;
     // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
     creds::act_on_files_as(place.base, place.base)
@@ -126,6 +126,11 @@ pub fn build(
     proc_dir(ctx, launch)?;
     dev(launch)?;
     shared_memory(place, launch)?;
+    let paths = MountPaths {
+        root: Path::new(MERGED),
+        follow_links: launch.workload.is_some() && launch.image != Image::Host,
+    };
+    let mut user_files = UserFiles::default();
     let mut seeder = VolumeSeeder::default();
     if let Some(workload) = &launch.workload {
         let layers: Vec<PathBuf> = (0..sources.layers.len())
@@ -133,11 +138,21 @@ pub fn build(
             .collect();
         restore_owners(&layers[launch.layers.len()..])
             .step("apply the image's directory owners")?;
-        seeder = VolumeSeeder::open(Path::new(MERGED), &layers, &workload.seed)
+        if let Some(program) = &launch.program
+            && prism_types::split_user(&program.argv).0.is_some()
+        {
+            for layer in &layers[..launch.layers.len()] {
+                user_files
+                    .add_layer(layer)
+                    .step("list the uploaded files")?;
+            }
+        }
+        seeder = VolumeSeeder::open(paths, &layers, &workload.seed)
             .step("open the image's volume directories")?;
     }
-    volumes::show(&sources.volumes, Path::new(MERGED), &mut seeder)?;
-    Ok(seeder.unowned)
+    volumes::show(&sources.volumes, paths, &mut seeder)?;
+    user_files.volumes = seeder.unowned;
+    Ok(user_files)
 }
 
 fn layer_path(index: usize) -> String {

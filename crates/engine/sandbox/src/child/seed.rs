@@ -19,6 +19,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+use super::mount_paths::MountPaths;
+
 const PARTIAL: &str = ".prism-seed-partial";
 const COMPLETE: &str = ".prism-seed-complete";
 const MAX_DEPTH: usize = 128;
@@ -36,14 +38,14 @@ pub struct VolumeSeeder {
 }
 
 impl VolumeSeeder {
-    /// Opens the image's directories in `root`, before any volume covers them.
-    pub fn open(root: &Path, layers: &[PathBuf], paths: &[PathBuf]) -> io::Result<Self> {
+    /// Opens the image's directories, before any volume covers them.
+    pub fn open(mounts: MountPaths<'_>, layers: &[PathBuf], paths: &[PathBuf]) -> io::Result<Self> {
         let mut seeder = Self::default();
         for at in paths {
-            let path = super::volumes::path_in_root(at);
+            let path = mounts.resolve(at)?;
             // The root also contains the mount points that earlier starts created.
             let in_image = layers.iter().any(|layer| layer.join(&path).is_dir());
-            let source = match in_image.then(|| open_path(root, &path)).transpose() {
+            let source = match in_image.then(|| open_path(mounts.root, &path)).transpose() {
                 Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => None,
                 opened => opened?,
             };
@@ -53,11 +55,11 @@ impl VolumeSeeder {
     }
 
     /// Seeds the volume that was just mounted for `at`, if the launch asks for that.
-    pub fn seed(&mut self, at: &Path, root: &Path) -> io::Result<()> {
+    pub fn seed(&mut self, at: &Path, root: &Path, resolved: &Path) -> io::Result<()> {
         let Some(source) = self.sources.remove(at) else {
             return Ok(());
         };
-        let volume = open_path(root, &super::volumes::path_in_root(at))?;
+        let volume = open_path(root, resolved)?;
         match source {
             Some(source) => fill(&source, &volume)?,
             None if is_empty(&volume)? => self.unowned.push(volume.into()),

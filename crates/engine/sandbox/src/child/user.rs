@@ -2,7 +2,6 @@
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, IsTerminal, Read};
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::{
     DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown, lchown,
 };
@@ -14,6 +13,7 @@ use prism_types::split_user;
 use rustix::thread::{self, CapabilitySet, CapabilitySets, Gid, Uid};
 
 use super::program::DEFAULT_DIRECTORY;
+use super::user_files::UserFiles;
 use super::{SetupResult, StepContext};
 
 /// Puts Prism's own programs into a root. The real `sudo` cannot work where nothing is set-user-id.
@@ -111,7 +111,7 @@ fn number(text: &str, what: &str) -> SetupResult<u32> {
     text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535").into())
 }
 
-fn is_mounted(path: &Path) -> bool {
+pub(super) fn is_mounted(path: &Path) -> bool {
     use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
     statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
         .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
@@ -170,20 +170,12 @@ impl User {
         }
     }
 
-    /// Gives a workload's user its new volumes, and `/work` unless that has another owner.
-    pub fn claim_directories(&self, volumes: &[OwnedFd]) -> SetupResult<()> {
-        let (uid, gid) = (Some(self.uid), Some(self.gid));
-        let work = Path::new(DEFAULT_DIRECTORY);
-        let mut result = volumes
-            .iter()
-            .try_for_each(|volume| fchown(volume, uid, gid));
-        if work.symlink_metadata().is_ok_and(|meta| meta.uid() == 0) && !is_mounted(work) {
-            result = result.and_then(|()| lchown(work, uid, gid));
-        }
-        match result {
+    /// Makes a workload's user the owner of its files.
+    pub fn claim(&self, files: &UserFiles) -> SetupResult<()> {
+        match files.chown(self.uid, self.gid) {
             // The ID is not mapped, which `switch` explains.
             Err(e) if e.raw_os_error() == Some(libc::EINVAL) => Ok(()),
-            result => result.step("give the user its directories"),
+            result => result.step("give the user its files"),
         }
     }
 

@@ -11,6 +11,7 @@ use prism_sys::mounts::{self, DetachedMount};
 use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::MessageMarker;
 
+use super::mount_paths::{MountPaths, path_in_root};
 use super::program::DEFAULT_DIRECTORY;
 use super::seed::VolumeSeeder;
 use super::{Context, SetupResult, SlotHandles, StepContext};
@@ -152,20 +153,36 @@ fn is_open_to_all(found: &fs::Metadata) -> bool {
     found.mode() & needed == needed
 }
 
-/// Mounts them in the root that is being built at `root`, over places that are made for them.
-pub fn show(sources: &[Source], root: &Path, seeder: &mut VolumeSeeder) -> SetupResult<()> {
-    let mut places = Vec::new();
-    for source in sources {
+/// Mounts them in the root that is being built, over places that are made for them.
+pub fn show(
+    sources: &[Source],
+    paths: MountPaths<'_>,
+    seeder: &mut VolumeSeeder,
+) -> SetupResult<()> {
+    let root = paths.root;
+    let requested: Vec<&Path> = sources.iter().map(|s| s.volume.at.as_path()).collect();
+    let mut places = vec![PathBuf::new(); sources.len()];
+    for index in paths.order(&requested) {
+        let source = &sources[index];
         let at = &source.volume.at;
         let named = format_args!("mount {} at {}", source.volume.path.display(), at.display());
-        let target = make_place(root, at, source.is_folder).step(named)?;
+        let path = paths.resolve(at).step(named)?;
+        let target = make_place(root, &path, source.is_folder).step(named)?;
+        if paths.follow_links
+            && source.is_folder
+            && let Some(other) = places.iter().position(|place| *place == target)
+            && requested[other] != at.as_path()
+        {
+            let (first, second) = (requested[other].display(), at.display());
+            return Err(format!("the volumes at {first} and {second} resolve to the same directory; remove one, or set `image_volumes: false`").into());
+        }
         source.tree.attach(&target).step(named)?;
         // Before the mount points of nested volumes make it non-empty.
-        seeder.seed(at, root).step(format_args!(
+        seeder.seed(at, root, &path).step(format_args!(
             "copy the image's files to the volume at {}",
             at.display()
         ))?;
-        places.push(target);
+        places[index] = target;
     }
     // Outer ones first: the way to an inner one would take their place.
     let mut placed: Vec<_> = sources.iter().zip(&places).collect();
@@ -184,7 +201,7 @@ pub fn show(sources: &[Source], root: &Path, seeder: &mut VolumeSeeder) -> Setup
         if let Some((outer, top)) = at_own.iter().find(|(outer, _)| own.starts_with(outer)) {
             let _ = lay_over((outer, top), (own, first));
         } else if is_free(root, own, sources)
-            && let Ok(second) = make_place(root, own, source.is_folder)
+            && let Ok(second) = make_place(root, &path_in_root(own), source.is_folder)
             && bind(first, &second).is_ok()
         {
             at_own.push((own, second));
@@ -242,21 +259,9 @@ fn is_free(root: &Path, own: &Path, sources: &[Source]) -> bool {
         && !sources.iter().any(|other| own.starts_with(&other.volume.at))
 }
 
-/// A mount path relative to the root. Every distribution links `/var/run` to `/run`.
-pub(super) fn path_in_root(at: &Path) -> PathBuf {
-    let in_run = at
-        .strip_prefix("/var/run")
-        .map(|rest| Path::new("run").join(rest));
-    let parts = in_run.as_deref().unwrap_or(at).components();
-    parts
-        .filter(|part| matches!(part, Component::Normal(_)))
-        .collect()
-}
-
 /// Makes what is missing of a path in the root, and answers where that is.
-fn make_place(root: &Path, at: &Path, is_folder: bool) -> io::Result<PathBuf> {
+fn make_place(root: &Path, path: &Path, is_folder: bool) -> io::Result<PathBuf> {
     let mut target = root.to_owned();
-    let path = path_in_root(at);
     let mut parts = path.iter().peekable();
     while let Some(name) = parts.next() {
         target.push(name);

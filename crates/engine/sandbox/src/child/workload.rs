@@ -1,13 +1,12 @@
 //! The setup steps that only a workload's main program needs.
 
-use std::os::fd::OwnedFd;
-
 use prism_runtime::{Program, WorkloadOptions};
 use prism_sys::process::{self, SpawnPlan};
 use prism_sys::{init, stdio};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::user::{self, User};
+use super::user_files::UserFiles;
 use super::{Context, SetupResult, StepContext, WAKE, program};
 
 /// A main program whose user has been looked up.
@@ -22,11 +21,11 @@ impl MainProgram {
     pub fn prepare(
         program: &Program,
         options: &WorkloadOptions,
-        new_volumes: &[OwnedFd],
+        files: &UserFiles,
     ) -> SetupResult<Self> {
         let (user, program) = user::of(program, true)?;
         if let Some(user) = &user {
-            user.claim_directories(new_volumes)?;
+            user.claim(files)?;
         }
         Ok(Self {
             program,

@@ -142,13 +142,17 @@ impl DriverSet {
 
     /// The reachable drivers that store their own images.
     pub(crate) fn image_managers(&self) -> Vec<Arc<dyn Driver>> {
-        let managers = self
-            .0
-            .iter()
-            .filter(|d| d.is_reachable() && d.driver.manages_images());
-        managers
-            .map(|registered| registered.driver.clone())
+        self.reachable()
+            .filter(|driver| driver.manages_images())
+            .cloned()
             .collect()
+    }
+
+    pub(crate) fn reachable(&self) -> impl Iterator<Item = &Arc<dyn Driver>> {
+        self.0
+            .iter()
+            .filter(|d| d.is_reachable())
+            .map(|d| &d.driver)
     }
 
     fn find_kind(&self, kind: &str) -> DriverResult<&Arc<RegisteredDriver>> {

@@ -24,10 +24,18 @@ fn cache(shared: &WorkerShared) -> ImageCache {
     )
 }
 
+/// Fails for a damaged loaded image, because a registry's image of that name may be anyone's.
+fn lookup(shared: &WorkerShared, name: &str) -> io::Result<Option<ImageInfo>> {
+    match shared.files.image(name) {
+        Err(e) if shared.files.has_loaded_image(name) => Err(io::Error::other(e)),
+        other => Ok(other.ok()),
+    }
+}
+
 /// The name with its digest.
 pub(crate) fn resolve(shared: &WorkerShared, name: &str, anew: bool) -> io::Result<String> {
-    let digest = match shared.files.image(name) {
-        Ok(here) if !anew => hex(&here),
+    let digest = match lookup(shared, name)? {
+        Some(here) if !anew => hex(&here),
         _ => cache(shared).resolve(&Reference::parse(name)?, anew)?,
     };
     Ok(pinned(name, &digest))
@@ -39,8 +47,8 @@ fn pinned(name: &str, digest: &str) -> String {
 
 /// Resolves a workload's image: a loaded one locally, and a registry's tag always anew.
 pub(crate) fn inspect(shared: &WorkerShared, name: &str) -> io::Result<ResolvedImage> {
-    let (local, (digest, config)) = match shared.files.image(name) {
-        Ok(here) if !here.name.starts_with(PULLED) => (true, (hex(&here), full_config(here)?)),
+    let (local, (digest, config)) = match lookup(shared, name)? {
+        Some(here) if !here.name.starts_with(PULLED) => (true, (hex(&here), full_config(here)?)),
         _ => (false, cache(shared).inspect(&Reference::parse(name)?)?),
     };
     Ok(ResolvedImage {
@@ -61,11 +69,7 @@ fn full_config(loaded: ImageInfo) -> io::Result<ImageConfig> {
 
 /// Gets an image by such a name. It stays while there is a file `holder`.
 pub(crate) fn pull(shared: &WorkerShared, name: &str, holder: Option<&Path>) -> io::Result<()> {
-    if shared
-        .files
-        .image(name)
-        .is_ok_and(|loaded| !loaded.name.starts_with(PULLED))
-    {
+    if lookup(shared, name)?.is_some_and(|loaded| !loaded.name.starts_with(PULLED)) {
         return Ok(());
     }
     let (image, cache) = (Reference::parse(name)?, cache(shared));

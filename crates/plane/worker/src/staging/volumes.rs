@@ -4,10 +4,11 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use prism_content::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
+use prism_runtime::RuntimeError;
 use prism_spec::Attachments;
 use prism_types::{Bytes, Id};
 
@@ -61,11 +62,44 @@ pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Resul
     replace(&dir.join("size"), size.0.to_string().as_bytes())
 }
 
+/// Blocks on drivers, so it must not run on an async thread.
 pub(crate) fn remove(shared: &WorkerShared, key: &str) -> io::Result<()> {
     let dir = dir(&shared.config, key)?;
-    fs::remove_file(dir.join("size"))?;
+    remove_data(&dir, |data| match shared.files.discard(data) {
+        Err(RuntimeError::Unsupported(denied)) if owner_of(key).is_none() => {
+            remove_with_drivers(shared, data, denied)
+        }
+        other => other.map_err(io::Error::other),
+    })?;
+    let removed = shared.files.discard(&dir);
     shared.offers_changed.notify_one();
-    shared.files.discard(&dir).map_err(io::Error::other)
+    removed.map_err(io::Error::other)
+}
+
+/// Removes `size` last, so that a volume stays listed for as long as it has files.
+fn remove_data(dir: &Path, discard: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    let marker = fs::File::open(dir.join("size"))?;
+    // A retry that waited for a slow removal could delete a new volume of the same name.
+    if matches!(marker.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+        return Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "the volume is already being removed",
+        ));
+    }
+    discard(&dir.join("data"))?;
+    fs::remove_file(dir.join("size"))
+}
+
+fn remove_with_drivers(shared: &WorkerShared, data: &Path, mut problem: String) -> io::Result<()> {
+    let runtime = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
+    for driver in shared.drivers.reachable() {
+        match runtime.block_on(driver.remove_volume(data)) {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(e) => problem = format!("{e}; {problem}"),
+        }
+    }
+    Err(io::Error::other(problem))
 }
 
 pub(super) fn remove_owned(shared: &WorkerShared, owner: Id) -> io::Result<()> {
@@ -155,4 +189,20 @@ pub(super) fn stage(
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_stays_listed_until_its_data_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let marker = dir.path().join("size");
+        fs::write(&marker, "0").unwrap();
+        remove_data(dir.path(), |_| Err(io::ErrorKind::PermissionDenied.into())).unwrap_err();
+        assert!(marker.exists());
+        remove_data(dir.path(), |_| Ok(())).unwrap();
+        assert!(!marker.exists());
+    }
 }

@@ -1,0 +1,94 @@
+//! Deletes volumes whose files belong to container users. The engine deletes a directory when a
+//! file is copied over it, so this needs only a container of an empty image that never starts.
+
+use std::path::Path;
+use std::pin::pin;
+use std::{fs, io};
+
+use bollard::models::{ContainerCreateBody, HostConfig};
+use bollard::query_parameters::{CreateImageOptions, RemoveImageOptions};
+use prism_driver::{DriverError, DriverResult};
+use tar::EntryType;
+
+use crate::archive::header;
+use crate::engine::{EngineClient, next_item, optional, request};
+use crate::mounts::{bind, invisible};
+use crate::user::FileOwner;
+use crate::{DockerHost, blocking, sha256};
+
+const MOUNT_POINT: &str = "/volume";
+const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
+
+impl DockerHost {
+    pub(crate) async fn remove_volume(&self, dir: &Path) -> DriverResult<()> {
+        let engine = self.engine().await?;
+        // The name is stable, so that a retry cleans up after an interrupted call.
+        let hash = sha256(dir.as_os_str().as_encoded_bytes());
+        let name = format!("prism.remove-{}-{hash}", self.config.node);
+        remove_container_and_image(&engine, &name).await?;
+        let replaced = self.replace_with_file(&engine, &name, dir).await;
+        let cleaned = remove_container_and_image(&engine, &name).await;
+        replaced?;
+        let file = dir.to_owned();
+        blocking("remove a volume", move || fs::remove_file(file)).await?;
+        cleaned
+    }
+
+    async fn replace_with_file(
+        &self,
+        engine: &EngineClient,
+        name: &str,
+        dir: &Path,
+    ) -> DriverResult<()> {
+        let (Some(parent), Some(entry)) = (dir.parent(), dir.file_name()) else {
+            return Err(DriverError::Invalid(format!(
+                "{} is not a volume",
+                dir.display()
+            )));
+        };
+        let source = engine
+            .location
+            .host_path(parent)
+            .ok_or_else(|| invisible(parent))?;
+        let mut mount = bind(&source, Path::new(MOUNT_POINT), false);
+        // Spares file systems that are mounted inside the volume.
+        mount.bind_options.get_or_insert_default().non_recursive = Some(true);
+        import_empty_image(engine, name).await?;
+        let body = ContainerCreateBody {
+            image: Some(name.to_owned()),
+            entrypoint: Some(vec![MOUNT_POINT.to_owned()]),
+            host_config: Some(HostConfig {
+                mounts: Some(vec![mount]),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let container = self.create(engine, name, body).await?;
+        let entry = entry.to_owned();
+        let archive = self.build_archive(move |builder| {
+            let mut file = header(EntryType::Regular, FileOwner { uid: 0, gid: 0 }, 0o644);
+            builder.append_data(&mut file, entry, io::empty())
+        });
+        engine.upload(&container, MOUNT_POINT, archive.await?).await
+    }
+}
+
+async fn import_empty_image(engine: &EngineClient, name: &str) -> DriverResult<()> {
+    let options = CreateImageOptions {
+        from_src: Some("-".to_owned()),
+        repo: Some(name.to_owned()),
+        ..Default::default()
+    };
+    let root = bollard::body_full(EMPTY_ARCHIVE.into());
+    let mut progress = pin!(engine.api.create_image(Some(options), Some(root), None));
+    while next_item(&mut progress).await?.is_some() {}
+    Ok(())
+}
+
+async fn remove_container_and_image(engine: &EngineClient, name: &str) -> DriverResult<()> {
+    engine.remove(name).await?;
+    let removal = engine
+        .api
+        .remove_image(name, None::<RemoveImageOptions>, None);
+    optional(request(removal).await).map(drop)
+}

@@ -1,0 +1,19 @@
+//! Tests workloads that publish ports, which needs access to `/dev/net/tun`.
+
+use prism_e2e::Place;
+
+#[test]
+fn the_example_is_healed_updated_rolled_back_and_removed() {
+    // The ordinary account may be unable to read the checkout.
+    let prepare = format!(
+        "mkdir examples; cp -r '{}' examples",
+        Place::repo("examples/service")
+    );
+    let lines = concat!(
+        "repo=$PWD kind=process\n",
+        "healthy() { says HEALTHY prismctl node ls; }; server --allow-plain\n",
+        include_str!("../workloads/example.sh"),
+        "lacks panicked cat ~/first.log"
+    );
+    super::on_machine(&prepare, &crate::workloads::script(lines));
+}

@@ -34,6 +34,7 @@ mod slots;
 mod spawner;
 mod subids;
 mod supervisor;
+mod surplus_slots;
 mod sysfs;
 mod template;
 mod wire;

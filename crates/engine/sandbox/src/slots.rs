@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
+use std::time::Instant;
 
 use prism_runtime::Limits;
 use prism_sys::process::SingleThread;
@@ -14,6 +15,7 @@ use prism_sys::{creds, namespaces};
 use crate::cgroup::{Driver, Group};
 use crate::owners::{self, OwnershipMode};
 use crate::subids;
+use crate::surplus_slots::SurplusSlots;
 
 /// Ids that one slot owns.
 pub const IDS: u32 = 65_536;
@@ -120,6 +122,7 @@ pub struct Slots {
     /// Whether all slots have the same ids; see [`crate::owners`].
     share_ids: bool,
     free: Vec<Slot>,
+    surplus: SurplusSlots<Slot>,
     next: u32,
     returned: BTreeSet<u32>,
     /// Slots in use.
@@ -141,6 +144,7 @@ impl Slots {
             same: (!mapped).then(subids::inherited),
             share_ids: false,
             free: Vec::new(),
+            surplus: SurplusSlots::new(),
             next: 0,
             returned: BTreeSet::new(),
             live: 0,
@@ -196,7 +200,7 @@ impl Slots {
         let mut ready = self.prepare(&mut slot, driver, limits, needs);
         if ready.is_ok() && slot.is_burdened(driver, limits) {
             self.discard(slot, driver);
-            slot = self.make(driver, needs.group)?;
+            slot = self.make_unused(driver, needs.group)?;
             ready = self.prepare(&mut slot, driver, limits, needs);
         }
         match ready {
@@ -213,6 +217,17 @@ impl Slots {
     }
 
     fn make(&mut self, driver: Option<&dyn Driver>, group: bool) -> Result<Slot, String> {
+        if let Some(mut slot) = self.surplus.pop() {
+            if reopen(&mut slot, driver) {
+                return Ok(slot);
+            }
+            self.discard(slot, driver);
+        }
+        self.make_unused(driver, group)
+    }
+
+    /// A slot whose cgroup no earlier run has used.
+    fn make_unused(&mut self, driver: Option<&dyn Driver>, group: bool) -> Result<Slot, String> {
         let index = match self.returned.pop_first() {
             Some(index) => index,
             None if self.next < MAX_SLOTS => {
@@ -308,7 +323,24 @@ impl Slots {
         let mut slot = slot;
         if self.free.len() < MAX_POOLED && reopen(&mut slot, driver) {
             self.free.push(slot);
+        } else if slot.group.is_none() {
+            self.discard(slot, driver);
         } else {
+            slot.park();
+            if let Some(slot) = self.surplus.defer(slot, self.live, Instant::now()) {
+                self.discard(slot, driver);
+            }
+        }
+    }
+
+    /// When [`Slots::remove_surplus`] has work to do.
+    pub fn surplus_due(&self) -> Option<Instant> {
+        self.surplus.due()
+    }
+
+    /// Removes at most one deferred cgroup, so that the supervisor stays responsive.
+    pub fn remove_surplus(&mut self, driver: Option<&dyn Driver>, now: Instant) {
+        if let Some(slot) = self.surplus.pop_due(now) {
             self.discard(slot, driver);
         }
     }
@@ -349,7 +381,7 @@ impl Slots {
 
     /// Removes the pooled slots' groups, for a shutdown.
     pub fn clear(&mut self, driver: Option<&dyn Driver>) {
-        for slot in std::mem::take(&mut self.free) {
+        while let Some(slot) = self.free.pop().or_else(|| self.surplus.pop()) {
             self.discard(slot, driver);
         }
     }

@@ -208,6 +208,8 @@ impl Supervisor {
             self.reap_all(Instant::now());
             self.retire_spawners(Instant::now());
             self.retire_idle(Instant::now());
+            self.slots
+                .remove_surplus(self.driver.as_deref(), Instant::now());
             self.count_disks(Instant::now());
             self.look_at_turns(Instant::now());
             self.settle_places();
@@ -238,6 +240,9 @@ impl Supervisor {
         }
         if let Some(since) = self.unneeded_since {
             sooner(since + self.idle);
+        }
+        if let Some(due) = self.slots.surplus_due() {
+            sooner(due);
         }
         if let Some(due) = self.accounts.due() {
             sooner(due);

@@ -187,3 +187,14 @@ fn a_restarted_instance_shows_its_last_exit() {
 soon says 'RUNNING +unchecked +1 .*last exit: ' wl get web; wl rm web"#,
     );
 }
+
+#[test]
+fn rm_reports_a_volume_on_an_offline_node() {
+    in_cluster(
+        r#"prismctl node cordon s1; worker s1 w1
+apply "command: exec $nap, volumes: [{name: db, size: 1Mi, keep: true}]"
+wl stop web; crash w1; offline s1 w1
+ends 1 wl rm web --volumes 2> error; says 'volume db on node w1: the node is offline' cat error
+wl rm web"#,
+    );
+}

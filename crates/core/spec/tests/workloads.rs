@@ -257,3 +257,25 @@ fn only_the_native_engine_merges_output_streams() {
     assert!(file("env: {PRISM_STDERR: file}").is_err());
     assert!(file("kind: docker\nimage: a\nenv: {PRISM_STDERR: stdout}").is_err());
 }
+
+#[test]
+fn a_no_break_space_after_a_key_is_named() {
+    for extra in [
+        "replicas:\u{a0}2",
+        "replicas:\u{a0}2\n\ngrace: 1s",
+        "replicas\u{a0}: 2",
+        "resources: {cpu:\u{a0}1}",
+    ] {
+        let error = file(extra).unwrap_err();
+        assert!(
+            error.message.contains("line 3 has a no-break space"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_no_break_space_in_a_value_is_not_blamed() {
+    let error = file("env: {A: 'total:\u{a0}1'}\nreplicas: many").unwrap_err();
+    assert!(!error.message.contains("no-break"), "{error}");
+}

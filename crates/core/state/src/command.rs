@@ -380,6 +380,13 @@ pub enum Command {
         /// The reason in words.
         message: String,
     },
+    /// Records why a deleting workload's volumes cannot be removed.
+    RecordRemovalError {
+        /// The workload.
+        id: WorkloadId,
+        /// The volumes, their node and the cause.
+        message: String,
+    },
     /// Removes a deleting workload whose instances have all finished, with their records and logs.
     /// Instances on unreachable nodes keep their records until those expire.
     RemoveWorkload {

@@ -52,6 +52,9 @@ pub struct WorkloadRecord {
     pub data_nodes: BTreeMap<u32, NodeId>,
     /// Whether the delete request includes the workload's volumes.
     pub remove_volumes: bool,
+    /// Why the leader has not been able to remove those volumes since the last delete request.
+    #[serde(default)]
+    pub removal_error: Option<String>,
     /// Progress towards the target revision.
     pub rollout: Rollout,
 }

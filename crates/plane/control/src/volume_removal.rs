@@ -1,19 +1,23 @@
 //! Completes `workload rm --volumes`. The workload's record goes after its volumes, so that a new
 //! leader resumes the removal and a new workload of that name cannot start on the old data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prism_protocol::DataCall;
 use prism_spec::{Attachments, is_image_volume_of};
 use prism_state::{Command, State, WorkloadRecord};
 use prism_types::{NodeId, Reason, WorkloadId};
+use tokio::time::Instant;
 
 use crate::Control;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 const REMOVAL_WAIT: Duration = Duration::from_secs(30);
+/// A shorter failure is not reported, because a node may be reconnecting.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
+const NAMED_VOLUMES_MAX: usize = 3;
 
 /// Whether the leader must leave this controller command to [`run`].
 pub(crate) fn defers(state: &State, command: &Command) -> bool {
@@ -23,10 +27,21 @@ pub(crate) fn defers(state: &State, command: &Command) -> bool {
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
     let mut pause = FIRST_PAUSE;
+    let mut failing_since: BTreeMap<WorkloadId, Instant> = BTreeMap::new();
     loop {
         let due = control.read(due_workloads).await;
-        for id in &due {
-            remove(&control, *id).await;
+        let earlier = std::mem::take(&mut failing_since);
+        for &id in &due {
+            let Some(message) = remove(&control, id).await else {
+                continue;
+            };
+            let since = earlier.get(&id).copied().unwrap_or_else(Instant::now);
+            failing_since.insert(id, since);
+            if since.elapsed() >= REPORT_AFTER {
+                tracing::warn!(workload = %id, error = %message, "retrying a volume removal");
+                let command = Command::RecordRemovalError { id, message };
+                let _repeated_next_round = control.propose(command, None).await;
+            }
         }
         tokio::select! {
             () = control.shared.volumes_released.notified() => pause = FIRST_PAUSE,
@@ -48,27 +63,49 @@ fn due_workloads(state: &State) -> Vec<WorkloadId> {
         .collect()
 }
 
-async fn remove(control: &Control, id: WorkloadId) {
+/// Takes the next step of a removal. Returns the error if a volume cannot be removed.
+async fn remove(control: &Control, id: WorkloadId) -> Option<String> {
     let calls = control.read(|s| removal_calls(s, id)).await;
     if calls.is_empty() {
         if let Err(error) = control.propose(Command::RemoveWorkload { id }, None).await {
             tracing::warn!(workload = %id, %error, "could not remove a workload; retrying");
         }
-    } else if control.confirm().await.is_ok() {
-        for (node, answer) in control.call_nodes(calls, REMOVAL_WAIT).await {
-            // The state lists a removed volume until the node reports its offers again.
-            if let Err(error) = answer
-                && error.reason != Reason::NotFound
-            {
-                tracing::warn!(workload = %id, %node, %error, "could not remove a volume; retrying");
-            }
-        }
+        return None;
     }
+    control.confirm().await.ok()?;
+    let offline = calls
+        .iter()
+        .find(|(node, _)| control.node(*node).is_none())
+        .map(|(node, _)| (*node, "the node is offline".to_owned()));
+    let answers = control.call_nodes(calls.clone(), REMOVAL_WAIT).await;
+    let refused = answers.into_iter().find_map(|(node, answer)| {
+        let error = answer.err()?;
+        // The state lists a removed volume until the node reports its offers again. A volume is
+        // busy while an earlier call is still deleting it.
+        let is_progress = matches!(error.reason, Reason::NotFound | Reason::Conflict);
+        (!is_progress).then(|| (node, error.to_string()))
+    });
+    let (node, cause) = refused.or(offline)?;
+    let name = control
+        .read(|s| s.node(node).map(|n| n.record().name.to_string()))
+        .await?;
+    let volumes = volume_names(&calls, node);
+    Some(format!(
+        "cannot remove volume {volumes} on node {name}: {cause}"
+    ))
+}
+
+fn volume_names(calls: &[(NodeId, DataCall)], node: NodeId) -> String {
+    let names = calls.iter().filter_map(|(on, call)| match call {
+        DataCall::RemoveVolume(key) if *on == node => key.split('.').nth(1),
+        _ => None,
+    });
+    Vec::from_iter(names.take(NAMED_VOLUMES_MAX)).join(", ")
 }
 
 /// Selects the image volumes, and the managed volumes that the workload created or could write to.
 fn removal_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
-    let Some(workload) = state.workload(id) else {
+    let Some(workload) = state.workload(id).filter(|w| w.remove_volumes) else {
         return Vec::new();
     };
     let mounted: BTreeSet<&str> = state

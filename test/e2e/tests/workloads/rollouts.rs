@@ -44,3 +44,14 @@ fails 'table 42 is locked' apply "command: exec $nap, env: {TABLE: '42'}, update
 has rollout.failure.reason hook_failed; same "$(naps)" "$before"; wl rm web"#,
     );
 }
+
+#[test]
+fn apply_stops_waiting_for_a_rollback_that_cannot_finish() {
+    on_one_node(
+        r#"mkdir -m 755 flags; touch flags/ok
+fields="command: 'test -e /flags/ok && exec $nap', volumes: ['flags:/flags:ro'], update: {order: stop-first}"
+apply "$fields"; rm flags/ok
+ends 1 apply "$fields, env: {A: b}" --time-limit 15s 2> error
+says 'the rollback to revision 1 has not finished' cat error; wl rm web"#,
+    );
+}

@@ -52,6 +52,12 @@ impl WorkloadState {
 }
 
 impl WorkloadView {
+    /// Why the volumes of a workload that is being deleted cannot be removed.
+    pub fn removal_error(&self) -> Option<&str> {
+        let is_blocked = self.status == WorkloadState::Deleting && self.reason.is_some();
+        self.message.as_deref().filter(|_| is_blocked)
+    }
+
     /// Returns the `ETag` of this version of the workload.
     pub const fn tag(&self) -> WorkloadTag {
         WorkloadTag {

@@ -189,6 +189,9 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
             step,
         } => workload::advance_rollout(d, *workload, *revision, step),
         Command::DeleteWorkload { id, volumes } => workload::delete(d, *id, *volumes),
+        Command::RecordRemovalError { id, message } => {
+            workload::record_removal_error(d, *id, message)
+        }
         Command::RemoveWorkload { id } => workload::remove(d, *id),
         Command::CreateInstances {
             workload,

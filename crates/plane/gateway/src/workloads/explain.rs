@@ -59,6 +59,9 @@ pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainV
     let found = app.control.read(|s| super::view(s, id)).await;
     let view = found.ok_or_else(|| super::removed(id))?;
     let mut summary = describe_workload(&view);
+    if let Some(error) = view.removal_error() {
+        summary += &format!("; {error}");
+    }
     // Instances with problems come first. A finished one of another revision is history.
     let chosen = view
         .instances

@@ -26,6 +26,9 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
     let (summary, rollout) = (summarize(state, record), &record.rollout);
     let (reason, cause, message) = match &summary.problem {
         Some(instance) => diagnose(state, instance),
+        None if record.removal_error.is_some() => {
+            (Some(Reason::WrongState), None, record.removal_error.clone())
+        }
         None => diagnose_rollout(state, record).unwrap_or_default(),
     };
     let outage = summary

@@ -42,6 +42,7 @@ pub(super) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
         workload.version,
         workload.replicas,
         workload.deleting,
+        &workload.removal_error,
     )
         .hash(&mut hasher);
     (rollout.phase as u8, rollout.hook_done).hash(&mut hasher);
@@ -72,6 +73,7 @@ pub(super) async fn as_requested(
     let check = |s: &State| match (s.workload(id), known) {
         (None, _) => ControlFlow::Break(()),
         (Some(w), Some(known)) => after_scan(s, id, change_token(s, w) != known),
+        (Some(w), None) if w.removal_error.is_some() => ControlFlow::Break(()),
         // The rollout of a stopped workload does not advance.
         (Some(w), None) if w.deleting || w.rollout.is_active() && !w.stopped => {
             ControlFlow::Continue(Duration::ZERO)

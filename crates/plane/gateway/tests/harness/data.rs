@@ -54,6 +54,9 @@ impl FakeData {
                 self.offer(|offers| _ = offers.managed_volumes.insert(key, size))
                     .await
             }
+            DataCall::RemoveVolume(key) if key == "default.stuck" => {
+                return Err(Rejection::new(Reason::Internal, "permission denied"));
+            }
             DataCall::RemoveVolume(key) => {
                 self.offer(|offers| _ = offers.managed_volumes.remove(&key))
                     .await

@@ -195,3 +195,19 @@ async fn a_replica_with_data_names_the_node_that_it_waits_for() {
             .contains("node n1, which has its data")
     );
 }
+
+#[tokio::test]
+async fn a_volume_that_cannot_be_deleted_is_reported_and_can_be_kept() {
+    let client = TestClient::new().await;
+    let mut fields = with_volume(json!({}));
+    fields["volumes"][0]["name"] = json!("stuck");
+    client.deploy(fields).await;
+    client.delete("workloads/web?volumes=true").await.ok();
+    let view = client.json("workloads/web?wait=20s").await;
+    let message = view["message"].as_str().unwrap();
+    assert!(message.contains("volume stuck on node n1"), "{message}");
+    assert!(message.contains("permission denied"), "{message}");
+    client.delete("workloads/web").await.ok();
+    client.get("workloads/web?wait=20s").await.error(404);
+    assert_eq!(client.volume_count().await, 1);
+}

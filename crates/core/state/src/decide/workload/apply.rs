@@ -84,6 +84,7 @@ fn create(
         scaled: d.now,
         data_nodes: BTreeMap::new(),
         remove_volumes: false,
+        removal_error: None,
         rollout,
     };
     admission::check_limits(d.state, &record, &spec.instance)?;

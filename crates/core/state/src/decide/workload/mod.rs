@@ -66,7 +66,9 @@ pub(super) fn delete(
 ) -> Result<Reply, Rejection> {
     let state = d.state;
     let workload = known(state, id)?;
-    if workload.deleting && (workload.remove_volumes || !volumes) {
+    let is_repeat = workload.deleting && (workload.remove_volumes || !volumes);
+    // After an error, a new request either tries again or keeps the remaining volumes.
+    if is_repeat && workload.removal_error.is_none() {
         return Ok(Reply::Ok);
     }
     let with = if volumes { ", with its volumes" } else { "" };
@@ -79,6 +81,7 @@ pub(super) fn delete(
     let record = WorkloadRecord {
         deleting: true,
         remove_volumes: volumes,
+        removal_error: None,
         version: workload.version + 1,
         updated: d.now,
         ..workload.clone()
@@ -89,6 +92,22 @@ pub(super) fn delete(
         .filter(|i| i.disconnected && i.state == InstanceState::Stopping)
     {
         super::instance::abandon(d, instance, "its node is offline".to_owned());
+    }
+    Ok(Reply::Ok)
+}
+
+pub(super) fn record_removal_error(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    message: &str,
+) -> Result<Reply, Rejection> {
+    let workload = known(d.state, id)?;
+    if workload.remove_volumes && workload.removal_error.is_none() {
+        let record = WorkloadRecord {
+            removal_error: Some(message.to_owned()),
+            ..workload.clone()
+        };
+        store(d, record);
     }
     Ok(Reply::Ok)
 }

@@ -1,6 +1,7 @@
 //! `workload rm`: delete a workload and wait until it is gone.
 
 use prism_api::WorkloadView;
+use prism_types::Reason;
 
 use super::change::ChangeArgs;
 use super::failure::wait_interrupted;
@@ -36,11 +37,17 @@ async fn await_removal(
     mut limit: TimeLimit,
     server: &Server,
 ) -> Result<(), Failure> {
-    let state = format!(
-        "workload {} will be removed once its instances have stopped",
-        view.name
-    );
     loop {
+        if let Some(error) = view.removal_error() {
+            return Err(Failure::defect(error)
+                .and("Prism keeps retrying. To keep the data instead, repeat the command without --volumes")
+                .because(Reason::WrongState, ""));
+        }
+        let awaited = match view.instances_total {
+            0 => "volumes have been deleted",
+            _ => "instances have stopped",
+        };
+        let state = format!("workload {} will be removed once its {awaited}", view.name);
         let next = limit
             .run(STALL_LIMIT, &state, next_view(&view, LONG_POLL, server))
             .await?;

@@ -39,7 +39,7 @@ const WITHIN: &[(&str, &[&str])] = &[
         "prism-sandbox",
         &["prism-sys", "prism-faults", "prism-image"],
     ),
-    ("prism-content", &["prism-http"]),
+    ("prism-content", &["prism-http", "prism-image"]),
     ("prism-network", &["prism-sys"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),

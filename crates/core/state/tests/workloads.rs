@@ -88,10 +88,11 @@ fn a_spec_is_stored_once_per_revision() {
 #[test]
 fn an_old_revision_is_dropped_with_its_last_instance() {
     let (mut w, id) = running();
+    // A revision that is superseded while ready would be kept as the stable one.
+    w.ok(delete(id));
     for n in 0..REVISIONS_KEPT {
         w.ok(apply_workload(1, 1, process_spec(&format!("v{n}"))));
     }
-    w.ok(delete(id));
     w.report_phase(id, 2, InstancePhase::Gone);
     assert_eq!(stored(&w, "revisions/"), 11);
     w.pass(HOUR);

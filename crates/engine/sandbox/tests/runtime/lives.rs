@@ -280,8 +280,12 @@ pub fn nothing_leaks() {
     let most = before.0 + 64 * 8;
     // One maker is kept, and a normal user's launcher.
     let kept = if super::support::is_root() { 1 } else { 2 };
-    for _ in 0..500 {
-        if held(supervisor).0 <= most && held(supervisor).1 <= kept {
+    let dir = node.dir.join("run");
+    let name = name_of_groups(&dir);
+    let groups = || groups_of(&name);
+    // Surplus cgroups are removed shortly after a burst.
+    for _ in 0..3_000 {
+        if held(supervisor).0 <= most && held(supervisor).1 <= kept && groups() <= 64 * 4 {
             break;
         }
         std::thread::sleep(Duration::from_millis(10));
@@ -290,9 +294,6 @@ pub fn nothing_leaks() {
     assert!(after.0 <= most, "descriptors: {before:?}, then {after:?}");
     assert!(after.1 <= kept, "children: {after:?}");
     assert_eq!(after.2, before.2, "mounts: {before:?}, then {after:?}");
-    let dir = node.dir.join("run");
-    let name = name_of_groups(&dir);
-    let groups = || groups_of(&name);
     assert!(groups() <= 64 * 4, "{} groups", groups());
     drop(node);
     assert_eq!(groups(), 0, "cgroups are left");

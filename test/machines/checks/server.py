@@ -29,7 +29,8 @@ def scratch():
 
 @check("the server of an account starts, and leaves the context in use alone", not ROOT)
 def start():
-    assert "sudo prismctl token create" in " ".join(run("prismctl info", status=None).split()), "how to use the machine's"
+    # Root's checks run concurrently and restart the system server, which the hint depends on.
+    until(lambda: "sudo prismctl token create" in " ".join(run("prismctl info", status=None).split()), "the token hint", 180)
     run("prismctl context add lab --api http://127.0.0.1:9")
     assert "sudo systemctl start" in " ".join(run("prismctl --timeout 1s job ls", status=None).split()), "whom it is told to start"
     run("systemctl --user set-environment PRISM_ALLOW_PLAIN=true && systemctl --user enable --now prismd")

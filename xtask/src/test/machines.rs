@@ -72,7 +72,7 @@ pub fn make_disks(session: &Session<'_>) {
     }
 }
 
-/// Boots and checks the VMs concurrently.
+/// Boots and checks the VMs, at most one per CPU at a time.
 pub fn run(session: &Session<'_>) -> Result<Outcome> {
     let files = session.directory()?;
     let packages = packages(session.repo)?;
@@ -95,17 +95,20 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             .env("TMPDIR", &scratch);
         counted(session, suite, &mut command)
     };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = suites(session)
-            .iter()
-            .map(|suite| scope.spawn(move || check(suite)))
-            .collect();
-        threads
-            .into_iter()
-            .try_fold(Outcome::empty(), |sum, thread| {
-                Ok(sum.and(thread.join().expect("the runner does not panic")?))
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    let mut outcome = Outcome::empty();
+    for batch in suites(session).chunks(cpus) {
+        outcome = std::thread::scope(|scope| {
+            let threads: Vec<_> = batch
+                .iter()
+                .map(|suite| scope.spawn(move || check(suite)))
+                .collect();
+            threads.into_iter().try_fold(outcome, |sum, thread| {
+                anyhow::Ok(sum.and(thread.join().expect("the runner does not panic")?))
             })
-    })
+        })?;
+    }
+    Ok(outcome)
 }
 
 /// Runs the programs in containers of a Docker engine, the one that is there or one for this alone.

@@ -73,16 +73,20 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
             report.add(group.name, started.elapsed(), outcome);
         }
     };
+    // Several emulated VMs miss their own timeouts when they share the CPUs with other tests.
+    let (last, concurrent): (Vec<_>, Vec<_>) = in_phase(GroupPhase::Concurrent)
+        .partition(|group| session.options.long && group.name == "machines");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             machines::make_disks(session);
             in_phase(GroupPhase::Lint).for_each(run);
         });
         in_phase(GroupPhase::Serial).for_each(run);
-        for group in in_phase(GroupPhase::Concurrent) {
+        for group in concurrent {
             scope.spawn(move || run(group));
         }
     });
+    last.into_iter().for_each(run);
     report.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -108,7 +108,10 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
     let settings = Settings::read(dir)?;
     let (inside, device, listeners) = namespace::enter(namespace)?;
     let mut ports = Vec::new();
-    for PublishedPort { outside, inside, .. } in &settings.publish {
+    for PublishedPort {
+        outside, inside, ..
+    } in &settings.publish
+    {
         ports.push((
             bind(*outside)
                 .await

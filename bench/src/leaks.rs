@@ -60,7 +60,7 @@ impl LeakCheck {
     }
 }
 
-/// What a node has at a moment.
+/// A snapshot of the kernel objects and files that a node uses.
 #[derive(Debug)]
 struct Held {
     processes: u64,
@@ -89,7 +89,7 @@ impl Held {
     }
 }
 
-/// What the node holds once that has not changed for a second.
+/// The resources in use, once they have been stable for a second.
 async fn settled(data: &Path) -> Held {
     let mut held = Held::by(data);
     let start = Instant::now();
@@ -120,7 +120,7 @@ async fn quiet(data: &Path, before: &Held) -> Held {
     }
 }
 
-/// What is left when the node has ended: processes, mounts, and the groups that were its own.
+/// Counts the processes, mounts and cgroups that remain after the node stops.
 fn left_of(data: &Path, groups: &BTreeSet<PathBuf>) -> u64 {
     let pids = procs::of_node(data);
     let groups = groups.iter().filter(|g| g.exists()).count() as u64;

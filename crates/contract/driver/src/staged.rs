@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use prism_runtime::Volume;
+use prism_runtime::{ServiceLink, Volume};
 use prism_spec::{ImageRef, ReplicaIdentity};
 use prism_types::Env;
 
@@ -64,6 +64,8 @@ pub struct StagedInstance {
     pub devices: Vec<PathBuf>,
     /// Configuration directory of the network relay, if the run has network access.
     pub network: Option<PathBuf>,
+    /// Set if the run joins the service network.
+    pub service: Option<ServiceLink>,
     /// Variables for the main program.
     pub env: StagedEnv,
     /// The workload, slot and revision of a workload's instance.
@@ -84,6 +86,7 @@ impl StagedInstance {
             volumes: Vec::new(),
             devices: Vec::new(),
             network: None,
+            service: None,
             env: StagedEnv::default(),
             replica: None,
             seed: Vec::new(),

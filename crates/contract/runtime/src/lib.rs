@@ -4,18 +4,22 @@
 #![forbid(unsafe_code)]
 
 pub mod byte_string;
+mod container;
 mod files;
 mod inode_placement;
 mod own_group;
 mod readers;
 pub mod sealed;
+mod service_link;
 mod volume;
 
+pub use container::{ContainerSettings, HOST_GATEWAY, MemoryMount, ProcessSettings, ResourceLimit};
 pub use files::{Entry, EntryKind, HostFiles, ImageInfo, OpenedChannel, PULLED, SnapshotSize};
 pub use inode_placement::each_apart;
 pub use own_group::make_own;
 pub use prism_types::BootMs;
 pub use readers::{first_wanted, readers_file, readers_text};
+pub use service_link::{ServiceLink, member_address};
 pub use volume::Volume;
 
 use std::path::PathBuf;
@@ -143,6 +147,9 @@ pub struct WorkloadOptions {
     pub init: bool,
     /// Mount paths of the volumes to fill from the image if they are empty.
     pub seed: Vec<PathBuf>,
+    /// Changes to the sandbox.
+    #[serde(default)]
+    pub container: Box<ContainerSettings>,
 }
 
 /// A request to start a task or a sandbox. A sandbox has no main program and runs until stopped.
@@ -166,6 +173,9 @@ pub struct Launch {
     /// Configuration directory of the network relay. Without one, a sandboxed run has only loopback.
     #[serde(default)]
     pub network: Option<PathBuf>,
+    /// Set if the run joins the service network. Needs a sandbox and [`Runtime::supports_workloads`].
+    #[serde(default)]
+    pub service: Option<ServiceLink>,
     /// Storage for written files. For an unsandboxed run, [`Scratch::Disk`] provides the working
     /// directory but does not confine writes.
     pub scratch: Scratch,
@@ -194,6 +204,11 @@ pub struct Launch {
 }
 
 impl Launch {
+    /// The container settings, if the run is a workload.
+    pub fn container(&self) -> Option<&ContainerSettings> {
+        self.workload.as_ref().map(|options| &*options.container)
+    }
+
     /// Whether the run is a sandbox or a workload. A workload has a main program and an instance's
     /// run ID. After [`Runtime::forget`], an instance can be launched again with the same ID, files
     /// and logs. Log offsets then continue; each report counts only its own run's output.

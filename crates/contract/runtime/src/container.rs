@@ -1,0 +1,82 @@
+//! Container settings of a workload.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use prism_types::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The address that the network relay translates to the host's loopback.
+pub const HOST_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 3);
+
+/// Changes to a workload's sandbox. A value that the runtime cannot apply fails the start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ContainerSettings {
+    /// The NIS domain name. It also qualifies the host name in `/etc/hosts`.
+    pub domainname: Option<String>,
+    /// Additional entries for `/etc/hosts`.
+    pub extra_hosts: Vec<(String, IpAddr)>,
+    /// Whether the root file system is read-only. Mounts in it are not affected.
+    pub read_only: bool,
+    /// In-memory file systems.
+    pub tmpfs: Vec<MemoryMount>,
+    /// Size of `/dev/shm`. The default is the memory limit.
+    pub shm_size: Option<Bytes>,
+    /// Settings for the main program and for execs.
+    pub process: ProcessSettings,
+}
+
+/// A tmpfs. Its files count against the run's memory limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryMount {
+    /// Mount path in the run.
+    pub at: PathBuf,
+    /// Size limit. The default is the memory limit.
+    pub size: Option<Bytes>,
+    /// Permission bits of the top directory.
+    pub mode: u32,
+    /// Owner of the top directory.
+    pub uid: u32,
+    /// Group of the top directory.
+    pub gid: u32,
+    /// Whether its files can be executed.
+    pub exec: bool,
+}
+
+impl MemoryMount {
+    /// A tmpfs with the owner and permissions of `/tmp`.
+    pub fn new(at: impl Into<PathBuf>) -> Self {
+        Self {
+            at: at.into(),
+            size: None,
+            mode: 0o1777,
+            uid: 0,
+            gid: 0,
+            exec: true,
+        }
+    }
+}
+
+/// Resource limits and capabilities of each process in a workload.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProcessSettings {
+    /// Limits that replace the runtime's defaults.
+    pub ulimits: Vec<ResourceLimit>,
+    /// Capabilities to add, without the `CAP_` prefix. Overrides `cap_drop`.
+    pub cap_add: Vec<String>,
+    /// Capabilities to drop, or `ALL`.
+    pub cap_drop: Vec<String>,
+}
+
+/// A limit for `setrlimit`. `u64::MAX` means unlimited.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResourceLimit {
+    /// The resource in lower case, such as `nofile`.
+    pub name: String,
+    /// The soft limit.
+    pub soft: u64,
+    /// The hard limit.
+    pub hard: u64,
+}

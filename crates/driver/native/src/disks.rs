@@ -14,8 +14,10 @@ use crate::{NativeHost, lock};
 
 const IN_MEMORY: &str = "this node keeps sandbox files in memory because its data directory does not support overlayfs, so snapshots are unavailable and files are lost on stop; move the data directory to a volume (prismd --data-dir)";
 
+/// The size limit of the scratch directory, or 0 for none.
 pub(crate) fn disk_limit(spec: &InstanceSpec) -> Bytes {
     match spec.resources.disk {
+        _ if spec.options.unlimited.disk => Bytes(0),
         Bytes(0) => Scratch::DEFAULT_DISK,
         bytes => bytes,
     }

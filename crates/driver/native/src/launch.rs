@@ -4,7 +4,10 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use prism_driver::{DriverError, DriverResult, ExecCommand, StagedInstance};
-use prism_runtime::{Image, Isolation, Launch, Limits, Program, Scratch, TOOLS, WorkloadOptions};
+use prism_runtime::{
+    ContainerSettings, Image, Isolation, Launch, Program, Scratch, ServiceLink, TOOLS,
+    WorkloadOptions,
+};
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, of_its_share};
 use prism_types::{
     Bytes, DISK_VARIABLE, Env, GRACE, GRACE_VARIABLE, InstanceId, RunId, grace_text, split_user,
@@ -13,6 +16,10 @@ use prism_types::{
 
 use crate::NativeHost;
 use crate::disks::disk_limit;
+use crate::options::{container_settings, enforced_limits};
+
+/// Rows and columns of a main program's terminal.
+const TERMINAL_SIZE: (u16, u16) = (24, 80);
 
 /// A git installed in `/usr/local` ignores `/etc/gitconfig`, where a sandbox lets its users share
 /// repositories.
@@ -29,6 +36,11 @@ impl NativeHost {
         spec: &InstanceSpec,
         mut staged: StagedInstance,
     ) -> DriverResult<(Launch, Option<ImageRef>)> {
+        if staged.service.is_some() && !self.runtime.supports_workloads() {
+            return Err(DriverError::Unsupported(
+                ServiceLink::UNSUPPORTED.to_owned(),
+            ));
+        }
         let (program, pids) = self.main_program(spec, &staged)?;
         let (image, pinned_image) = match staged.image.as_ref().unwrap_or(spec.image()) {
             ImageRef::Host => (Image::Host, None),
@@ -39,27 +51,20 @@ impl NativeHost {
                 (Image::Layers(found.layers), Some(pinned))
             }
         };
-        let limits = Limits::new(&spec.resources, pids, staged.logs.max_bytes);
-        let scratch = match self.config.in_memory {
-            true => Scratch::Memory {
-                bytes: disk_limit(spec).min(Bytes(limits.memory.0 / 2)),
-            },
-            false => Scratch::Disk {
-                dir: self.scratch_dir(id),
-                bytes: disk_limit(spec),
-            },
-        };
+        let limits = enforced_limits(spec, pids, staged.logs.max_bytes);
+        let scratch = self.scratch(id, spec, limits.memory);
+        let container = container_settings(&spec.options)?;
+        if program.is_none() && container != ContainerSettings::default() {
+            return Err(DriverError::Unsupported(
+                "container options need a main program; set `command`".to_owned(),
+            ));
+        }
         let workload = program.is_some().then(|| WorkloadOptions {
             stop_signal: spec.stop_signal(),
             init: spec.wants_init(),
             seed: std::mem::take(&mut staged.seed),
+            container: Box::new(container),
         });
-        if workload.is_some() {
-            // An image's volume must not cover a mount beneath it.
-            staged
-                .volumes
-                .sort_by_key(|volume| volume.at.components().count());
-        }
         let hostname = match (&spec.name, &workload) {
             (Some(name), _) => name.to_string(),
             (None, Some(_)) => id.to_string(),
@@ -73,17 +78,34 @@ impl NativeHost {
             volumes: staged.volumes,
             devices: staged.devices,
             network: staged.network,
+            service: staged.service,
             scratch,
             program,
             files: Vec::new(),
             limits,
-            hostname,
+            hostname: spec.options.hostname.clone().unwrap_or(hostname),
             workload,
             logs: staged.logs.dir,
             lanes: 0,
             lease: None,
         };
         Ok((launch, pinned_image))
+    }
+
+    fn scratch(&self, id: InstanceId, spec: &InstanceSpec, memory: Bytes) -> Scratch {
+        let bytes = disk_limit(spec);
+        if !self.config.in_memory {
+            return Scratch::Disk {
+                dir: self.scratch_dir(id),
+                bytes,
+            };
+        }
+        let limits = [bytes, Bytes(memory.0 / 2)]
+            .into_iter()
+            .filter(|limit| limit.0 != 0);
+        Scratch::Memory {
+            bytes: limits.min().unwrap_or(Scratch::DEFAULT_DISK),
+        }
     }
 
     /// The main program, if any, and the process limit.
@@ -118,6 +140,8 @@ impl NativeHost {
             image: staged.image.clone(),
             env: vec![(GRACE_VARIABLE.to_owned(), grace)],
             staged_env: staged.env.clone(),
+            stdin: spec.options.stdin_open,
+            tty: spec.options.tty.then_some(TERMINAL_SIZE),
             ..ExecCommand::new(String::new(), argv, staged.logs.clone())
         };
         Ok((Some(self.build_program(spec, command)?), pids))
@@ -139,10 +163,12 @@ impl NativeHost {
                 ("LANG", "C.UTF-8"),
                 ("PYTHONUNBUFFERED", "1"),
             ]);
-            env.extend(of_its_share(spec.resources.cpu));
+            if !spec.options.unlimited.cpu {
+                env.extend(of_its_share(spec.resources.cpu));
+            }
         }
         let disk = spec.resources.disk.0;
-        env.extend((disk > 0).then_some((DISK_VARIABLE, disk)));
+        env.extend((disk > 0 && !spec.options.unlimited.disk).then_some((DISK_VARIABLE, disk)));
         let has_own_user = split_user(&command.argv).0.is_some();
         let user = spec.user().filter(|_| !has_own_user);
         if user.is_some() {

@@ -10,6 +10,7 @@ mod driver;
 mod events;
 mod facets;
 mod launch;
+mod options;
 mod spares;
 
 use std::collections::BTreeSet;

@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use prism_runtime::{
     BootMs, Capability, EventSink, Exec, Launch, RunEvent, RunObservation, Runtime, RuntimeError,
-    Usage,
+    ServiceLink, Usage,
 };
 use prism_sys::processors;
-use prism_types::{Millis, RunId};
+use prism_types::{Millis, RunId, RunReport};
 
 use crate::hints;
 use crate::login::{self, RunLifetime};
@@ -440,7 +440,15 @@ impl Runtime for ProcessRuntime {
         }
     }
 
-    fn launch(&self, batch: Vec<Launch>) -> Result<(), RuntimeError> {
+    fn launch(&self, mut batch: Vec<Launch>) -> Result<(), RuntimeError> {
+        if batch.iter().any(|launch| launch.service.is_some()) && !self.supports_workloads() {
+            let members = batch.extract_if(.., |launch| launch.service.is_some());
+            let refused = members.map(|launch| RunEvent::Exited {
+                id: launch.id,
+                report: RunReport::not_started(crate::supervisor::now(), ServiceLink::UNSUPPORTED),
+            });
+            (self.shared.sink)(refused.collect());
+        }
         self.send(&Request::Launch(batch))
     }
 

@@ -43,6 +43,7 @@ mod work_paths;
 pub mod files;
 pub mod transfer;
 
+pub use cgroup::leave_service;
 pub use channel::open_channel;
 pub use client::{Config, ProcessRuntime};
 pub use container::{goes_with_container, in_container};

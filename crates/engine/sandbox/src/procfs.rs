@@ -26,6 +26,16 @@ pub fn children(pid: u32) -> Vec<u32> {
     found
 }
 
+/// The ID of a process in its own PID namespace.
+pub fn inner_pid(pid: u32) -> Option<u32> {
+    let status = fs::read(format!("/proc/{pid}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let ids = status
+        .lines()
+        .find_map(|line| line.strip_prefix("NSpid:"))?;
+    ids.split_whitespace().next_back()?.parse().ok()
+}
+
 /// Whom a process belongs to.
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessStat {

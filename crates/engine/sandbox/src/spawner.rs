@@ -34,7 +34,7 @@ pub enum SpawnWork<'a> {
     /// The first process of a sandbox, with ids from this number on.
     First(u32, &'a Launch),
     /// A program in a sandbox.
-    Exec(ExecTarget, &'a Program),
+    Exec(&'a ExecTarget, &'a Program),
 }
 
 /// The same as it arrives.
@@ -317,7 +317,7 @@ fn prepare(
             first_process(tools, &ctx, head.index, &place, &launch, stdio).map(Some)
         }
         ReceivedWork::Exec(inside, program) => {
-            child::enter_sandbox(&ctx, inside, &files, &program, stdio).map(|()| None)
+            child::enter_sandbox(&ctx, &inside, &files, &program, stdio).map(|()| None)
         }
     };
     // Closed already, with all other numbers; they may be others' by now.

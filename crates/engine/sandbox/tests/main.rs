@@ -19,6 +19,7 @@ const ROOT_ONLY: &[&str] = &[
     "exhaustion::memory_by_files",
     "runtime::who_crowds_is_held",
     "runtime::the_user_of_an_exec_has_no_capabilities",
+    "runtime::the_stop_signal_arrives_without_the_kill_capability",
     "runtime::nobody_keeps_off_for_the_dead",
 ];
 

@@ -87,6 +87,15 @@ const SECBIT_NO_ROOT: libc::c_ulong = 0b0010_0101;
 /// # Errors
 /// The kernel's; the process must not go on then.
 pub fn keep_capabilities(kept: u64) -> io::Result<()> {
+    bound_capabilities(kept)?;
+    set_capabilities(kept)
+}
+
+/// Limits the capabilities that an exec can grant. The process keeps its current ones.
+///
+/// # Errors
+/// The process lacks `CAP_SETPCAP`.
+pub fn bound_capabilities(kept: u64) -> io::Result<()> {
     for cap in (0..64).filter(|cap| kept & 1 << cap == 0) {
         // SAFETY: no memory is passed.
         if unsafe { libc::prctl(libc::PR_CAPBSET_DROP, cap, 0, 0, 0) } < 0 {
@@ -100,7 +109,14 @@ pub fn keep_capabilities(kept: u64) -> io::Result<()> {
     }
     let habits = SECBIT_LOCKS | if kept == 0 { SECBIT_NO_ROOT } else { 0 };
     // SAFETY: no memory is passed.
-    check(unsafe { libc::prctl(libc::PR_SET_SECUREBITS, habits) })?;
+    check(unsafe { libc::prctl(libc::PR_SET_SECUREBITS, habits) }).map(drop)
+}
+
+/// Sets the permitted and effective capabilities, and clears the inheritable and ambient ones.
+///
+/// # Errors
+/// A capability is not currently permitted.
+pub fn set_capabilities(kept: u64) -> io::Result<()> {
     let mut header = CapHeader {
         version: CAP_VERSION_3,
         pid: 0,

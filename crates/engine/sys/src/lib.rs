@@ -8,6 +8,7 @@
 
 pub mod beneath;
 pub mod creds;
+pub mod datagram;
 pub mod filter;
 pub mod first;
 pub mod init;

@@ -149,11 +149,17 @@ fn through(work: impl FnOnce(UnixStream) -> io::Result<()> + 'static) -> io::Res
     Ok((theirs.into(), Box::new(|| work(ours))))
 }
 
-/// Servers take `localhost` for either of two addresses, and the sandbox's own name is a third.
+/// Servers take `localhost` for either of two addresses, and the sandbox's own name is a third
+/// or its address on the service network.
 fn connect(port: u16) -> io::Result<TcpStream> {
     let at = |ip: IpAddr| TcpStream::connect_timeout(&(ip, port).into(), Duration::from_secs(20));
     at(Ipv4Addr::LOCALHOST.into())
         .or_else(|first| at(Ipv6Addr::LOCALHOST.into()).map_err(|_| first))
         .or_else(|first| at(Ipv4Addr::new(127, 0, 1, 1).into()).map_err(|_| first))
+        .or_else(|first| {
+            prism_runtime::member_address()
+                .and_then(|own| at(own.into()).ok())
+                .ok_or(first)
+        })
         .map_err(|e| io::Error::other(format!("cannot connect to port {port} in the sandbox: {e}")))
 }

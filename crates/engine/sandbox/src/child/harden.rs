@@ -2,11 +2,11 @@
 
 use std::os::fd::AsFd;
 
-use prism_runtime::Launch;
+use prism_runtime::{Launch, ProcessSettings};
 use prism_sys::{creds, filter, landlock};
 
 use super::user::User;
-use super::{Context, SetupResult, StepContext};
+use super::{Context, SetupResult, StepContext, capabilities, ulimits};
 
 /// Who is locked in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +48,29 @@ pub fn lock(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
         ProcessRole::Task | ProcessRole::Program => creds::OVER_OWN_USERS,
     };
     creds::keep_capabilities(kept).step("drop capabilities")?;
+    restrict(ctx, who)
+}
+
+/// Like [`lock`], with a workload's limits, capabilities and user.
+pub fn lock_workload(
+    ctx: &Context<'_>,
+    who: ProcessRole,
+    settings: &ProcessSettings,
+    user: Option<&User>,
+) -> SetupResult<()> {
+    let mut kept = capabilities::select(settings)?;
+    if who == ProcessRole::BoundTask {
+        kept &= !creds::DAC_OVERRIDE;
+    }
+    creds::bound_capabilities(kept).step("drop capabilities")?;
+    restrict(ctx, who)?;
+    ulimits::apply(&settings.ulimits)?;
+    // Changing the user needs capabilities that the workload may have dropped.
+    user.map(User::switch).transpose()?;
+    creds::set_capabilities(if creds::uid() == 0 { kept } else { 0 }).step("drop capabilities")
+}
+
+fn restrict(ctx: &Context<'_>, who: ProcessRole) -> SetupResult<()> {
     creds::no_new_privs().step("forbid new privileges")?;
     creds::umask(0o022);
     // Each command would be a domain of its own, and `lsof`, `fuser` and debuggers in one could not look at what another has started.

@@ -2,9 +2,12 @@
 //! Security depends on the order of the steps. Runs only in single-threaded children of the
 //! supervisor.
 
+mod capabilities;
 mod devices;
 mod harden;
+mod hosts;
 mod mount_paths;
+mod mount_points;
 mod network;
 pub mod own_directory;
 mod pids;
@@ -13,6 +16,8 @@ mod program;
 pub mod reused;
 mod root;
 mod seed;
+mod tmpfs;
+mod ulimits;
 pub mod user;
 mod user_files;
 mod volumes;
@@ -24,7 +29,9 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
 
 use harden::ProcessRole;
-use prism_runtime::{Image, InlineFile, Isolation, Launch, Limits, Program, Scratch};
+use prism_runtime::{
+    Image, InlineFile, Isolation, Launch, Limits, ProcessSettings, Program, Scratch,
+};
 use prism_sys::filter::Instruction;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::sibling::NextProgram;
@@ -261,7 +268,11 @@ fn begin(
     plan.entry = Some(ctx.entry);
     program::place(ctx.wake.fd(), stdio, program.tty, keep, true)?;
     each.set_open_files()?;
-    harden::lock(ctx, ProcessRole::task(ctx, launch))?;
+    let role = ProcessRole::task(ctx, launch);
+    match &main {
+        Some(main) => main.lock(ctx, role)?,
+        None => harden::lock(ctx, role)?,
+    }
     creds::umask(umask_of(launch));
     ctx.entry.await_release();
     if let Some(main) = &main {
@@ -293,7 +304,10 @@ fn move_in(
 ) -> SetupResult<ProcessLimits> {
     root::change()?;
     let has_volumes = !launch.volumes.is_empty() || !launch.devices.is_empty();
-    let each = ProcessLimits::of(&launch.limits).with_files_of(disk_of(launch));
+    let mut each = ProcessLimits::of(&launch.limits).with_files_of(disk_of(launch));
+    if let Some(container) = launch.container() {
+        each = ulimits::prepare(&container.process.ulimits, each, ctx.grouped)?;
+    }
     each.set(ctx.grouped)?;
     let user = place.user.as_ref().ok_or("no user namespace")?;
     process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")?;
@@ -343,13 +357,17 @@ fn enter(
     launch: &Launch,
 ) -> SetupResult<user_files::UserFiles> {
     let sources = root::open(ctx, place, launch)?;
-    network::enter(ctx, place, launch)?;
+    let address = network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
     unshare(ctx, UNSHARED)?;
-    let user_files = root::build(ctx, place, launch, &sources)?;
+    let user_files = root::build(ctx, place, launch, &sources, address)?;
     mounts::set_hostname(&launch.hostname).step("set the host name")?;
+    if let Some(domain) = launch.container().and_then(|it| it.domainname.as_ref()) {
+        rustix::system::setdomainname(domain.as_bytes())
+            .step("set `domainname` (at most 64 bytes)")?;
+    }
     Ok(user_files)
 }
 
@@ -423,6 +441,7 @@ pub struct ProcessLimits {
     file: u64,
     /// The soft limit beneath `file`.
     writes: Option<u64>,
+    allows_core: bool,
 }
 
 /// What the kernel lets a user lock unless told otherwise. systemd gives root an eighth of the machine.
@@ -438,6 +457,7 @@ impl ProcessLimits {
             locked: LOCKED,
             file: 0,
             writes: None,
+            allows_core: false,
         }
     }
 
@@ -490,7 +510,9 @@ impl ProcessLimits {
             (creds::Resource::FileSize, self.file),
             (creds::Resource::Data, memory),
         ];
-        std::iter::once((creds::Resource::Core, 0))
+        (!self.allows_core)
+            .then_some((creds::Resource::Core, 0))
+            .into_iter()
             .chain(given.into_iter().filter(|(_, n)| *n != 0))
             .collect()
     }
@@ -523,20 +545,20 @@ fn limit(to: &[(creds::Resource, u64)]) -> SetupResult<()> {
 }
 
 /// The sandbox that a command joins.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct ExecTarget {
     /// Host PID of its first process.
     pub init: u32,
     /// Limits for the command.
     pub limits: ProcessLimits,
-    /// Whether it was launched with [`prism_runtime::WorkloadOptions`].
-    pub is_workload: bool,
+    /// Set if it was launched with [`prism_runtime::WorkloadOptions`].
+    pub workload: Option<Box<ProcessSettings>>,
 }
 
 /// Starts a program in a sandbox, as a child of the supervisor, and ends.
 pub fn exec(
     ctx: &Context<'_>,
-    inside: ExecTarget,
+    inside: &ExecTarget,
     joins: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
@@ -549,18 +571,21 @@ pub fn exec(
 /// The same in a maker's memory.
 pub fn enter_sandbox(
     ctx: &Context<'_>,
-    inside: ExecTarget,
+    inside: &ExecTarget,
     joins: &[BorrowedFd<'_>],
     program: &Program,
     stdio: Stdio,
 ) -> SetupResult<()> {
     creds::umask(0);
     join_group(ctx.grouped, joins)?;
+    let each = match &inside.workload {
+        Some(settings) => ulimits::prepare(&settings.ulimits, inside.limits, ctx.grouped)?,
+        None => inside.limits,
+    };
     join_sandbox(ctx, inside.init)?;
-    let each = inside.limits;
     creds::become_root_inside(false).step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
-    let (user, program) = &user::of(program, inside.is_workload)?;
+    let (user, program) = &user::of(program, inside.workload.is_some())?;
     program::enter(Some(program), &[])?;
     process::set_dumpable(false);
     each.set(ctx.grouped)?;
@@ -576,13 +601,10 @@ pub fn enter_sandbox(
     plan.die_with_parent = true;
     program::place(ctx.wake.fd(), stdio, program.tty, None, true)?;
     each.set_open_files()?;
-    match user {
-        Some(user) if inside.is_workload => {
-            harden::lock(ctx, ProcessRole::Program)?;
-            user.switch()?;
-        }
-        Some(user) => harden::lock_as(ctx, user)?,
-        None => harden::lock(ctx, ProcessRole::Program)?,
+    match (&inside.workload, user.as_ref()) {
+        (Some(settings), user) => harden::lock_workload(ctx, ProcessRole::Program, settings, user)?,
+        (None, Some(user)) => harden::lock_as(ctx, user)?,
+        (None, None) => harden::lock(ctx, ProcessRole::Program)?,
     }
     let pid = process::spawn(ctx.proof, &plan).map_err(|e| program::why_here(program, &e))?;
     ctx.entry.running(pid);

@@ -61,12 +61,9 @@ impl MountPaths<'_> {
         Ok(())
     }
 
-    /// The indexes of `mounts`, ordered so that links do not make one cover another.
+    /// The indexes of `mounts`, ordered so that none covers another, even through links.
     pub fn order(self, mounts: &[&Path]) -> Vec<usize> {
         let mut pending: Vec<usize> = (0..mounts.len()).collect();
-        if !self.follow_links {
-            return pending;
-        }
         // A path that does not resolve is reported when it is mounted.
         let forms = |at: &&Path| {
             [

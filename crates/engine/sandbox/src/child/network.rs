@@ -1,14 +1,21 @@
-//! Selects a sandbox's network namespace. Reuses the pooled one unless the sandbox has a relay or a
-//! previous run's connections still hold ports.
+//! Selects a sandbox's network namespace. Reuses the pooled one unless the sandbox has a relay, joins
+//! the service network, or a previous run's connections still hold ports.
 
 use std::fs::{self, File};
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::Duration;
 
+use prism_router::join;
+use prism_runtime::ServiceLink;
 use prism_sys::{mounts, process};
 
 use super::{Context, SetupResult, SlotHandles, StepContext};
+
+const JOIN_RETRIES: u32 = 30;
+const JOIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Counts the sockets of the namespace in which it was opened.
 pub struct SocketCounter(File);
@@ -35,22 +42,46 @@ pub fn allow_low_ports(proc: &Path) {
     let _read_only = fs::write(proc.join("sys/net/ipv4/ip_unprivileged_port_start"), "0");
 }
 
-/// Enters it, while the host's `/proc` is still seen.
+/// Enters it, while the host's `/proc` is still seen. Returns its service network address.
 pub fn enter(
     ctx: &Context<'_>,
     place: &SlotHandles<'_>,
     launch: &prism_runtime::Launch,
-) -> SetupResult<()> {
+) -> SetupResult<Option<Ipv4Addr>> {
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
-    if launch.network.is_some() || SocketCounter::here().is_ok_and(|sockets| sockets.linger()) {
+    // An interface in the pooled namespace would pass to the next run.
+    let gets_interface = launch.network.is_some() || launch.service.is_some();
+    if gets_interface || SocketCounter::here().is_ok_and(|sockets| sockets.linger()) {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
     }
     if ctx.template.shares_proc {
         allow_low_ports(Path::new("/proc"));
     }
-    launch.network.as_deref().map_or(Ok(()), |dir| {
-        crate::relay::join(dir, &launch.id).step("network")
-    })
+    // First, so that the relay finds the member's address.
+    let address = launch
+        .service
+        .as_ref()
+        .map(join_services)
+        .transpose()
+        .step("join the service network")?;
+    if let Some(dir) = &launch.network {
+        crate::relay::join(dir, &launch.id).step("network")?;
+    }
+    Ok(address)
+}
+
+/// Waits briefly for a proxy that is restarting.
+fn join_services(link: &ServiceLink) -> io::Result<Ipv4Addr> {
+    use io::ErrorKind::{ConnectionRefused, NotFound};
+    for _ in 0..JOIN_RETRIES {
+        match join::connect(&link.socket) {
+            Err(e) if matches!(e.kind(), ConnectionRefused | NotFound) => {
+                std::thread::sleep(JOIN_PAUSE)
+            }
+            proxy => return join::join_over(proxy?, &link.ticket),
+        }
+    }
+    join::join(&link.socket, &link.ticket)
 }

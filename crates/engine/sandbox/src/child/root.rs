@@ -4,17 +4,21 @@
 
 use std::fs;
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
-use prism_runtime::{Image, Launch, Scratch};
+use prism_runtime::{Image, Launch, MemoryMount, Scratch};
 use prism_sys::mounts::DetachedMount;
 use prism_sys::{creds, mounts};
 
 use super::mount_paths::MountPaths;
 use super::seed::VolumeSeeder;
 use super::user_files::UserFiles;
-use super::{Context, SetupResult, SlotHandles, StepContext, devices, volumes};
+use super::{
+    Context, SetupResult, SlotHandles, StepContext, devices, hosts, mount_points, program, tmpfs,
+    volumes,
+};
 use crate::owners::{self, OwnershipMode};
 use crate::template::MAX_LAYERS;
 
@@ -24,10 +28,7 @@ const MERGED: &str = "../m";
 /// The upper layer, until the change of root.
 pub const UPPER: &str = "/b/upper";
 
-/// What stands before its own name in a sandbox's `/etc/hosts`.
-pub const HOSTS_BEGIN: &str = "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ";
-
-const NO_POWERS: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV;
+pub(super) const NO_POWERS: libc::c_ulong = libc::MS_NOSUID | libc::MS_NODEV;
 
 /// What a root takes from the host, as detached mounts.
 pub struct RootMounts {
@@ -99,6 +100,7 @@ pub fn build(
     place: &SlotHandles<'_>,
     launch: &Launch,
     sources: &RootMounts,
+    address: Option<Ipv4Addr>,
 ) -> SetupResult<UserFiles> {
     sources.devices.add().step("mount the devices")?;
     // What is made from here on belongs to root inside; mounting still needs the powers of root outside.
@@ -106,6 +108,7 @@ pub fn build(
         .step("access files as the sandbox's root user")?;
     scratch(place, launch, sources)?;
     upper(launch)?;
+    hosts::write(Path::new("upper/etc"), launch, address).step("write /etc/hosts")?;
     overlay(ctx, place, launch, sources)?;
     if launch.image == Image::Host {
         for dir in &ctx.template.host_dirs {
@@ -150,9 +153,31 @@ pub fn build(
         seeder = VolumeSeeder::open(paths, &layers, &workload.seed)
             .step("open the image's volume directories")?;
     }
-    volumes::show(&sources.volumes, paths, &mut seeder)?;
+    volumes::show(place, launch, &sources.volumes, paths, &mut seeder)?;
+    if launch.container().is_some_and(|it| it.read_only) {
+        make_read_only(launch)?;
+        user_files.read_only_root = true;
+    }
     user_files.volumes = seeder.unowned;
     Ok(user_files)
+}
+
+/// Creates the working directory first, since that is impossible afterwards.
+fn make_read_only(launch: &Launch) -> SetupResult<()> {
+    let root = Path::new(MERGED);
+    if let Some(dir) = launch.program.as_ref().map(program::directory)
+        && dir.starts_with('/')
+    {
+        let paths = MountPaths {
+            root,
+            follow_links: true,
+        };
+        paths
+            .resolve(Path::new(&*dir))
+            .and_then(|path| mount_points::make_place(root, &path, true))
+            .step(format_args!("create working directory {dir}"))?;
+    }
+    mount_points::remount_read_only(root).step("make the root read-only")
 }
 
 fn layer_path(index: usize) -> String {
@@ -227,36 +252,6 @@ fn upper(launch: &Launch) -> SetupResult<()> {
             }
             _ => {}
         }
-    }
-    hosts(&launch.hostname)
-}
-
-/// Its own name leads to itself, as on any machine. Images leave this file to whoever runs them. A snapshot brings its own, under the name
-/// that it was taken of; what was changed inside stays.
-fn hosts(name: &str) -> SetupResult<()> {
-    let (dir, file) = (Path::new("upper/etc"), Path::new("upper/etc/hosts"));
-    // What was in a sandbox before may have put a link here, to anything that is seen from this place.
-    if !fs::symlink_metadata(dir).is_ok_and(|m| m.is_dir()) {
-        return Ok(());
-    }
-    let added = match fs::symlink_metadata(file) {
-        Err(e) => (e.kind() == io::ErrorKind::NotFound).then(String::new),
-        Ok(m) if m.is_file() && m.len() < 64 << 10 => {
-            fs::read_to_string(file).ok().and_then(|text| {
-                Some(
-                    text.strip_prefix(HOSTS_BEGIN)?
-                        .split_once('\n')?
-                        .1
-                        .to_owned(),
-                )
-            })
-        }
-        Ok(_) => None,
-    };
-    if let Some(added) = added {
-        fs::write(file, format!("{HOSTS_BEGIN}{name}\n{added}"))
-            .and_then(|()| fs::set_permissions(file, fs::Permissions::from_mode(0o644)))
-            .step("write /etc/hosts")?;
     }
     Ok(())
 }
@@ -423,7 +418,8 @@ fn shared_memory(place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
         // An image may have a link to `/dev/shm` there.
         return memory_files(place, launch, &device);
     }
-    if launch.program.is_some() && matches!(launch.scratch, Scratch::Disk { .. }) {
+    let on_disk = matches!(launch.scratch, Scratch::Disk { .. });
+    if launch.program.is_some() && (on_disk || shm_size(launch).is_some()) {
         memory_files(place, launch, &at)?;
     }
     mounts::mount(
@@ -438,12 +434,15 @@ fn shared_memory(place: &SlotHandles<'_>, launch: &Launch) -> SetupResult<()> {
 
 /// Mounts a folder in memory that is open to all.
 fn memory_files(place: &SlotHandles<'_>, launch: &Launch, at: &Path) -> SetupResult<()> {
-    let size = match launch.limits.memory.0 {
-        0 => String::new(),
-        bytes => format!("size={bytes},"),
+    let options = MemoryMount {
+        size: shm_size(launch),
+        ..MemoryMount::new("/dev/shm")
     };
-    let options = format!("{size}mode=1777,uid={0},gid={0}", place.base);
-    mounts::mount("tmpfs", at, "tmpfs", NO_POWERS, &options).step("mount /dev/shm")
+    tmpfs::mount(place, launch, &options, at).step("mount /dev/shm")
+}
+
+fn shm_size(launch: &Launch) -> Option<prism_types::Bytes> {
+    launch.container()?.shm_size
 }
 
 /// Mounts a `/dev/pts`.

@@ -15,6 +15,8 @@ use super::user::is_mounted;
 pub struct UserFiles {
     /// Empty volumes that the image has no directory for.
     pub volumes: Vec<OwnedFd>,
+    /// Uploaded files in a read-only root keep their owner.
+    pub read_only_root: bool,
     /// Paths in the sandbox. A directory sorts directly before its contents.
     uploads: BTreeSet<PathBuf>,
 }
@@ -40,6 +42,9 @@ impl UserFiles {
         let (uid, gid) = (Some(uid), Some(gid));
         for volume in &self.volumes {
             fchown(volume, uid, gid)?;
+        }
+        if self.read_only_root {
+            return Ok(());
         }
         let uploads = self.uploads.iter().map(PathBuf::as_path);
         let mut skipped: Option<&Path> = None;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use prism_runtime::{Launch, Volume};
@@ -12,9 +12,10 @@ use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::MessageMarker;
 
 use super::mount_paths::{MountPaths, path_in_root};
+use super::mount_points::{make_nested_place, make_place};
 use super::program::DEFAULT_DIRECTORY;
 use super::seed::VolumeSeeder;
-use super::{Context, SetupResult, SlotHandles, StepContext};
+use super::{Context, SetupResult, SlotHandles, StepContext, tmpfs};
 use crate::owners::OwnershipMode;
 use crate::slots::IDS;
 
@@ -153,21 +154,41 @@ fn is_open_to_all(found: &fs::Metadata) -> bool {
     found.mode() & needed == needed
 }
 
-/// Mounts them in the root that is being built, over places that are made for them.
+/// Mounts the volumes and a workload's tmpfs mounts in the root that is being built.
 pub fn show(
+    place: &SlotHandles<'_>,
+    launch: &Launch,
     sources: &[Source],
     paths: MountPaths<'_>,
     seeder: &mut VolumeSeeder,
 ) -> SetupResult<()> {
     let root = paths.root;
-    let requested: Vec<&Path> = sources.iter().map(|s| s.volume.at.as_path()).collect();
+    let in_memory = launch.container().map_or(&[][..], |it| it.tmpfs.as_slice());
+    let mut requested: Vec<&Path> = sources.iter().map(|s| s.volume.at.as_path()).collect();
+    requested.extend(in_memory.iter().map(|mount| mount.at.as_path()));
+    let order = match launch.workload {
+        Some(_) => paths.order(&requested),
+        None => (0..requested.len()).collect(),
+    };
+    let mount_point = |path: &Path, is_folder: bool| match launch.workload {
+        Some(_) => make_nested_place(root, path, is_folder),
+        None => make_place(root, path, is_folder),
+    };
     let mut places = vec![PathBuf::new(); sources.len()];
-    for index in paths.order(&requested) {
-        let source = &sources[index];
+    for index in order {
+        let Some(source) = sources.get(index) else {
+            let mount = &in_memory[index - sources.len()];
+            paths
+                .resolve(&mount.at)
+                .and_then(|path| mount_point(&path, true))
+                .and_then(|target| tmpfs::mount(place, launch, mount, &target))
+                .step(format_args!("mount a tmpfs at {}", mount.at.display()))?;
+            continue;
+        };
         let at = &source.volume.at;
         let named = format_args!("mount {} at {}", source.volume.path.display(), at.display());
         let path = paths.resolve(at).step(named)?;
-        let target = make_place(root, &path, source.is_folder).step(named)?;
+        let target = mount_point(&path, source.is_folder).step(named)?;
         if paths.follow_links
             && source.is_folder
             && let Some(other) = places.iter().position(|place| *place == target)
@@ -184,8 +205,13 @@ pub fn show(
         ))?;
         places[index] = target;
     }
+    show_host_paths(root, sources, &places)
+}
+
+/// Repeats the mounts at `places` wherever their host paths make them visible a second time.
+fn show_host_paths(root: &Path, sources: &[Source], places: &[PathBuf]) -> SetupResult<()> {
     // Outer ones first: the way to an inner one would take their place.
-    let mut placed: Vec<_> = sources.iter().zip(&places).collect();
+    let mut placed: Vec<_> = sources.iter().zip(places).collect();
     placed.sort_by_key(|(source, _)| &source.volume.path);
     for (inner, from) in placed.iter().filter(|(source, _)| source.volume.read_only) {
         for (outer, top) in placed.iter().filter(|(source, _)| !source.volume.read_only) {
@@ -257,50 +283,4 @@ fn is_free(root: &Path, own: &Path, sources: &[Source]) -> bool {
         && !WRITTEN_BY_ALL.iter().any(|taken| own == Path::new(taken))
         // A place in another volume would be made on the machine.
         && !sources.iter().any(|other| own.starts_with(&other.volume.at))
-}
-
-/// Makes what is missing of a path in the root, and answers where that is.
-fn make_place(root: &Path, path: &Path, is_folder: bool) -> io::Result<PathBuf> {
-    let mut target = root.to_owned();
-    let mut parts = path.iter().peekable();
-    while let Some(name) = parts.next() {
-        target.push(name);
-        let is_last = parts.peek().is_none();
-        if is_last && target.is_symlink() {
-            // Such as /etc/localtime. It goes from this run's own files only.
-            fs::remove_file(&target)?;
-        }
-        make(&target, is_last && !is_folder)?;
-    }
-    Ok(target)
-}
-
-/// Makes a place, unless it is there. A link of an image could lead anywhere.
-fn make(target: &Path, is_file: bool) -> io::Result<()> {
-    let found = match fs::symlink_metadata(target) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return match is_file {
-                true => fs::File::options()
-                    .write(true)
-                    .create(true)
-                    .truncate(false)
-                    .mode(0o644)
-                    .open(target)
-                    .map(drop),
-                false => fs::DirBuilder::new().mode(0o755).create(target),
-            };
-        }
-        found => found?,
-    };
-    let fits = if is_file {
-        found.is_file()
-    } else {
-        found.is_dir()
-    };
-    match fits {
-        true => Ok(()),
-        false => Err(io::Error::other(
-            "the mount point exists with a different file type",
-        )),
-    }
 }

@@ -5,22 +5,23 @@ use prism_sys::process::{self, SpawnPlan};
 use prism_sys::{init, stdio};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
+use super::harden::{self, ProcessRole};
 use super::user::{self, User};
 use super::user_files::UserFiles;
 use super::{Context, SetupResult, StepContext, WAKE, program};
 
 /// A main program whose user has been looked up.
-pub struct MainProgram {
+pub struct MainProgram<'a> {
     pub program: Program,
     user: Option<User>,
-    init: bool,
+    options: &'a WorkloadOptions,
 }
 
-impl MainProgram {
+impl<'a> MainProgram<'a> {
     /// Called inside the sandbox, as its root user.
     pub fn prepare(
         program: &Program,
-        options: &WorkloadOptions,
+        options: &'a WorkloadOptions,
         files: &UserFiles,
     ) -> SetupResult<Self> {
         let (user, program) = user::of(program, true)?;
@@ -30,20 +31,26 @@ impl MainProgram {
         Ok(Self {
             program,
             user,
-            init: options.init,
+            options,
         })
     }
 
-    /// Changes to the program's user. Without an init, this process then becomes the program, so
-    /// it must not be running in a spawner's memory.
+    /// Drops privileges and changes to the program's user.
+    pub fn lock(&self, ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
+        harden::lock_workload(
+            ctx,
+            role,
+            &self.options.container.process,
+            self.user.as_ref(),
+        )?;
+        // A change of credentials clears it.
+        set_parent_process_death_signal(Some(Signal::KILL)).step("set the parent death signal")
+    }
+
+    /// Without an init, this process becomes the program, so it must not be running in a spawner's
+    /// memory.
     pub fn enter(&self, ctx: &Context<'_>, plan: &SpawnPlan) -> SetupResult<()> {
-        if let Some(user) = &self.user {
-            user.switch()?;
-            // A change of credentials clears it.
-            set_parent_process_death_signal(Some(Signal::KILL))
-                .step("set the parent death signal")?;
-        }
-        if self.init {
+        if self.options.init {
             init::block_all_signals();
             return Ok(());
         }

@@ -118,7 +118,11 @@ impl DiskAccount {
 }
 
 /// Bytes that a scratch directory with this limit still takes.
+/// A limit of 0 means unlimited.
 pub fn room_in(dir: &Path, bytes: u64) -> u64 {
+    if bytes == 0 {
+        return u64::MAX;
+    }
     match count(dir, (bytes, files(bytes))) {
         (_, count) if count > files(bytes) => 0,
         (used, _) => bytes.saturating_sub(used),

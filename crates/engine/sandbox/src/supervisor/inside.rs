@@ -91,7 +91,7 @@ impl Supervisor {
         let inside = ExecTarget {
             init: sandbox.pid,
             limits: super::write_blocking::limits_in(sandbox),
-            is_workload: sandbox.stop_signal.is_some(),
+            workload: sandbox.process_settings.clone(),
         };
         let driver = self.driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());
@@ -109,7 +109,7 @@ impl Supervisor {
         let index = self
             .place()
             .ok_or("too many tasks and sandboxes are running on this node")?;
-        let begun = self.start_inside((index, parent), inside, made.as_ref(), exec);
+        let begun = self.start_inside((index, parent), &inside, made.as_ref(), exec);
         let (ends, pid) = match begun {
             Ok(begun) => begun,
             Err(e) => {
@@ -139,7 +139,7 @@ impl Supervisor {
     fn start_inside(
         &mut self,
         (index, parent): (usize, usize),
-        inside: ExecTarget,
+        inside: &ExecTarget,
         made: Option<&Group>,
         exec: &Exec,
     ) -> std::io::Result<(StreamEnds, u32)> {

@@ -211,6 +211,7 @@ impl Supervisor {
         }
         run.apart = apart;
         run.stop_signal = launch.workload.as_ref().map(|options| options.stop_signal);
+        run.process_settings = launch.container().map(|it| Box::new(it.process.clone()));
         if launch.lanes > 0 && run.kind == RunKind::Task {
             self.in_lanes.push(index);
         }
@@ -481,6 +482,7 @@ pub(super) fn fresh(
         limits: limits.clone(),
         inner: Vec::new(),
         stop_signal: None,
+        process_settings: None,
         inner_cpu_us: 0,
         inner_peak: 0,
         account: None,
@@ -506,6 +508,9 @@ fn check(launch: &Launch) -> Result<(), String> {
     }
     if launch.workload.is_some() && !(kind_of(launch) == RunKind::Task && launch.is_instance()) {
         return Err("workload options need a sandboxed instance with a main program".into());
+    }
+    if launch.service.is_some() && launch.isolation == Isolation::Plain {
+        return Err("an unsandboxed task cannot use `services`; remove `isolation: none`".into());
     }
     let host_ok = launch.hostname.len() <= 64 && !launch.hostname.contains('\0');
     if !host_ok {

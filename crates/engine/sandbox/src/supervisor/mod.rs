@@ -58,6 +58,7 @@ pub(crate) use bootstrap::{COMMAND, instance};
 pub(crate) use disk::{BEYOND, files, room_in};
 pub use holder::{moved_from, shared_service, still_runs};
 pub(crate) use rights::has_powers_over_files;
+pub(crate) use state::now;
 
 use std::ffi::OsString;
 use std::io::Write;

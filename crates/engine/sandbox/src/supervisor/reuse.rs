@@ -106,6 +106,7 @@ impl Supervisor {
     /// Whether a task may run in one. Another attempt never does: it is to owe nothing to where the last one failed.
     pub(super) fn may_reuse(&self, launch: &Launch) -> bool {
         child::is_silent(launch) && launch.network.is_none() && launch.devices.is_empty()
+            && launch.service.is_none()
             && launch.id.as_task().is_some_and(|task| task.attempt == 1)
             && launch
                 .program

@@ -107,6 +107,8 @@ pub struct Run {
     pub inner: Vec<usize>,
     /// Set for a launch with [`prism_runtime::WorkloadOptions`].
     pub stop_signal: Option<i32>,
+    /// A workload's settings, for its execs.
+    pub process_settings: Option<Box<prism_runtime::ProcessSettings>>,
     /// Processor time of programs that were started in it and are over.
     pub inner_cpu_us: u64,
     /// Largest resident size of them.

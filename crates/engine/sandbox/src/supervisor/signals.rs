@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use prism_sys::process;
+use prism_sys::table::State;
 
 use super::run::{Run, RunKind};
 use super::state::Supervisor;
@@ -72,6 +73,22 @@ impl Supervisor {
         }
     }
 
+    /// The process that gets a workload's stop signal. An init forwards it, even if it arrives before
+    /// the program has started. Without `CAP_KILL`, it cannot reach a program that changed its user.
+    fn stop_target(&self, index: usize, run: &Run) -> u32 {
+        let may_lack_kill = run
+            .process_settings
+            .as_ref()
+            .is_some_and(|it| !it.cap_drop.is_empty());
+        match self.table[index].state() {
+            State::Running(main) if may_lack_kill => procfs::children(run.pid)
+                .into_iter()
+                .find(|child| procfs::inner_pid(*child) == Some(main))
+                .unwrap_or(run.pid),
+            _ => run.pid,
+        }
+    }
+
     /// Asks an instance to exit. A workload's main program stops its own children: a database
     /// must not lose its workers before it has shut down.
     pub(super) fn terminate_sandbox(&mut self, index: usize) {
@@ -80,8 +97,7 @@ impl Supervisor {
         };
         let (cause, stop_signal) = (run.ending, run.stop_signal);
         match stop_signal {
-            // An init forwards the signal, even if it arrives before the program has started.
-            Some(signal) => send(&[run.pid], signal),
+            Some(signal) => send(&[self.stop_target(index, run)], signal),
             None => send(&self.all_in(index), libc::SIGTERM),
         }
         for command in self.inner(index).collect::<Vec<_>>() {

@@ -366,6 +366,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         volumes: Vec::new(),
         devices: Vec::new(),
         network: None,
+        service: None,
         scratch: if on_disk {
             let dir = at.join("scratch");
             fs::create_dir_all(&dir).map_err(|e| format!("create {}: {e}", dir.display()))?;

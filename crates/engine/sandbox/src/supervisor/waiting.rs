@@ -340,6 +340,7 @@ mod tests {
             volumes: Vec::new(),
             devices: Vec::new(),
             network: None,
+            service: None,
             scratch: Scratch::Memory { bytes: Bytes(0) },
             program: None,
             files: Vec::new(),

@@ -49,8 +49,9 @@ impl<'a> LegacyLaunch<'a> {
             network,
             scratch,
             program,
-            // Workloads are never sent to a version 4 supervisor.
+            // Workloads and members of the service network are never sent to a version 4 supervisor.
             workload: _,
+            service: _,
             files,
             limits,
             hostname,

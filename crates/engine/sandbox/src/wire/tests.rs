@@ -38,6 +38,7 @@ fn launch() -> Launch {
         volumes: vec![volume(true), volume(false)],
         devices: vec!["/dev/x".into()],
         network: Some("/n".into()),
+        service: None,
         scratch: Scratch::Disk {
             dir: "/s".into(),
             bytes: Bytes(0),

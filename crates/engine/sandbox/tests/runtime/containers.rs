@@ -26,14 +26,14 @@ pub const CASES: &[Case] = cases![
     logs_stay_bounded_across_restarts,
 ];
 
-const IDLE: &str = "echo ready; while :; do sleep 0.01; done";
+pub const IDLE: &str = "echo ready; while :; do sleep 0.01; done";
 
 /// An ordinary account may have no subordinate IDs.
-fn service_id() -> u32 {
+pub fn service_id() -> u32 {
     if is_root() { 33 } else { 0 }
 }
 
-fn container(node: &Node, user: impl ToString, script: &str) -> Launch {
+pub fn container(node: &Node, user: impl ToString, script: &str) -> Launch {
     let mut launch = workload(node, Isolation::Sandboxed, script);
     let program = launch.program.as_mut().unwrap();
     program.argv = with_user(Some(user.to_string()), program.argv.clone());
@@ -41,6 +41,7 @@ fn container(node: &Node, user: impl ToString, script: &str) -> Launch {
         stop_signal: libc::SIGUSR1,
         init: true,
         seed: vec!["/data".into()],
+        container: Box::default(),
     });
     launch
 }
@@ -57,13 +58,13 @@ fn with_volume(node: &Node, script: &str) -> Launch {
     launch
 }
 
-fn output(node: &Node, launch: Launch) -> String {
+pub fn output(node: &Node, launch: Launch) -> String {
     let report = node.run(launch);
     assert_eq!(report.exit, ExitStatus::Code(0), "{report:?}");
     node.stdout(NAME)
 }
 
-fn start_and_stop(node: &Node, launch: Launch) -> ExitStatus {
+pub fn start_and_stop(node: &Node, launch: Launch) -> ExitStatus {
     node.rt().launch(vec![launch]).unwrap();
     node.wait_start(&id(NAME));
     node.wait_output(NAME, "ready");

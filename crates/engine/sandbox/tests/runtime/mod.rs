@@ -1,6 +1,7 @@
 //! Runtime tests against the real kernel, as root and as a non-root user.
 
 mod bounds;
+mod container_settings;
 mod containers;
 mod everyday;
 mod lives;
@@ -8,6 +9,7 @@ mod neighbours;
 mod reuse;
 mod runs;
 mod scarce;
+mod service_network;
 mod workloads;
 use crate::support;
 
@@ -22,10 +24,12 @@ pub fn maybe_run_helper() {
     }
 }
 
-const BY_SUBJECT: [&[support::Case]; 7] = [
+const BY_SUBJECT: [&[support::Case]; 9] = [
     reuse::CASES,
     bounds::CASES,
     containers::CASES,
+    container_settings::CASES,
+    service_network::CASES,
     everyday::CASES,
     neighbours::CASES,
     scarce::CASES,

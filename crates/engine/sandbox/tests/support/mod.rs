@@ -143,6 +143,7 @@ impl Node {
             volumes: Vec::new(),
             devices: Vec::new(),
             network: None,
+            service: None,
             scratch: Scratch::Memory {
                 bytes: Bytes(64 << 20),
             },

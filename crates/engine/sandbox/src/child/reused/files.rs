@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use prism_sys::beneath::{open_beneath_same_mount, remove_tree};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, OFlags, StatxFlags, Timespec, Timestamps};
 
-use crate::child::root;
+use crate::child::hosts;
 
 /// With more entries than these, looking takes longer than building anew: in the upper layer at first, added by a task, and in one folder.
 const WRITTEN_MAX: usize = 24;
@@ -107,7 +107,7 @@ impl Baseline {
         let Some(hosts) = self.written.iter().find(|it| it.path == Path::new(HOSTS)) else {
             return Ok(());
         };
-        let text = format!("{}{name}\n", root::HOSTS_BEGIN);
+        let text = hosts::render(name, None, None);
         hosts.file.write_all_at(text.as_bytes(), 0)?;
         hosts.file.set_len(text.len() as u64)
     }

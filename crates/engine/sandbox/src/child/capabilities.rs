@@ -1,0 +1,66 @@
+//! Selects a workload's capabilities. They apply only within the sandbox's user namespace.
+
+use prism_runtime::ProcessSettings;
+use prism_sys::creds::OVER_OWN_USERS;
+use rustix::thread::CapabilitySet;
+
+/// Entrypoints need `SETPCAP` to drop privileges with `setpriv`.
+const DEFAULT: u64 =
+    OVER_OWN_USERS | CapabilitySet::SETPCAP.bits() | CapabilitySet::NET_BIND_SERVICE.bits();
+
+/// Docker's default set without `MKNOD`, `NET_RAW` and `SYS_CHROOT`, which cannot work in a sandbox.
+const AVAILABLE: u64 = DEFAULT | CapabilitySet::AUDIT_WRITE.bits() | CapabilitySet::SETFCAP.bits();
+
+/// The capabilities of the workload's root user, as a bit mask.
+pub fn select(settings: &ProcessSettings) -> Result<u64, String> {
+    let bits = |key: &str, name: &str| match name {
+        "ALL" => Ok(u64::MAX),
+        _ => CapabilitySet::from_name(name)
+            .map(|set| set.bits())
+            .ok_or_else(|| format!("{key}: unknown capability {name:?}")),
+    };
+    let mut kept = DEFAULT;
+    for name in &settings.cap_drop {
+        kept &= !bits("cap_drop", name)?;
+    }
+    for name in &settings.cap_add {
+        kept |= bits("cap_add", name)?;
+        if kept & !AVAILABLE != 0 {
+            return Err(format!(
+                "cap_add: Prism's engine cannot grant {name}; run this workload on Docker"
+            ));
+        }
+    }
+    Ok(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(add: &str, drop: &str) -> Result<u64, String> {
+        let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+        select(&ProcessSettings {
+            cap_add: names(add),
+            cap_drop: names(drop),
+            ulimits: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn added_capabilities_override_dropped_ones() {
+        assert_eq!(selected("CHOWN SETUID", "ALL"), Ok(0x81));
+    }
+
+    #[test]
+    fn dropping_a_capability_that_sandboxes_lack_changes_nothing() {
+        assert_eq!(selected("", "NET_RAW SYS_ADMIN"), Ok(DEFAULT));
+    }
+
+    #[test]
+    fn unavailable_capabilities_are_refused_by_name() {
+        for name in ["ALL", "NET_RAW", "MKNOD", "SYS_CHROOT", "SYS_ADMIN", "TYPO"] {
+            assert!(selected(name, "").unwrap_err().contains(name));
+        }
+    }
+}

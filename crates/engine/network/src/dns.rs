@@ -1,21 +1,23 @@
-//! DNS server for a sandbox. Uses the host's resolver, including `/etc/hosts` and search domains.
+//! DNS server for a sandbox. A member's queries go to the service network first. Other names go to
+//! the configured servers, or to the host's resolver with its `/etc/hosts` and search domains.
 
 use std::net::IpAddr;
-use std::time::Duration;
 
 use prism_types::HOST_NAMES;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 
+use crate::name_servers;
 use crate::namespace::{Addresses, V4};
-use crate::policy::Policy;
+use crate::relay::Relay;
 
 const SECONDS_GOOD: u32 = 30;
 /// So many fit into the 512 bytes that every client takes.
 const ADDRESSES_MAX: usize = 8;
 
-pub(crate) async fn answer(policy: &Policy, query: &[u8]) -> Option<Vec<u8>> {
-    let query = Packet::parse(query).ok()?;
+pub(crate) async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
+    let policy = &relay.policy;
+    let query = Packet::parse(bytes).ok()?;
     let question = query.questions.first()?;
     let name = question.qname.to_string().to_ascii_lowercase();
     let mut reply = Packet::new_reply(query.id());
@@ -25,19 +27,34 @@ pub(crate) async fn answer(policy: &Policy, query: &[u8]) -> Option<Vec<u8>> {
         && name
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
-    let found = if HOST_NAMES.contains(&&*name) {
+    let is_host = HOST_NAMES.contains(&&*name);
+    let mut is_gateway_down = false;
+    if !is_host && relay.inside.member.is_some() {
+        let reply = name_servers::ask_gateway(&relay.inside, bytes).await;
+        if let Some(answer) = reply.as_deref().and_then(name_servers::final_answer) {
+            return Some(answer);
+        }
+        is_gateway_down = reply.is_none();
+    }
+    // Asked anew, with nothing else that the run has written.
+    let mut alone = Packet::new_query(query.id());
+    alone.set_flags(PacketFlag::RECURSION_DESIRED);
+    alone.questions.push(question.clone());
+    let alone = alone.build_bytes_vec().ok()?;
+    let found = if is_host {
         Ok(vec![V4.host])
+    } else if is_gateway_down && looks_like_service(&name) {
+        // Another resolver could return an unrelated host, or an NXDOMAIN that clients cache.
+        Err(RCODE::ServerFailure)
     } else if !is_plain || !policy.may_look_up(&name) {
         policy.note_refused(name.clone());
         Err(RCODE::NameError)
     } else if matches!(question.qtype, QTYPE::TYPE(TYPE::A | TYPE::AAAA)) {
-        look_up(&name).await
+        look_up(relay, &name, &alone).await
+    } else if relay.name_servers.is_empty() {
+        return name_servers::ask(&[name_servers::of_host()?], &alone).await;
     } else {
-        // Asked anew, with nothing else that the run has written.
-        let mut alone = Packet::new_query(query.id());
-        alone.set_flags(PacketFlag::RECURSION_DESIRED);
-        alone.questions.push(question.clone());
-        return forward(&alone.build_bytes_vec().ok()?).await;
+        return name_servers::ask(&relay.name_servers, &alone).await;
     };
     *reply.rcode_mut() = found.as_ref().err().copied().unwrap_or(RCODE::NoError);
     for address in found.unwrap_or_default() {
@@ -58,7 +75,12 @@ pub(crate) async fn answer(policy: &Policy, query: &[u8]) -> Option<Vec<u8>> {
     reply.build_bytes_vec_compressed().ok()
 }
 
-async fn look_up(name: &str) -> Result<Vec<IpAddr>, RCODE> {
+fn looks_like_service(name: &str) -> bool {
+    !name.trim_start_matches("tasks.").contains('.')
+        || name.ends_with(prism_types::service_net::DOMAIN)
+}
+
+async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>, RCODE> {
     let for_run = |address: IpAddr| {
         if address.is_loopback() {
             Addresses::like(address).host
@@ -66,6 +88,16 @@ async fn look_up(name: &str) -> Result<Vec<IpAddr>, RCODE> {
             address
         }
     };
+    // A server that the spec chose must not decide where a credential goes.
+    let credentials = &relay.policy.settings.credentials;
+    if !relay.name_servers.is_empty() && !credentials.iter().any(|it| it.host.has_name(name)) {
+        let reply = name_servers::ask(&relay.name_servers, query).await;
+        let found = name_servers::addresses(&reply.ok_or(RCODE::ServerFailure)?)?;
+        return Ok(found
+            .iter()
+            .map(|found| for_run(found.to_canonical()))
+            .collect());
+    }
     match tokio::net::lookup_host((name, 0)).await {
         Ok(found) => Ok(found
             .map(|found| for_run(found.ip().to_canonical()))
@@ -80,21 +112,4 @@ async fn look_up(name: &str) -> Result<Vec<IpAddr>, RCODE> {
         }
         Err(_) => Err(RCODE::NameError),
     }
-}
-
-/// Asks the host's first name server.
-async fn forward(query: &[u8]) -> Option<Vec<u8>> {
-    let settings = std::fs::read_to_string("/etc/resolv.conf").ok()?;
-    let server: IpAddr = settings
-        .lines()
-        .find_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok())?;
-    let socket =
-        tokio::net::UdpSocket::from_std(crate::udp::connected((server, 53).into()).ok()?).ok()?;
-    socket.send(query).await.ok()?;
-    let mut reply = Vec::with_capacity(4_096);
-    tokio::time::timeout(Duration::from_secs(5), socket.recv_buf(&mut reply))
-        .await
-        .ok()?
-        .ok()?;
-    Some(reply)
 }

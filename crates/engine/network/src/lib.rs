@@ -7,6 +7,7 @@ mod authority;
 mod dns;
 mod http;
 mod inspect;
+mod name_servers;
 mod namespace;
 mod packet;
 mod policy;

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::mpsc;
 
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType};
+use prism_router::netlink::{NetlinkMessage, NetlinkSocket};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::oneshot;
@@ -36,7 +36,7 @@ const fn v6(last: u16) -> IpAddr {
 pub(crate) const RESOLVER: IpAddr = v4(1);
 pub(crate) const V4: Addresses = Addresses {
     run: v4(2),
-    host: v4(3),
+    host: IpAddr::V4(prism_runtime::HOST_GATEWAY),
     translated: v4(4),
 };
 pub(crate) const V6: Addresses = Addresses {
@@ -51,40 +51,57 @@ impl Addresses {
     }
 }
 
-/// A thread that lives in the namespace, and makes a socket for an address.
-#[derive(Clone)]
-pub(crate) struct SocketFactory(mpsc::Sender<(IpAddr, oneshot::Sender<io::Result<TcpSocket>>)>);
+type NamespaceJob = Box<dyn FnOnce() + Send>;
+
+/// Creates sockets on a thread that lives in the namespace.
+pub(crate) struct SocketFactory {
+    jobs: mpsc::Sender<NamespaceJob>,
+    /// The run's address on the service network.
+    pub member: Option<Ipv4Addr>,
+}
 
 /// Sets a namespace up. Answers its device and a listener for each family too.
 pub(crate) fn enter(namespace: OwnedFd) -> io::Result<(SocketFactory, File, Vec<TcpListener>)> {
-    let ((tell, told), (ask, asked)) = (mpsc::channel(), mpsc::channel());
-    let inside = SocketFactory(ask);
+    let ((tell, told), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<NamespaceJob>());
     std::thread::Builder::new().spawn(move || {
-        let _relay_is_gone = tell.send(set_up(&namespace));
-        for (address, answer) in asked {
-            let _caller_is_gone = answer.send(if address.is_ipv4() {
-                TcpSocket::new_v4()
-            } else {
-                TcpSocket::new_v6()
-            });
+        let ready = set_up(&namespace).map(|parts| (parts, prism_runtime::member_address()));
+        let _relay_is_gone = tell.send(ready);
+        for job in queue {
+            job();
         }
     })?;
-    let (device, listeners) = told.recv().map_err(io::Error::other)??;
-    Ok((inside, device, listeners))
+    let ((device, listeners), member) = told.recv().map_err(io::Error::other)??;
+    Ok((SocketFactory { jobs, member }, device, listeners))
 }
 
 impl SocketFactory {
+    /// Runs `socket` in the namespace.
+    pub(crate) async fn create<T: Send + 'static>(
+        &self,
+        socket: fn() -> io::Result<T>,
+    ) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        self.jobs
+            .send(Box::new(move || drop(answer.send(socket()))))
+            .ok()?;
+        answered.await.ok()?.ok()
+    }
+
     /// Connects to a port of the run, at whichever of its addresses that listens.
     pub(crate) async fn connect(&self, port: u16) -> Option<TcpStream> {
-        for address in [
+        let own: [IpAddr; 4] = [
             Ipv4Addr::LOCALHOST.into(),
             Ipv6Addr::LOCALHOST.into(),
             [127, 0, 1, 1].into(),
             V4.run,
-        ] {
-            let (answer, answered) = oneshot::channel();
-            self.0.send((address, answer)).ok()?;
-            if let Ok(socket) = answered.await.ok()?
+        ];
+        for address in own.into_iter().chain(self.member.map(IpAddr::V4)) {
+            let new = if address.is_ipv4() {
+                TcpSocket::new_v4
+            } else {
+                TcpSocket::new_v6
+            };
+            if let Some(socket) = self.create(new).await
                 && let Ok(stream) = socket.connect((address, port).into()).await
             {
                 return Some(stream);
@@ -99,7 +116,7 @@ fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
     let device = prism_sys::tun::open(INTERFACE).map_err(|e| {
         io::Error::other(format!("/dev/net/tun: {e}; the device must exist with mode 0666 (in a container, add --device /dev/net/tun)"))
     })?;
-    let netlink = rustix::net::socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
+    let netlink = NetlinkSocket::route()?;
     let index = rustix::net::netdevice::name_to_index(&netlink, INTERFACE)?.to_ne_bytes();
     let up = libc::IFF_UP.to_ne_bytes();
     request(
@@ -116,7 +133,7 @@ fn set_up(namespace: &OwnedFd) -> io::Result<(File, Vec<TcpListener>)> {
 }
 
 /// Gives the interface an address and the default route.
-fn add_family(netlink: &OwnedFd, index: [u8; 4], address: IpAddr) -> io::Result<TcpListener> {
+fn add_family(netlink: &NetlinkSocket, index: [u8; 4], address: IpAddr) -> io::Result<TcpListener> {
     let (family, bits, octets) = match address {
         IpAddr::V4(address) => (libc::AF_INET as u8, 32, address.octets().to_vec()),
         IpAddr::V6(address) => (libc::AF_INET6 as u8, 128, address.octets().to_vec()),
@@ -151,33 +168,10 @@ fn add_family(netlink: &OwnedFd, index: [u8; 4], address: IpAddr) -> io::Result<
 
 /// One message of rtnetlink(7) with one attribute, and its acknowledgement.
 fn request(
-    netlink: &OwnedFd,
+    netlink: &NetlinkSocket,
     kind: u16,
     body: &[u8],
     (attribute, value): (u16, &[u8]),
 ) -> io::Result<()> {
-    let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | libc::NLM_F_CREATE) as u16;
-    let attribute = [
-        &(4 + value.len() as u16).to_ne_bytes(),
-        &attribute.to_ne_bytes(),
-        value,
-    ]
-    .concat();
-    let length = (16 + body.len() + attribute.len()) as u32;
-    let message = [
-        &length.to_ne_bytes()[..],
-        &kind.to_ne_bytes(),
-        &flags.to_ne_bytes(),
-        &[0; 8],
-        body,
-        &attribute,
-    ]
-    .concat();
-    rustix::net::send(netlink, &message, SendFlags::empty())?;
-    let mut answer = [0; 20];
-    rustix::net::recv(netlink, &mut answer, RecvFlags::empty())?;
-    match i32::from_ne_bytes([answer[16], answer[17], answer[18], answer[19]]) {
-        0 => Ok(()),
-        error => Err(io::Error::from_raw_os_error(-error)),
-    }
+    netlink.request(NetlinkMessage::new(kind, libc::NLM_F_CREATE, body).attribute(attribute, value))
 }

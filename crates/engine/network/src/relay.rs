@@ -32,6 +32,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub(crate) struct Relay {
     pub device: Device,
     pub policy: Policy,
+    pub inside: SocketFactory,
+    /// Replace the host's resolver unless empty.
+    pub name_servers: Vec<SocketAddr>,
     pub authority: Option<Authority>,
     /// In the run's namespace.
     pub listeners: Vec<SocketAddr>,
@@ -119,15 +122,19 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
             *inside,
         ));
     }
+    let policy = Policy::new(settings, settings::refusals_file(dir, run));
     let relay = Rc::new(Relay {
+        inside,
+        name_servers: crate::name_servers::configured(&policy)?,
         device: Device(watch(device)?),
-        authority: settings
+        authority: policy
+            .settings
             .credentials
             .iter()
             .any(|credential| credential.tls)
             .then(|| Authority::read(dir))
             .transpose()?,
-        policy: Policy::new(settings, settings::refusals_file(dir, run)),
+        policy,
         listeners: listeners
             .iter()
             .map(std::net::TcpListener::local_addr)
@@ -137,7 +144,7 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
     drop_privileges()?;
     let mut published = JoinSet::new();
     for (listener, port) in ports {
-        published.spawn_local(publish(relay.clone(), listener, inside.clone(), port));
+        published.spawn_local(publish(relay.clone(), listener, port));
     }
     for listener in listeners {
         let (listener, relay) = (TcpListener::from_std(listener)?, relay.clone());
@@ -190,15 +197,15 @@ async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-async fn publish(relay: Rc<Relay>, listener: TcpListener, inside: SocketFactory, port: u16) {
+async fn publish(relay: Rc<Relay>, listener: TcpListener, port: u16) {
     loop {
-        let ((client, _), inside, relay) = (accept(&listener).await, inside.clone(), relay.clone());
+        let ((client, _), relay) = (accept(&listener).await, relay.clone());
         if relay.tcp.borrow().open >= tcp::OPEN_MAX {
             continue;
         }
         relay.tcp.borrow_mut().open += 1;
         spawn_local(async move {
-            if let Some(run) = inside.connect(port).await {
+            if let Some(run) = relay.inside.connect(port).await {
                 tcp::prepare([&client, &run]);
                 tcp::carry(client, run).await;
             }

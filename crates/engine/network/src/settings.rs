@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -25,6 +26,9 @@ pub struct Settings {
     pub publish: Vec<PublishedPort>,
     /// What is added to its requests; their hosts are allowed too.
     pub credentials: Vec<Credential>,
+    /// Name servers to use instead of the host's resolver. The rules must allow their port 53.
+    #[serde(default)]
+    pub dns: Vec<IpAddr>,
 }
 
 /// A header for the requests to one host.

@@ -1,0 +1,97 @@
+//! One request, from its head to the head of its response.
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Either, Full};
+use hyper::body::{Body, Incoming};
+use hyper::header::UPGRADE;
+use hyper::upgrade::OnUpgrade;
+use hyper::{Method, Request, Response, StatusCode, Version};
+
+use super::body::{InstanceBody, RequestBody, ResponseBody};
+use super::forwarded::RequestOrigin;
+use super::refusal::RequestRefusal;
+use super::routing::{self, RouteDecision};
+use super::session::ClientSession;
+use super::upgrade::PendingUpgrade;
+use super::{IngressState, dispatch, headers, lock};
+
+pub(super) async fn respond(
+    state: &IngressState,
+    session: &ClientSession,
+    request: Request<Incoming>,
+) -> Response<ResponseBody> {
+    let slot = session.open_request();
+    let is_head = request.method() == Method::HEAD;
+    let outcome = forward(state, session, request).await;
+    let response = outcome.unwrap_or_else(|refusal| refusal.response().map(Either::Left));
+    response.map(|body| match body {
+        Either::Left(_) if is_head => Either::Left(Full::default()),
+        Either::Left(text) => Either::Left(Full::new(text)),
+        Either::Right(body) => Either::Right(slot.fill(body.boxed_unsync())),
+    })
+}
+
+async fn forward(
+    state: &IngressState,
+    session: &ClientSession,
+    request: Request<Incoming>,
+) -> Result<Response<Either<Bytes, InstanceBody>>, RequestRefusal> {
+    let (mut head, body) = request.into_parts();
+    let authority = routing::authority(&head).ok_or(RequestRefusal::InvalidHost)?;
+    let peer = session.addresses.peer.ip();
+    let origin = RequestOrigin::new(&head.headers, peer, session.tls, &state.trusted_proxies);
+    let decision = {
+        let table = state.upstreams.table();
+        routing::decide(&table, &head, &authority, origin.https, state.https_port)?
+    };
+    let target = match decision {
+        RouteDecision::Forward(target) => target,
+        RouteDecision::Answer(response) => return Ok(response.map(Either::Left)),
+    };
+    let permit = (head.version == Version::HTTP_2)
+        .then(|| {
+            state
+                .quota
+                .acquire(origin.client)
+                .ok_or(RequestRefusal::TooManyStreams)
+        })
+        .transpose()?;
+
+    let grpc = headers::is_grpc(&head);
+    let upgrade = headers::requested_upgrade(&head).zip(head.extensions.remove::<OnUpgrade>());
+    headers::rewrite_request(&mut head, &authority, grpc, !body.is_end_stream())?;
+    origin.write_headers(&mut head.headers, &authority);
+    if let Some((protocol, _)) = &upgrade {
+        headers::set_upgrade(&mut head.headers, protocol.clone());
+    }
+    let request = Request::from_parts(head, RequestBody::new(body, grpc));
+    let guard = state.upstreams.begin_request(target.service);
+    let (mut response, connection) = dispatch::send(state, session, target, request).await?;
+
+    let protocol = response.headers_mut().remove(UPGRADE);
+    headers::remove_hop_by_hop(response.headers_mut())
+        .map_err(|_| RequestRefusal::InvalidResponse)?;
+    // An HTTP/1.0 instance must not cost the client its keep-alive connection.
+    *response.version_mut() = Version::HTTP_11;
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let ((_, client), protocol) = upgrade
+            .zip(protocol)
+            .ok_or(RequestRefusal::InvalidResponse)?;
+        headers::set_upgrade(response.headers_mut(), protocol);
+        let instance = hyper::upgrade::on(&mut response).await?;
+        *lock(&session.upgrade) = Some(PendingUpgrade {
+            client,
+            instance,
+            _guard: guard,
+        });
+        return Ok(response.map(|_| Either::Left(Bytes::new())));
+    }
+    Ok(response.map(|source| {
+        Either::Right(InstanceBody {
+            source,
+            _lease: state.pool.lease(connection),
+            _guard: guard,
+            _permit: permit,
+        })
+    }))
+}

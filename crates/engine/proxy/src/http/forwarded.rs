@@ -1,0 +1,137 @@
+//! The client's real address and scheme, and the headers that report them to an instance.
+
+use std::net::{IpAddr, SocketAddr};
+
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::http::uri::Authority;
+use prism_types::IpRange;
+
+use super::headers::list_items;
+
+const MAX_HOPS: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct RequestOrigin {
+    pub(super) client: IpAddr,
+    pub(super) https: bool,
+    /// The trusted proxies between the client and this node, nearest first.
+    proxies: Vec<IpAddr>,
+    peer_is_trusted: bool,
+}
+
+impl RequestOrigin {
+    pub(super) fn new(headers: &HeaderMap, peer: IpAddr, tls: bool, trusted: &[IpRange]) -> Self {
+        let is_trusted = |address: IpAddr| trusted.iter().any(|range| range.contains(address));
+        let mut origin = Self {
+            client: peer.to_canonical(),
+            https: tls,
+            proxies: Vec::new(),
+            peer_is_trusted: is_trusted(peer),
+        };
+        if !origin.peer_is_trusted {
+            return origin;
+        }
+        // Each proxy appends its own peer. Entries left of the first untrusted one may be forged.
+        for address in reported_hops(headers).into_iter().map_while(parse_address) {
+            if !is_trusted(origin.client) {
+                break;
+            }
+            origin.proxies.push(origin.client);
+            origin.client = address;
+        }
+        let scheme = list_items(headers, "x-forwarded-proto").next().or_else(|| {
+            list_items(headers, "forwarded").find_map(|element| parameter(element, "proto"))
+        });
+        if let Some(scheme) = scheme {
+            origin.https =
+                scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("wss");
+        }
+        origin
+    }
+
+    pub(super) fn write_headers(&self, headers: &mut HeaderMap, authority: &Authority) {
+        let forged = |name: &&HeaderName| {
+            is_forwarding_header(name.as_str())
+                && (!self.peer_is_trusted || name.as_str().contains('_'))
+        };
+        let forged: Vec<HeaderName> = headers.keys().filter(forged).cloned().collect();
+        for name in forged {
+            headers.remove(name);
+        }
+        let reported_host = list_items(headers, "x-forwarded-host")
+            .next_back()
+            .and_then(|host| host.parse::<Authority>().ok());
+        let host = reported_host.as_ref().unwrap_or(authority);
+        let (scheme, default_port) = if self.https {
+            ("https", 443)
+        } else {
+            ("http", 80)
+        };
+        let port = HeaderValue::from(host.port_u16().unwrap_or(default_port));
+        headers.entry("x-forwarded-port").or_insert(port);
+
+        let client = self.client.to_string();
+        let chain = self
+            .proxies
+            .iter()
+            .rev()
+            .fold(client.clone(), |chain, proxy| format!("{chain}, {proxy}"));
+        let forwarded = match self.client {
+            IpAddr::V4(_) => format!("for={client};host=\"{host}\";proto={scheme}"),
+            IpAddr::V6(_) => format!("for=\"[{client}]\";host=\"{host}\";proto={scheme}"),
+        };
+        for (name, value) in [
+            ("x-forwarded-for", chain.as_str()),
+            ("x-forwarded-host", host.as_str()),
+            ("x-forwarded-proto", scheme),
+            ("x-real-ip", client.as_str()),
+            ("forwarded", forwarded.as_str()),
+        ] {
+            // Addresses and authorities are visible ASCII, which is always a valid value.
+            if let Ok(value) = HeaderValue::from_str(value) {
+                headers.insert(name, value);
+            }
+        }
+    }
+}
+
+/// CGI and WSGI servers treat `_` and `-` in a header name alike.
+fn is_forwarding_header(name: &str) -> bool {
+    let mut words = name.split(['-', '_']);
+    matches!(
+        (words.next(), words.next(), words.next()),
+        (Some("forwarded"), None, _)
+            | (Some("x"), Some("forwarded"), _)
+            | (Some("x"), Some("real"), Some("ip"))
+    )
+}
+
+/// Lists the addresses that the peer reports, nearest first.
+fn reported_hops(headers: &HeaderMap) -> Vec<&str> {
+    let nearest = |name: &'static str| list_items(headers, name).rev().take(MAX_HOPS);
+    if headers.contains_key("x-forwarded-for") {
+        nearest("x-forwarded-for").collect()
+    } else if headers.contains_key("forwarded") {
+        nearest("forwarded")
+            .map(|element| parameter(element, "for").unwrap_or_default())
+            .collect()
+    } else {
+        nearest("x-real-ip").collect()
+    }
+}
+
+fn parameter<'a>(element: &'a str, wanted: &str) -> Option<&'a str> {
+    let mut pairs = element
+        .split(';')
+        .filter_map(|pair| pair.trim().split_once('='));
+    let (_, value) = pairs.find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
+    Some(value.trim_matches('"'))
+}
+
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let address = match text.parse::<SocketAddr>() {
+        Ok(socket) => socket.ip(),
+        Err(_) => text.trim_matches(['[', ']']).parse::<IpAddr>().ok()?,
+    };
+    Some(address.to_canonical())
+}

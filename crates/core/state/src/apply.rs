@@ -73,6 +73,8 @@ impl State {
             }
             Change::ScheduledSpec(id, spec) => self.put_scheduled_spec(*id, spec),
             Change::ScheduleRemoved(id) => self.take_schedule(*id),
+            Change::Stack(record) => self.put_stack(record),
+            Change::StackRemoved(namespace, name) => self.take_stack(namespace, name),
             Change::Workload(record) => self.put_workload(record),
             Change::WorkloadRemoved(id) => self.take_workload(*id),
             Change::Revision(id, revision) => {

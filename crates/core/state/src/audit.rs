@@ -225,12 +225,16 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::DeleteWorkload { id, .. } | Command::ChangeWorkload { id, .. } => {
             with_namespace(state, Subject::Workload(*id))
         }
+        Command::ApplyStack(request) => namespace(&request.spec.namespace),
+        Command::DeleteStack { namespace: of, .. } => namespace(of),
         Command::ApplySchedule(new) => about_schedule(state, &new.job),
         Command::ChangeSchedule { id, .. } => with_namespace(state, Subject::Schedule(*id)),
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::LabelNode { id, .. }
         | Command::RemoveNode { id }
+        | Command::NoteServer { id, .. }
+        | Command::RetireServer { id, .. }
         | Command::RemoveMember { id } => (Subject::Node(*id), None),
         Command::CreateToken { id, scope, .. } => (Subject::Token(*id), sole_namespace(scope)),
         Command::RevokeToken { id } | Command::RevokeWithMade { id } => {
@@ -253,9 +257,6 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
             DenyTarget::Node(id) => (Subject::Node(*id), None),
             DenyTarget::Certificate(_) => (Subject::Cluster, None),
         },
-        Command::NoteServer { id, .. } | Command::RetireServer { id, .. } => {
-            (Subject::Node(*id), None)
-        }
         Command::Note { subject, .. } => with_namespace(state, subject.clone()),
         // Not asked for through the API.
         _ => (Subject::Cluster, None),

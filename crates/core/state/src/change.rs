@@ -99,6 +99,10 @@ pub enum Change {
     Revision(WorkloadId, Box<crate::RevisionRecord>),
     /// `revisions/WORKLOAD/NUMBER` removed.
     RevisionRemoved(WorkloadId, u64),
+    /// `stacks/NAMESPACE/NAME`.
+    Stack(Box<crate::StackRecord>),
+    /// `stacks/NAMESPACE/NAME` removed.
+    StackRemoved(Name, Name),
     /// `schedules/ID`.
     Schedule(Box<crate::ScheduleRecord>),
     /// `scheduled/ID`: the job that a schedule submits.
@@ -292,5 +296,12 @@ pub enum Reply {
     ScheduleApplied {
         /// The schedule.
         id: ScheduleId,
+    },
+    /// The stack has the requested spec.
+    StackApplied {
+        /// Its current version.
+        version: u64,
+        /// Whether the request changed the stack or one of its workloads.
+        changed: bool,
     },
 }

@@ -1,59 +1,33 @@
 //! Commands for the state machine. The proposer supplies ids, seeds and times, and only the control loop passes
 //! commands to `decide`.
 
-use core::net::IpAddr;
-use std::collections::BTreeMap;
+mod cluster;
+mod job;
+mod plan;
+mod proposal;
+mod workload;
+
 use std::sync::Arc;
 
 use prism_spec::{JobSpec, SandboxSpec, WorkloadSpec};
 use prism_types::{
     DesiredState, DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Millis, Name, NodeId,
-    NodeOffers, NodeState, Outcome, Reason, Resources, RunReport, ScheduleId, Scope, TaskRef,
-    TimeMs, TokenId, WorkloadId,
+    NodeState, Outcome, Reason, ScheduleId, Scope, TaskRef, TimeMs, TokenId, WorkloadId,
 };
 
 use crate::{
-    DenyTarget, ExpectedVersion, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole,
-    NewInstance, NodeFacts, Origin, OutputRef, Quota, RemovedRecord, Retention, Role, RolloutStep,
-    RootRecord, Subject, WorkloadChange,
+    DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, Quota, RemovedRecord, Retention, Role,
+    RootRecord, Subject,
 };
 
-/// Longest result of a task in bytes; longer ones are refused as a whole and the task has none.
-pub const RESULT_MAX: usize = 64 << 10;
-/// Longest kept end of standard error in bytes.
-pub const STDERR_TAIL_MAX: usize = 2 << 10;
-/// Longest kept metric line in bytes.
-pub const METRIC_LINE_MAX: usize = prism_spec::METRIC_LINE_MAX;
-
-/// Makes a mutating request repeatable: the same key and digest get the same answer, and nothing happens twice.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IdempotencyKey {
-    /// The caller's key, set apart from those of others by the gateway; 1 to 200 bytes.
-    pub key: Arc<str>,
-    /// SHA-256 of the request.
-    pub request_digest: [u8; 32],
-}
-
-/// A command with the idempotency key it came with.
-#[derive(Clone, Debug)]
-pub struct Proposal {
-    /// What is asked.
-    pub command: Command,
-    /// The key, if the caller gave one.
-    pub key: Option<IdempotencyKey>,
-    /// Who asks, if somebody did through the API: kept as an audit event with what changes.
-    pub origin: Option<Origin>,
-}
-
-impl From<Command> for Proposal {
-    fn from(command: Command) -> Self {
-        Self {
-            command,
-            key: None,
-            origin: None,
-        }
-    }
-}
+pub use cluster::{Join, Registration, ServerSeen};
+pub use job::{
+    Expiry, IncompleteBeams, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX, Submission,
+    TaskResult,
+};
+pub use plan::{Placement, Plan, Preemption};
+pub use proposal::{IdempotencyKey, Proposal};
+pub use workload::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
 
 /// Everything that changes the state.
 #[derive(Clone, Debug)]
@@ -393,6 +367,26 @@ pub enum Command {
         /// The workload.
         id: WorkloadId,
     },
+    /// Creates or updates a stack and all of its workloads, or changes nothing.
+    ApplyStack(Box<crate::StackRequest>),
+    /// Deletes a stack's workloads. Its record and secrets go with the last of them.
+    DeleteStack {
+        /// The stack's namespace.
+        namespace: Name,
+        /// The stack.
+        name: Name,
+        /// Whether its volumes are to be removed too.
+        volumes: bool,
+    },
+    /// Records why a redeploy failed before it could be applied.
+    RecordStackError {
+        /// The stack's namespace.
+        namespace: Name,
+        /// The stack.
+        name: Name,
+        /// The cause.
+        message: String,
+    },
     /// Creates a schedule, or updates the one with the same namespace and name. The caller becomes its owner.
     ApplySchedule(Box<crate::NewSchedule>),
     /// Pauses, resumes, runs or removes a schedule.
@@ -548,177 +542,4 @@ pub enum Command {
         /// Why, for people; 1 to 400 bytes.
         why: String,
     },
-}
-
-/// What the leader knows of an [`Command::Expire`], and the state does not.
-#[derive(Clone, Debug)]
-pub struct Expiry {
-    /// What all namespaces together may keep of finished jobs.
-    pub room: prism_types::Bytes,
-    /// Jobs that somebody reads or follows.
-    pub in_use: std::collections::BTreeSet<JobId>,
-    /// Whether the clock is trusted.
-    pub by_age: bool,
-}
-
-/// What the other servers see of one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ServerSeen {
-    /// It did not answer, and may yet.
-    Suspect,
-    /// It is not heard of any more.
-    Failed,
-    /// It said that it goes.
-    Left,
-    /// It is heard of again.
-    Back,
-}
-
-/// A node that asks to be let in.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Join {
-    /// Public half of the token that it shows.
-    pub token: TokenId,
-    /// SHA-256 of the secret that it shows.
-    pub hash: [u8; 32],
-    /// The node.
-    pub node: NodeId,
-    /// What it wants to be.
-    pub role: MemberRole,
-    /// Its name.
-    pub name: Name,
-    /// SHA-256 of its public key (`SubjectPublicKeyInfo`, DER), of which it has shown to have the private half.
-    pub key: [u8; 32],
-    /// Where its connection comes from.
-    pub address: IpAddr,
-    /// Where the others reach it, if it wants to be a server.
-    pub server: Option<String>,
-    /// The newest data format that the node reads.
-    pub data_format: crate::DataFormat,
-}
-
-/// A node's registration.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Registration {
-    /// The node.
-    pub id: NodeId,
-    /// Its name, unique.
-    pub name: Name,
-    /// Its labels.
-    pub labels: Labels,
-    /// GPUs, volumes, devices and instance kinds.
-    pub offers: NodeOffers,
-    /// What it offers in all.
-    pub capacity: Resources,
-    /// Whether it runs tasks that ask for no isolation.
-    pub allow_plain: bool,
-    /// What it says of itself.
-    pub facts: NodeFacts,
-}
-
-/// A job or sweep to accept. The caller has validated the spec and checked each content against its digest.
-#[derive(Clone, Debug)]
-pub struct Submission {
-    /// Its id.
-    pub id: JobId,
-    /// What is asked for.
-    pub spec: Arc<JobSpec>,
-    /// Contents of its files by SHA-256 (64 hexadecimal digits). Those that the cluster has may be left out.
-    pub blobs: Vec<(String, Arc<[u8]>)>,
-    /// Seed of its jitter.
-    pub seed: u64,
-}
-
-/// What an extension does with the beams that did not complete.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IncompleteBeams {
-    /// Whether those that failed run again.
-    pub retry: bool,
-    /// Beams that run if they were cancelled, in order.
-    pub wanted: Vec<u32>,
-    /// Beams that the file before had and this one has not: left out if they failed.
-    pub dropped: Vec<u32>,
-}
-
-/// Where things shall run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
-    /// Tasks.
-    pub placements: Vec<Placement>,
-    /// Instances.
-    pub instances: Vec<(InstanceId, NodeId)>,
-    /// Jobs whose tasks that wait on a node are called back from it: the place is another's.
-    pub recalls: Vec<(JobId, NodeId)>,
-    /// Why each of `instances` goes to its node.
-    pub instance_notes: BTreeMap<InstanceId, String>,
-    /// Tasks to stop and requeue.
-    pub preemptions: Vec<Preemption>,
-}
-
-/// Tasks of one job that must free their capacity on a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Preemption {
-    /// The node.
-    pub node: NodeId,
-    /// The job.
-    pub job: JobId,
-    /// How many tasks to stop, in addition to those that are already stopping.
-    pub tasks: u32,
-    /// The work that needs the capacity, for the job's events.
-    pub by: String,
-}
-
-impl Plan {
-    /// Whether it changes nothing.
-    pub fn is_empty(&self) -> bool {
-        !self.places() && self.recalls.is_empty() && self.preemptions.is_empty()
-    }
-
-    /// Whether it places anything.
-    pub fn places(&self) -> bool {
-        !self.placements.is_empty() || !self.instances.is_empty()
-    }
-}
-
-/// Tasks of one job for one node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placement {
-    /// The job.
-    pub job: JobId,
-    /// The node.
-    pub node: NodeId,
-    /// How many tasks of the job the node shall run at once in all; never lowers what it has.
-    pub lanes: u32,
-    /// Numbers of the tasks to give it; may be empty, to widen the lanes only.
-    pub tasks: Vec<u32>,
-}
-
-/// How a task went.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskResult {
-    /// Which attempt of which task.
-    pub task: TaskRef,
-    /// How the run went.
-    pub report: RunReport,
-    /// The last JSON line of its standard output, at most [`RESULT_MAX`] bytes.
-    pub result: Option<Arc<str>>,
-    /// The end of its standard error, at most [`STDERR_TAIL_MAX`] bytes.
-    pub stderr_tail: Arc<str>,
-    /// The error found in `stderr_tail`, quoted in the failure event. Empty if there is none.
-    pub error_summary: String,
-    /// Its whole output, if that is kept on the node.
-    pub output: Option<OutputRef>,
-}
-
-/// A metric that a beam printed.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Metric {
-    /// Which attempt of which beam.
-    pub task: TaskRef,
-    /// How many lines with the metric this attempt has printed, this one included; from 1.
-    pub step: u32,
-    /// The metric.
-    pub value: f64,
-    /// The whole line, JSON text, at most [`METRIC_LINE_MAX`] bytes.
-    pub line: Arc<str>,
 }

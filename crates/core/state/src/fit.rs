@@ -88,10 +88,12 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
             "has no driver for the kind {kind}"
         )));
     }
-    if spec.is_privileged() && driver.is_none_or(|driver| !driver.privileged) {
+    if let Some(setting) = spec.privileged_setting()
+        && driver.is_none_or(|driver| !driver.privileged)
+    {
         return Some(NodeMisfit::new(
             FailureCause::NodePolicy,
-            "does not allow privileged containers",
+            format!("does not allow privileged containers, which {setting} needs"),
         ));
     }
     // Nodes copy Prism's own images from each other, but not those of a Docker engine.

@@ -1,5 +1,6 @@
 //! The instance record, and the rules for how long a finished instance and its files are kept.
 
+use core::net::Ipv4Addr;
 use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, ReplicaIdentity};
@@ -40,7 +41,7 @@ impl Parent {
         self.revision_key().map(|(id, _)| id)
     }
 
-    /// The identity that the worker passes to a workload instance.
+    /// The position in the workload. Only [`InstanceRecord::replica`] includes the address.
     pub fn replica(self) -> Option<ReplicaIdentity> {
         match self {
             Self::Sandbox => None,
@@ -48,6 +49,7 @@ impl Parent {
                 workload: id,
                 slot,
                 revision,
+                address: None,
             }),
         }
     }
@@ -138,9 +140,25 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// Why the scheduler chose the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement_note: String,
+    /// The address of a replica or hook on the service network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub address: Option<Ipv4Addr>,
 }
 
 impl InstanceRecord {
+    /// The identity that the worker passes to a workload instance.
+    pub fn replica(&self) -> Option<ReplicaIdentity> {
+        Some(ReplicaIdentity {
+            address: self.address,
+            ..self.parent.replica()?
+        })
+    }
+
+    /// Whether the program of a workload instance exited with code 0 and is not restarted.
+    pub fn has_succeeded(&self) -> bool {
+        self.desired == DesiredState::Running && self.state.is_final() && self.reason.is_none()
+    }
+
     /// Whether the instance is a sandbox.
     pub fn is_sandbox(&self) -> bool {
         self.parent == Parent::Sandbox

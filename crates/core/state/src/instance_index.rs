@@ -102,6 +102,7 @@ impl State {
         let (id, spec) = (record.id, &record.spec);
         self.take_instance(id);
         self.index.instances.insert(record);
+        self.index.addresses.extend(record.address);
         let mut placed = 0;
         if !record.state.is_final() {
             match record.node.and_then(|n| self.nodes.get_mut(&n)) {
@@ -134,6 +135,9 @@ impl State {
             return;
         };
         self.index.instances.remove(&old);
+        if let Some(address) = old.address {
+            self.index.addresses.remove(&address);
+        }
         let mut placed = 0;
         if let Some(node) = old.node.and_then(|n| self.nodes.get_mut(&n))
             && node.instances.remove(&id)

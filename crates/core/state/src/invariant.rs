@@ -1,5 +1,6 @@
 //! State invariants, checked by tests and the simulation.
 
+mod services;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ impl State {
     pub fn check_invariants(&self) -> Result<(), String> {
         self.check_usage()?;
         self.check_workloads()?;
+        self.check_services()?;
         let mut granted: BTreeMap<NodeId, Resources> = BTreeMap::new();
         for job in self.jobs.values() {
             self.check_job(job)?;

@@ -51,6 +51,10 @@ pub(crate) fn revision(id: WorkloadId, revision: u64) -> String {
     format!("revisions/{id}/{revision:016x}")
 }
 
+pub(crate) fn stack(namespace: &Name, name: &Name) -> String {
+    format!("stacks/{namespace}/{name}")
+}
+
 pub(crate) fn schedule(id: ScheduleId) -> String {
     format!("schedules/{id}")
 }

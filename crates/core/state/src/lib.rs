@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 mod apply;
 mod as_of;
 mod audit;
@@ -12,8 +13,10 @@ mod block;
 mod cell;
 mod change;
 mod codec;
+mod colocation;
 mod command;
 mod decide;
+mod exposure;
 mod failed_attempt;
 mod fit;
 mod history;
@@ -41,15 +44,17 @@ mod revision;
 mod rotation;
 mod schedule;
 mod secret;
+mod service_view;
+mod stack;
 mod state;
 mod sweep;
 mod view;
 mod visibility;
 mod webhook;
 mod workload;
-mod workload_command;
 mod workload_view;
 
+pub use address::AddressCursors;
 pub use audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
 };
@@ -61,14 +66,16 @@ pub use codec::{
     decode_results, decode_results_of, encode_batch,
 };
 pub use command::{
-    Command, Expiry, IdempotencyKey, IncompleteBeams, Join, METRIC_LINE_MAX, Metric, Placement,
-    Plan, Preemption, Proposal, RESULT_MAX, Registration, STDERR_TAIL_MAX, ServerSeen, Submission,
-    TaskResult,
+    Command, ExpectedVersion, Expiry, IdempotencyKey, IncompleteBeams, Join, METRIC_LINE_MAX,
+    Metric, NewInstance, Placement, Plan, Preemption, Proposal, RESULT_MAX, Registration,
+    RolloutStep, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult, WorkloadChange,
 };
 pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, RestoredRecords,
-    answered, decide, instance_reaches_node, is_restorable, propose, reaches_node, restore,
+    answered, check_stack, decide, instance_reaches_node, is_restorable, propose, reaches_node,
+    restore, workload_reaches_node,
 };
+pub use exposure::PortExposure;
 pub use failed_attempt::FailedAttempt;
 pub use fit::{
     NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached, node_value,
@@ -100,10 +107,11 @@ pub use schedule::{
     NewSchedule, SCHEDULE_RUNS_KEPT, ScheduleChange, ScheduleRecord, ScheduleRun, ScheduleStep,
 };
 pub use secret::{SecretRecord, VaultSource};
+pub use service_view::ServiceChanges;
+pub use stack::{ServiceAction, ServiceChange, StackRecord, StackRequest};
 pub use state::{QueueKey, State};
 pub use sweep::Sweep;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};
 pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};
-pub use workload::{WorkloadRecord, replicas_after_apply};
-pub use workload_command::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
+pub use workload::{WorkloadRecord, replicas_after_apply, wakes_on_request};

@@ -57,6 +57,7 @@ impl State {
         "revisions/",
         "schedules/",
         "scheduled/",
+        "stacks/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -223,6 +224,7 @@ impl State {
         for ((id, _), revision) in &self.revisions {
             out.push(Change::Revision(*id, Box::new(revision.clone())));
         }
+        out.extend(self.stacks().cloned().map(Box::new).map(Change::Stack));
         out.extend(self.schedule_changes());
         out.extend(self.instances.values().cloned().map(Change::Instance));
         out.extend(self.tokens.values().cloned().map(Change::Token));
@@ -295,6 +297,7 @@ impl LoadedChanges {
             "sandboxes" => self.instances.push(instance::decode(key, value)?),
             "workloads" => self.first.push(Change::Workload(decode_named(key, value)?)),
             "revisions" => self.first.push(decode_revision(key, rest, value)?),
+            "stacks" => self.last.push(Change::Stack(decode_named(key, value)?)),
             "schedules" => self.last.push(Change::Schedule(decode_named(key, value)?)),
             "scheduled" => self.last.push(decode_scheduled_spec(key, rest, value)?),
             "webhooks" => self.last.push(Change::Webhook(decode(key, value, unpack)?)),

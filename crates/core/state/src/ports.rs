@@ -1,4 +1,4 @@
-//! The ports that jobs and instances publish on one node.
+//! Published ports: of the jobs and sandboxes on one node, or of all workloads.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,16 @@ impl PortTable {
 
     /// Whether a holder that `counts` has a port that conflicts with `port`.
     pub fn conflicts(&self, port: &PublishedPort, counts: impl Fn(Id) -> bool) -> bool {
+        self.holders(*port).any(counts)
+    }
+
+    /// The holders of the ports that conflict with `port`.
+    pub fn holders(&self, port: PublishedPort) -> impl Iterator<Item = Id> {
         let number = port.outside.port();
         self.0
             .range((number, Id::new(0, 0), 0)..)
-            .take_while(|((other, ..), _)| *other == number)
-            .any(|((_, holder, _), held)| counts(*holder) && held.conflicts_with(port))
+            .take_while(move |((other, ..), _)| *other == number)
+            .filter(move |(_, held)| held.conflicts_with(&port))
+            .map(|((_, holder, _), _)| *holder)
     }
 }

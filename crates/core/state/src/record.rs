@@ -26,6 +26,9 @@ pub struct MetaRecord {
     /// The encoding in which records are written.
     #[serde(default, with = "prism_types::named::only")]
     pub data_format: crate::DataFormat,
+    /// The positions at which address allocation continues.
+    #[serde(default, with = "prism_types::named::only")]
+    pub next_addresses: crate::AddressCursors,
     /// SHA-256 of the stored bytes of the last audit event; zeros before the first.
     #[serde(default, with = "crate::codec::binary")]
     pub audit_head: [u8; 32],

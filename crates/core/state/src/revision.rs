@@ -38,6 +38,9 @@ pub struct RevisionRecord {
     /// Entries of [`WorkloadRecord::data_nodes`] that the next target dropped. A rollback restores them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_data_nodes: BTreeMap<u32, NodeId>,
+    /// The workload's ports and routes when this revision last ceased to be the target.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub exposure: crate::PortExposure,
 }
 
 /// The progress of a workload towards its target revision.
@@ -51,6 +54,12 @@ pub struct Rollout {
     pub progressed: TimeMs,
     /// Whether the hook has succeeded, or none is needed.
     pub hook_done: bool,
+    /// Whether `depends_on` must still be met before a hook or replica starts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaits_dependencies: bool,
+    /// Why the rollout waits for a dependency. The deadline is paused meanwhile.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waiting: Option<String>,
     /// Why the rollout failed. After an automatic rollback, it names the abandoned revision.
     pub failure: Option<RolloutFailure>,
 }
@@ -62,6 +71,8 @@ impl Rollout {
             started: now,
             progressed: now,
             hook_done,
+            awaits_dependencies: false,
+            waiting: None,
             failure: None,
         }
     }

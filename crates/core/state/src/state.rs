@@ -23,6 +23,7 @@ pub struct State {
     pub(crate) instances: BTreeMap<InstanceId, InstanceRecord>,
     pub(crate) workloads: BTreeMap<WorkloadId, crate::WorkloadRecord>,
     pub(crate) revisions: BTreeMap<crate::workload::RevisionKey, crate::RevisionRecord>,
+    pub(crate) stacks: BTreeMap<(Name, Name), crate::StackRecord>,
     pub(crate) schedules: BTreeMap<ScheduleId, crate::ScheduleRecord>,
     pub(crate) scheduled_specs: BTreeMap<ScheduleId, Arc<prism_spec::JobSpec>>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
@@ -59,6 +60,7 @@ pub(crate) struct TaskShape {
     is_staged: bool,
     constraints: Vec<prism_spec::Constraint>,
     preempt: bool,
+    uses_services: bool,
     /// One whose last task needs another amount, or that names volumes, ports or devices, is like no other.
     alone: Option<JobId>,
 }
@@ -76,6 +78,7 @@ impl TaskShape {
             is_staged: spec.needs_staging(),
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
+            uses_services: !spec.attached.services.is_empty(),
             alone: (spec.aggregate_resources.is_some()
                 || !spec.attached.volumes.is_empty()
                 || !spec.attached.publish.is_empty()
@@ -128,6 +131,12 @@ pub(crate) struct Index {
     pub instances: crate::instance_index::InstanceIndex,
     /// By name, then by namespace.
     pub workload_by_name: BTreeMap<Name, BTreeMap<Name, WorkloadId>>,
+    /// The addresses of workloads and their instances.
+    pub addresses: BTreeSet<core::net::Ipv4Addr>,
+    /// The published ports of workloads that are not being deleted.
+    pub service_ports: crate::ports::PortTable,
+    /// Workloads by namespace and `colocate` group.
+    pub colocated: BTreeMap<(Name, Name), BTreeSet<WorkloadId>>,
     /// What is in use by namespace, where anything is.
     pub usage: BTreeMap<Name, Usage>,
     pub token_by_hash: BTreeMap<[u8; 32], TokenId>,

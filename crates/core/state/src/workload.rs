@@ -1,12 +1,14 @@
 //! Workload records and queries on them.
 
+use core::net::Ipv4Addr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_spec::{Attachments, InstanceSpec, WorkloadPolicy, WorkloadSpec};
-use prism_types::{Name, NodeId, Reason, Rejection, TimeMs, WorkloadId, is_default};
+use prism_types::{Name, NodeId, PublishedPort, Reason, Rejection, TimeMs, WorkloadId, is_default};
 use serde::{Deserialize, Serialize};
 
+use crate::apply::remove_from;
 use crate::{DataFormat, InstanceRecord, Rollout, State};
 
 /// A workload and one of its revision numbers.
@@ -57,6 +59,15 @@ pub struct WorkloadRecord {
     pub removal_error: Option<String>,
     /// Progress towards the target revision.
     pub rollout: Rollout,
+    /// The fixed address on the service network. A new leader assigns a missing one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub address: Option<Ipv4Addr>,
+    /// The entries of `policy.publish`, with an allocated port in place of each port 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub published: Vec<PublishedPort>,
+    /// The node to which the target revision is pinned by `node.id`. Only it publishes the ports.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub only_node: Option<NodeId>,
 }
 
 impl WorkloadRecord {
@@ -68,11 +79,23 @@ impl WorkloadRecord {
 
 /// The replica count that applying `spec` sets. `current` is `None` for a new workload.
 pub fn replicas_after_apply(current: Option<u32>, spec: &WorkloadSpec) -> u32 {
-    let wanted = spec.replicas.or(current);
+    let wanted = spec
+        .replicas
+        .or(current)
+        .unwrap_or_else(|| spec.initial_replicas());
     match &spec.policy.scale {
-        Some(scale) => wanted.unwrap_or(0).max(scale.min).min(scale.max),
-        None => wanted.unwrap_or(1),
+        Some(scale) => wanted.max(scale.min).min(scale.max),
+        None => wanted,
     }
+}
+
+/// Whether a workload scales to zero when idle and starts again on a request.
+pub fn wakes_on_request(policy: &WorkloadPolicy, spec: &InstanceSpec) -> bool {
+    let is_reachable = spec.service.all_ports
+        || !spec.service.ports.is_empty()
+        || !policy.publish.is_empty()
+        || !policy.routes.is_empty();
+    is_reachable && policy.scale.as_ref().is_some_and(|scale| scale.min == 0)
 }
 
 impl State {
@@ -84,8 +107,11 @@ impl State {
         self.require_named_format("workloads")
     }
 
-    /// Older servers cannot read a spec with placement rules.
+    /// Older servers cannot read a spec with placement rules or service grants.
     pub(crate) fn check_placement_support(&self, attached: &Attachments) -> Result<(), Rejection> {
+        if !attached.services.is_empty() {
+            self.require_named_format("`services`")?;
+        }
         match is_default(&attached.placement) {
             true => Ok(()),
             false => self.require_named_format("`constraints` and `preempt`"),
@@ -140,6 +166,20 @@ impl State {
 
     #[inline(never)]
     pub(crate) fn put_workload(&mut self, record: &WorkloadRecord) {
+        self.take_workload(record.id);
+        self.index.addresses.extend(record.address);
+        if !record.deleting {
+            self.index
+                .service_ports
+                .insert(record.id.0, &record.published);
+        }
+        if let Some(key) = record.colocation_key() {
+            self.index
+                .colocated
+                .entry(key)
+                .or_default()
+                .insert(record.id);
+        }
         let named = self.index.workload_by_name.entry(record.name.clone());
         named
             .or_default()
@@ -149,9 +189,17 @@ impl State {
 
     #[inline(never)]
     pub(crate) fn take_workload(&mut self, id: WorkloadId) {
-        if let Some(old) = self.workloads.remove(&id)
-            && let Some(named) = self.index.workload_by_name.get_mut(&old.name)
-        {
+        let Some(old) = self.workloads.remove(&id) else {
+            return;
+        };
+        if let Some(address) = old.address {
+            self.index.addresses.remove(&address);
+        }
+        self.index.service_ports.remove(id.0, &old.published);
+        if let Some(key) = old.colocation_key() {
+            remove_from(&mut self.index.colocated, &key, &id);
+        }
+        if let Some(named) = self.index.workload_by_name.get_mut(&old.name) {
             named.remove(&old.namespace);
             if named.is_empty() {
                 self.index.workload_by_name.remove(&old.name);

@@ -2,11 +2,44 @@
 
 use std::collections::BTreeSet;
 
-use prism_types::{JobId, Name, NodeId, WorkloadId};
+use prism_types::{InstanceRole, JobId, Name, NodeId, WorkloadId};
 
-use crate::{Job, Node, State, WorkloadRecord, instance_misfit, unmet_constraint};
+use crate::{InstanceRecord, Job, Node, State, WorkloadRecord, instance_misfit, unmet_constraint};
 
 impl State {
+    /// The undeleted replicas of the target revision, including finished ones.
+    pub fn target_replicas<'a>(
+        &'a self,
+        workload: &WorkloadRecord,
+    ) -> impl Iterator<Item = &'a InstanceRecord> + use<'a> {
+        let ids = self
+            .index
+            .instances
+            .by_revision
+            .get(&(workload.id, workload.revision));
+        ids.into_iter()
+            .flatten()
+            .filter_map(move |id| self.instance(*id))
+            .filter(|i| i.role == InstanceRole::Replica && !i.is_deleted())
+    }
+
+    /// Whether every replica of the target revision has exited with code 0 and is not restarted.
+    pub fn is_completed(&self, workload: &WorkloadRecord) -> bool {
+        self.target_replicas(workload).all(|i| i.has_succeeded())
+            && self.target_replicas(workload).count()
+                >= self.desired_replicas(workload).max(1) as usize
+    }
+
+    /// Whether a workload has scaled to zero and waits for a request.
+    pub fn is_asleep(&self, workload: &WorkloadRecord) -> bool {
+        workload.replicas == 0
+            && !workload.stopped
+            && !workload.deleting
+            && self
+                .workload_spec(workload.id)
+                .is_some_and(|spec| crate::wakes_on_request(&workload.policy, spec))
+    }
+
     /// The number of active, undeleted replicas of the target revision on each node that has any.
     pub fn replicas_by_node(&self, id: WorkloadId) -> impl Iterator<Item = (NodeId, u32)> {
         let replicas = &self.index.instances.replicas;

@@ -5,6 +5,7 @@ mod nodes;
 mod placement;
 mod random;
 mod rollouts;
+mod services;
 mod support;
 
 use prism_state::*;

@@ -72,5 +72,6 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         ready_since: record.ready_since,
         cause: record.cause,
         placement_note: record.placement_note,
+        address: record.address,
     }
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::PointChooser;
-use prism_types::{InstanceId, InstanceState, JobState, NodeId, PublishedPort, TaskState};
+use prism_types::{InstanceId, InstanceState, JobState, NodeId, TaskState};
 
 use super::draft::ChangeBuilder;
 use super::job_draft::JobDraft;
 use crate::{
-    Action, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply, State, Subject,
+    Action, DataFormat, InstanceRecord, Node, NodeAffinity, Placement, Plan, Reply, Subject,
     infeasible_reason, instance_misfit,
 };
 
@@ -50,18 +50,6 @@ fn open_node<'a>(d: &ChangeBuilder<'a>, id: NodeId) -> Option<&'a Node> {
     d.state.nodes.get(&id).filter(|n| n.is_open())
 }
 
-/// A job waits only for the ports of workloads, which it could otherwise take during a restart.
-fn workload_has_port(state: &State, node: &Node, ports: &[PublishedPort]) -> bool {
-    let is_workload = |holder| {
-        state
-            .instance(InstanceId(holder))
-            .is_some_and(|i| !i.is_sandbox())
-    };
-    ports
-        .iter()
-        .any(|port| node.ports.conflicts(port, is_workload))
-}
-
 /// How many tasks were placed.
 fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, u32>) -> u32 {
     let Some(node) = open_node(d, p.node) else {
@@ -81,7 +69,10 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
     let more = p.lanes.saturating_sub(before).min(job.lanes_left());
     let more = each.times_in(&free, more);
     let spec = Arc::clone(spec);
-    if workload_has_port(d.state, node, &spec.attached.publish) {
+    if d.state
+        .workload_port(p.node, &spec.attached.publish)
+        .is_some()
+    {
         return 0;
     }
     let more = d.quota_lanes(&spec.namespace, &each, more);
@@ -179,7 +170,8 @@ pub(super) fn start_instance(
     if let Some(why) = instance_misfit(&node.record, spec) {
         return Err(why.message);
     }
-    if let Some(port) = d.taken_port(node, &spec.attached.publish) {
+    let of_workload = d.state.workload_port(node_id, &spec.attached.publish);
+    if let Some(port) = d.taken_port(node, &spec.attached.publish).or(of_workload) {
         return Err(format!("already publishes port {}", port.outside.port()));
     }
     let reserved = d.reserved(node).plus(&spec.reserves(), 1);

@@ -67,9 +67,13 @@ fn due(state: &State, node: &Node) -> Option<TimeMs> {
 fn only_bound_replicas_run(state: &State, node: &Node) -> bool {
     let is_bound = |instance: &InstanceRecord| {
         instance.role == InstanceRole::Replica
-            && state
-                .workload_of(instance)
-                .is_some_and(|workload| workload.policy.per_node || instance.spec.has_node_data())
+            && state.workload_of(instance).is_some_and(|workload| {
+                workload.policy.per_node
+                    || instance.spec.has_node_data()
+                    || workload.colocation_group().is_some_and(|group| {
+                        state.colocation_data_node(&workload.namespace, group) == instance.node
+                    })
+            })
     };
     node.tasks == 0
         && state.instances_on(node).all(is_bound)

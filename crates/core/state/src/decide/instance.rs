@@ -50,6 +50,7 @@ pub(super) fn pending(
         ready_since: None,
         cause: None,
         placement_note: String::new(),
+        address: None,
     }
 }
 

@@ -39,6 +39,7 @@ mod secret;
 mod settle;
 mod single;
 mod some_tasks;
+mod stack;
 mod submit;
 mod task;
 mod tick;
@@ -58,7 +59,8 @@ use draft::ChangeBuilder;
 pub use restore::{
     BACKUP_PREFIXES, BackupOf, RESTORED_FIRST, RestoredRecords, is_empty as is_restorable, restore,
 };
-pub use token::{instance_reaches_node, reaches_node};
+pub use stack::check_stack;
+pub use token::{instance_reaches_node, reaches_node, workload_reaches_node};
 
 pub(crate) use drain::next as next_drain;
 
@@ -109,6 +111,7 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::SetNodeState { id, state } => node::set_state(d, *id, *state),
         Command::TakeOver => {
             clock::bound_waits(d);
+            workload::assign_missing_addresses(d);
             d.changes.extend(d.state.stray_owners());
             Ok(single::take_over(d))
         }
@@ -193,6 +196,17 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
             workload::record_removal_error(d, *id, message)
         }
         Command::RemoveWorkload { id } => workload::remove(d, *id),
+        Command::ApplyStack(request) => stack::apply(d, request),
+        Command::DeleteStack {
+            namespace,
+            name,
+            volumes,
+        } => stack::delete(d, namespace, name, *volumes),
+        Command::RecordStackError {
+            namespace,
+            name,
+            message,
+        } => stack::record_error(d, namespace, name, message),
         Command::CreateInstances {
             workload,
             instances,

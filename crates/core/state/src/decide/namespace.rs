@@ -88,6 +88,13 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
             "the default namespace cannot be removed",
         ));
     }
+    if let Some(stack) = d.state.stacks().find(|s| s.namespace == *name) {
+        let message = format!(
+            "namespace {name} still has the stack {0}; run `prismctl stack down {0}` first",
+            stack.name
+        );
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
     if let Some(workload) = d.state.workloads().find(|w| w.namespace == *name) {
         let message = format!(
             "namespace {name} still has the workload {}; delete the workload first",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
 use prism_types::{
-    DesiredState, Health, InstanceId, InstanceRole, InstanceState, NodeNo, Reason, Rejection,
+    DesiredState, Health, Id, InstanceId, InstanceRole, InstanceState, NodeNo, Reason, Rejection,
     WorkloadId,
 };
 use sha2::{Digest, Sha256};
@@ -71,8 +71,15 @@ fn create_from(
             slot: new.slot,
             revision: target.number,
         };
+        let address = match new.role {
+            InstanceRole::Prefetch => None,
+            InstanceRole::Replica | InstanceRole::Hook => {
+                Some(d.meta.next_addresses.next_instance(state)?)
+            }
+        };
         let record = InstanceRecord {
             role: new.role,
+            address,
             affinity,
             ..instance::pending(d, next_id(&workload), parent, spec)
         };
@@ -118,16 +125,17 @@ fn wrong_state(workload: &WorkloadRecord, problem: &str) -> Rejection {
 /// Ids count up, so a workload's instances sort by age. They start from a hash, because workloads
 /// that are created in the same millisecond can have consecutive ids.
 fn next_id(workload: &WorkloadRecord) -> InstanceId {
-    let id = workload.id.0;
-    let hash: [u8; 32] = Sha256::digest(id.0.to_be_bytes()).into();
+    InstanceId(derived_id(workload.id.0, workload.next_instance))
+}
+
+/// The id at `position` in a sequence that depends only on `seed`.
+pub(super) fn derived_id(seed: Id, position: u64) -> Id {
+    let hash: [u8; 32] = Sha256::digest(seed.0.to_be_bytes()).into();
     let entropy = hash[..10]
         .iter()
         .fold(0_u128, |sum, byte| (sum << 8) | u128::from(*byte));
     // Halving leaves the counter enough range within the 80 bits.
-    InstanceId::new(
-        id.unix_ms(),
-        entropy / 2 + u128::from(workload.next_instance),
-    )
+    Id::new(seed.unix_ms(), entropy / 2 + u128::from(position))
 }
 
 /// At the limit, forgets the oldest deleted instances early. Only instances that are still stopping

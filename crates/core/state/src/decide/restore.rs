@@ -33,6 +33,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "schedules/",
     "secrets/",
     "specs/",
+    "stacks/",
     "sweeps/",
     "tasks/",
     "webhooks/",
@@ -50,6 +51,7 @@ pub const RESTORED_FIRST: &[&str] = &[
     "scheduled/",
     "schedules/",
     "specs/",
+    "stacks/",
     "sweeps/",
     "tasks/",
     "workloads/",
@@ -106,6 +108,8 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     name(state.index.instances.sandbox_count, "sandbox", sandbox);
     let workload = state.workloads().next().map(|w| w.name.to_string());
     name(state.workloads.len(), "workload", workload);
+    let stack = state.stacks().next().map(|s| s.name.to_string());
+    name(state.stacks.len(), "stack", stack);
     let schedule = state.schedules().next().map(|s| s.name.to_string());
     name(state.schedules.len(), "schedule", schedule);
     let made = state.namespaces.0.values();
@@ -246,6 +250,7 @@ impl RestoreBuilder {
                         | Reply::SandboxCreated { .. }
                         | Reply::WorkloadApplied { .. }
                         | Reply::ScheduleApplied { .. }
+                        | Reply::StackApplied { .. }
                 )
         };
         let forgotten = self.state.keys.iter();

@@ -85,6 +85,16 @@ pub(super) fn remove(
             format!("there is no secret {name} in namespace {namespace}"),
         ));
     }
+    let mut used = d.state.route_secrets();
+    if let Some((workload, _)) =
+        used.find(|(w, secret)| w.namespace == *namespace && *secret == name)
+    {
+        let message = format!(
+            "a route of workload {} uses the secret {name}; change the route's `tls` first",
+            workload.name
+        );
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
     d.event(
         "secret.removed",
         Subject::Namespace(namespace.clone()),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{Attachments, InstanceSpec, IsolationSpec, JobSpec, VolumeSpec};
+use prism_spec::{
+    Attachments, InstanceSpec, IsolationSpec, JobSpec, VolumeSpec, WorkloadPolicy, WorkloadSpec,
+};
 use prism_types::{Millis, Reason, Rejection, TimeMs, TokenId};
 
 use super::draft::ChangeBuilder;
@@ -80,6 +82,24 @@ pub fn instance_reaches_node(spec: &InstanceSpec) -> Option<String> {
         .needs_host_access()
         .map(|what| format!("{what} gives access to the node"));
     by_kind.or_else(|| reaches_node(IsolationSpec::Sandbox, &[], &spec.attached))
+}
+
+/// Why applying a workload needs a token with `--allow-plain`.
+pub fn workload_reaches_node(spec: &WorkloadSpec) -> Option<String> {
+    instance_reaches_node(&spec.instance).or_else(|| policy_reaches_node(&spec.policy))
+}
+
+/// Refuses published ports and routes to a token without the right to them.
+pub(super) fn may_expose(d: &ChangeBuilder<'_>, policy: &WorkloadPolicy) -> Result<(), Rejection> {
+    needs_plain(d, policy_reaches_node(policy))
+}
+
+fn policy_reaches_node(policy: &WorkloadPolicy) -> Option<String> {
+    if policy.publish.is_empty() {
+        (!policy.routes.is_empty()).then(|| "`routes` opens a port on the node".to_owned())
+    } else {
+        Some("`publish` opens a port on the node".to_owned())
+    }
 }
 
 /// How some work reaches its machine itself, if it does.

@@ -62,6 +62,8 @@ fn the_autoscaler_stays_in_range_and_keeps_the_version() {
         cpu: Some(70),
         queue: None,
         cooldown: Millis(0),
+        requests: None,
+        idle: Millis(0),
     };
     w.ok(apply_with("a", |s| s.policy.scale = Some(scale)));
     let autoscale = |replicas| Command::AutoscaleWorkload {

@@ -1,4 +1,4 @@
-//! Tests the revalidation of ports, constraints and drivers.
+//! Tests the revalidation of constraints and drivers.
 
 use prism_state::*;
 use prism_types::*;
@@ -10,41 +10,6 @@ fn constrained_job(node: &str) -> prism_spec::JobSpec {
     let mut spec = array(1);
     spec.attached.0.placement.constraints = only_on(node);
     spec
-}
-
-fn server() -> prism_spec::InstanceSpec {
-    let mut spec = process_spec("a");
-    spec.attached.publish.push("8080".parse().unwrap());
-    spec
-}
-
-#[test]
-fn a_port_is_granted_once_per_node() {
-    let (mut w, _) = deployed(server());
-    w.ok(change(WorkloadChange::Scale(3)));
-    let ids = [w.add_instance(1, 1), w.add_instance(1, 2)];
-    w.ok(assign(&ids, 0));
-    w.ok(assign(&ids, 1));
-    assert!(
-        w.state
-            .replicas_by_node(workload_id(1))
-            .eq([(node_id(0), 1), (node_id(1), 1)])
-    );
-}
-
-#[test]
-fn a_job_avoids_a_workloads_port_and_holds_its_own_while_it_has_tasks() {
-    let (mut w, _) = deployed(server());
-    let mut spec = array(1);
-    spec.attached.0 = server().attached;
-    let port = spec.attached.publish[0];
-    let in_use = |w: &World| w.state.node(node_id(1)).unwrap().port_in_use(&port);
-    let job = w.submit(1, spec);
-    assert_eq!((w.place(job, 0, [0]), w.place(job, 1, [0])), (0, 1));
-    assert!(in_use(&w));
-    w.check();
-    w.finish(job, 1, 0, success());
-    assert!(!in_use(&w));
 }
 
 #[test]

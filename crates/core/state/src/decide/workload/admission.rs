@@ -4,8 +4,8 @@ use prism_spec::InstanceSpec;
 use prism_types::{Reason, Rejection};
 
 use crate::decide::draft::ChangeBuilder;
-use crate::decide::token::may_start;
-use crate::{ExpectedVersion, INSTANCES_MAX, State, WorkloadRecord, unmet_constraint};
+use crate::decide::token::{may_expose, may_start};
+use crate::{ExpectedVersion, INSTANCES_MAX, WorkloadRecord, unmet_constraint};
 
 /// Limits the replicas of all workloads together. Each slot can then hold an instance and its
 /// replacement, so the instance limit never has to refuse a controller.
@@ -51,6 +51,7 @@ pub(super) fn check_change(
         return Ok(());
     }
     may_start(d, target)?;
+    may_expose(d, &new.policy)?;
     // If the rollout fails, the additional instances run the stable revision.
     if grows
         && let Some(stable) = new
@@ -59,7 +60,7 @@ pub(super) fn check_change(
     {
         may_start(d, &stable.spec)?;
     }
-    check_limits(d.state, new, target)
+    check_limits(d, new, target)
 }
 
 fn most_replicas(workload: &WorkloadRecord) -> u32 {
@@ -71,10 +72,11 @@ fn most_replicas(workload: &WorkloadRecord) -> u32 {
 }
 
 pub(super) fn check_limits(
-    state: &State,
+    d: &ChangeBuilder<'_>,
     workload: &WorkloadRecord,
     target: &InstanceSpec,
 ) -> Result<(), Rejection> {
+    let (state, after) = (d.state, super::WorkloadOverlay::of(d));
     crate::decide::namespace::admit(state, &workload.namespace, &target.resources, 0)?;
     let limit = target.replicas_max();
     let of = match target.has_node_data() {
@@ -93,7 +95,7 @@ pub(super) fn check_limits(
             .count(),
         false => workload.replicas as usize,
     };
-    let others = state.workloads().filter(|other| other.id != workload.id);
+    let others = after.all().filter(|other| other.id != workload.id);
     let total: usize = others
         .map(|other| state.desired_replicas(other) as usize)
         .sum();

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use prism_spec::WorkloadSpec;
 use prism_types::{Reason, Rejection, RevisionCause, RolloutPhase, WorkloadId};
 
-use super::{admission, change, revision};
+use super::{admission, change, ports, revision};
 use crate::decide::draft::ChangeBuilder;
-use crate::decide::token::may_start;
+use crate::decide::token::{may_expose, may_start};
 use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, WorkloadRecord};
 
 const WORKLOADS_MAX: usize = 10_000;
@@ -21,7 +21,32 @@ pub(in crate::decide) fn apply(
     stopped: Option<bool>,
 ) -> Result<Reply, Rejection> {
     d.state.check_workload_support()?;
+    if let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) {
+        crate::decide::stack::check_standalone(d.state, old)?;
+    }
+    let reply = create_or_update(d, id, spec, expected, stopped)?;
+    super::settle_relations(d)?;
+    Ok(reply)
+}
+
+/// Applies one service of a stack, and starts it if it is stopped, has failed or has exited.
+pub(in crate::decide) fn apply_service(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+) -> Result<Reply, Rejection> {
+    create_or_update(d, id, spec, None, Some(false))
+}
+
+fn create_or_update(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    spec: &WorkloadSpec,
+    expected: Option<ExpectedVersion>,
+    stopped: Option<bool>,
+) -> Result<Reply, Rejection> {
     may_start(d, &spec.instance)?;
+    may_expose(d, &spec.policy)?;
     let Some(old) = d.state.workload_named(&spec.instance.namespace, &spec.name) else {
         if let Some(expected) = expected {
             let message = format!(
@@ -42,8 +67,29 @@ pub(in crate::decide) fn apply(
     if new != *old {
         announce(d, &new, "workload.updated");
     }
+    if spec.instance.service.stack.is_some() && new.revision == old.revision {
+        retry(d, &mut new)?;
+    }
     change::set_stopped(d, &mut new, stopped.unwrap_or(old.stopped));
     super::commit(d, old, new, target)
+}
+
+/// Restarts an unchanged service that has failed, or that has exited and is not a one-shot.
+fn retry(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<(), Rejection> {
+    let has_exited = d.state.target_replicas(workload).any(|i| {
+        i.state.is_final() && !i.is_evicted() && !(workload.policy.one_shot && i.has_succeeded())
+    });
+    if has_exited || workload.rollout.phase == RolloutPhase::Failed {
+        return change::start_again(d, workload, "because it had failed or exited");
+    }
+    // The file matches the restored revision, so the failure no longer applies.
+    workload.rollout.phase = match workload.rollout.phase {
+        RolloutPhase::RolledBack => RolloutPhase::Complete,
+        RolloutPhase::RollingBack => RolloutPhase::Rolling,
+        _ => return Ok(()),
+    };
+    workload.rollout.failure = None;
+    Ok(())
 }
 
 fn create(
@@ -56,13 +102,15 @@ fn create(
         let message = format!("workload {id} already exists");
         return Err(Rejection::new(Reason::Conflict, message));
     }
-    if d.state.workloads.len() >= WORKLOADS_MAX {
+    if super::WorkloadOverlay::of(d).all().count() >= WORKLOADS_MAX {
         let message =
             format!("the limit of {WORKLOADS_MAX} workloads has been reached; delete some first");
         return Err(Rejection::new(Reason::Overloaded, message));
     }
+    let awaits_dependencies = !spec.instance.service.depends_on.is_empty();
     let rollout = match spec.policy.update.before {
         Some(_) => Rollout::begin(RolloutPhase::Fetching, false, d.now),
+        None if awaits_dependencies => Rollout::begin(RolloutPhase::Fetching, true, d.now),
         None => Rollout::begin(RolloutPhase::Rolling, true, d.now),
     };
     let record = WorkloadRecord {
@@ -85,9 +133,15 @@ fn create(
         data_nodes: BTreeMap::new(),
         remove_volumes: false,
         removal_error: None,
-        rollout,
+        rollout: Rollout {
+            awaits_dependencies,
+            ..rollout
+        },
+        address: Some(d.meta.next_addresses.next_workload(d.state)?),
+        published: spec.policy.publish.clone(),
+        only_node: crate::exposure::pinned_node(&spec.instance),
     };
-    admission::check_limits(d.state, &record, &spec.instance)?;
+    admission::check_limits(d, &record, &spec.instance)?;
     let first = applied_revision(d, 1, spec);
     revision::store(d, id, first);
     announce(d, &record, "workload.created");
@@ -109,6 +163,7 @@ fn update(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, spec: &Workl
         }
     }
     workload.replicas = crate::replicas_after_apply(Some(workload.replicas), spec);
+    workload.published = ports::keep_allocated(workload, &spec.policy.publish);
     workload.policy.clone_from(&spec.policy);
     workload.revision_id.clone_from(&spec.revision_id);
 }

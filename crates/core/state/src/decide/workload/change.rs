@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, WorkloadSpec};
-use prism_types::{Reason, Rejection, RevisionCause, TimeMs, WorkloadId};
+use prism_types::{Reason, Rejection, RevisionCause, RolloutPhase, TimeMs, WorkloadId};
 
 use super::{admission, emit, known, revision};
 use crate::decide::draft::ChangeBuilder;
-use crate::{ExpectedVersion, Reply, RevisionRecord, State, WorkloadChange, WorkloadRecord};
+use crate::{
+    ExpectedVersion, PortExposure, Reply, RevisionRecord, Rollout, State, WorkloadChange,
+    WorkloadRecord,
+};
 
 pub(in crate::decide) fn change(
     d: &mut ChangeBuilder<'_>,
@@ -27,13 +30,18 @@ pub(in crate::decide) fn change(
         WorkloadChange::Start => set_stopped(d, &mut new, false),
         WorkloadChange::Restart { secret_versions } => {
             check_update_policy(old, target)?;
-            restart(d, &mut new, target, secret_versions);
+            restart(d, &mut new, target, secret_versions, &by);
         }
         WorkloadChange::Rollback { to } => {
             target = rollback_target(d.state, old, *to)?;
             if target.number != old.revision {
                 check_update_policy(old, target)?;
                 revision::return_to(d, &mut new, target);
+                // Ports and routes belong to no revision, so they stay unless a port has moved.
+                let exposed = PortExposure::of(old).inside_ports();
+                if !exposed.is_empty() && !target.exposure.inside_ports().is_subset(&exposed) {
+                    super::ports::restore(d, &mut new, &target.exposure);
+                }
                 let message = format!(
                     "rolled back from revision {} to {} {by}",
                     old.revision, new.revision
@@ -42,7 +50,9 @@ pub(in crate::decide) fn change(
             }
         }
     }
-    super::commit(d, old, new, &target.spec)
+    let reply = super::commit(d, old, new, &target.spec)?;
+    super::settle_relations(d)?;
+    Ok(reply)
 }
 
 /// Leaves the version unchanged, so that the autoscaler never fails a user's precondition.
@@ -107,6 +117,14 @@ pub(super) fn set_stopped(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadReco
             revision::keep_as_fallback(d.state, workload);
         }
         workload.stopped = stopped;
+        let target = d.state.revision(workload.id, workload.revision);
+        if !stopped
+            && workload.rollout.phase == RolloutPhase::Complete
+            && target.is_some_and(|target| !target.spec.service.depends_on.is_empty())
+        {
+            workload.rollout = Rollout::begin(RolloutPhase::Fetching, true, d.now);
+            workload.rollout.awaits_dependencies = true;
+        }
         let (kind, verb) = match stopped {
             true => ("workload.stopped", "stopped"),
             false => ("workload.started", "started"),
@@ -116,11 +134,29 @@ pub(super) fn set_stopped(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadReco
     }
 }
 
+/// Restarts a workload whose target revision this decision has not changed.
+pub(super) fn start_again(
+    d: &mut ChangeBuilder<'_>,
+    workload: &mut WorkloadRecord,
+    why: &str,
+) -> Result<(), Rejection> {
+    let target = super::target(d.state, workload)?;
+    let mut versions = target.spec.resolved.secret_versions.clone();
+    for (name, version) in &mut versions {
+        if let Some(secret) = d.state.secret(&workload.namespace, name) {
+            *version = secret.updated;
+        }
+    }
+    restart(d, workload, target, &versions, why);
+    Ok(())
+}
+
 fn restart(
     d: &mut ChangeBuilder<'_>,
     workload: &mut WorkloadRecord,
     target: &RevisionRecord,
     secret_versions: &BTreeMap<String, TimeMs>,
+    why: &str,
 ) {
     let mut spec = InstanceSpec::clone(&target.spec);
     spec.resolved.secret_versions.clone_from(secret_versions);
@@ -135,7 +171,7 @@ fn restart(
         ..revision::new(d, number, Arc::new(spec), RevisionCause::Restart)
     };
     revision::advance_to(d, workload, next);
-    let message = format!("restarted as revision {number} {}", d.by_whom());
+    let message = format!("restarted as revision {number} {why}");
     emit(d, workload, "workload.updated", &message);
     set_stopped(d, workload, false);
 }

@@ -1,9 +1,14 @@
 //! Handles the commands that change a workload's record.
 
+mod addresses;
 mod admission;
 mod apply;
 mod change;
+mod conflicts;
 pub(super) mod data;
+mod dependencies;
+mod overlay;
+mod ports;
 mod revision;
 mod rollout;
 
@@ -13,8 +18,10 @@ use prism_types::{InstanceState, NodeState, Reason, Rejection, WorkloadId};
 use super::draft::ChangeBuilder;
 use crate::{Change, Reply, RevisionRecord, State, Subject, WorkloadRecord};
 
-pub(super) use apply::apply;
+pub(super) use addresses::assign_missing_addresses;
+pub(super) use apply::{apply, apply_service};
 pub(super) use change::{autoscale, change};
+pub(super) use overlay::WorkloadOverlay;
 pub(super) use revision::unused_revisions;
 pub(super) use rollout::advance_rollout;
 
@@ -27,6 +34,10 @@ fn commit(
 ) -> Result<Reply, Rejection> {
     let (id, revision, changed) = (new.id, new.revision, new != *old);
     if changed {
+        // A sleeping workload wakes, so that the rollout tests the revision.
+        if revision != old.revision && crate::wakes_on_request(&new.policy, target) {
+            new.replicas = new.replicas.max(1);
+        }
         admission::check_change(d, old, &new, target)?;
         new.version += 1;
         new.updated = d.now;
@@ -45,6 +56,17 @@ fn commit(
     })
 }
 
+/// Applies the rules between workloads, once a request has made all of its changes.
+pub(super) fn settle_relations(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
+    ports::allocate(d)?;
+    let after = WorkloadOverlay::of(d);
+    for workload in after.changed.values() {
+        conflicts::check(&after, workload)?;
+    }
+    dependencies::check_cycles(&after)?;
+    dependencies::restart_dependents(d)
+}
+
 pub(super) fn store(d: &mut ChangeBuilder<'_>, record: WorkloadRecord) {
     d.changes.push(Change::Workload(Box::new(record)));
 }
@@ -60,6 +82,15 @@ fn emit(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord, kind: &str, messag
 }
 
 pub(super) fn delete(
+    d: &mut ChangeBuilder<'_>,
+    id: WorkloadId,
+    volumes: bool,
+) -> Result<Reply, Rejection> {
+    super::stack::check_standalone(d.state, known(d.state, id)?)?;
+    begin_delete(d, id, volumes)
+}
+
+pub(super) fn begin_delete(
     d: &mut ChangeBuilder<'_>,
     id: WorkloadId,
     volumes: bool,
@@ -129,6 +160,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, id: WorkloadId) -> Result<Reply,
     d.changes.push(Change::WorkloadRemoved(id));
     let message = format!("workload {} deleted", workload.name);
     d.event("workload.deleted", Subject::Workload(id), None, message);
+    super::stack::workload_removed(d, workload);
     Ok(Reply::Ok)
 }
 

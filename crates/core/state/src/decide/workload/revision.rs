@@ -8,7 +8,7 @@ use prism_types::{InstanceRole, RevisionCause, RolloutPhase, WorkloadId};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::workload::RevisionKey;
-use crate::{Change, RevisionRecord, Rollout, State, WorkloadRecord};
+use crate::{Change, PortExposure, RevisionRecord, Rollout, State, WorkloadRecord};
 
 pub(super) fn new(
     d: &ChangeBuilder<'_>,
@@ -27,6 +27,7 @@ pub(super) fn new(
         completed: false,
         failure: None,
         released_data_nodes: BTreeMap::new(),
+        exposure: PortExposure::default(),
     }
 }
 
@@ -44,7 +45,9 @@ pub(super) fn advance_to(
 ) {
     let hook_done = next.before.is_none();
     workload.last_revision = next.number;
+    let has_dependencies = !next.spec.service.depends_on.is_empty();
     retarget(d, workload, next, hook_done);
+    workload.rollout.awaits_dependencies = has_dependencies;
 }
 
 /// Begins a rollout to a retained revision, without its hook.
@@ -97,11 +100,18 @@ fn retarget(
         let left = RevisionRecord {
             released_data_nodes: super::data::rebind(d.state, workload, left, &target),
             failure: failure.or_else(|| left.failure.clone()),
+            // The stored record has no unallocated ports.
+            exposure: d
+                .state
+                .workload(workload.id)
+                .map(PortExposure::of)
+                .unwrap_or_default(),
             ..left.clone()
         };
         store(d, workload.id, left);
     }
     workload.revision = target.number;
+    workload.only_node = crate::exposure::pinned_node(&target.spec);
     workload.rollout = Rollout::begin(RolloutPhase::Fetching, hook_done, d.now);
     store(d, workload.id, target);
 }

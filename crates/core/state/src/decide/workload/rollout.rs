@@ -23,15 +23,24 @@ pub(in crate::decide) fn advance_rollout(
     let target = super::target(d.state, old)?;
     let mut new = old.clone();
     new.rollout.progressed = d.now;
+    new.rollout.waiting = None;
     match (old.rollout.phase, step) {
         (RolloutPhase::Complete | RolloutPhase::RolledBack, _)
         | (RolloutPhase::Failed, RolloutStep::Fail(_)) => return Ok(Reply::Ok),
         (_, RolloutStep::Phase(phase)) => {
             new.rollout.phase = *phase;
+            match phase {
+                RolloutPhase::Fetching => new.rollout.failure = None,
+                _ => new.rollout.awaits_dependencies = false,
+            }
             if !new.rollout.is_active() {
                 let message = format!("a rollout reaches {phase} only by completing or failing");
                 return Err(Rejection::new(Reason::Invalid, message));
             }
+        }
+        (_, RolloutStep::Wait(why)) => {
+            emit(d, old, "workload.waiting", why);
+            new.rollout.waiting = Some(why.clone());
         }
         (_, RolloutStep::HookDone) => new.rollout.hook_done = true,
         (_, RolloutStep::Progress) => {}
@@ -46,6 +55,7 @@ pub(in crate::decide) fn advance_rollout(
 
 fn complete(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, target: &RevisionRecord) {
     let rollout = &mut workload.rollout;
+    rollout.awaits_dependencies = false;
     rollout
         .failure
         .take_if(|failure| failure.revision == target.number);
@@ -87,9 +97,11 @@ fn fail(
     if !target.completed && workload.stable_revision == Some(number) {
         workload.stable_revision = None;
     }
+    // Running the previous revision of a one-shot again would undo nothing.
+    let may_roll_back = workload.policy.update.rollback && !workload.policy.one_shot;
     let stable = workload
         .stable_revision
-        .filter(|stable| *stable != number && workload.policy.update.rollback);
+        .filter(|stable| *stable != number && may_roll_back);
     let Some(stable) = stable.and_then(|stable| state.revision(workload.id, stable)) else {
         workload.rollout.phase = RolloutPhase::Failed;
         return revision::store(
@@ -102,6 +114,7 @@ fn fail(
         );
     };
     revision::return_to(d, workload, stable);
+    super::ports::restore(d, workload, &stable.exposure);
     workload.rollout.phase = RolloutPhase::RollingBack;
     workload.rollout.failure = Some(failure.clone());
     workload.version += 1;

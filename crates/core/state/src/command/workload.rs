@@ -62,6 +62,8 @@ pub struct NewInstance {
 pub enum RolloutStep {
     /// Enters an active phase.
     Phase(RolloutPhase),
+    /// The rollout waits for a dependency, for this reason, until the next step.
+    Wait(String),
     /// The hook has succeeded.
     HookDone,
     /// Another instance is ready.

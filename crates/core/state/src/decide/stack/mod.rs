@@ -1,0 +1,123 @@
+//! Handles the commands on stacks.
+
+mod apply;
+mod check;
+
+use prism_types::{Name, Reason, Rejection};
+
+use super::draft::ChangeBuilder;
+use super::workload;
+use crate::{Change, Reply, StackRecord, State, Subject, WorkloadRecord};
+
+pub(super) use apply::apply;
+pub use check::check_stack;
+
+/// Maximum number of characters kept of a redeploy's error.
+const ERROR_MAX: usize = 4_000;
+
+pub(super) fn delete(
+    d: &mut ChangeBuilder<'_>,
+    namespace: &Name,
+    name: &Name,
+    volumes: bool,
+) -> Result<Reply, Rejection> {
+    let old = known(d.state, namespace, name)?;
+    if !old.deleting {
+        let with = if volumes { ", with its volumes" } else { "" };
+        let message = format!("is being deleted {}{with}", d.by_whom());
+        emit(d, old, "stack.deleting", &message);
+        let record = StackRecord {
+            deleting: true,
+            updated: d.now,
+            ..old.clone()
+        };
+        store_or_remove(d, record);
+    }
+    for id in old.services.values() {
+        workload::begin_delete(d, *id, volumes)?;
+    }
+    Ok(Reply::Ok)
+}
+
+pub(super) fn record_error(
+    d: &mut ChangeBuilder<'_>,
+    namespace: &Name,
+    name: &Name,
+    message: &str,
+) -> Result<Reply, Rejection> {
+    let mut record = known(d.state, namespace, name)?.clone();
+    let message: String = message.chars().take(ERROR_MAX).collect();
+    emit(
+        d,
+        &record,
+        "stack.failed",
+        &format!("was not redeployed: {message}"),
+    );
+    record.last_error = Some(message);
+    store_or_remove(d, record);
+    Ok(Reply::Ok)
+}
+
+/// Refuses to apply or delete a stack's workload directly.
+pub(super) fn check_standalone(state: &State, workload: &WorkloadRecord) -> Result<(), Rejection> {
+    let Some(stack) = state.stack_of(workload).filter(|stack| !stack.deleting) else {
+        return Ok(());
+    };
+    let message = format!(
+        "workload {} belongs to stack {}; edit its Compose file and run `prismctl stack up`",
+        workload.name, stack.name
+    );
+    Err(Rejection::new(Reason::Conflict, message))
+}
+
+pub(super) fn workload_removed(d: &mut ChangeBuilder<'_>, workload: &WorkloadRecord) {
+    if let Some(mut stack) = d.state.stack_of(workload).cloned() {
+        stack.services.retain(|_, id| *id != workload.id);
+        store_or_remove(d, stack);
+    }
+}
+
+fn store_or_remove(d: &mut ChangeBuilder<'_>, stack: StackRecord) {
+    if stack.deleting && stack.services.is_empty() {
+        for secret in &stack.secrets {
+            release_secret(d, &stack.namespace, secret);
+        }
+        emit(d, &stack, "stack.deleted", "deleted");
+        d.changes
+            .push(Change::StackRemoved(stack.namespace, stack.name));
+    } else {
+        d.changes.push(Change::Stack(Box::new(stack)));
+    }
+}
+
+/// Removes a secret unless a route or a retained revision uses it. Returns whether it is gone.
+fn release_secret(d: &mut ChangeBuilder<'_>, namespace: &Name, name: &str) -> bool {
+    let is_used = d.state.retained_revisions().any(|(workload, revision)| {
+        workload.namespace == *namespace
+            && !workload.deleting
+            && revision.spec.resolved.secret_versions.contains_key(name)
+    });
+    d.state.secret(namespace, name).is_none()
+        || (!is_used && super::secret::remove(d, namespace, name).is_ok())
+}
+
+fn known<'a>(
+    state: &'a State,
+    namespace: &Name,
+    name: &Name,
+) -> Result<&'a StackRecord, Rejection> {
+    state.stack(namespace, name).ok_or_else(|| {
+        let message = format!("there is no stack {name} in namespace {namespace}");
+        Rejection::new(Reason::NotFound, message)
+    })
+}
+
+fn emit(d: &mut ChangeBuilder<'_>, stack: &StackRecord, kind: &str, message: &str) {
+    let subject = Subject::Namespace(stack.namespace.clone());
+    d.event(
+        kind,
+        subject,
+        None,
+        format!("stack {} {message}", stack.name),
+    );
+}

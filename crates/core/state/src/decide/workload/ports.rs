@@ -1,0 +1,100 @@
+//! Allocates published ports, and restores ports and routes in a rollback.
+
+use std::collections::BTreeSet;
+
+use prism_types::service_net::ALLOCATED_PORTS;
+use prism_types::{PublishedPort, Reason, Rejection};
+
+use super::{WorkloadOverlay, conflicts};
+use crate::decide::draft::ChangeBuilder;
+use crate::{Change, PortExposure, WorkloadRecord};
+
+/// Fills each port 0 of `requested` with a port that the workload was allocated earlier, preferably
+/// for the same inside port.
+pub(super) fn keep_allocated(
+    old: &WorkloadRecord,
+    requested: &[PublishedPort],
+) -> Vec<PublishedPort> {
+    let mut spare: Vec<PublishedPort> = old
+        .policy
+        .publish
+        .iter()
+        .zip(&old.published)
+        .filter(|(asked, held)| {
+            asked.outside.port() == 0 && !requested.iter().any(|port| port.conflicts_with(held))
+        })
+        .map(|(_, held)| *held)
+        .collect();
+    let mut ports = requested.to_vec();
+    for is_exact in [true, false] {
+        for port in ports.iter_mut().filter(|port| port.outside.port() == 0) {
+            let found = spare.iter().position(|held| {
+                held.protocol == port.protocol && (!is_exact || held.inside == port.inside)
+            });
+            if let Some(index) = found {
+                port.outside.set_port(spare.remove(index).outside.port());
+            }
+        }
+    }
+    ports
+}
+
+/// Fills the remaining ports 0 of a decision, once all of its stated ports are known.
+pub(super) fn allocate(d: &mut ChangeBuilder<'_>) -> Result<(), Rejection> {
+    let (state, after) = (d.state, WorkloadOverlay::of(d));
+    if after
+        .changed
+        .values()
+        .flat_map(|w| &w.published)
+        .all(|port| port.outside.port() != 0)
+    {
+        return Ok(());
+    }
+    let used: BTreeSet<u16> = after
+        .all()
+        .flat_map(|w| &w.published)
+        .map(|port| port.outside.port())
+        .collect();
+    let mut free = ALLOCATED_PORTS.filter(|number| !used.contains(number));
+    for change in &mut d.changes {
+        let Change::Workload(workload) = change else {
+            continue;
+        };
+        for port in workload
+            .published
+            .iter_mut()
+            .filter(|port| port.outside.port() == 0)
+        {
+            loop {
+                port.outside.set_port(free.next().ok_or_else(exhausted)?);
+                if !state.nodes().any(|node| node.port_in_use(port)) {
+                    break;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn exhausted() -> Rejection {
+    let (first, last) = ALLOCATED_PORTS.into_inner();
+    let message = format!("all ports from {first} to {last} are in use; state the port to publish");
+    Rejection::new(Reason::Overloaded, message)
+}
+
+/// Returns to earlier ports and routes. If those are no longer available, the current ones stay and
+/// get the earlier inside ports.
+pub(super) fn restore(
+    d: &ChangeBuilder<'_>,
+    workload: &mut WorkloadRecord,
+    earlier: &PortExposure,
+) {
+    let current = PortExposure::of(workload);
+    if current == *earlier {
+        return;
+    }
+    earlier.clone().assign_to(workload);
+    if conflicts::check(&WorkloadOverlay::of(d), workload).is_err() {
+        current.with_inside_ports_of(earlier).assign_to(workload);
+    }
+}

@@ -1,0 +1,121 @@
+//! The published ports and routes of workloads.
+
+use std::collections::BTreeSet;
+
+use prism_spec::{InstanceSpec, RouteSpec, RouteTls};
+use prism_types::{NodeId, PublishedPort, WorkloadId};
+use serde::{Deserialize, Serialize};
+
+use crate::{State, WorkloadRecord};
+
+/// The settings of a workload's policy that name ports of its program.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortExposure {
+    pub(crate) requested: Vec<PublishedPort>,
+    /// The entries of `requested`, with their allocated ports.
+    pub(crate) published: Vec<PublishedPort>,
+    pub(crate) proxy_protocol: Vec<u16>,
+    pub(crate) routes: Vec<RouteSpec>,
+}
+
+impl PortExposure {
+    pub(crate) fn of(workload: &WorkloadRecord) -> Self {
+        Self {
+            requested: workload.policy.publish.clone(),
+            published: workload.published.clone(),
+            proxy_protocol: workload.policy.proxy_protocol.clone(),
+            routes: workload.policy.routes.clone(),
+        }
+    }
+
+    pub(crate) fn assign_to(self, workload: &mut WorkloadRecord) {
+        workload.policy.publish = self.requested;
+        workload.published = self.published;
+        workload.policy.proxy_protocol = self.proxy_protocol;
+        workload.policy.routes = self.routes;
+    }
+
+    pub(crate) fn inside_ports(&self) -> BTreeSet<u16> {
+        let routed = self.routes.iter().map(|route| route.port);
+        self.published
+            .iter()
+            .map(|port| port.inside)
+            .chain(routed)
+            .collect()
+    }
+
+    /// Points the outside ports and routes that `earlier` also has at its inside ports.
+    pub(crate) fn with_inside_ports_of(mut self, earlier: &Self) -> Self {
+        for (port, requested) in self.published.iter_mut().zip(&mut self.requested) {
+            if let Some(old) = earlier
+                .published
+                .iter()
+                .find(|old| old.conflicts_with(port))
+            {
+                (port.inside, requested.inside) = (old.inside, old.inside);
+            }
+        }
+        for route in &mut self.routes {
+            if let Some(old) = earlier
+                .routes
+                .iter()
+                .find(|old| old.host == route.host && old.path == route.path)
+            {
+                route.port = old.port;
+            }
+        }
+        let (used, known) = (self.inside_ports(), earlier.inside_ports());
+        self.proxy_protocol.retain(|port| !known.contains(port));
+        self.proxy_protocol.extend(&earlier.proxy_protocol);
+        self.proxy_protocol.retain(|port| used.contains(port));
+        self
+    }
+}
+
+/// The node that a `node.id` constraint selects. A name does not count, because it can change.
+pub(crate) fn pinned_node(spec: &InstanceSpec) -> Option<NodeId> {
+    let mut constraints = spec.attached.placement.constraints.iter();
+    let pin = constraints.find(|c| c.key == "node.id" && !c.negated && c.values.len() == 1)?;
+    pin.values.first()?.parse().ok()
+}
+
+impl WorkloadRecord {
+    /// The secrets that hold the certificates and keys of the workload's routes.
+    pub fn route_secrets(&self) -> impl Iterator<Item = &str> {
+        let pairs = self
+            .policy
+            .routes
+            .iter()
+            .filter_map(|route| match &route.tls {
+                RouteTls::Secret { cert, key } => Some([cert.as_str(), key.as_str()]),
+                RouteTls::Off | RouteTls::Auto => None,
+            });
+        pairs.flatten()
+    }
+
+    pub(crate) fn listens_on(&self, node: NodeId) -> bool {
+        self.only_node.is_none_or(|only| only == node)
+    }
+}
+
+impl State {
+    /// Each secret that a route uses, with its workload.
+    pub fn route_secrets(&self) -> impl Iterator<Item = (&WorkloadRecord, &str)> {
+        self.workloads()
+            .filter(|w| !w.deleting)
+            .flat_map(|w| w.route_secrets().map(move |name| (w, name)))
+    }
+
+    /// The first of `ports` that a workload publishes on a node. Jobs and sandboxes wait for it.
+    pub fn workload_port(&self, node: NodeId, ports: &[PublishedPort]) -> Option<PublishedPort> {
+        let listens = |id| {
+            self.workload(WorkloadId(id))
+                .is_some_and(|w| w.listens_on(node))
+        };
+        ports
+            .iter()
+            .copied()
+            .find(|port| self.index.service_ports.conflicts(port, listens))
+    }
+}

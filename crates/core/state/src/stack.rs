@@ -1,0 +1,112 @@
+//! Stack records, requests and queries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_spec::{StackEngine, StackSource, StackSpec};
+use prism_types::{Id, Name, PublishedPort, TimeMs, WorkloadId};
+use serde::{Deserialize, Serialize};
+
+use crate::{State, WorkloadRecord};
+
+/// `stacks/NAMESPACE/NAME`: workloads that are applied and deleted together.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackRecord {
+    /// Unique within the namespace.
+    pub name: Name,
+    /// The namespace that owns the stack.
+    pub namespace: Name,
+    /// The engine that runs its services.
+    pub engine: StackEngine,
+    /// The workload of each service.
+    pub services: BTreeMap<String, WorkloadId>,
+    /// The origin of its files.
+    pub source: StackSource,
+    /// The `revision_id` of the last applied spec.
+    pub revision_id: Option<String>,
+    /// The secrets that are removed with the stack.
+    pub secrets: Vec<String>,
+    /// Raised by each apply that changes something, from 1.
+    pub version: u64,
+    /// The name of the token or certificate that applied this version.
+    pub author: Option<String>,
+    /// Set from the delete request until all workloads are removed.
+    pub deleting: bool,
+    /// Why a redeploy has failed since the last apply.
+    pub last_error: Option<String>,
+    /// Creation time.
+    pub created: TimeMs,
+    /// When a request last changed the stack.
+    pub updated: TimeMs,
+}
+
+/// The argument of [`crate::Command::ApplyStack`].
+#[derive(Clone, Debug)]
+pub struct StackRequest {
+    /// The desired stack, with resolved images, volumes and secrets.
+    pub spec: Arc<StackSpec>,
+    /// A fresh id, from which the ids of new workloads are derived.
+    pub seed: Id,
+    /// Refuses the request unless the stack has this version. Version 0 means that it does not exist.
+    pub expected_version: Option<u64>,
+}
+
+/// The effect of an apply on one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceChange {
+    /// The service's name in the stack.
+    pub service: String,
+    /// The name of its workload.
+    pub workload: Name,
+    /// The kind of change.
+    pub action: ServiceAction,
+    /// Its published ports afterwards.
+    pub publish: Vec<PublishedPort>,
+}
+
+/// The kind of a [`ServiceChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceAction {
+    /// The service is new.
+    Create,
+    /// Its spec, policy or replica count changes.
+    Update,
+    /// It starts again, because it was not running or a dependency is updated.
+    Restart,
+    /// It is left as it is.
+    Unchanged,
+    /// It has left the file. Its volumes are kept.
+    Remove,
+}
+
+impl State {
+    /// A stack by namespace and name.
+    pub fn stack(&self, namespace: &Name, name: &Name) -> Option<&StackRecord> {
+        self.stacks.get(&(namespace.clone(), name.clone()))
+    }
+
+    /// Every stack, by namespace and name.
+    pub fn stacks(&self) -> impl DoubleEndedIterator<Item = &StackRecord> {
+        self.stacks.values()
+    }
+
+    /// The stack that has a workload as one of its services.
+    pub fn stack_of(&self, workload: &WorkloadRecord) -> Option<&StackRecord> {
+        let member = self.workload_spec(workload.id)?.service.stack.as_ref()?;
+        self.stack(&workload.namespace, &member.stack)
+            .filter(|stack| stack.services.values().any(|id| *id == workload.id))
+    }
+
+    #[inline(never)]
+    pub(crate) fn put_stack(&mut self, record: &StackRecord) {
+        self.stacks.insert(
+            (record.namespace.clone(), record.name.clone()),
+            record.clone(),
+        );
+    }
+
+    #[inline(never)]
+    pub(crate) fn take_stack(&mut self, namespace: &Name, name: &Name) {
+        self.stacks.remove(&(namespace.clone(), name.clone()));
+    }
+}

@@ -1,15 +1,26 @@
-//! Chooses a workload's number of replicas from its CPU use and the length of a job queue.
+//! Chooses a workload's number of replicas from its CPU use, its requests and a job queue.
 
 use std::collections::VecDeque;
 
 use prism_spec::ScalePolicy;
-use prism_state::{Command, State, WorkloadRecord};
+use prism_state::{Command, State, WorkloadRecord, wakes_on_request};
 use prism_types::{InstanceRole, Millis, TimeMs, WorkloadId};
 
 use crate::workload::is_rolling_out;
 
 /// CPU use within this fraction of the target changes nothing.
 const TOLERANCE: f64 = 0.1;
+
+/// The current load of a workload.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct ScaleMetrics {
+    /// The mean use of its ready replicas, as a percentage of their CPU limit.
+    pub cpu_percent: Option<f64>,
+    /// Open and held requests, over all nodes.
+    pub open_requests: u32,
+    /// Whether it had any request since the previous sample.
+    pub active: bool,
+}
 
 /// One workload's recent demand, which the leader keeps in memory. An empty history delays
 /// scaling down by one cool-down.
@@ -19,9 +30,29 @@ pub struct ScaleHistory {
     peaks: VecDeque<(TimeMs, u32)>,
     /// The number of replicas that the last call saw or requested.
     replicas: Option<u32>,
+    /// When the workload last had a request, was rolling out or had no replica.
+    idle_since: Option<TimeMs>,
 }
 
 impl ScaleHistory {
+    /// Whether requests keep a workload awake, or wake it.
+    fn is_in_use(
+        &mut self,
+        workload: &WorkloadRecord,
+        metrics: ScaleMetrics,
+        idle: Millis,
+        now: TimeMs,
+    ) -> bool {
+        let has_requests = metrics.active || metrics.open_requests > 0;
+        let is_reset = has_requests || workload.replicas == 0 || is_rolling_out(workload);
+        let since = self
+            .idle_since
+            .filter(|_| !is_reset)
+            .map_or(now, |since| since.min(now));
+        self.idle_since = Some(since);
+        has_requests || (workload.replicas > 0 && (is_reset || now.since(since) < idle))
+    }
+
     /// Adds a sample and returns the highest count within `window`.
     fn record(&mut self, count: u32, now: TimeMs, window: Millis) -> u32 {
         // The clock may have been set back.
@@ -35,15 +66,14 @@ impl ScaleHistory {
     }
 }
 
-/// Returns the command that scales a workload, if one is due. `cpu_percent` is the mean use of its
-/// ready replicas, as a percentage of their CPU limit.
+/// Returns the command that scales a workload, if one is due.
 ///
-/// Changes are one cool-down apart, except from zero replicas. Scaling down follows the highest
-/// demand of the last cool-down, and waits for a rollout to finish.
+/// Changes are one cool-down apart, except for waking, sleeping and growth in open requests. Scaling
+/// down follows the highest demand of the last cool-down, and waits for a rollout to finish.
 pub fn autoscale(
     state: &State,
     id: WorkloadId,
-    cpu_percent: Option<f64>,
+    metrics: ScaleMetrics,
     history: &mut ScaleHistory,
     now: TimeMs,
 ) -> Option<Command> {
@@ -58,14 +88,25 @@ pub fn autoscale(
         history.record(current, now, policy.cooldown);
     }
     let limit = |count: u32| count.max(policy.min).min(policy.max);
-    let (wanted, mut message) = demand(state, workload, policy, cpu_percent)?;
+    let (mut wanted, mut message) =
+        demand(state, workload, policy, metrics).unwrap_or((current, String::new()));
+    let wakes = wakes_on_request(&workload.policy, state.workload_spec(id)?);
+    let is_in_use = wakes && history.is_in_use(workload, metrics, policy.idle, now);
+    if is_in_use && wanted == 0 {
+        (wanted, message) = (1, "it has recent requests".to_owned());
+    }
     let wanted = limit(wanted);
+    let has_backlog = wanted > current
+        && request_demand(policy, metrics).is_some_and(|(count, _)| count >= wanted);
     let peak = history.record(wanted, now, policy.cooldown);
     let is_cooling_down = workload.scaled <= now && now.since(workload.scaled) < policy.cooldown;
     let replicas = if limit(current) != current {
         message = format!("scale allows {} to {} replicas", policy.min, policy.max);
         limit(current)
-    } else if is_cooling_down && current > 0 {
+    } else if wakes && !is_in_use && current > 0 && policy.queue.is_none() {
+        message = format!("it had no request for {}", policy.idle);
+        0
+    } else if is_cooling_down && current > 0 && !has_backlog {
         return None;
     } else if wanted > current {
         wanted
@@ -87,7 +128,7 @@ fn demand(
     state: &State,
     workload: &WorkloadRecord,
     policy: &ScalePolicy,
-    cpu_percent: Option<f64>,
+    metrics: ScaleMetrics,
 ) -> Option<(u32, String)> {
     let by_queue = policy.queue.as_ref().map(|queue| {
         let (job, target) = (&queue.job, queue.per_replica.max(1));
@@ -99,7 +140,10 @@ fn demand(
         )
     });
     let by_cpu = policy.cpu.map(|target| {
-        let Some(used) = cpu_percent.filter(|used| used.is_finite() && *used >= 0.0) else {
+        let Some(used) = metrics
+            .cpu_percent
+            .filter(|used| used.is_finite() && *used >= 0.0)
+        else {
             return (workload.replicas, "CPU use is unknown".to_owned());
         };
         let count = cpu_demand(state, workload, used / f64::from(target.max(1)));
@@ -111,7 +155,14 @@ fn demand(
     by_cpu
         .into_iter()
         .chain(by_queue)
+        .chain(request_demand(policy, metrics))
         .max_by_key(|(count, _)| *count)
+}
+
+fn request_demand(policy: &ScalePolicy, metrics: ScaleMetrics) -> Option<(u32, String)> {
+    let (open, target) = (metrics.open_requests, policy.requests?.max(1));
+    let message = format!("{open} requests are open, and the target is {target} per replica");
+    Some((open.div_ceil(target), message))
 }
 
 /// Replicas that are not ready count as idle when scaling up and as on target when scaling down,

@@ -16,7 +16,7 @@ mod workload;
 use prism_state::{Command, State};
 use prism_types::{Millis, ScheduleId, TimeMs, WorkloadId};
 
-pub use autoscale::{ScaleHistory, autoscale};
+pub use autoscale::{ScaleHistory, ScaleMetrics, autoscale};
 pub use queue::ReconcileQueue;
 pub use workload::{RolloutPreview, preview};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prism_state::{Change, InstanceRecord, Parent, State};
-use prism_types::{Millis, TimeMs, WorkloadId};
+use prism_state::{Change, InstanceRecord, Parent, State, WorkloadRecord};
+use prism_types::{Millis, Name, TimeMs, WorkloadId};
 
 use crate::ParentId;
 
@@ -30,6 +30,8 @@ pub struct ReconcileQueue {
     paces: BTreeMap<ParentId, VisitPace>,
     /// Workloads that a change of any node can affect.
     per_node: BTreeSet<WorkloadId>,
+    /// Workloads that wait for their dependencies to start or their dependents to stop.
+    waiting: BTreeSet<WorkloadId>,
 }
 
 impl ReconcileQueue {
@@ -43,6 +45,7 @@ impl ReconcileQueue {
             if workload.policy.per_node {
                 self.per_node.insert(workload.id);
             }
+            self.track_waiting(state, workload);
             self.push(ParentId::Workload(workload.id));
         }
     }
@@ -53,6 +56,7 @@ impl ReconcileQueue {
             *self = Self::default();
             return;
         }
+        self.wake_waiting(state, changes);
         let mut nodes_changed = false;
         for change in changes {
             match change {
@@ -62,10 +66,12 @@ impl ReconcileQueue {
                     } else {
                         self.per_node.remove(&workload.id);
                     }
+                    self.track_waiting(state, workload);
                     self.push_changed(state, workload.id);
                 }
                 Change::WorkloadRemoved(id) => {
                     self.per_node.remove(id);
+                    self.waiting.remove(id);
                     self.paces.remove(&ParentId::Workload(*id));
                 }
                 Change::Schedule(schedule) => self.push(ParentId::Schedule(schedule.id)),
@@ -131,6 +137,56 @@ impl ReconcileQueue {
             self.timers.first().map(|(time, _)| *time)
         } else {
             Some(TimeMs(0))
+        }
+    }
+
+    fn track_waiting(&mut self, state: &State, workload: &WorkloadRecord) {
+        let waits = match workload.deleting {
+            true => state.stack_of(workload).is_some(),
+            false => workload.rollout.awaits_dependencies,
+        };
+        if waits {
+            self.waiting.insert(workload.id);
+        } else {
+            self.waiting.remove(&workload.id);
+        }
+    }
+
+    fn wake_waiting(&mut self, state: &State, changes: &[Change]) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        let mut changed: BTreeSet<(&Name, &Name)> = BTreeSet::new();
+        let mut is_any_deleting = false;
+        for change in changes {
+            let workload = match change {
+                Change::Workload(workload) => Some(&**workload),
+                Change::Instance(instance) => state.workload_of(instance),
+                _ => None,
+            };
+            changed.extend(workload.map(|w| (&w.namespace, &w.name)));
+            is_any_deleting |= workload.is_some_and(|w| w.deleting);
+        }
+        if changed.is_empty() {
+            return;
+        }
+        let is_affected = |w: &&WorkloadRecord| match state.workload_spec(w.id) {
+            Some(spec) if !w.deleting => spec
+                .service
+                .depends_on
+                .iter()
+                .any(|on| changed.contains(&(&w.namespace, &on.workload))),
+            _ => is_any_deleting,
+        };
+        let affected: Vec<WorkloadId> = self
+            .waiting
+            .iter()
+            .filter_map(|id| state.workload(*id))
+            .filter(is_affected)
+            .map(|w| w.id)
+            .collect();
+        for id in affected {
+            self.push_changed(state, id);
         }
     }
 

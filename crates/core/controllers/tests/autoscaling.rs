@@ -1,8 +1,8 @@
-//! Tests scaling by CPU use and queue length.
+//! Tests scaling by CPU use, requests and queue length.
 
 use std::sync::Arc;
 
-use prism_controllers::{ScaleHistory, autoscale};
+use prism_controllers::{ScaleHistory, ScaleMetrics, autoscale};
 use prism_spec::{WireKind, parse_wire};
 use prism_state::{Command, Submission, WorkloadChange};
 use prism_types::{Id, JobId};
@@ -11,9 +11,33 @@ use crate::cluster::*;
 
 /// Reports the same CPU use to a new leader once per second.
 fn replicas_after(cluster: &mut TestCluster, cpu: Option<f64>, seconds: u32) -> u32 {
+    let metrics = ScaleMetrics {
+        cpu_percent: cpu,
+        ..ScaleMetrics::default()
+    };
+    replicas_under(cluster, metrics, seconds)
+}
+
+fn requests(open_requests: u32) -> ScaleMetrics {
+    ScaleMetrics {
+        open_requests,
+        ..ScaleMetrics::default()
+    }
+}
+
+fn on_demand(program: &str) -> prism_spec::WorkloadSpec {
+    spec_with(
+        program,
+        "ports: [80]\nscale: {min: 0, max: 4, requests: 10, idle: 10s}",
+    )
+}
+
+fn replicas_under(cluster: &mut TestCluster, metrics: ScaleMetrics, seconds: u32) -> u32 {
     let mut history = ScaleHistory::default();
     for _ in 0..seconds {
-        if let Some(command) = autoscale(&cluster.state, WORKLOAD, cpu, &mut history, cluster.now) {
+        if let Some(command) =
+            autoscale(&cluster.state, WORKLOAD, metrics, &mut history, cluster.now)
+        {
             cluster.run(command);
         }
         cluster.steps(4);
@@ -110,4 +134,30 @@ fn a_growing_queue_scales_up_from_zero_to_the_maximum() {
         }
         assert_eq!(replicas_after(&mut cluster, None, seconds), expected);
     }
+}
+
+#[test]
+fn an_idle_workload_sleeps_until_the_next_request() {
+    let mut cluster = TestCluster::running(&[8], on_demand("a"));
+    for (open, seconds, expected) in [(1, 90, 1), (0, 9, 1), (0, 30, 0), (1, 1, 1)] {
+        assert_eq!(
+            replicas_under(&mut cluster, requests(open), seconds),
+            expected
+        );
+    }
+}
+
+#[test]
+fn open_requests_add_replicas_without_a_cool_down() {
+    let mut cluster = TestCluster::running(&[8], on_demand("a"));
+    assert_eq!(replicas_under(&mut cluster, requests(11), 1), 2);
+    assert_eq!(replicas_under(&mut cluster, requests(99), 1), 4);
+}
+
+#[test]
+fn an_update_wakes_a_sleeping_workload_to_test_the_revision() {
+    let mut cluster = TestCluster::running(&[8], on_demand("a"));
+    assert_eq!(replicas_under(&mut cluster, requests(0), 30), 0);
+    cluster.roll_out(on_demand("crash"));
+    assert_eq!(cluster.serving(), [(0, "a")]);
 }

@@ -63,6 +63,9 @@ pub fn with_volume(program: &str, fields: &str) -> WorkloadSpec {
             size: None,
             keep: false,
             managed: None,
+            subpath: None,
+            no_copy: false,
+            sync: None,
         });
     spec
 }
@@ -227,7 +230,7 @@ impl TestCluster {
 
     /// Runs controllers until none is due.
     pub fn reconcile(&mut self) {
-        for _ in 0..20 {
+        for _ in 0..50 {
             let Some(parent) = self.queue.take_due(self.now, 1).pop() else {
                 return;
             };

@@ -14,4 +14,5 @@ mod queue;
 mod replicas;
 mod rollouts;
 mod schedules;
+mod stacks;
 mod volumes;

@@ -89,12 +89,7 @@ impl<'a> PlacementNeed<'a> {
     fn fits_node(&self, node: &Node, without: Option<&InstanceRecord>) -> bool {
         let spec = self.spec;
         let released = without.map(|old| old.spec.reserves()).unwrap_or_default();
-        let has_ports = spec.attached.publish.iter().all(|port| {
-            let mut released = without.iter().flat_map(|old| &old.spec.attached.publish);
-            !node.port_in_use(port) || released.any(|other| other.conflicts_with(port))
-        });
-        has_ports
-            && spec.reserves().fits(&node.free().plus(&released, 1))
+        spec.reserves().fits(&node.free().plus(&released, 1))
             && spec.resources.fits(&node.record().capacity)
             && accepts(node, spec)
     }

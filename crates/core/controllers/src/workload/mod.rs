@@ -3,6 +3,7 @@
 
 mod capacity;
 mod commands;
+mod dependencies;
 mod outcome;
 mod prepare;
 mod preview;
@@ -98,13 +99,6 @@ fn revision_of(instance: &InstanceRecord) -> u64 {
     }
 }
 
-/// Whether the instance's program exited with code 0 and is not restarted.
-fn has_succeeded(instance: &InstanceRecord) -> bool {
-    instance.desired == DesiredState::Running
-        && instance.state.is_final()
-        && instance.reason.is_none()
-}
-
 /// Whether a user or the cluster stopped the instance, so that its program is not at fault.
 fn was_interrupted(instance: &InstanceRecord) -> bool {
     instance.desired == DesiredState::Stopped || instance.is_evicted()
@@ -112,6 +106,9 @@ fn was_interrupted(instance: &InstanceRecord) -> bool {
 
 impl<'a> WorkloadVisit<'a> {
     fn remove(&mut self) {
+        if self.awaits_dependents() {
+            return;
+        }
         let (state, id) = (self.state, self.workload.id);
         // Deleting a disconnected instance again stops the wait for its node.
         let remains =
@@ -150,6 +147,9 @@ impl<'a> WorkloadVisit<'a> {
         match self.workload.rollout.phase {
             RolloutPhase::Fetching => self.run_fetch_phase(&survey),
             RolloutPhase::Hook => self.run_hook_phase(&survey),
+            RolloutPhase::Failed if self.workload.rollout.awaits_dependencies => {
+                self.resume_after_dependency()
+            }
             _ => {
                 // Deletions come first, so that a rejected creation cannot block them.
                 for slot in survey.open_slots() {
@@ -184,6 +184,7 @@ impl<'a> WorkloadVisit<'a> {
         let is_proven = self.workload.stable_revision == Some(self.workload.revision);
         match rollout.phase {
             RolloutPhase::Fetching | RolloutPhase::Hook => false,
+            RolloutPhase::Failed if rollout.awaits_dependencies => false,
             RolloutPhase::Failed => rollout.hook_done && (lacked_nodes || is_proven),
             _ => true,
         }

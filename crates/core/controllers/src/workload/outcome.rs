@@ -4,9 +4,7 @@ use prism_state::{InstanceRecord, RolloutFailure, RolloutStep};
 use prism_types::{Health, InstanceState, Millis, NodeId, NodeState, RolloutPhase, WorkloadReason};
 
 use super::strategy::accepts;
-use super::{
-    InstanceSurvey, ReplicaSlot, WorkloadVisit, has_succeeded, is_rolling_out, was_interrupted,
-};
+use super::{InstanceSurvey, ReplicaSlot, WorkloadVisit, is_rolling_out, was_interrupted};
 
 /// The number of exits or failed starts of one new instance that fails a rollout.
 const CRASH_LIMIT: u32 = 3;
@@ -18,7 +16,7 @@ impl WorkloadVisit<'_> {
     /// The first prefetch, hook or replica that shows the target revision to be broken.
     pub(super) fn find_failure(&self, survey: &InstanceSurvey<'_>) -> Option<RolloutFailure> {
         let has_failed =
-            |i: &InstanceRecord| i.state.is_final() && !has_succeeded(i) && !was_interrupted(i);
+            |i: &InstanceRecord| i.state.is_final() && !i.has_succeeded() && !was_interrupted(i);
         if let Some(fetch) = survey.prefetches.values().find(|i| has_failed(i)) {
             let reason = fetch.cause.unwrap_or(WorkloadReason::ImagePullFailed);
             return Some(self.blame(fetch, reason, "the download failed"));
@@ -26,7 +24,7 @@ impl WorkloadVisit<'_> {
         // A lost hook may have run in part, so it is not repeated.
         if let Some(hook) = survey
             .hook
-            .filter(|i| i.state.is_final() && !has_succeeded(i))
+            .filter(|i| i.state.is_final() && !i.has_succeeded())
         {
             return Some(self.blame(hook, WorkloadReason::HookFailed, "update.before failed"));
         }
@@ -65,14 +63,14 @@ impl WorkloadVisit<'_> {
         if is_idle && self.is_complete(survey) {
             return self.advance(RolloutStep::Complete);
         }
-        if !is_rolling_out(workload) {
+        if !is_rolling_out(workload) || workload.rollout.waiting.is_some() {
             return;
         }
         let progressed = workload.rollout.progressed;
         let fetched = survey
             .prefetches
             .values()
-            .filter(|i| has_succeeded(i))
+            .filter(|i| i.has_succeeded())
             .filter_map(|i| i.finished);
         let mut milestones = survey
             .open_slots()
@@ -124,6 +122,7 @@ impl WorkloadVisit<'_> {
         };
         is_unfinished
             && rollout.hook_done
+            && !rollout.awaits_dependencies
             && !is_untried
             && !survey.is_any_stopping
             && survey.open_slots().all(is_updated)

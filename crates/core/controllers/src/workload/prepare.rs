@@ -7,9 +7,7 @@ use prism_types::{InstanceRole, InstanceState, Millis, NodeId, RolloutPhase};
 
 use super::capacity::PlacementNeed;
 use super::slot::MIN_EVICTED_AGE;
-use super::{
-    InstanceSurvey, WorkloadVisit, has_succeeded, is_rolling_out, slot_of, was_interrupted,
-};
+use super::{InstanceSurvey, WorkloadVisit, is_rolling_out, slot_of, was_interrupted};
 
 /// Interval between attempts at a download whose failure can no longer fail the rollout.
 const FETCH_RETRY: Millis = Millis(30_000);
@@ -21,7 +19,12 @@ impl WorkloadVisit<'_> {
             .map(|(_, old)| old)
             .filter(|old| self.strategy.stops_first(&old.spec))
             .collect();
-        if self.prefetch(survey, &olds) {
+        if !self.prefetch(survey, &olds) {
+            // A download that becomes necessary during a wait gets a full deadline.
+            if self.workload.rollout.waiting.is_some() {
+                self.advance(RolloutStep::Progress);
+            }
+        } else if self.pass_dependencies() {
             let next = if self.workload.rollout.hook_done {
                 RolloutPhase::Rolling
             } else {
@@ -46,7 +49,7 @@ impl WorkloadVisit<'_> {
         let mut is_done = true;
         for (node, slot) in nodes {
             match survey.prefetches.get(&node) {
-                Some(fetch) if has_succeeded(fetch) => continue,
+                Some(fetch) if fetch.has_succeeded() => continue,
                 Some(fetch) => {
                     let delay = if was_interrupted(fetch) {
                         MIN_EVICTED_AGE
@@ -73,7 +76,7 @@ impl WorkloadVisit<'_> {
             return self.advance(RolloutStep::Phase(RolloutPhase::Rolling));
         }
         if let Some(hook) = survey.hook {
-            if has_succeeded(hook) {
+            if hook.has_succeeded() {
                 self.advance(RolloutStep::HookDone);
             }
             return;

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use prism_spec::{UpdateOrder, WorkloadSpec};
-use prism_state::{InstanceRecord, State, WorkloadRecord, replicas_after_apply};
+use prism_state::{InstanceRecord, State, WorkloadRecord, replicas_after_apply, wakes_on_request};
 use prism_types::{InstanceId, InstanceRole, NodeId};
 
 use super::capacity::PlacementNeed;
+use super::dependencies::goal;
 use super::strategy::{accepts, meets_constraints, share_image_volume, share_writable_mount};
 use super::{UpdateStrategy, VolumeOverlap, revision_of, slot_of, was_interrupted};
 
@@ -72,7 +73,11 @@ impl PreviewBuilder<'_> {
                 .filter(|node| accepts(node, &spec.instance))
                 .count() as u32;
         }
-        replicas_after_apply(self.workload.map(|w| w.replicas), spec)
+        let wakes = wakes_on_request(&spec.policy, &spec.instance)
+            && self
+                .workload
+                .is_some_and(|w| self.reused_revision() != Some(w.revision));
+        replicas_after_apply(self.workload.map(|w| w.replicas), spec).max(u32::from(wakes))
     }
 
     /// The existing revision that the apply would make the target.
@@ -131,6 +136,19 @@ impl PreviewBuilder<'_> {
             self.step(format!(
                 "Download the new revision to {}.",
                 counted(nodes.len(), "node")
+            ));
+        }
+        for dependency in spec
+            .instance
+            .service
+            .depends_on
+            .iter()
+            .filter(|_| is_new_revision)
+        {
+            self.step(format!(
+                "Wait for {} to {}.",
+                dependency.workload,
+                goal(dependency.condition)
             ));
         }
         let overlaps = |overlap| {

@@ -35,7 +35,7 @@ impl WorkloadVisit<'_> {
                 .disconnected
                 .iter()
                 .copied()
-                .find(|i| self.may_recreate(slot, i)),
+                .find(|i| i.node != slot.node && self.may_recreate(slot, i)),
         };
         if let Some(source) = source.filter(|_| slot.active == 0) {
             self.push(Command::RecreateReplica { id: source.id });
@@ -56,14 +56,14 @@ impl WorkloadVisit<'_> {
         self.is_preparing()
             && self.is_outdated(instance)
             && self.workload.stable_revision == Some(revision_of(instance))
-            && slot.node.is_none()
+            && (slot.node.is_none() || self.workload.colocation_group().is_some())
             && !instance.spec.has_node_data()
             && self.strategy.overlap(&instance.spec) == VolumeOverlap::None
     }
 
-    /// Whether the target revision still needs its download or a successful hook.
+    /// Whether the target revision still needs its download, its dependencies or a successful hook.
     fn is_preparing(&self) -> bool {
         let rollout = &self.workload.rollout;
-        rollout.phase == RolloutPhase::Fetching || !rollout.hook_done
+        rollout.phase == RolloutPhase::Fetching || !rollout.hook_done || rollout.awaits_dependencies
     }
 }

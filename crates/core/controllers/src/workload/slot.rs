@@ -4,9 +4,7 @@ use prism_state::{InstanceRecord, Node, NodeAffinity};
 use prism_types::{DesiredState, InstanceRole, InstanceState, Millis, NodeId, NodeState, TimeMs};
 
 use super::capacity::PlacementNeed;
-use super::{
-    InstanceSurvey, PENDING_WAIT, WorkloadVisit, bound_node, has_succeeded, was_interrupted,
-};
+use super::{InstanceSurvey, PENDING_WAIT, WorkloadVisit, bound_node, was_interrupted};
 
 /// Minimum age at which an evicted instance is replaced. It limits the churn on a node that loses
 /// every instance at once.
@@ -15,7 +13,7 @@ pub(super) const MIN_EVICTED_AGE: Millis = Millis(5_000);
 #[derive(Default)]
 pub(super) struct ReplicaSlot<'a> {
     pub(super) number: u32,
-    /// The only node that the slot may use, because of `per_node` or its data.
+    /// The only node that the slot may use, because of `per_node`, `colocate` or its data.
     pub(super) node: Option<NodeId>,
     /// Whether this `per_node` slot is left as it is, because its node accepts no new instance.
     pub(super) is_frozen: bool,
@@ -68,7 +66,7 @@ impl<'a> WorkloadVisit<'a> {
                 return self.retire_as_replaced(instance);
             }
             &mut slot.outgoing
-        } else if slot.node.is_none() && self.is_draining(instance) {
+        } else if self.may_leave_node(slot, instance) && self.is_draining(instance) {
             if !instance.is_ready() {
                 return self.retire_as_replaced(instance);
             }
@@ -104,6 +102,10 @@ impl<'a> WorkloadVisit<'a> {
             return self.wait_until(instance.created.after(MIN_EVICTED_AGE));
         }
         let node = bound_node(instance);
+        // The node of a group can change without a change to this workload.
+        if instance.state == InstanceState::Pending && self.workload.colocation_group().is_some() {
+            self.check_again();
+        }
         if instance.state != InstanceState::Pending || node == slot.node {
             return false;
         }
@@ -116,8 +118,11 @@ impl<'a> WorkloadVisit<'a> {
 
     /// When the instance became stable. Requests a visit if that time is still to come.
     pub(super) fn stable_since(&mut self, instance: &InstanceRecord) -> Option<TimeMs> {
-        if has_succeeded(instance) {
+        if instance.has_succeeded() {
             return instance.finished;
+        }
+        if self.workload.policy.one_shot {
+            return None;
         }
         // The reports of a node that misses its heartbeats may be out of date.
         let is_reporting = self.node_of(instance)?.record().state == NodeState::Healthy;
@@ -181,6 +186,7 @@ impl<'a> WorkloadVisit<'a> {
     /// Every start of a replica passes this check, which keeps two revisions off one volume.
     pub(super) fn may_start(&self, survey: &InstanceSurvey<'_>, slot: &ReplicaSlot<'_>) -> bool {
         self.workload.rollout.hook_done
+            && !self.workload.rollout.awaits_dependencies
             && survey.volume_users.is_empty()
             && !slot.is_volume_in_use
             && (slot.active == 0 || !self.strategy.stops_first(self.spec))
@@ -209,6 +215,12 @@ impl<'a> WorkloadVisit<'a> {
         } else {
             self.delete(instance, "replaced by another instance");
         }
+    }
+
+    /// A colocated instance follows its group once that has moved to another node.
+    fn may_leave_node(&self, slot: &ReplicaSlot<'_>, instance: &InstanceRecord) -> bool {
+        slot.node.is_none()
+            || (self.workload.colocation_group().is_some() && slot.node != bound_node(instance))
     }
 
     fn is_draining(&self, instance: &InstanceRecord) -> bool {

@@ -1,5 +1,6 @@
 //! The rules for replacing an instance, which the controller and the preview share.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use prism_spec::{InstanceSpec, UpdateOrder, WorkloadPolicy};
@@ -24,7 +25,8 @@ pub(super) struct UpdateStrategy<'a> {
 
 impl<'a> UpdateStrategy<'a> {
     pub(super) fn new(policy: &'a WorkloadPolicy, spec: &'a InstanceSpec) -> Self {
-        let always_stops_first = policy.update.stops_first(spec) || policy.update.max_surge == 0;
+        let always_stops_first =
+            policy.update.stops_first(spec) || policy.update.max_surge == 0 || policy.one_shot;
         Self {
             policy,
             spec,
@@ -71,9 +73,9 @@ impl<'a> UpdateStrategy<'a> {
         let is_same_image = new.kind.name() == old.spec.kind.name()
             && new.written_image() == old.spec.written_image()
             && new.resolved.image == old.spec.resolved.image;
-        let has_tree = |sha256: &str| old.spec.project.trees.iter().any(|t| t.sha256 == sha256);
+        let trees = BTreeSet::from_iter(old.spec.tree_digests());
         let has_content = (is_same_image || new.written_image().is_none())
-            && new.project.trees.iter().all(|tree| has_tree(&tree.sha256));
+            && BTreeSet::from_iter(new.tree_digests()).is_subset(&trees);
         (!has_content && accepts(node, new)).then_some(node.record().id)
     }
 }

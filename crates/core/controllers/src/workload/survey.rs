@@ -97,7 +97,11 @@ impl<'a> WorkloadVisit<'a> {
                 .map(|node| (node.no.0, ReplicaSlot::new(node.no.0, Some(node.id))))
                 .collect();
         }
-        let slot = |number| ReplicaSlot::new(number, workload.data_nodes.get(&number).copied());
+        let shared = workload
+            .colocation_group()
+            .and_then(|group| self.state.colocation_node(&workload.namespace, group));
+        let slot =
+            |number| ReplicaSlot::new(number, workload.data_nodes.get(&number).copied().or(shared));
         (0..workload.replicas)
             .map(|number| (number, slot(number)))
             .collect()

@@ -21,7 +21,7 @@ pub fn explain_instance(
     instance: &InstanceRecord,
 ) -> Explanation {
     let spec = &instance.spec;
-    let need = PlacementNeeds::of_instance(spec, Some(Claimant::of(instance)));
+    let need = PlacementNeeds::of_instance(state, spec, Some(Claimant::of(instance)));
     let asks = CapacityRequester {
         namespace: &spec.namespace,
         job: None,
@@ -77,6 +77,15 @@ fn pending_sentence(
     let used = state.usage(namespace);
     if let Some(quota) = quota_sentence(state, namespace, &used, &spec.resources, 0) {
         return quota;
+    }
+    if required_node(instance.affinity).is_none()
+        && let Some(group) = state
+            .workload_of(instance)
+            .and_then(|w| w.colocation_group())
+        && let Some(why) =
+            crate::colocation::explain(&mut Pool::new(state, views, config), namespace, group)
+    {
+        return why;
     }
     let is_over_share = crate::round(state, views, config, |outcome| {
         if outcome

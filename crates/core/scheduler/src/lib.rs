@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod claims;
+mod colocation;
 mod config;
 mod explain;
 mod explain_instance;

@@ -7,7 +7,7 @@ use prism_spec::{InstanceSpec, PlacementRules};
 use prism_state::{
     DrainStage, Job, Node, NodeMisfit, Preemption, State, infeasible_reason, instance_misfit,
 };
-use prism_types::{FailureCause, JobId, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
+use prism_types::{FailureCause, JobId, Name, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
 
 use crate::claims::Claimant;
 use crate::{Config, NodeView, Score, Weights};
@@ -25,10 +25,8 @@ pub(crate) struct CandidateNode<'a> {
     pub claimed: Option<Claimant>,
     /// Whether the claimant is waiting for preempted tasks to stop.
     pub is_preempting: bool,
-    /// Ports assigned in this round, and whether a workload got each.
-    pub ports: Vec<(PublishedPort, bool)>,
-    /// Ports that a preview treats as free.
-    pub released_ports: Vec<PublishedPort>,
+    /// Ports assigned in this round.
+    pub ports: Vec<PublishedPort>,
     /// Who is more urgent than a task here, and takes its place if that ends before the claimed one: so nothing is to wait here.
     pub awaited_by: Option<JobId>,
     /// What others may have of its free room then.
@@ -52,12 +50,9 @@ impl CandidateNode<'_> {
 
     /// The first needed port that is taken. A job yields only to the ports of workloads.
     pub fn taken_port<'p>(&self, need: &PlacementNeeds<'p>) -> Option<&'p PublishedPort> {
-        let is_instance = need.instance.is_some();
+        need.instance?;
         need.ports.iter().find(|port| {
-            let is_released = self.released_ports.iter().any(|p| p.conflicts_with(port));
-            let mut assigned = self.ports.iter();
-            assigned.any(|(p, of_workload)| (is_instance || *of_workload) && p.conflicts_with(port))
-                || (is_instance && !is_released && self.node.port_in_use(port))
+            self.node.port_in_use(port) || self.ports.iter().any(|p| p.conflicts_with(port))
         })
     }
 
@@ -71,8 +66,7 @@ impl CandidateNode<'_> {
         self.free = self.free.minus(need.resources, count);
         self.spare = self.spare.minus(need.resources, count);
         if count > 0 {
-            self.ports
-                .extend(need.ports.iter().map(|port| (*port, need.is_workload)));
+            self.ports.extend(need.ports);
         }
     }
 }
@@ -86,13 +80,13 @@ pub(crate) struct PlacementNeeds<'a> {
     /// Whether it may run once only.
     pub single: bool,
     pub is_staged: bool,
-    /// Whether the spec sets `constraints` or `preempt`.
+    /// Whether the spec sets `constraints`, `preempt` or `services`.
     pub has_rules: bool,
     pub is_workload: bool,
     pub ports: &'a [PublishedPort],
     /// The owner of the claims that it may use.
     pub claimant: Option<Claimant>,
-    /// Set for a job that publishes ports, to look up the ports of workloads.
+    /// Set for a job or sandbox that publishes ports, to look up the ports of workloads.
     pub port_owners: Option<&'a State>,
     /// The job, if it is one's.
     pub job: Option<&'a Job>,
@@ -127,7 +121,8 @@ impl<'a> PlacementNeeds<'a> {
             resources: job.each(),
             limit: job.each(),
             instance: None,
-            has_rules: spec.attached.placement != PlacementRules::default(),
+            has_rules: spec.attached.placement != PlacementRules::default()
+                || !spec.attached.services.is_empty(),
             is_workload: false,
             ports: &[],
             claimant: Some(Claimant::Job(job.id())),
@@ -139,18 +134,23 @@ impl<'a> PlacementNeeds<'a> {
     }
 
     /// What an instance needs. A previewed workload has no claimant.
-    pub(crate) fn of_instance(spec: &'a InstanceSpec, claimant: Option<Claimant>) -> Self {
+    pub(crate) fn of_instance(
+        state: &'a State,
+        spec: &'a InstanceSpec,
+        claimant: Option<Claimant>,
+    ) -> Self {
         Self {
             job: None,
             instance: Some(spec),
             resources: &spec.requests,
             limit: &spec.resources,
             single: false,
-            has_rules: spec.attached.placement != PlacementRules::default(),
+            has_rules: spec.attached.placement != PlacementRules::default()
+                || !spec.attached.services.is_empty(),
             is_workload: !matches!(claimant, Some(Claimant::Sandbox(_))),
             ports: &spec.attached.publish,
             claimant,
-            port_owners: None,
+            port_owners: (!spec.attached.publish.is_empty()).then_some(state),
             is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
         }
@@ -179,7 +179,7 @@ impl<'a> PlacementNeeds<'a> {
         }
         if self.has_rules && view.is_some_and(|view| !view.current) {
             return Some(NodeMisfit::other(
-                "runs an older version that does not support `constraints` or `preempt`",
+                "runs an older version that does not support `constraints`, `preempt` or `services`",
             ));
         }
         if self.is_workload
@@ -189,9 +189,9 @@ impl<'a> PlacementNeeds<'a> {
         }
         if let Some(port) = self
             .port_owners
-            .and_then(|state| workload_port(state, node, self.ports))
+            .and_then(|state| state.workload_port(node.record().id, self.ports))
         {
-            return Some(port_misfit(port));
+            return Some(port_misfit(&port));
         }
         let record = node.record();
         let avoiding = self.job.zip(self.avoids_failing_nodes);
@@ -205,24 +205,6 @@ impl<'a> PlacementNeeds<'a> {
     }
 }
 
-/// The first of `ports` that a workload publishes on a node.
-fn workload_port<'p>(
-    state: &State,
-    node: &Node,
-    ports: &'p [PublishedPort],
-) -> Option<&'p PublishedPort> {
-    ports
-        .iter()
-        .filter(|port| node.port_in_use(port))
-        .find(|port| {
-            let instances = node.instances().iter().filter_map(|id| state.instance(*id));
-            instances
-                .filter(|instance| !instance.is_sandbox())
-                .flat_map(|instance| &instance.spec.attached.publish)
-                .any(|held| held.conflicts_with(port))
-        })
-}
-
 pub(crate) fn port_misfit(port: &PublishedPort) -> NodeMisfit {
     NodeMisfit::other(format!("already publishes port {}", port.outside.port()))
 }
@@ -230,6 +212,8 @@ pub(crate) fn port_misfit(port: &PublishedPort) -> NodeMisfit {
 pub(crate) struct Pool<'a> {
     pub state: &'a State,
     pub preemptions: Vec<Preemption>,
+    /// The node of each `colocate` group in this round, by namespace and group.
+    pub group_nodes: BTreeMap<(&'a Name, &'a Name), Option<NodeId>>,
     pub slots: Vec<CandidateNode<'a>>,
     pub urgency: crate::urgency::PriorityOffsets<'a>,
     pub views: &'a BTreeMap<NodeId, NodeView>,
@@ -292,6 +276,7 @@ impl<'a> Pool<'a> {
         Self {
             state,
             preemptions: Vec::new(),
+            group_nodes: BTreeMap::new(),
             slots: Vec::new(),
             urgency: crate::urgency::PriorityOffsets::default(),
             views,
@@ -340,7 +325,6 @@ impl<'a> Pool<'a> {
                 claimed: None,
                 is_preempting: false,
                 ports: Vec::new(),
-                released_ports: Vec::new(),
                 awaited_by: None,
                 spare: Resources::default(),
             });

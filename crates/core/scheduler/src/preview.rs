@@ -10,7 +10,7 @@ use crate::explain::{lacking, quota_sentence, verdicts};
 use crate::explain_instance::no_node_sentence;
 use crate::holders::CapacityRequester;
 use crate::node_search::{NodeSearch, Spread};
-use crate::pool::{PlacementNeeds, Pool, port_misfit};
+use crate::pool::{PlacementNeeds, Pool};
 use crate::{Config, NodeFit, NodeView};
 
 /// Where new instances would run.
@@ -53,12 +53,18 @@ pub fn preview_instances(
             .node(*id)
             .is_some_and(|node| instance_misfit(node.record(), instance).is_none())
     };
-    let need = PlacementNeeds::of_instance(instance, None);
+    let need = PlacementNeeds::of_instance(state, instance, None);
     let mut search = NodeSearch::new(&pool, config, need, Spread::of(&spec.policy), scaled, Id(0));
     let mut preview = InstancePreview {
         unplaced: count,
         ..InstancePreview::default()
     };
+    let group = spec
+        .policy
+        .colocate
+        .as_ref()
+        .filter(|_| !spec.policy.per_node);
+    let shared = group.and_then(|group| state.colocation_node(namespace, group));
     for replica in kept..kept.saturating_add(count) {
         if let Some(quota) = quota_sentence(state, namespace, &used, &instance.resources, 0) {
             preview.reason.get_or_insert(quota);
@@ -66,7 +72,9 @@ pub fn preview_instances(
         }
         let required = pins
             .and_then(|w| w.data_nodes.get(&replica).copied())
-            .filter(can_run);
+            .or(shared)
+            .filter(can_run)
+            .or(group.and(preview.nodes.first().copied()));
         let found = search.find(&mut pool, required.map(NodeAffinity::Required));
         if let Some(slot) =
             found.filter(|slot| !spec.policy.per_node || search.replicas_on(&pool, *slot) == 0)
@@ -86,7 +94,7 @@ pub fn preview_instances(
     preview
 }
 
-/// Frees the resources and ports of instances, and returns the namespace's usage without them.
+/// Frees the resources of instances, and returns the namespace's usage without them.
 fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Usage {
     let state = pool.state;
     let mut used = state.usage(namespace);
@@ -102,7 +110,6 @@ fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Us
         if let Some(slot) = pool.load(node) {
             let slot = &mut pool.slots[slot];
             slot.free = slot.free.plus(&spec.requests, 1);
-            slot.released_ports.extend(&spec.attached.publish);
         }
     }
     used
@@ -115,7 +122,7 @@ fn wait_reason(
     spec: &InstanceSpec,
     required: Option<NodeId>,
 ) -> String {
-    let need = PlacementNeeds::of_instance(spec, None);
+    let need = PlacementNeeds::of_instance(pool.state, spec, None);
     let asks = CapacityRequester {
         namespace: &spec.namespace,
         job: None,
@@ -126,10 +133,9 @@ fn wait_reason(
         let Some(slot) = slot.filter(|slot| need.fits_empty(node, Some(&slot.view))) else {
             continue;
         };
-        verdict.verdict = NodeFit::Dropped(match slot.taken_port(&need) {
-            Some(port) => port_misfit(port),
-            None if need.resources.fits(&slot.free) => NodeMisfit::other("already has a replica"),
-            None => NodeMisfit::other(format!(
+        verdict.verdict = NodeFit::Dropped(match need.resources.fits(&slot.free) {
+            true => NodeMisfit::other("already has a replica"),
+            false => NodeMisfit::other(format!(
                 "would have {} free",
                 lacking(need.resources, &slot.free)
             )),

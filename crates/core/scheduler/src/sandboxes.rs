@@ -1,7 +1,7 @@
 //! Schedules pending sandboxes. They go before all other work, because a user is waiting for each.
 
 use prism_spec::InstanceSpec;
-use prism_state::{InstanceRecord, Plan};
+use prism_state::{InstanceRecord, Plan, State};
 
 use crate::Config;
 use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
@@ -20,7 +20,7 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
         if plan.instances.len() >= config.instances_max as usize || no_room.len() == NO_ROOM_MAX {
             break;
         }
-        let (spec, need) = (&*sandbox.spec, needs_of(sandbox));
+        let (spec, need) = (&*sandbox.spec, needs_of(pool.state, sandbox));
         if no_room
             .iter()
             .any(|failed| needs_at_least(spec, &failed.spec))
@@ -46,7 +46,7 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
     }
     for sandbox in no_room {
         let claim = InstanceClaim {
-            need: needs_of(sandbox),
+            need: needs_of(pool.state, sandbox),
             since: sandbox.created,
             urgency: 0,
             count: 1,
@@ -57,8 +57,8 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
     }
 }
 
-fn needs_of(sandbox: &InstanceRecord) -> PlacementNeeds<'_> {
-    PlacementNeeds::of_instance(&sandbox.spec, Some(Claimant::of(sandbox)))
+fn needs_of<'a>(state: &'a State, sandbox: &'a InstanceRecord) -> PlacementNeeds<'a> {
+    PlacementNeeds::of_instance(state, &sandbox.spec, Some(Claimant::of(sandbox)))
 }
 
 /// Whether every node that refuses `other` also refuses `spec`.
@@ -70,6 +70,7 @@ fn needs_at_least(spec: &InstanceSpec, other: &InstanceSpec) -> bool {
         && other.image() == spec.image()
         && (spec.needs_staging() || !other.needs_staging())
         && (others.paths.is_empty() || !own.paths.is_empty())
+        && (others.services.is_empty() || !own.services.is_empty())
         && others.placement == own.placement
         && others.publish.iter().all(|p| own.publish.contains(p))
         && others.volumes.iter().all(|v| own.volumes.contains(v))

@@ -47,16 +47,16 @@ fn spread_finds_the_zones_of_a_large_cluster() {
 }
 
 #[test]
-fn a_port_is_published_once_per_node_within_and_across_rounds() {
+fn a_published_port_blocks_jobs_but_not_further_replicas() {
     let (mut w, v) = cluster_of(2);
-    let ids = deploy(&mut w, service(1, 2, with_port));
-    deploy(&mut w, service(2, 1, with_port));
+    let mut spec = service(1, 3, |_| {});
+    spec.policy.publish.push("8080".parse().unwrap());
+    deploy(&mut w, spec);
     let mut job = array(1);
     job.attached.publish.push("8080".parse().unwrap());
     w.submit(1, job);
-    assert_eq!(round(&mut w, &v).0, 2);
+    assert_eq!(round(&mut w, &v).0, 3);
     assert!(plan_is_empty(&w, &v));
-    assert_explains(&w, &v, ids[1], "n0 already publishes port 8080");
 }
 
 #[test]

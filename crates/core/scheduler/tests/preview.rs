@@ -20,7 +20,7 @@ fn a_preview_names_the_planned_nodes_and_why_the_rest_waits() {
 }
 
 #[test]
-fn released_instances_free_their_capacity_ports_and_quota() {
+fn released_instances_free_their_capacity_and_quota() {
     let (mut w, v) = cluster_of(1);
     let quota = Quota {
         cpu: Some(MilliCpu(2000)),
@@ -28,7 +28,6 @@ fn released_instances_free_their_capacity_ports_and_quota() {
     };
     w.ok(namespace("default", quota));
     let spec = service(1, 1, |s| {
-        with_port(s);
         s.resources = cores(2000, 256);
     });
     let ids = deploy(&mut w, spec.clone());

@@ -3,11 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
-use prism_state::{InstanceRecord, Plan, WorkloadRecord};
+use prism_state::{InstanceRecord, NodeAffinity, Plan, WorkloadRecord};
 use prism_types::{InstanceRole, Resources, RolloutPhase, TimeMs};
 
 use crate::Config;
 use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
+use crate::colocation::group_node;
 use crate::node_search::{NodeSearch, Spread, required_node};
 use crate::pool::{PlacementNeeds, Pool};
 use crate::preemption::{Preemptor, preempt};
@@ -50,7 +51,7 @@ impl<'a> PendingGroup<'a> {
     fn new(pool: &Pool<'a>, config: &Config, instances: &[&'a InstanceRecord]) -> Option<Self> {
         let (state, first) = (pool.state, *instances.first()?);
         let workload = state.workload(first.parent.workload()?)?;
-        let need = PlacementNeeds::of_instance(&first.spec, Some(Claimant::of(first)));
+        let need = PlacementNeeds::of_instance(state, &first.spec, Some(Claimant::of(first)));
         let spread = match first.role {
             InstanceRole::Replica => Spread::of(&workload.policy),
             InstanceRole::Hook | InstanceRole::Prefetch => Spread::Default,
@@ -124,9 +125,19 @@ impl<'a> PendingGroup<'a> {
         plan: &mut Plan,
     ) -> Option<u32> {
         let instance = self.instances.pop_front()?;
-        let (spec, affinity) = (&instance.spec, instance.affinity);
+        let (spec, mut affinity) = (&instance.spec, instance.affinity);
         if !quotas.admits(pool, &spec.namespace, &self.search.need) {
             return None;
+        }
+        let workload = self.workload;
+        if required_node(affinity).is_none()
+            && let Some(group) = workload.colocation_group()
+        {
+            affinity = Some(NodeAffinity::Required(group_node(
+                pool,
+                &workload.namespace,
+                group,
+            )?));
         }
         let count = if let Some(slot) = self.search.find(pool, affinity) {
             plan.instance_notes
@@ -177,7 +188,7 @@ impl<'a> PendingGroup<'a> {
             since,
             urgency,
             count: count - freeing,
-            one_per_node: !need.ports.is_empty() || policy.spread.is_some(),
+            one_per_node: policy.spread.is_some(),
         };
         freeing + claim_for_instances(pool, &claim, slots, plan)
     }

@@ -50,10 +50,6 @@ pub fn tasks_of(namespace: &str, priority: i32, count: u32) -> JobSpec {
     }
 }
 
-pub fn with_port(spec: &mut InstanceSpec) {
-    spec.attached.publish.push("8080".parse().unwrap());
-}
-
 pub fn in_zone(zone: &str) -> Vec<Constraint> {
     vec![Constraint {
         key: "zone".into(),

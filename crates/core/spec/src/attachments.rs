@@ -30,6 +30,9 @@ pub struct Attachments {
     /// The nodes that it may run on.
     #[serde(skip_serializing_if = "is_default")]
     pub placement: PlacementRules,
+    /// Workloads that it may reach: `NAME`, `NAME.NAMESPACE`, or `*` for its own namespace.
+    #[serde(skip_serializing_if = "is_default")]
+    pub services: Vec<String>,
 }
 
 impl Attachments {
@@ -43,16 +46,18 @@ impl Attachments {
             paths,
             devices,
             placement: _,
+            services,
         } = self;
         !(network.is_empty()
             && publish.is_empty()
             && secrets.is_empty()
             && volumes.is_empty()
             && paths.is_empty()
-            && devices.is_empty())
+            && devices.is_empty()
+            && services.is_empty())
     }
 
-    /// Whether it has more of a network than its own loopback.
+    /// Whether it needs the relay. The service network does not use the relay.
     pub fn has_network(&self) -> bool {
         !self.network.is_empty()
             || !self.publish.is_empty()
@@ -129,6 +134,15 @@ pub struct NamedVolume {
     /// The key of the managed volume that a server has found or made for it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub managed: Option<String>,
+    /// Mounts only this file or directory of the volume.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub subpath: Option<String>,
+    /// Leaves a new volume empty instead of copying the image's files into it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_copy: bool,
+    /// The manifest digest of a tree whose changes the worker copies into the volume.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sync: Option<String>,
 }
 
 impl NamedVolume {

@@ -73,6 +73,8 @@ fn elsewhere(word: &str, known: &[&str]) -> Option<&'static str> {
         "pbt" => "population",
         "asha" => "halving",
         "args" | "cmd" | "run" => "command",
+        "expose" => "ports",
+        "ingress" => "routes",
         "healthcheck" => "health",
         "working_dir" => "workdir",
         "stop_grace_period" => "grace",

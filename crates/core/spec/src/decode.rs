@@ -2,10 +2,12 @@
 
 mod attachments;
 mod common;
+mod exposure;
 mod files;
 mod health;
 mod job;
 mod kind;
+mod options;
 mod placement;
 mod policy;
 mod program;
@@ -13,6 +15,7 @@ mod project;
 mod sandbox;
 mod schedule;
 mod search;
+mod service;
 mod space;
 mod spaced;
 mod sweep;
@@ -26,6 +29,8 @@ use crate::draft::UnresolvedJob;
 use crate::error::{SpecError, quoted};
 use crate::sandbox::SandboxSpec;
 
+pub(crate) use service::host_name;
+pub(crate) use volumes::container_path;
 pub(crate) use workload::workload;
 
 /// What a document turned out to be.

@@ -35,6 +35,7 @@ mod schedule;
 mod script;
 mod search;
 mod shell_line;
+mod stack;
 mod stdin;
 mod sweep;
 mod tree;
@@ -54,9 +55,12 @@ pub use expand::{
 };
 pub use group::{GroupHistory, GroupMember};
 pub use instance::{
-    ContainerSpec, CustomSpec, DockerSpec, FieldChange, HealthCheck, HealthProbe, InstanceOrder,
-    InstanceSpec, KindSpec, ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode,
-    RestartPolicy, image_volume_name, is_image_volume_of,
+    CAPABILITIES, ContainerOptions, ContainerSpec, ContentMount, ContentSource, CustomSpec,
+    DEFAULT_CAPABILITIES, DependencyCondition, DockerHostOptions, DockerSpec, FieldChange,
+    HealthCheck, HealthProbe, InstanceOrder, InstanceSpec, KindSpec, ProcessSpec, ProgramSpec,
+    ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy, ServicePort, ServiceSpec,
+    StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources, WorkloadDependency,
+    image_volume_name, is_image_volume_of,
 };
 pub use job::{
     ANYHOW, Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work,
@@ -85,12 +89,14 @@ pub use search::{
     ChosenPoint, Condition, ExtendError, ExtendPolicy, Hyperband, Method, Plan, PointChooser,
     Population, SpecChange,
 };
+pub use stack::{GitSource, StackEngine, StackService, StackSource, StackSpec};
 pub use stdin::LARGE_INPUT;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,
 };
 pub use wire::{WireKind, parse_sandbox_wire, parse_schedule_wire, parse_wire, sandbox_to_wire};
 pub use workload::{
-    QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadDraft, WorkloadPolicy,
-    WorkloadSpec, parse_workload_draft, parse_workload_file, parse_workload_request,
+    QueueTarget, RouteSpec, RouteTls, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadDraft,
+    WorkloadPolicy, WorkloadSpec, parse_workload_draft, parse_workload_file,
+    parse_workload_request,
 };

@@ -81,7 +81,7 @@ pub const MEMORY_USUAL: prism_types::Bytes = prism_types::Bytes::mib(256);
 pub const TREE_FILES_MAX: usize = 500_000;
 /// Largest list of them, in bytes.
 pub const MANIFEST_MAX: u64 = 128 << 20;
-/// Most entries of `network`, `publish`, `secrets`, `devices` and `outputs`.
+/// Most entries of `network`, `publish`, `ports`, `routes`, `secrets`, `outputs` and similar lists.
 pub const ATTACHED_MAX: usize = 256;
 /// Largest secret, in bytes.
 pub const SECRET_MAX: usize = 64 << 10;
@@ -97,3 +97,13 @@ pub const WORKLOAD_PIDS_DEFAULT: u32 = 4_096;
 pub const CONSTRAINT_VALUES_MAX: usize = 64;
 /// Longest `revision_id`, in bytes.
 pub const REVISION_ID_MAX: usize = 256;
+/// Longest `update.drain`.
+pub const DRAIN_MAX: Millis = Millis(24 * 3_600_000);
+/// Longest host name, in bytes.
+pub const HOST_NAME_MAX: usize = 253;
+/// Most volumes and read-only mounts of a stack's service, together.
+pub const MOUNTS_MAX: usize = 128;
+/// Most inline text that one workload mounts, in bytes. Every revision stores it.
+pub const MOUNT_TEXT_MAX: usize = 256 << 10;
+/// Largest sum of a service's Docker-only settings, in bytes.
+pub const DOCKER_OPTIONS_MAX: usize = 128 << 10;

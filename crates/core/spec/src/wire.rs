@@ -2,6 +2,7 @@
 
 pub(crate) mod instance;
 mod search;
+pub(crate) mod service;
 
 use std::sync::Arc;
 
@@ -254,7 +255,10 @@ pub(crate) fn attachments(
     paths: &[crate::VolumeSpec],
     body: &mut Map<String, Value>,
 ) {
-    let written = attached.as_written();
+    let mut written = attached.as_written();
+    for volume in &mut written.volumes {
+        (volume.subpath, volume.no_copy, volume.sync) = (None, false, None);
+    }
     let volumes: Vec<Value> = paths
         .iter()
         .map(|v| json!(v))
@@ -266,6 +270,7 @@ pub(crate) fn attachments(
         ("publish", json!(written.publish)),
         ("secrets", json!(written.secrets)),
         ("devices", json!(written.devices)),
+        ("services", json!(written.services)),
     ];
     let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
     body.extend(fields.map(|(name, list)| (name.to_owned(), list)));

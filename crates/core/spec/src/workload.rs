@@ -3,6 +3,10 @@
 mod checks;
 mod draft;
 mod policy;
+mod route;
+#[cfg(test)]
+mod tests;
+mod validate;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +18,7 @@ use crate::{InstanceSpec, SpecError, decode, document, wire};
 
 pub use draft::WorkloadDraft;
 pub use policy::{QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadPolicy};
+pub use route::{RouteSpec, RouteTls};
 
 /// A number of identical instances that the cluster keeps running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,9 +79,13 @@ impl WorkloadSpec {
         }
     }
 
-    /// The replica count of a workload that this spec creates, unless it runs per node.
+    /// The replica count of a workload that this spec creates, unless it runs per node. A
+    /// workload that wakes on requests starts with one replica, so that its rollout is tested.
     pub fn initial_replicas(&self) -> u32 {
-        let minimum = self.policy.scale.as_ref().map(|scale| scale.min);
+        let minimum = self.policy.scale.as_ref().map(|scale| match scale.queue {
+            Some(_) => scale.min,
+            None => scale.min.max(1),
+        });
         self.replicas.or(minimum).unwrap_or(1)
     }
 }

@@ -117,7 +117,6 @@ fn fields_that_the_kind_cannot_honour_are_refused() {
     assert_errors(&[
         ("kind: docker", "kind", "needs an `image`"),
         ("privileged: true\nimage: a", "privileged", "kind: docker"),
-        ("publish: [53/udp]", "publish[0]", "kind: docker"),
         ("entrypoint: [a]", "entrypoint", "needs an `image`"),
         ("volumes: ['/a:/usr/share/a']", "volumes[0]", "reserved"),
         ("network: none\nkind: docker\nimage: a", "network", "bridge"),
@@ -195,13 +194,13 @@ fn a_built_in_name_is_never_a_custom_kind() {
 }
 
 #[test]
-fn ports_devices_and_writable_volumes_are_exclusive() {
+fn devices_and_writable_volumes_are_exclusive() {
     for (extra, expected) in [
         ("network: internet", false),
         ("volumes: ['/a:/b:ro', {name: c, read_only: true}]", false),
         ("volumes: [/a]", true),
         ("volumes: [{name: c}]", true),
-        ("publish: [8080]", true),
+        ("publish: [8080]", false),
         ("devices: [kvm]", true),
     ] {
         assert_eq!(

@@ -75,14 +75,19 @@ fn port(text: &str) -> Result<u16, String> {
         .ok_or_else(|| format!("{text:?} is not a valid port: expected 1 to 65535"))
 }
 
-fn destination(host: &str) -> Result<Destination, String> {
-    let host = host.trim_end_matches('.').to_ascii_lowercase();
+/// Whether `name` consists of valid DNS labels, which may contain `_`.
+pub fn is_host_name(name: &str) -> bool {
     let is_label = |label: &str| {
         (1..64).contains(&label.len())
             && label
                 .bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
     };
+    name.split('.').all(is_label)
+}
+
+fn destination(host: &str) -> Result<Destination, String> {
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
     let range = |text: &str| {
         text.parse()
             .map(Destination::Range)
@@ -105,14 +110,7 @@ fn destination(host: &str) -> Result<Destination, String> {
         {
             range(&host)
         }
-        _ if host
-            .strip_prefix("*.")
-            .unwrap_or(&host)
-            .split('.')
-            .all(is_label) =>
-        {
-            Ok(Destination::Name(host))
-        }
+        _ if is_host_name(host.strip_prefix("*.").unwrap_or(&host)) => Ok(Destination::Name(host)),
         _ => Err(format!(
             "{host:?} is not a valid host: expected a name such as pypi.org or *.example.com, or a range such as 10.0.0.0/8"
         )),
@@ -192,11 +190,11 @@ crate::states::states! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PublishedPort {
-    /// On the node.
+    /// On the node. Port 0, which only workloads can use, is allocated by the cluster.
     pub outside: SocketAddr,
     /// In the run.
     pub inside: u16,
-    /// Only the `docker` kind supports UDP.
+    /// Only workloads support UDP.
     pub protocol: PortProtocol,
 }
 
@@ -210,6 +208,7 @@ impl PublishedPort {
             other.outside.ip().to_canonical(),
         );
         self.protocol == other.protocol
+            && self.outside.port() != 0
             && self.outside.port() == other.outside.port()
             && (a == b || covers(a, b) || covers(b, a))
     }
@@ -225,7 +224,8 @@ impl FromStr for PublishedPort {
         };
         let (outside, inside) = text.rsplit_once(':').unwrap_or((text, text));
         let outside = match text.parse().or_else(|_| outside.parse::<SocketAddr>()) {
-            Ok(address) if address.port() > 0 => address,
+            Ok(address) => address,
+            _ if outside == "0" => (Ipv4Addr::LOCALHOST, 0).into(),
             _ => (Ipv4Addr::LOCALHOST, port(outside)?).into(),
         };
         Ok(Self {
@@ -313,6 +313,7 @@ mod tests {
             ("80", "127.0.0.2:80:80", false),
             ("80", "80/udp", false),
             ("80", "81:80", false),
+            ("0:80", "0.0.0.0:0:81", false),
         ] {
             let [a, b] = [a, b].map(|text| text.parse::<PublishedPort>().unwrap());
             assert_eq!(a.conflicts_with(&b), expected, "{a} {b}");

@@ -29,13 +29,16 @@ mod report;
 mod resources;
 mod schedule;
 mod scope;
+pub mod service_net;
 mod signal;
 mod states;
 mod time;
 mod workload;
 
 pub use cause::FailureCause;
-pub use egress::{Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_private};
+pub use egress::{
+    Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_host_name, is_private,
+};
 pub use env::Env;
 pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;

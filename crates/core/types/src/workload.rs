@@ -76,6 +76,8 @@ states! {
         WaitingForNode = "waiting_for_node",
         /// The instance's node is offline.
         NodeOffline = "node_offline",
+        /// A workload in `depends_on` failed.
+        DependencyFailed = "dependency_failed",
     }
 }
 

@@ -40,7 +40,12 @@ pub(super) fn attachments(
                 c.parse("none, internet, or a list of host names and address ranges")
             })?,
         },
-        publish: each(top, "publish", |c| published_port(c, is_docker))?,
+        publish: match kind {
+            // A workload's ports belong to its policy.
+            Some(_) => Vec::new(),
+            None => each(top, "publish", relayed_port)?,
+        },
+        services: super::service::grants(top)?,
         secrets: each(top, "secrets", secret)?,
         devices: each(top, "devices", |c| c.name())?,
         volumes,
@@ -62,6 +67,11 @@ pub(super) fn attachments(
         attached
             .network
             .retain(|rule| rule.to != Destination::Internet || rule.ports.is_some());
+        if !attached.services.is_empty() {
+            return Err(top.need("services")?.error(
+                "an unsandboxed process cannot join the service network; remove `isolation: none`",
+            ));
+        }
         let is_closed = top
             .get("network")
             .is_some_and(|c| c.as_text() == Some("none"));
@@ -72,10 +82,19 @@ pub(super) fn attachments(
     Ok(attached)
 }
 
-fn published_port(c: &Cursor<'_>, allow_udp: bool) -> Result<PublishedPort, SpecError> {
-    let port: PublishedPort = c.parse("a port such as 8080, 9000:80 or 0.0.0.0:9000:80")?;
-    if port.protocol == PortProtocol::Udp && !allow_udp {
-        return Err(c.error("only a workload with kind: docker can publish a UDP port"));
+pub(super) fn published_port(c: &Cursor<'_>) -> Result<PublishedPort, SpecError> {
+    c.parse("a port such as 8080, 9000:80 or 0.0.0.0:9000:80")
+}
+
+fn relayed_port(c: &Cursor<'_>) -> Result<PublishedPort, SpecError> {
+    let port = published_port(c)?;
+    if port.protocol == PortProtocol::Udp {
+        return Err(c.error("only a workload can publish a UDP port"));
+    }
+    if port.outside.port() == 0 {
+        return Err(
+            c.error("only a workload can have a port allocated; choose one from 1 to 65535")
+        );
     }
     Ok(port)
 }

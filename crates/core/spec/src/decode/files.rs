@@ -92,7 +92,7 @@ pub(super) fn file(c: &Cursor<'_>) -> Result<FileDraft, SpecError> {
     }
     Ok(FileDraft {
         path: path_of(&c.need("path")?)?,
-        mode: c.get("mode").map(|m| mode(&m)).transpose()?,
+        mode: c.get("mode").map(|m| mode(&m, 0o777)).transpose()?,
         content,
         at: c.spot(),
     })
@@ -146,14 +146,14 @@ fn fits(c: &Cursor<'_>, bytes: usize) -> Result<(), SpecError> {
 }
 
 /// Permission bits, always in octal: `"0755"`, `755`, `0o755`.
-fn mode(c: &Cursor<'_>) -> Result<u32, SpecError> {
+pub(super) fn mode(c: &Cursor<'_>, most: u32) -> Result<u32, SpecError> {
     let text = c.scalar("permission bits in octal, such as \"0755\"", 16)?;
     let digits = text.strip_prefix("0o").unwrap_or(text);
     let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
     match u32::from_str_radix(digits, 8) {
-        Ok(mode) if plain && mode <= 0o777 => Ok(mode),
+        Ok(mode) if plain && mode <= most => Ok(mode),
         _ => Err(c.error(format!(
-            "{} is not a mode: expected permission bits in octal, from \"0000\" to \"0777\"",
+            "{} is not a mode: expected permission bits in octal, from \"0000\" to \"{most:04o}\"",
             quoted(text)
         ))),
     }

@@ -16,6 +16,7 @@ const FIELDS: &[&str] = &[
     "timeout",
     "retries",
     "start_period",
+    "start_interval",
 ];
 
 /// Shortest interval and timeout.
@@ -49,6 +50,7 @@ fn check(table: &Cursor<'_>) -> Result<HealthCheck, SpecError> {
     if let Some(c) = table.get("start_period") {
         check.start_period = c.duration()?;
     }
+    check.start_interval = table.optional("start_interval", period)?;
     Ok(check)
 }
 
@@ -84,7 +86,7 @@ fn http_path(c: &Cursor<'_>) -> Result<String, SpecError> {
     Ok(path.to_owned())
 }
 
-fn port(c: &Cursor<'_>) -> Result<u16, SpecError> {
+pub(super) fn port(c: &Cursor<'_>) -> Result<u16, SpecError> {
     let port = c.count(1, u16::MAX.into())?;
     Ok(u16::try_from(port).expect("the range was checked"))
 }

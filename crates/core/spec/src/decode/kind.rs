@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::common;
 use super::program::program;
+use super::{common, options};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::{ContainerSpec, CustomSpec, DockerSpec, ImageRef, KindSpec, ProcessSpec, limits};
+use crate::{
+    ContainerSpec, CustomSpec, DockerHostOptions, DockerSpec, ImageRef, KindSpec, ProcessSpec,
+    limits,
+};
 
 const BUILT_IN: &[&str] = &[ProcessSpec::KIND, ContainerSpec::KIND, DockerSpec::KIND];
 /// Kind names that are reserved for built-in drivers.
@@ -48,7 +51,13 @@ pub(super) fn kind(
             Ok(KindSpec::Custom(CustomSpec { kind, config }))
         }
         name => {
-            let fields = [shared_fields, BUILT_IN_FIELDS, IMAGE_FIELDS, DOCKER_FIELDS];
+            let fields = [
+                shared_fields,
+                BUILT_IN_FIELDS,
+                IMAGE_FIELDS,
+                DOCKER_FIELDS,
+                options::FIELDS,
+            ];
             top.only(TABLE, &fields.concat())?;
             built_in(top, name.as_deref())
         }
@@ -110,6 +119,7 @@ fn docker(top: &Cursor<'_>, image: String, pids: u32) -> Result<KindSpec, SpecEr
         privileged: top.optional("privileged", |c| c.truth())?.unwrap_or(false),
         // The kernel's range for `cpu.shares`.
         cpu_shares: top.optional("cpu_shares", |c| c.count(2, 262_144))?,
+        host: DockerHostOptions::default(),
     }))
 }
 

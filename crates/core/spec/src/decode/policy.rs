@@ -1,9 +1,10 @@
 //! Decodes a workload's `replicas`, `spread`, `priority`, `update` and `scale`.
 
-use super::{common, files};
+use super::attachments::each;
+use super::{common, exposure, files, health};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::limits::REPLICAS_MAX;
+use crate::limits::{DRAIN_MAX, REPLICAS_MAX};
 use crate::{QueueTarget, ScalePolicy, UpdateOrder, UpdatePolicy, WorkloadPolicy};
 
 const UPDATE_FIELDS: &[&str] = &[
@@ -14,14 +15,21 @@ const UPDATE_FIELDS: &[&str] = &[
     "min_healthy",
     "deadline",
     "rollback",
+    "drain",
 ];
 
 pub(super) fn policy(top: &Cursor<'_>) -> Result<WorkloadPolicy, SpecError> {
     let per_node = top.get("replicas").and_then(|c| c.as_text()) == Some("per_node");
     if per_node {
         top.refuse(
-            &["spread", "scale"],
+            &["spread", "scale", "colocate"],
             "cannot be combined with replicas: per_node",
+        )?;
+    }
+    if top.get("colocate").is_some() {
+        top.refuse(
+            &["spread"],
+            "cannot spread replicas that must share one node; remove `spread`",
         )?;
     }
     Ok(WorkloadPolicy {
@@ -32,6 +40,12 @@ pub(super) fn policy(top: &Cursor<'_>) -> Result<WorkloadPolicy, SpecError> {
         priority: common::priority(top)?,
         update: top.optional("update", update)?.unwrap_or_default(),
         scale: top.optional("scale", scale)?,
+        publish: exposure::publish(top)?,
+        proxy_protocol: each(top, "proxy_protocol", health::port)?,
+        routes: exposure::routes(top)?,
+        allow_namespaces: each(top, "allow_namespaces", |c| c.name())?,
+        colocate: top.optional("colocate", |c| c.name())?,
+        one_shot: false,
     })
 }
 
@@ -75,7 +89,13 @@ fn update(table: &Cursor<'_>) -> Result<UpdatePolicy, SpecError> {
         rollback: table
             .optional("rollback", |c| c.truth())?
             .unwrap_or(defaults.rollback),
+        drain: duration("drain")?,
     };
+    if update.drain > Some(DRAIN_MAX) {
+        return Err(table
+            .need("drain")?
+            .error(format!("must not be longer than {DRAIN_MAX}")));
+    }
     if update.max_surge == 0 && update.order == Some(UpdateOrder::StartFirst) {
         return Err(table
             .need("max_surge")?
@@ -102,27 +122,32 @@ fn order(c: &Cursor<'_>) -> Result<UpdateOrder, SpecError> {
 
 fn scale(table: &Cursor<'_>) -> Result<ScalePolicy, SpecError> {
     table.only(
-        "a table with max, and cpu or queue",
-        &["min", "max", "cpu", "queue", "cooldown"],
+        "a table with max, and cpu, requests or queue",
+        &["min", "max", "cpu", "requests", "queue", "cooldown", "idle"],
     )?;
     let min = table
         .optional("min", |c| c.count(0, REPLICAS_MAX))?
         .unwrap_or(1);
+    let cooldown = table
+        .optional("cooldown", |c| c.duration())?
+        .unwrap_or(ScalePolicy::DEFAULT_COOLDOWN);
     let scale = ScalePolicy {
         min,
         cpu: table.optional("cpu", |c| c.count(1, 100))?,
         queue: table.optional("queue", queue)?,
         max: table.need("max")?.count(min.max(1), REPLICAS_MAX)?,
-        cooldown: table
-            .optional("cooldown", |c| c.duration())?
-            .unwrap_or(ScalePolicy::DEFAULT_COOLDOWN),
+        cooldown,
+        requests: table.optional("requests", |c| c.count(1, u32::MAX))?,
+        idle: table
+            .optional("idle", |c| c.duration())?
+            .unwrap_or(cooldown),
     };
-    if scale.cpu.is_none() && scale.queue.is_none() {
-        return Err(table.error("expected a target to scale by: add `cpu` or `queue`"));
+    let has_target = scale.cpu.is_some() || scale.requests.is_some() || scale.queue.is_some();
+    if !has_target && (min, scale.max) != (0, 1) {
+        return Err(table.error("expected a target to scale by: add `cpu`, `requests` or `queue`"));
     }
-    if min == 0 && scale.queue.is_none() {
-        let message = "0 needs `queue`, because CPU use cannot rise without a replica; set min: 1";
-        return Err(table.need("min")?.error(message));
+    if min > 0 {
+        table.refuse(&["idle"], "applies only to scaling to zero; set min: 0")?;
     }
     Ok(scale)
 }

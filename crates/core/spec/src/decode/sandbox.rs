@@ -23,6 +23,7 @@ const FIELDS: &[&str] = &[
     "publish",
     "secrets",
     "devices",
+    "services",
     "constraints",
 ];
 

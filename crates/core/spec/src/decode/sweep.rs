@@ -43,6 +43,7 @@ const FIELDS: &[&str] = &[
     "publish",
     "secrets",
     "devices",
+    "services",
     "project",
     "python",
     "environments",

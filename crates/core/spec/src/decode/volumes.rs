@@ -4,8 +4,8 @@ use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::expand::TASK_DIR;
 use crate::job::VolumeSpec;
-use crate::paths::is_within;
-use crate::{NamedVolume, limits};
+use crate::paths::{clean, is_within};
+use crate::{KindSpec, NamedVolume, limits};
 
 const TABLE: &str =
     "a path such as data, PATH:AT or PATH:AT:ro, or a table of path or name, at and read_only";
@@ -85,6 +85,9 @@ fn named(c: &Cursor<'_>, at: String) -> Result<NamedVolume, SpecError> {
         size,
         keep: c.get("keep").map_or(Ok(false), |c| c.truth())?,
         managed: None,
+        subpath: None,
+        no_copy: false,
+        sync: None,
     })
 }
 
@@ -149,6 +152,23 @@ fn name_of(path: &str) -> &str {
 /// An absolute path, in one spelling.
 pub(super) fn place(at: &str) -> Result<String, String> {
     mount_path(at, false)
+}
+
+/// The mount point of a tmpfs or of a stack's mount. Docker has no paths that Prism reserves.
+pub(crate) fn container_path(at: &str, kind: &KindSpec) -> Result<String, String> {
+    let relative = Some(at.trim_start_matches('/')).filter(|_| at.starts_with('/'));
+    let Some(Ok(relative)) = relative.map(clean) else {
+        return Err(format!(
+            "cannot mount at {}: expected an absolute path such as /data",
+            quoted(at)
+        ));
+    };
+    let at = format!("/{relative}");
+    match kind {
+        KindSpec::Docker(_) => Ok(at),
+        KindSpec::Container(_) if at == TASK_DIR => Ok(at),
+        _ => mount_path(&at, matches!(kind, KindSpec::Container(_))),
+    }
 }
 
 /// `allow_usr` is for service images, which keep data in paths such as `/usr/share/nginx/html`.

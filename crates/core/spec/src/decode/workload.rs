@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prism_types::{MilliCpu, Name, STDERR_VARIABLE};
 
-use super::{common, files, health, kind, policy, project};
+use super::{common, exposure, files, health, kind, options, policy, project, service};
 use crate::cursor::Cursor;
 use crate::draft::FileDraft;
 use crate::error::{SpecError, quoted};
@@ -28,6 +28,12 @@ const FIELDS: &[&str] = &[
     "volumes",
     "network",
     "publish",
+    "proxy_protocol",
+    "routes",
+    "ports",
+    "services",
+    "allow_namespaces",
+    "depends_on",
     "devices",
     "grace",
     "restart",
@@ -35,6 +41,7 @@ const FIELDS: &[&str] = &[
     "update",
     "scale",
     "spread",
+    "colocate",
     "priority",
     "constraints",
     "preempt",
@@ -55,8 +62,14 @@ pub(crate) fn workload(
         name,
         policy,
     };
+    exposure::check(top, &spec)?;
     if let Some(c) = top.get("scale").or(top.get("replicas")) {
         spec.check_replicas().map_err(|why| c.error(why))?;
+    }
+    if let Some(c) = top.get("tmpfs") {
+        spec.instance
+            .check_mount_points()
+            .map_err(|why| c.error(why))?;
     }
     if let Err(why) = spec.check_update() {
         let update = top.need("update")?;
@@ -87,6 +100,9 @@ fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpe
         restart: restart(top)?,
         health: health::health(top)?,
         grace: common::grace(top)?,
+        service: service::service(top, name)?,
+        options: options::options(top, &kind)?,
+        mounts: Vec::new(),
         fetch_only: false,
         resolved: ResolvedInputs::default(),
         kind,
@@ -141,15 +157,6 @@ fn name(top: &Cursor<'_>) -> Result<Name, SpecError> {
 
 fn attachments(top: &Cursor<'_>, kind: &KindSpec) -> Result<Attachments, SpecError> {
     let attached = super::attachments::attachments(top, IsolationSpec::Sandbox, Some(kind))?;
-    for (index, port) in attached.publish.iter().enumerate() {
-        if let Some(other) = attached.publish[..index]
-            .iter()
-            .find(|other| other.conflicts_with(port))
-        {
-            let message = format!("{other} and {port} use the same port of the node; change one");
-            return Err(top.need("publish")?.error(message));
-        }
-    }
     if let Some(list) = top.get("volumes") {
         for volume in list.items("a list of directories", limits::VOLUMES_MAX)? {
             let is_kept = volume.get("keep").is_some_and(|c| c.is_true());

@@ -6,8 +6,8 @@ use prism_types::ImageConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::InstanceSpec;
-use crate::wire;
+use super::{InstanceSpec, KindSpec};
+use crate::{WorkloadPolicy, wire};
 
 /// One difference between two specs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,17 +30,7 @@ impl InstanceSpec {
     /// The changes that lead from `self` to `other`, sorted by field. Differences that
     /// [`Self::same_meaning`] ignores are omitted.
     pub fn changed_fields(&self, other: &Self) -> Vec<FieldChange> {
-        let (old, new) = (self.flat_fields(), other.flat_fields());
-        let fields: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-        fields
-            .into_iter()
-            .map(|field| FieldChange {
-                field: field.clone(),
-                from: old.get(field).cloned(),
-                to: new.get(field).cloned(),
-            })
-            .filter(|change| change.from != change.to)
-            .collect()
+        differences(&self.flat_fields(), &other.flat_fields())
     }
 
     fn canonical(&self) -> Self {
@@ -59,6 +49,19 @@ impl InstanceSpec {
         sort_set(&mut attached.volumes);
         sort_set(&mut attached.paths);
         sort_set(&mut attached.devices);
+        sort_set(&mut attached.services);
+        sort_set(&mut spec.service.ports);
+        sort_set(&mut spec.service.depends_on);
+        spec.service.networks.values_mut().for_each(sort_set);
+        sort_set(&mut spec.options.tmpfs);
+        sort_set(&mut spec.options.cap_add);
+        sort_set(&mut spec.options.cap_drop);
+        spec.options.extra_hosts.sort_by(|a, b| a.0.cmp(&b.0));
+        spec.mounts.sort_by(|a, b| a.at.cmp(&b.at));
+        if let KindSpec::Docker(docker) = &mut spec.kind {
+            sort_set(&mut docker.host.devices);
+            sort_set(&mut docker.host.group_add);
+        }
         // The manifest's digest covers file times; `version` does not.
         for tree in &mut spec.project.trees {
             tree.sha256.clear();
@@ -79,7 +82,8 @@ impl InstanceSpec {
             let versions = fields.entry(format!("files.{}", tree.at)).or_default();
             versions.push_str(&tree.version);
         }
-        for (name, value) in wire::instance::fields(&spec) {
+        let written = wire::instance::fields(&spec).into_iter();
+        for (name, value) in written.chain(wire::service::stack_fields(&spec)) {
             flatten(name, value, &mut fields);
         }
         if let Some(image) = &spec.resolved.image {
@@ -98,6 +102,41 @@ impl InstanceSpec {
         }
         fields
     }
+}
+
+impl WorkloadPolicy {
+    /// The changes that lead from `self` to `other`, sorted by field. `per_node` is left to the
+    /// caller, because files write it as `replicas`.
+    pub fn changed_fields(&self, other: &Self) -> Vec<FieldChange> {
+        differences(&self.flat_fields(), &other.flat_fields())
+    }
+
+    fn flat_fields(&self) -> BTreeMap<String, String> {
+        let mut written = wire::instance::policy_fields(self);
+        written.insert("update".to_owned(), wire::instance::update(&self.update));
+        written.insert("one_shot".to_owned(), json!(self.one_shot));
+        let mut fields = BTreeMap::new();
+        for (name, mut value) in written {
+            if let Value::Array(items) = &mut value {
+                sort_set(items);
+            }
+            flatten(name, value, &mut fields);
+        }
+        fields
+    }
+}
+
+fn differences(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Vec<FieldChange> {
+    let fields: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    fields
+        .into_iter()
+        .map(|field| FieldChange {
+            field: field.clone(),
+            from: old.get(field).cloned(),
+            to: new.get(field).cloned(),
+        })
+        .filter(|change| change.from != change.to)
+        .collect()
 }
 
 fn sort_set<T: Serialize + PartialEq>(items: &mut Vec<T>) {

@@ -3,7 +3,10 @@
 use prism_types::{Detached, is_default};
 use serde::{Deserialize, Serialize};
 
-use super::{InstanceSpec, KindSpec, ProgramSpec, ResolvedInputs, RestartPolicy};
+use super::{
+    ContainerOptions, InstanceSpec, KindSpec, ProgramSpec, ResolvedInputs, RestartPolicy,
+    ServiceSpec,
+};
 use crate::{ImageRef, Project, SandboxSpec};
 
 /// A container on Prism's own engine.
@@ -42,6 +45,9 @@ impl From<&SandboxSpec> for InstanceSpec {
             health: None,
             grace: None,
             project: Project::default(),
+            service: ServiceSpec::default(),
+            options: ContainerOptions::default(),
+            mounts: Vec::new(),
             fetch_only: false,
             resolved: ResolvedInputs::default(),
             kind: KindSpec::Container(ContainerSpec {

@@ -2,11 +2,15 @@
 
 use prism_types::Resources;
 
-use super::{InstanceSpec, RestartPolicy};
+use super::{
+    ContainerOptions, ContentMount, ContentSource, DockerHostOptions, InstanceSpec, KindSpec,
+    RestartPolicy, ServiceSpec,
+};
 use crate::Attachments;
 
 impl InstanceSpec {
-    /// A spec that runs exactly `argv`, once, without the entrypoint, health check or ports.
+    /// A spec that runs exactly `argv`, once, without the entrypoint or health check. It reaches
+    /// the same services as a replica.
     #[must_use]
     pub fn for_hook(&self, argv: &[String]) -> Self {
         let mut spec = self.run_once();
@@ -31,6 +35,29 @@ impl InstanceSpec {
         spec.resources = Resources::default();
         spec.requests = Resources::default();
         spec.attached = Attachments::default();
+        spec.service = ServiceSpec {
+            isolated: true,
+            ..ServiceSpec::default()
+        };
+        spec.options = ContainerOptions::default();
+        // The volumes are gone, but their trees must still be fetched.
+        let synced = self.attached.volumes.iter().filter_map(|volume| {
+            let (digest, path) = (volume.sync.clone()?, String::new());
+            Some(ContentMount {
+                at: volume.at.clone(),
+                source: ContentSource::Tree { digest, path },
+                mode: None,
+                uid: None,
+                gid: None,
+            })
+        });
+        spec.mounts.extend(synced);
+        if let KindSpec::Docker(docker) = &mut spec.kind {
+            docker.host = DockerHostOptions {
+                platform: docker.host.platform.take(),
+                ..DockerHostOptions::default()
+            };
+        }
         spec.env.clear();
         spec.resolved.secret_versions.clear();
         if let Some(program) = spec.program_mut() {

@@ -1,6 +1,6 @@
 //! Health checks.
 
-use prism_types::Millis;
+use prism_types::{Millis, is_default};
 use serde::{Deserialize, Serialize};
 
 /// One test of a running instance.
@@ -41,6 +41,9 @@ pub struct HealthCheck {
     /// Time after each start in which failures are not counted.
     #[serde(default)]
     pub start_period: Millis,
+    /// Time between probes until the first one passes or `start_period` ends.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub start_interval: Option<Millis>,
 }
 
 impl HealthCheck {
@@ -52,6 +55,7 @@ impl HealthCheck {
             timeout: default_timeout(),
             retries: default_retries(),
             start_period: Millis(0),
+            start_interval: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The spec of an instance: one long-lived thing on one node. These types are encoded only with
 //! field names, never with postcard.
 
+mod capabilities;
 mod compare;
 mod container;
 mod custom;
@@ -8,11 +9,14 @@ mod derived;
 mod docker;
 mod health;
 mod kind;
+mod mounts;
+mod options;
 mod order;
 mod process;
 mod program;
 mod resolved;
 mod restart;
+mod service;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -22,17 +26,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Attachments, ImageRef, Project, limits};
 
+pub use capabilities::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use compare::FieldChange;
 pub use container::ContainerSpec;
 pub use custom::CustomSpec;
-pub use docker::DockerSpec;
+pub use docker::{DockerHostOptions, DockerSpec};
 pub use health::{HealthCheck, HealthProbe};
 pub use kind::KindSpec;
+pub use mounts::{ContentMount, ContentSource};
+pub use options::{ContainerOptions, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources};
 pub use order::{InstanceOrder, ReplicaIdentity};
 pub use process::ProcessSpec;
 pub use program::ProgramSpec;
 pub use resolved::ResolvedInputs;
 pub use restart::{RestartMode, RestartPolicy};
+pub use service::{DependencyCondition, ServicePort, ServiceSpec, StackMember, WorkloadDependency};
 pub use volumes::{image_volume_name, is_image_volume_of};
 
 /// Everything needed to schedule and run an instance.
@@ -74,6 +82,15 @@ pub struct InstanceSpec {
     /// Uploaded directories. Only `trees` is used.
     #[serde(default, skip_serializing_if = "is_default")]
     pub project: Project,
+    /// Ports, names and dependencies on the service network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub service: ServiceSpec,
+    /// Container settings.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: ContainerOptions,
+    /// Read-only files and directories.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mounts: Vec<ContentMount>,
     /// The worker fetches the image and trees, and runs nothing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fetch_only: bool,
@@ -117,6 +134,7 @@ impl InstanceSpec {
     pub fn needs_staging(&self) -> bool {
         self.attached.needs_staging()
             || !self.project.trees.is_empty()
+            || !self.mounts.is_empty()
             || !self.image_volumes().is_empty()
             || !self.resources.gpu.is_none()
             || self.image().digest().is_some()
@@ -127,11 +145,12 @@ impl InstanceSpec {
         self.requests
     }
 
-    /// Whether the instance must stop before its replacement starts: it has published ports,
+    /// Whether the instance must stop before its replacement starts: it holds ports of the node,
     /// devices or volumes that may be writable.
     pub fn is_exclusive(&self) -> bool {
         !self.attached.publish.is_empty()
             || !self.attached.devices.is_empty()
+            || matches!(&self.kind, KindSpec::Docker(docker) if docker.host.network || !docker.host.devices.is_empty())
             || self.has_node_data()
     }
 
@@ -150,11 +169,9 @@ impl InstanceSpec {
 
     /// The setting that needs a token with `allow-plain`. Attachments are checked separately.
     pub fn needs_host_access(&self) -> Option<&'static str> {
-        match &self.kind {
-            KindSpec::Docker(docker) if docker.privileged => Some("`privileged: true`"),
-            KindSpec::Docker(_) => Some("`kind: docker`"),
-            KindSpec::Process(_) | KindSpec::Container(_) | KindSpec::Custom(_) => None,
-        }
+        let is_docker = matches!(self.kind, KindSpec::Docker(_));
+        self.privileged_setting()
+            .or(is_docker.then_some("`kind: docker`"))
     }
 
     /// The kind that a node must offer. Older nodes offer `container` for sandboxes only, so a

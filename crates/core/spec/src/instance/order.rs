@@ -1,5 +1,6 @@
 //! The leader's instruction for one instance.
 
+use core::net::Ipv4Addr;
 use std::sync::Arc;
 
 use prism_types::{DesiredState, InstanceId, WorkloadId};
@@ -34,4 +35,7 @@ pub struct ReplicaIdentity {
     pub slot: u32,
     /// The revision that the instance runs.
     pub revision: u64,
+    /// The instance's address, if it is a member of the service network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Ipv4Addr>,
 }

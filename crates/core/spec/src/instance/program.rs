@@ -152,6 +152,7 @@ impl InstanceSpec {
             timeout: check.timeout,
             retries: check.retries,
             start_period: check.start_period,
+            start_interval: None,
         })
     }
 }

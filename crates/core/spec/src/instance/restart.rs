@@ -27,6 +27,9 @@ pub struct RestartPolicy {
     /// Maximum number of restarts in total. `None` is unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub max_retries: Option<u32>,
+    /// Restarts after a failed health check, even if `policy` is `Never`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_unhealthy: bool,
 }
 
 impl RestartPolicy {
@@ -35,6 +38,7 @@ impl RestartPolicy {
         Self {
             policy,
             max_retries: None,
+            on_unhealthy: false,
         }
     }
 

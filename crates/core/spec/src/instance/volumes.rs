@@ -37,6 +37,8 @@ impl InstanceSpec {
             || self.attached.paths.iter().any(|v| is_within(path, &v.at))
             || self.attached.volumes.iter().any(|v| is_within(path, &v.at))
             || self.project.trees.iter().any(|t| is_within(path, &t.at))
+            || self.mounts.iter().any(|m| is_within(path, &m.at))
+            || self.options.tmpfs.iter().any(|m| is_within(path, &m.at))
     }
 
     /// Whether all replicas on a node mount a volume that may be writable.

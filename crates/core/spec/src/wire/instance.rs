@@ -3,14 +3,16 @@
 use prism_types::Millis;
 use serde_json::{Map, Value, json};
 
-use super::said;
+use super::{said, service};
 use crate::{
-    HealthCheck, HealthProbe, InstanceSpec, KindSpec, ScalePolicy, UpdatePolicy, WorkloadSpec,
+    HealthCheck, HealthProbe, InstanceSpec, KindSpec, ScalePolicy, UpdatePolicy, WorkloadPolicy,
+    WorkloadSpec,
 };
 
 impl WorkloadSpec {
     /// The request body that [`crate::parse_workload_request`] parses back to this spec, without
-    /// the resolved inputs. Volume paths from a file must be made absolute first.
+    /// the resolved inputs and the settings that only stacks have.
+    /// Volume paths from a file must be made absolute first.
     pub fn to_request(&self) -> Value {
         let policy = &self.policy;
         let replicas = match policy.per_node {
@@ -19,15 +21,25 @@ impl WorkloadSpec {
         };
         let mut body = without_nulls(json!({"workload": self.name, "replicas": replicas}));
         body.extend(fields(&self.instance));
-        body.extend(without_nulls(json!({
-            "spread": policy.spread,
-            "priority": said(&policy.priority),
-            "update": said(&policy.update).map(update),
-            "scale": policy.scale.as_ref().map(scale),
-            "revision_id": self.revision_id,
-        })));
+        body.extend(policy_fields(policy));
+        body.extend(without_nulls(json!({"revision_id": self.revision_id})));
         Value::Object(body)
     }
+}
+
+/// The fields of a request that change without a new revision, except `replicas`.
+pub(crate) fn policy_fields(policy: &WorkloadPolicy) -> Map<String, Value> {
+    without_nulls(json!({
+        "spread": policy.spread,
+        "colocate": policy.colocate,
+        "priority": said(&policy.priority),
+        "update": said(&policy.update).map(update),
+        "scale": policy.scale.as_ref().map(scale),
+        "publish": said(&policy.publish),
+        "proxy_protocol": said(&policy.proxy_protocol),
+        "routes": service::list(&policy.routes, service::route),
+        "allow_namespaces": said(&policy.allow_namespaces),
+    }))
 }
 
 /// The fields of a request that belong to the revision.
@@ -70,28 +82,37 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
         "env": spec.env,
         "labels": spec.labels,
         "grace": spec.grace.map(duration),
-        "restart": spec.restart,
+        "restart": without_nulls(json!({
+            "policy": spec.restart.policy,
+            "max_retries": spec.restart.max_retries,
+        })),
         "health": spec.health.as_ref().map(health),
         "trees": said(&spec.project.trees),
     })));
     super::attachments(&spec.attached, &spec.attached.paths, &mut body);
+    body.extend(service::service_fields(&spec.service));
+    body.extend(service::option_fields(&spec.options));
     body
 }
 
-fn update(policy: &UpdatePolicy) -> Value {
+pub(crate) fn update(policy: &UpdatePolicy) -> Value {
     let mut fields = json!(policy);
     fields["min_healthy"] = duration(policy.min_healthy);
     fields["deadline"] = duration(policy.deadline);
+    if let Some(drain) = policy.drain {
+        fields["drain"] = duration(drain);
+    }
     fields
 }
 
 fn scale(policy: &ScalePolicy) -> Value {
     let mut fields = json!(policy);
     fields["cooldown"] = duration(policy.cooldown);
-    fields
+    fields["idle"] = json!((policy.min == 0).then(|| duration(policy.idle)));
+    Value::Object(without_nulls(fields))
 }
 
-fn without_nulls(object: Value) -> Map<String, Value> {
+pub(super) fn without_nulls(object: Value) -> Map<String, Value> {
     let Value::Object(mut fields) = object else {
         return Map::new();
     };
@@ -109,6 +130,9 @@ fn health(check: &HealthCheck) -> Value {
     fields["timeout"] = duration(check.timeout);
     fields["retries"] = json!(check.retries);
     fields["start_period"] = duration(check.start_period);
+    if let Some(interval) = check.start_interval {
+        fields["start_interval"] = duration(interval);
+    }
     fields
 }
 

@@ -33,7 +33,7 @@ impl WorkloadSpec {
         } else if spec.has_node_data() {
             "the image declares a volume"
         } else {
-            "they hold a published port or a device"
+            "they hold a device or use the node's network"
         };
         Err(format!(
             "max_unavailable is {limit}, but old instances stop before new ones start because {cause}; raise it to {needed}, or set `order: start-first` if both revisions can run at once"

@@ -1,11 +1,11 @@
 //! The settings of a workload that can change without a new revision.
 
-use prism_types::{Millis, Name, is_default};
+use prism_types::{Millis, Name, PublishedPort, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::InstanceSpec;
+use crate::{InstanceSpec, RouteSpec};
 
-/// How a workload's instances are placed, replaced and counted.
+/// How a workload's instances are placed, replaced, counted and exposed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorkloadPolicy {
@@ -24,6 +24,31 @@ pub struct WorkloadPolicy {
     /// Autoscaling, if enabled.
     #[serde(skip_serializing_if = "is_default")]
     pub scale: Option<ScalePolicy>,
+    /// Ports of the nodes that are balanced over the ready instances.
+    #[serde(skip_serializing_if = "is_default")]
+    pub publish: Vec<PublishedPort>,
+    /// Inside ports whose published connections start with a PROXY protocol v2 header.
+    #[serde(skip_serializing_if = "is_default")]
+    pub proxy_protocol: Vec<u16>,
+    /// HTTP and HTTPS routes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub routes: Vec<RouteSpec>,
+    /// Other namespaces that may reach the workload.
+    #[serde(skip_serializing_if = "is_default")]
+    pub allow_namespaces: Vec<Name>,
+    /// Workloads of a namespace with the same value share one node.
+    #[serde(skip_serializing_if = "is_default")]
+    pub colocate: Option<Name>,
+    /// A rollout completes only when the program exits with status 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub one_shot: bool,
+}
+
+impl WorkloadPolicy {
+    /// Whether clients outside the service network can reach the workload.
+    pub fn is_exposed(&self) -> bool {
+        !self.publish.is_empty() || !self.routes.is_empty()
+    }
 }
 
 /// The order in which an instance is replaced.
@@ -57,6 +82,10 @@ pub struct UpdatePolicy {
     pub deadline: Millis,
     /// Whether a failed rollout returns to the last stable revision.
     pub rollback: bool,
+    /// The longest wait for open connections before an instance is stopped. `None` uses
+    /// [`Self::DEFAULT_REQUEST_DRAIN`] and [`Self::DEFAULT_CONNECTION_DRAIN`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub drain: Option<Millis>,
 }
 
 impl Default for UpdatePolicy {
@@ -69,11 +98,17 @@ impl Default for UpdatePolicy {
             min_healthy: Millis(1_000),
             deadline: Millis(600_000),
             rollback: true,
+            drain: None,
         }
     }
 }
 
 impl UpdatePolicy {
+    /// The default of `drain` for HTTP requests.
+    pub const DEFAULT_REQUEST_DRAIN: Millis = Millis(30_000);
+    /// The default of `drain` for other connections.
+    pub const DEFAULT_CONNECTION_DRAIN: Millis = Millis(5_000);
+
     /// Whether an old instance stops before its replacement with `spec` starts.
     pub fn stops_first(&self, spec: &InstanceSpec) -> bool {
         match self.order {
@@ -87,7 +122,7 @@ impl UpdatePolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScalePolicy {
-    /// Minimum number of replicas. Zero needs `queue`.
+    /// Minimum number of replicas. Zero needs `queue`, or a port that receives requests.
     pub min: u32,
     /// Maximum number of replicas.
     pub max: u32,
@@ -99,11 +134,26 @@ pub struct ScalePolicy {
     pub queue: Option<QueueTarget>,
     /// The cool-down after a change of the replica count.
     pub cooldown: Millis,
+    /// Target number of open requests per replica.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub requests: Option<u32>,
+    /// Time without requests before scaling to zero. Files default it to `cooldown`.
+    #[serde(default = "default_idle")]
+    pub idle: Millis,
 }
 
 impl ScalePolicy {
     /// The default of `cooldown`.
     pub const DEFAULT_COOLDOWN: Millis = Millis(60_000);
+
+    /// Whether the proxy must see and count every request.
+    pub fn counts_requests(&self) -> bool {
+        self.requests.is_some() || self.min == 0
+    }
+}
+
+fn default_idle() -> Millis {
+    ScalePolicy::DEFAULT_COOLDOWN
 }
 
 /// Scales a workload with the unfinished tasks of a job.

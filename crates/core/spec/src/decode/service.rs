@@ -1,0 +1,104 @@
+//! Decodes `ports`, `services` and `depends_on`.
+
+use prism_types::Name;
+
+use super::attachments::each;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{DependencyCondition, ServiceSpec, WorkloadDependency, limits};
+
+pub(super) fn service(top: &Cursor<'_>, name: &Name) -> Result<ServiceSpec, SpecError> {
+    let all_ports = is_word(top, "ports", "all");
+    Ok(ServiceSpec {
+        ports: match all_ports {
+            true => Vec::new(),
+            false => each(top, "ports", |c| c.parse("a port such as 8000 or 53/udp"))?,
+        },
+        all_ports,
+        isolated: is_word(top, "services", "none"),
+        depends_on: dependencies(top, name)?,
+        ..ServiceSpec::default()
+    })
+}
+
+fn is_word(top: &Cursor<'_>, field: &str, word: &str) -> bool {
+    top.get(field).and_then(|c| c.as_text()) == Some(word)
+}
+
+/// Sorted, so that the order in the file does not affect a job's identity.
+pub(super) fn grants(top: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+    if is_word(top, "services", "none") {
+        return Ok(Vec::new());
+    }
+    let mut grants = each(top, "services", grant)?;
+    grants.sort();
+    grants.dedup();
+    Ok(grants)
+}
+
+fn grant(c: &Cursor<'_>) -> Result<String, SpecError> {
+    const GRANT: &str = "a workload as NAME or NAME.NAMESPACE, or \"*\"";
+    let text = c.text(GRANT, limits::HOST_NAME_MAX)?;
+    if text != "*"
+        && text
+            .splitn(2, '.')
+            .any(|part| part.parse::<Name>().is_err())
+    {
+        return Err(c.error(format!("expected {GRANT}, found {}", quoted(text))));
+    }
+    Ok(text.to_owned())
+}
+
+fn dependencies(top: &Cursor<'_>, own: &Name) -> Result<Vec<WorkloadDependency>, SpecError> {
+    let all = each(top, "depends_on", dependency)?;
+    for (index, WorkloadDependency { workload, .. }) in all.iter().enumerate() {
+        let problem = if workload == own {
+            "cannot depend on itself"
+        } else if all[..index].iter().any(|other| other.workload == *workload) {
+            "is listed twice"
+        } else {
+            continue;
+        };
+        return Err(top
+            .need("depends_on")?
+            .error(format!("{workload} {problem}")));
+    }
+    Ok(all)
+}
+
+fn dependency(c: &Cursor<'_>) -> Result<WorkloadDependency, SpecError> {
+    let workload = if c.is_table() {
+        c.only("a table", &["workload", "condition", "required", "restart"])?;
+        c.need("workload")?.name()?
+    } else {
+        c.name()?
+    };
+    Ok(WorkloadDependency {
+        workload,
+        condition: c.optional("condition", condition)?.unwrap_or_default(),
+        required: c.optional("required", |c| c.truth())?.unwrap_or(true),
+        restart: c.optional("restart", |c| c.truth())?.unwrap_or(false),
+    })
+}
+
+fn condition(c: &Cursor<'_>) -> Result<DependencyCondition, SpecError> {
+    const CONDITIONS: &str = "started, healthy or completed";
+    match c.text(CONDITIONS, 64)? {
+        "started" => Ok(DependencyCondition::Started),
+        "healthy" => Ok(DependencyCondition::Healthy),
+        "completed" => Ok(DependencyCondition::Completed),
+        other => Err(c.error(format!("expected {CONDITIONS}, found {}", quoted(other)))),
+    }
+}
+
+/// Validates a DNS name and removes its final dot. Compose allows `_` in the names of services.
+pub(crate) fn host_name(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix('.').unwrap_or(text);
+    if name.len() > limits::HOST_NAME_MAX || !prism_types::is_host_name(name) {
+        return Err(format!(
+            "{} is not a host name: expected labels of 1 to 63 ASCII letters, digits, - and _, without a scheme, port or path",
+            quoted(text)
+        ));
+    }
+    Ok(name.to_owned())
+}

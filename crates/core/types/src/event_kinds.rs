@@ -79,6 +79,11 @@ pub const EVENT_KINDS: &[&str] = &[
     "server.moved",
     "server.retired",
     "server.suspect",
+    "stack.created",
+    "stack.deleted",
+    "stack.deleting",
+    "stack.failed",
+    "stack.updated",
     "sweep.extended",
     "sweep.finishing",
     "sweep.no_metric",
@@ -100,4 +105,5 @@ pub const EVENT_KINDS: &[&str] = &[
     "workload.started",
     "workload.stopped",
     "workload.updated",
+    "workload.waiting",
 ];

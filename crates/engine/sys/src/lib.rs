@@ -24,6 +24,7 @@ pub mod sibling;
 pub mod start_error;
 pub mod stdio;
 pub mod table;
+pub mod termination;
 pub mod tun;
 pub mod unforked;
 pub mod vfork;

@@ -23,6 +23,7 @@ mod route;
 mod row;
 mod sandbox;
 mod schedule;
+mod stack;
 mod sweep;
 mod table;
 mod webhook;
@@ -60,6 +61,10 @@ pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Ro
 pub use sandbox::{SandboxCreate, SandboxView, TimeoutBody};
 pub use schedule::{ScheduleRunView, ScheduleView};
 pub use schema::{Definitions, Described, Page};
+pub use stack::{
+    GitRepository, GitSourceView, PushReceipt, ServiceAction, ServicePlan, ServiceView,
+    StackApplied, StackBody, StackPlan, StackView, StackWebhook, UploadedTree, stack_preparing,
+};
 pub use sweep::{
     AggregateView, BeamStatus, BeamView, BestBeam, ObjectiveView, PendingBeam, RunnerOutput,
     SweepSummary, SweepView,
@@ -67,10 +72,10 @@ pub use sweep::{
 pub use table::ROUTES;
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 pub use workload::{
-    FieldChangeView, INLINE_ITEMS_MAX, InstanceView, LastExitView, PlanAction, PlannedNode,
-    PublishedPortView, ReplicaState, RevisionView, RollbackBody, RolloutFailureView, RolloutView,
-    ScaleBody, ScaleView, WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView,
-    image_pulling,
+    CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,
+    LastExitView, ListenerError, PlanAction, PlannedNode, PublishedPortView, ReplicaState,
+    RevisionView, RollbackBody, RolloutFailureView, RolloutView, RouteView, ScaleBody, ScaleView,
+    WorkloadApplied, WorkloadPlan, WorkloadState, WorkloadTag, WorkloadView, image_pulling,
 };
 
 /// Path prefix of all versioned routes.

@@ -34,7 +34,7 @@ impl Method {
 /// Who may call a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// No authentication. The response must contain no secrets.
+    /// No token. The response must contain no secrets.
     Open,
     /// A token with at least this role.
     Token(Role),
@@ -171,6 +171,11 @@ impl Route {
         !matches!(self.method, Method::Get)
     }
 
+    /// Whether the body can also be a Compose file.
+    pub const fn takes_yaml(&self) -> bool {
+        matches!(self.op, Op::StackApply | Op::StackPlan)
+    }
+
     /// Whether the route can respond with server-sent events.
     pub fn has_events(&self) -> bool {
         self.query.iter().any(|param| param.name == "access_token")
@@ -207,6 +212,10 @@ impl Route {
                 | WorkloadStart
                 | WorkloadRestart
                 | WorkloadRollback
+                | StackGet
+                | StackApply
+                | StackDelete
+                | StackRedeploy
         )
     }
 
@@ -583,4 +592,20 @@ NodeLabel,
     WorkloadExecSignal,
     /// `POST /workloads/{name}/execs/{exec}/resize`
     WorkloadExecResize,
+    /// `GET /stacks`
+    StackList,
+    /// `PUT /stacks/{name}`
+    StackApply,
+    /// `GET /stacks/{name}`
+    StackGet,
+    /// `DELETE /stacks/{name}`
+    StackDelete,
+    /// `POST /stacks/{name}/plan`
+    StackPlan,
+    /// `POST /stacks/{name}/redeploy`
+    StackRedeploy,
+    /// `GET /stacks/{name}/webhook`
+    StackWebhookGet,
+    /// `POST /stacks/{name}/webhook`
+    StackPush,
 }

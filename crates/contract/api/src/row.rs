@@ -292,6 +292,11 @@ impl Route {
         self
     }
 
+    pub(crate) const fn accepted(mut self) -> Self {
+        self.success = 202;
+        self
+    }
+
     pub(crate) const fn created(mut self) -> Self {
         self.success = 201;
         self

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use prism_spec::StackEngine;
 use prism_types::{
     Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState, Labels,
     MilliCpu, MissedPolicy, Name, NodeId, NodeState, Noun, Outcome, OverlapPolicy, Reason,
@@ -146,6 +147,16 @@ impl Described for serde_json::Map<String, Value> {
     }
 }
 
+impl Described for BTreeMap<String, crate::UploadedTree> {
+    fn schema(defs: &mut Definitions) -> Value {
+        json!({"type": "object", "additionalProperties": crate::UploadedTree::schema(defs)})
+    }
+
+    fn sample() -> Self {
+        Self::from([("html".to_owned(), crate::UploadedTree::sample())])
+    }
+}
+
 /// A plain string, because generated clients reject values that a schema's `enum` does not list.
 impl Described for FailureCause {
     fn schema(_: &mut Definitions) -> Value {
@@ -239,6 +250,7 @@ type SandboxState = InstanceState;
 type InstanceHealth = Health;
 
 listed! {
+    StackEngine: vec!["prism", "docker"], Self::Prism;
     InstanceHealth: vec!["unchecked", "starting", "healthy", "unhealthy"], Self::Healthy;
     JobState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Running;
     TaskState: Self::ALL.iter().map(|s| s.as_str()).collect(), Self::Completed;

@@ -11,6 +11,7 @@ mod jobs;
 mod nodes;
 mod sandboxes;
 mod schedules;
+mod stacks;
 mod sweeps;
 mod webhooks;
 mod workload_instances;
@@ -24,6 +25,7 @@ const PARTS: &[&[Route]] = &[
     sandboxes::ROUTES,
     workloads::ROUTES,
     workload_instances::ROUTES,
+    stacks::ROUTES,
     schedules::ROUTES,
     access::ROUTES,
     events::ROUTES,

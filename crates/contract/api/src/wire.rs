@@ -7,10 +7,11 @@ macro_rules! wire {
     (
         $(#[doc = $doc:literal])*
         #[request]
+        $(#[derive($derive:ident)])?
         pub struct $name:ident { $($fields:tt)* }
         $($rest:tt)*
     ) => {
-        wire!(@one [#[serde(deny_unknown_fields)]] [false] [$($doc)*] $name { $($fields)* });
+        wire!(@one [$(#[derive($derive)])? #[serde(deny_unknown_fields)]] [false] [$($doc)*] $name { $($fields)* });
         wire!($($rest)*);
     };
     (

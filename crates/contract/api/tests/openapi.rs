@@ -108,9 +108,10 @@ fn every_reference_leads_somewhere() {
 }
 
 #[test]
-fn only_health_metrics_and_the_document_are_open() {
+fn only_health_metrics_the_document_and_push_webhooks_are_open() {
     for route in ROUTES {
-        let expected = !route.path.starts_with("/api/") || route.op == Op::OpenApiVersioned;
+        let expected = !route.path.starts_with("/api/")
+            || matches!(route.op, Op::OpenApiVersioned | Op::StackPush);
         assert_eq!(
             matches!(route.access, Access::Open),
             expected,

@@ -28,7 +28,7 @@ fn common() -> Value {
         "retries": 2, "backoff": {"initial": "1s", "factor": 2.0, "max": "10s", "jitter": 0.1},
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
         "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
+        "services": ["web"], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
         "constraints": {"disk": "ssd", "zone": ["a", "b"], "rack": {"not": "r1"}}, "preempt": true,
     })
 }
@@ -113,7 +113,7 @@ fn sandboxes_as_well() {
         "name": "box", "namespace": "lab", "image": "host", "snapshot": "snap-1", "pids": 5,
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "constraints": {"disk": "ssd"},
+        "constraints": {"disk": "ssd"}, "services": "web",
     });
     let read = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&read);
@@ -163,7 +163,21 @@ fn the_workload_schema_matches_the_parser() {
         "image_volumes": false, "privileged": true, "cpu_shares": 512, "publish": ["53/udp"],
         "update": {"rollback": false},
     });
-    let bodies = [&process, &container, &docker, &custom];
+    let service = json!({
+        "workload": "web", "image": "web:1", "ports": [80, "53/udp"], "publish": ["8080:80"], "proxy_protocol": [80],
+        "routes": [{"host": "a.example", "path": "/api", "port": 80, "tls": {"cert": "c", "key": "k"}}],
+        "services": ["shop-db"], "allow_namespaces": ["lab"], "colocate": "shop",
+        "depends_on": ["cache", {"workload": "db", "condition": "healthy"}],
+        "scale": {"min": 0, "max": 2, "requests": 10, "idle": "1m"}, "update": {"drain": "5s"},
+    });
+    let settings = json!({
+        "workload": "web", "image": "web:1", "hostname": "a", "domainname": "b", "extra_hosts": ["db=192.0.2.1"],
+        "dns": ["192.0.2.2"], "dns_search": ["a.example"], "read_only": true, "shm_size": "64Mi",
+        "tmpfs": ["/run", {"at": "/tmp", "size": "1Mi"}], "ulimits": {"nofile": {"soft": 64, "hard": 128}},
+        "cap_add": ["CHOWN"], "cap_drop": ["ALL"], "no_new_privileges": true, "tty": true, "stdin_open": true,
+        "log_bytes": "1Mi", "health": {"tcp": 80, "start_interval": "1s"},
+    });
+    let bodies = [&service, &settings, &process, &container, &docker, &custom];
     for body in bodies {
         check(&document, "WorkloadSubmission", body);
         let printed = parse_workload(body).unwrap().to_request();

@@ -48,6 +48,12 @@ const ROWS: &[(Op, Noun, Verb, Role, Reach)] = &[
     (Op::WorkloadExecInput, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::WorkloadExecSignal, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::WorkloadExecResize, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
+    (Op::StackGet, Noun::Workloads, Verb::Read, Role::Viewer, Reach::Namespaced),
+    (Op::StackDelete, Noun::Workloads, Verb::Delete, Role::Submitter, Reach::Namespaced),
+    (Op::StackApply, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
+    (Op::StackPlan, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
+    (Op::StackRedeploy, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
+    (Op::StackWebhookGet, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::NodeList, Noun::Nodes, Verb::Read, Role::Viewer, Reach::Shared),
     (Op::NodeLabel, Noun::Nodes, Verb::Change, Role::Operator, Reach::Cluster),
     (Op::NodeDrain, Noun::Nodes, Verb::Change, Role::Operator, Reach::Cluster),
@@ -87,7 +93,16 @@ fn rows_say_what_they_are_meant_to() {
         .filter(|r| r.access == Access::Open)
         .map(|r| r.op.name())
         .collect();
-    assert_eq!(open, ["Health", "Metrics", "OpenApi", "OpenApiVersioned"]);
+    assert_eq!(
+        open,
+        [
+            "Health",
+            "Metrics",
+            "OpenApi",
+            "OpenApiVersioned",
+            "StackPush"
+        ]
+    );
     // Whatever changes the machines or the cluster is nothing for a token of some namespaces.
     for r in ROUTES.iter().filter(|r| r.changes()) {
         assert_ne!(r.reach, Reach::Shared, "{}", r.op.name());

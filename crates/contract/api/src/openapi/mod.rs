@@ -90,7 +90,7 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
     let mut operation = json!({
         "operationId": route.op.name(),
         "summary": route.summary,
-        "tags": [route.noun.as_str()],
+        "tags": [tag(route)],
         "parameters": parameters,
         "responses": responses(route, error, defs),
     });
@@ -107,6 +107,11 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
             });
         }
     }
+    add_request_body(&mut operation, route, defs);
+    operation
+}
+
+fn add_request_body(operation: &mut Value, route: &Route, defs: &mut Definitions) {
     if let Some(mut content) = content(&route.request, defs) {
         if let Some(json) = content.get_mut("application/json") {
             json["example"] = requests::example(route.op);
@@ -114,8 +119,19 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         // Generated clients can send empty bytes, but not none.
         let is_required = !route.request_optional || matches!(route.request, Payload::Raw);
         operation["requestBody"] = json!({"required": is_required, "content": content});
+        // A second media type would change the signatures of generated clients.
+        if route.takes_yaml() {
+            operation["requestBody"]["description"] =
+                json!("The body can also be a Compose file, sent as `application/yaml`.");
+        }
     }
-    operation
+}
+
+fn tag(route: &Route) -> &'static str {
+    match route.path.starts_with("/api/v1/stacks") {
+        true => "stacks",
+        false => route.noun.as_str(),
+    }
 }
 
 fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {

@@ -29,6 +29,14 @@ const SCALARS: &[(&str, &[&str])] = &[
     ("Quota", &["cpu", "memory", "disk"]),
     ("RetentionChange", &["keep", "keep_jobs", "keep_size"]),
     ("SignalBody", &["signal"]),
+    (
+        "StackBody",
+        &[
+            "revision_id",
+            "env/additionalProperties",
+            "labels/additionalProperties",
+        ],
+    ),
     ("TimeoutBody", &["timeout"]),
     ("TokenCreate", &["expires_in"]),
     ("VolumeCreate", &["size"]),
@@ -93,6 +101,9 @@ pub(super) fn example(op: Op) -> Value {
         }
         Op::ScheduleApply => {
             json!({"job": "nightly", "command": ["date"], "schedule": {"cron": "0 3 * * *"}})
+        }
+        Op::StackApply | Op::StackPlan => {
+            json!({"compose": "services:\n  web:\n    image: nginx:${TAG}\n", "env": {"TAG": "1.27"}})
         }
         Op::SecretLink => json!({"vault": "secret/app#password"}),
         Op::WorkloadScale => json!({"replicas": 2}),

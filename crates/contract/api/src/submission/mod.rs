@@ -1,6 +1,7 @@
 //! Schemas of job, sweep, sandbox and workload specs. Field descriptions come from `spec_fields.txt`.
 //! `tests/submissions.rs` checks both against the parser in `prism-spec`.
 
+mod service;
 mod workload;
 
 use prism_spec::JobSpec;
@@ -194,6 +195,7 @@ fn shared(defs: &mut Definitions) -> Map<String, Value> {
             "host": text(), "header": text(),
         }}},
         "devices": {"maxItems": ATTACHED_MAX, "type": "array", "items": name()},
+        "services": service::strings(),
         "pids": count(1, PIDS_MAX),
         "timeout": string_or_number(),
         "labels": table(LABELS_MAX),

@@ -4,8 +4,8 @@ use prism_spec::limits::{ARGS_MAX, PATH_MAX, REPLICAS_MAX};
 use serde_json::{Value, json};
 
 use super::{
-    boolean, count, name, object, priority, reference, shared, short_text, string_or_number, text,
-    trees,
+    boolean, count, name, object, priority, reference, service, shared, short_text,
+    string_or_number, text, trees,
 };
 use crate::Definitions;
 use crate::schema::scalar;
@@ -31,7 +31,12 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
         "scale": scale(),
         "trees": trees(),
     });
-    for more in [general, kind_fields()] {
+    for more in [
+        general,
+        kind_fields(),
+        service::network_fields(),
+        service::container_fields(),
+    ] {
         if let Value::Object(more) = more {
             fields.extend(more);
         }
@@ -68,6 +73,7 @@ fn health() -> Value {
         "tcp": scalar("A port, or `true`"), "command": reference("Command"),
         "interval": string_or_number(), "timeout": string_or_number(),
         "retries": count(1, 1_000), "start_period": string_or_number(),
+        "start_interval": string_or_number(),
     });
     object(&[], fields)
 }
@@ -80,6 +86,7 @@ fn update() -> Value {
         "order": keyword("start-first|stop-first"),
         "min_healthy": string_or_number(),
         "deadline": string_or_number(),
+        "drain": string_or_number(),
         "rollback": boolean(),
     });
     object(&[], fields)
@@ -92,6 +99,8 @@ fn scale() -> Value {
         "max": count(1, REPLICAS_MAX),
         "cpu": count(1, 100),
         "queue": object(&["job"], queue),
+        "requests": count(1, u32::MAX),
+        "idle": string_or_number(),
         "cooldown": string_or_number(),
     });
     object(&["max"], fields)

@@ -2,6 +2,7 @@
 
 mod change;
 mod instance;
+mod network;
 mod plan;
 mod revision;
 mod tag;
@@ -11,6 +12,7 @@ use serde_json::Value;
 
 pub use change::{RollbackBody, ScaleBody, image_pulling};
 pub use instance::{InstanceView, LastExitView, ReplicaState};
+pub use network::{CertificateState, CertificateView, ListenerError, RouteView};
 pub use plan::{PlanAction, PlannedNode, PublishedPortView, WorkloadPlan};
 pub use revision::{FieldChangeView, RevisionView, RolloutFailureView, RolloutView};
 pub use tag::WorkloadTag;
@@ -115,8 +117,22 @@ wire! {
         pub up_to_date: u32,
         /// Resource limits of each instance.
         pub resources: Resources,
-        /// Ports that each instance publishes on its node.
+        /// Fixed address in the service network; `null` with `services: none`.
+        pub address: Option<String>,
+        /// Name that resolves to `address` inside the service network.
+        pub dns_name: Option<String>,
+        /// Ports on the nodes, balanced over the ready instances.
         pub published: Vec<PublishedPortView>,
+        /// HTTP and HTTPS routes.
+        pub routes: Vec<RouteView>,
+        /// Whether the workload has scaled to zero, and starts at the next request.
+        pub asleep: bool,
+        /// The dependency that the rollout is waiting for.
+        pub waiting: Option<String>,
+        /// The stack that the workload belongs to.
+        pub stack: Option<String>,
+        /// The workload's service name in that stack.
+        pub service: Option<String>,
         /// Secrets that have changed since the current revision. An apply or restart updates them.
         pub stale_secrets: Vec<String>,
         /// Key-value labels.

@@ -2,7 +2,7 @@
 
 use prism_types::{NodeId, PortProtocol, PublishedPort};
 
-use super::FieldChangeView;
+use super::{FieldChangeView, ListenerError, RouteView};
 
 words! {
     /// The effect of applying a spec.
@@ -52,8 +52,12 @@ wire! {
         pub unplaced: u32,
         /// Why those instances would wait.
         pub unplaced_reason: Option<String>,
-        /// Ports that each instance would publish on its node.
+        /// Ports that the nodes would listen on. Node port 0 is allocated by the apply.
         pub published: Vec<PublishedPortView>,
+        /// Routes after the apply.
+        pub routes: Vec<RouteView>,
+        /// Ports and routes that other machines could reach afterwards, and cannot now.
+        pub public: Vec<String>,
         /// Other consequences that the caller may not expect.
         pub warnings: Vec<String>,
     }
@@ -70,7 +74,7 @@ wire! {
         pub stop: u32,
     }
 
-    /// A port that an instance publishes on its node.
+    /// A port that a workload publishes on the nodes.
     pub struct PublishedPortView {
         /// IP address on which the node listens.
         pub address: String,
@@ -82,6 +86,8 @@ wire! {
         pub protocol: String,
         /// Whether other machines can connect, because the address is not loopback.
         pub public: bool,
+        /// Up to 100 nodes that cannot listen on the port.
+        pub errors: Vec<ListenerError>,
     }
 }
 
@@ -97,6 +103,7 @@ impl From<&PublishedPort> for PublishedPortView {
             port: port.inside,
             protocol: protocol.to_owned(),
             public: !port.outside.ip().to_canonical().is_loopback(),
+            errors: Vec::new(),
         }
     }
 }

@@ -1,0 +1,110 @@
+//! API types for stacks: Compose projects that run as workloads.
+
+mod plan;
+mod request;
+
+use prism_spec::StackEngine;
+use prism_types::TimeMs;
+
+pub use plan::{ServiceAction, ServicePlan, StackPlan};
+pub use request::{GitRepository, StackBody, UploadedTree, stack_preparing};
+
+use crate::{WorkloadState, WorkloadView};
+
+wire! {
+    /// A stack: workloads that are applied and deleted together.
+    pub struct StackView {
+        /// Name, unique within the namespace.
+        pub name: String,
+        /// Owning namespace.
+        pub namespace: String,
+        /// The engine that runs the services.
+        pub engine: StackEngine,
+        /// Summary of the services. After an automatic rollback it is `DEGRADED`.
+        pub status: WorkloadState,
+        /// Whether every rollout has ended and every service has started or failed.
+        pub settled: bool,
+        /// The first service that has a problem or is waiting, and the reason.
+        pub message: Option<String>,
+        /// Counter of the applies that changed something. The `ETag` is `"VERSION"`.
+        pub version: u64,
+        /// The `revision_id` that was applied last.
+        pub revision_id: Option<String>,
+        /// Opaque value for `changed_since`. It changes with the stack or any of its services.
+        pub change_token: String,
+        /// The repository; `null` if the request contained the files.
+        pub git: Option<GitSourceView>,
+        /// Whether a push is being checked out, built or applied.
+        pub deploying: bool,
+        /// Why a redeploy has failed since the last apply.
+        pub last_error: Option<String>,
+        /// Name of the token that applied this version, if known.
+        pub author: Option<String>,
+        /// Creation time.
+        pub created: TimeMs,
+        /// Time of the last change.
+        pub updated: TimeMs,
+        /// Number of services that are running, asleep or completed.
+        pub services_ready: u32,
+        /// The services, sorted by name.
+        pub services: Vec<ServiceView>,
+    }
+
+    /// One service of a stack.
+    pub struct ServiceView {
+        /// Name in the Compose file.
+        pub name: String,
+        /// State of the service's workload.
+        pub status: WorkloadState,
+        /// Whether every replica has exited with code 0.
+        pub completed: bool,
+        /// The workload, without its spec. In lists, it also has no instances.
+        pub workload: WorkloadView,
+    }
+
+    /// The repository that a stack is deployed from.
+    pub struct GitSourceView {
+        /// URL without credentials.
+        pub url: String,
+        /// Branch, tag or commit; `null` for the default branch.
+        pub reference: Option<String>,
+        /// The deployed commit.
+        pub commit: String,
+        /// Paths of the Compose files in merge order.
+        pub files: Vec<String>,
+        /// The enabled profiles.
+        pub profiles: Vec<String>,
+    }
+
+    /// Result of applying or redeploying a stack.
+    pub struct StackApplied {
+        /// Whether this request created the stack.
+        pub created: bool,
+        /// `false` if the stack already had this content or `revision_id`.
+        pub changed: bool,
+        /// The stack's version right after this request.
+        pub version: u64,
+        /// The effect on each service. Empty if the idempotency key or `revision_id` was repeated.
+        pub services: Vec<ServicePlan>,
+        /// Consequences that the caller may not expect.
+        pub warnings: Vec<String>,
+        /// The stack at the time of the response.
+        pub stack: StackView,
+    }
+
+    /// The settings of a push webhook in GitHub, GitLab or Gitea.
+    pub struct StackWebhook {
+        /// Path and query to append to the server's public URL.
+        pub path: String,
+        /// The webhook's secret.
+        pub secret: String,
+    }
+
+    /// Response to a webhook with a valid signature.
+    pub struct PushReceipt {
+        /// Whether a redeploy was queued.
+        pub queued: bool,
+        /// Human-readable explanation, for the sender's delivery log.
+        pub message: String,
+    }
+}

@@ -1,0 +1,79 @@
+//! The body of a stack's apply and plan.
+
+use std::collections::BTreeMap;
+
+use prism_spec::StackEngine;
+use prism_types::Rejection;
+
+wire! {
+    /// A Compose project. Its source is `git`, or `compose` and `files`.
+    #[request]
+    #[derive(Default)]
+    pub struct StackBody {
+        /// Text of the Compose file, which is read as `compose.yaml`.
+        pub compose: Option<String>,
+        /// Text files by path: Compose files, env files and the files of secrets.
+        pub files: Option<BTreeMap<String, String>>,
+        /// Like `files`, with Base64 contents.
+        pub files_base64: Option<BTreeMap<String, String>>,
+        /// A repository for the server to check out.
+        pub git: Option<GitRepository>,
+        /// Paths of the Compose files in merge order. Default: `compose.yaml` and its override file.
+        pub compose_files: Option<Vec<String>>,
+        /// Paths of files to read instead of `.env`.
+        pub env_files: Option<Vec<String>>,
+        /// Literal variables for interpolation. They override `.env`.
+        #[serde(default, deserialize_with = "crate::lenient::table")]
+        pub env: Option<BTreeMap<String, String>>,
+        /// Profiles to enable.
+        pub profiles: Option<Vec<String>>,
+        /// Value of `COMPOSE_PROJECT_NAME`. Default: the stack's name.
+        pub project_name: Option<String>,
+        /// Default: `x-prism.engine`, or else `prism` unless a key needs Docker.
+        pub engine: Option<StackEngine>,
+        /// Uploaded bind sources and configs, by path relative to the first Compose file.
+        /// Without this field, they are taken from `files`.
+        pub trees: Option<BTreeMap<String, UploadedTree>>,
+        /// Images that the client has built, by service.
+        pub built_images: Option<BTreeMap<String, String>>,
+        /// A version chosen by the client. Applying the same one again changes nothing.
+        #[serde(default, deserialize_with = "crate::lenient::maybe")]
+        pub revision_id: Option<String>,
+        /// Name or ID of the node that runs every service.
+        pub node: Option<String>,
+        /// Labels to add to every service's workload.
+        #[serde(default, deserialize_with = "crate::lenient::table")]
+        pub labels: Option<BTreeMap<String, String>>,
+    }
+
+    /// A Git repository. Credentials are stored encrypted and never returned.
+    #[request]
+    #[derive(Default)]
+    pub struct GitRepository {
+        /// URL, optionally with credentials. Local paths, SSH and private addresses need a token
+        /// with `--allow-plain`.
+        pub url: String,
+        /// Branch, tag or commit; also accepted as `ref`. Default: the default branch.
+        #[serde(alias = "ref")]
+        pub reference: Option<String>,
+        /// Secret for push webhooks, 16 to 256 bytes. Default: the current one, or a random one.
+        pub webhook_secret: Option<String>,
+    }
+
+    /// A file or directory that was uploaded through `/contents`.
+    #[request]
+    pub struct UploadedTree {
+        /// SHA-256 of a manifest with fixed file times.
+        pub digest: String,
+        /// If the source is a file, its name in the tree.
+        pub file: Option<String>,
+    }
+}
+
+/// Like [`crate::image_pulling`], for a checkout or build that continues on the server.
+pub fn stack_preparing(step: &str) -> Rejection {
+    Rejection {
+        message: format!("still {step}; nothing was changed, so try again"),
+        ..crate::image_pulling("")
+    }
+}

@@ -1,0 +1,82 @@
+//! API types for a workload's routes and listeners.
+
+use prism_spec::{RouteSpec, RouteTls};
+use prism_types::TimeMs;
+
+words! {
+    /// State of a route's certificate.
+    pub enum CertificateState {
+        /// The certificate has not been issued yet.
+        Pending = "pending",
+        /// The certificate is being served.
+        Ready = "ready",
+        /// The certificate could not be issued or read.
+        Failed = "failed",
+        /// ACME is off, so a self-signed certificate is served.
+        SelfSigned = "self_signed",
+    }
+}
+
+wire! {
+    /// An HTTP or HTTPS route to a workload.
+    pub struct RouteView {
+        /// Host name.
+        pub host: String,
+        /// Path prefix.
+        pub path: String,
+        /// Port inside the instances.
+        pub port: u16,
+        /// `off`, `auto` or `secret`.
+        pub tls: String,
+        /// The host's certificate; `null` without TLS, in plans and in webhook messages.
+        pub certificate: Option<CertificateView>,
+        /// Up to 100 HTTP and HTTPS listeners that could not be opened.
+        pub errors: Vec<ListenerError>,
+    }
+
+    /// The certificate of a route.
+    pub struct CertificateView {
+        /// Current state.
+        pub state: CertificateState,
+        /// Expiry time.
+        pub expires: Option<TimeMs>,
+        /// Why there is no certificate, or why its renewal fails.
+        pub message: Option<String>,
+    }
+
+    /// A node's failure to listen. The node keeps trying.
+    pub struct ListenerError {
+        /// Node name.
+        pub node: String,
+        /// The listener's `ADDRESS:PORT`.
+        pub address: String,
+        /// Human-readable cause.
+        pub message: String,
+    }
+}
+
+impl RouteView {
+    /// Returns the route as a URL without a port.
+    pub fn url(&self) -> String {
+        let scheme = if self.tls == "off" { "http" } else { "https" };
+        format!("{scheme}://{}{}", self.host, self.path)
+    }
+}
+
+impl From<&RouteSpec> for RouteView {
+    fn from(route: &RouteSpec) -> Self {
+        let tls = match route.tls {
+            RouteTls::Off => "off",
+            RouteTls::Auto => "auto",
+            RouteTls::Secret { .. } => "secret",
+        };
+        Self {
+            host: route.host.clone(),
+            path: format!("/{}", route.path.trim_start_matches('/')),
+            port: route.port,
+            tls: tls.to_owned(),
+            certificate: None,
+            errors: Vec::new(),
+        }
+    }
+}

@@ -88,6 +88,7 @@ pub fn docker_spec(image_id: &str, script: &str) -> InstanceSpec {
         pids: 64,
         privileged: false,
         cpu_shares: None,
+        host: Default::default(),
     };
     let mut spec = test_spec(KindSpec::Docker(docker), Bytes::mib(64));
     spec.set_resolved_image(ResolvedImage {

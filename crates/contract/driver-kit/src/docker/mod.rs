@@ -126,7 +126,7 @@ impl DockerEngine {
         }
     }
 
-    /// The namespace that has the bridge, the published ports and the registry.
+    /// The namespace that has the bridges and the registry.
     pub fn network_namespace(&self) -> PathBuf {
         self.directory().join("ns/net")
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use prism_driver::StagedInstance;
 use prism_spec::InstanceSpec;
 use prism_types::{ExitStatus, InstanceId, StopCause, TimeMs};
 
@@ -36,6 +37,11 @@ impl FakeHost {
     /// An empty host that reads the wall time from `clock`.
     pub fn new(clock: impl Fn() -> TimeMs + Send + 'static) -> Self {
         Self(Arc::new(Mutex::new(HostState::new(Box::new(clock)))))
+    }
+
+    /// The inputs of the instance's last `prepare`, such as its link to the service network.
+    pub fn staged(&self, id: InstanceId) -> Option<StagedInstance> {
+        self.state().staged.get(&id).cloned()
     }
 
     /// An empty host for use with a real worker.

@@ -34,6 +34,8 @@ pub(super) struct HostState {
     disks_created: u64,
     pub(super) disks: BTreeMap<InstanceId, FakeDisk>,
     pub(super) prepared: BTreeMap<InstanceId, (Arc<InstanceSpec>, LogTarget)>,
+    /// The inputs of each instance's last `prepare`.
+    pub(super) staged: BTreeMap<InstanceId, StagedInstance>,
     pub(super) runs: BTreeMap<InstanceId, FakeRun>,
     pub(super) failures: BTreeSet<DriverCall>,
     pub(super) is_unavailable: bool,
@@ -53,6 +55,7 @@ impl HostState {
             disks_created: 0,
             disks: BTreeMap::new(),
             prepared: BTreeMap::new(),
+            staged: BTreeMap::new(),
             runs: BTreeMap::new(),
             failures: BTreeSet::new(),
             is_unavailable: false,
@@ -99,6 +102,7 @@ impl HostState {
         }
         self.prepared
             .insert(id, (Arc::new(spec.clone()), staged.logs.clone()));
+        self.staged.insert(id, staged.clone());
         Ok(())
     }
 

@@ -14,8 +14,9 @@ use prism_types::InstanceId;
 use tokio::net::TcpSocket;
 
 use crate::DockerHost;
-use crate::engine::{PING_TIMEOUT, request_within};
+use crate::engine::{EngineClient, PING_TIMEOUT, request, request_within};
 use crate::mounts::DaemonLocation;
+use crate::network::{DEFAULT_BRIDGE, JoinedNetwork};
 use crate::record::not_running;
 
 #[derive(Clone)]
@@ -24,14 +25,20 @@ pub(crate) struct RunningContainer {
     pid: i64,
     address: Option<IpAddr>,
     gateway: Option<IpAddr>,
+    network: Option<JoinedNetwork>,
 }
 
 impl RunningContainer {
-    pub fn new(found: &ContainerInspectResponse) -> Self {
-        let bridge = found
-            .network_settings
-            .as_ref()
-            .and_then(|settings| settings.networks.as_ref()?.get("bridge"));
+    pub fn new(found: &ContainerInspectResponse, network: Option<JoinedNetwork>) -> Self {
+        let mode = network_mode(found);
+        let bridge = found.network_settings.as_ref().and_then(|settings| {
+            let networks = settings.networks.as_ref()?;
+            networks.get(mode).or_else(|| {
+                networks
+                    .values()
+                    .find(|network| network.network_id.as_deref() == Some(mode))
+            })
+        });
         Self {
             id: found.id.clone().unwrap_or_default(),
             pid: found
@@ -41,7 +48,20 @@ impl RunningContainer {
                 .unwrap_or(0),
             address: bridge.and_then(|bridge| bridge.ip_address.as_ref()?.parse().ok()),
             gateway: bridge.and_then(|bridge| bridge.gateway.as_ref()?.parse().ok()),
+            network,
         }
+    }
+
+    /// The addresses that a server in the container may listen on.
+    fn addresses(&self) -> Vec<IpAddr> {
+        let member = self.network.as_ref().and_then(|network| network.address);
+        let all = [
+            Some(Ipv4Addr::LOCALHOST.into()),
+            member.map(IpAddr::V4),
+            self.address,
+            Some(Ipv6Addr::LOCALHOST.into()),
+        ];
+        all.into_iter().flatten().collect()
     }
 
     /// Unconnected sockets in the container's network namespace, with the addresses to try. Needs
@@ -51,26 +71,26 @@ impl RunningContainer {
         if !is_in_container(self.pid, &self.id) {
             return None;
         }
-        let addresses = [
-            Some(Ipv4Addr::LOCALHOST.into()),
-            self.address,
-            Some(Ipv6Addr::LOCALHOST.into()),
-        ];
+        let addresses = self.addresses();
         let (reply, result) = tokio::sync::oneshot::channel();
         // The thread stays in the namespace, so it must not be a pooled one.
         let create = move || {
             if rustix::thread::move_into_link_name_space(namespace.as_fd(), None).is_ok() {
-                let sockets: Vec<_> = addresses
-                    .into_iter()
-                    .flatten()
-                    .filter_map(socket_for)
-                    .collect();
+                let sockets: Vec<_> = addresses.into_iter().filter_map(socket_for).collect();
                 let _caller_may_be_gone = reply.send(sockets);
             }
         };
         std::thread::Builder::new().spawn(create).ok()?;
         result.await.ok()
     }
+}
+
+fn network_mode(found: &ContainerInspectResponse) -> &str {
+    found
+        .host_config
+        .as_ref()
+        .and_then(|host| host.network_mode.as_deref())
+        .unwrap_or_default()
 }
 
 fn socket_for(address: IpAddr) -> Option<(TcpSocket, IpAddr)> {
@@ -92,9 +112,13 @@ pub(crate) fn is_in_container(pid: i64, container: &str) -> bool {
 impl DockerHost {
     pub(crate) async fn connect(&self, id: InstanceId, port: u16) -> DriverResult<OwnedFd> {
         let running = self.running(id)?;
-        let sockets = match running.inner_sockets().await {
-            Some(sockets) => sockets,
-            None => Vec::from_iter(socket_for(self.bridge_address(id, &running.id).await?)),
+        let sockets = match (running.inner_sockets().await, &running.network) {
+            (Some(sockets), _) => sockets,
+            (None, Some(network)) => {
+                self.shared_sockets(id, &network.container, running.addresses())
+                    .await?
+            }
+            (None, None) => Vec::from_iter(socket_for(self.bridge_address(id, &running.id).await?)),
         };
         let mut first_error = None;
         for (socket, address) in sockets {
@@ -124,26 +148,23 @@ impl DockerHost {
             .inspect(container)
             .await?
             .ok_or_else(|| not_running(id))?;
-        let current = RunningContainer::new(&found);
+        let current = RunningContainer::new(&found, None);
+        let mode = network_mode(&found);
+        if mode == "host" {
+            return host_address(&engine).await;
+        }
+        if mode == "none" {
+            return Err(unreachable_network());
+        }
         let address = current.address.ok_or_else(|| not_running(id))?;
         let has_gateway = !engine.is_rootless()
             && current
                 .gateway
                 .is_some_and(|gateway| UdpSocket::bind((gateway, 0)).is_ok());
-        if has_gateway
-            || matches!(
-                engine.location,
-                DaemonLocation::EngineContainer {
-                    on_bridge: true,
-                    ..
-                }
-            )
-        {
+        if has_gateway || (mode == DEFAULT_BRIDGE && engine.location.is_on_bridge()) {
             return Ok(address);
         }
-        Err(DriverError::Unsupported(
-            "prismd cannot reach Docker's bridge network; run it in the engine's host network, or use a `command` health check".to_owned(),
-        ))
+        Err(unreachable_network())
     }
 
     pub(crate) async fn usage(&self, id: InstanceId) -> DriverResult<Usage> {
@@ -159,6 +180,31 @@ impl DockerHost {
             request_within(PING_TIMEOUT, async { samples.next().await.transpose() }).await?;
         sample.and_then(to_usage).ok_or_else(|| not_running(id))
     }
+}
+
+/// The address at which this process reaches a container in the engine's host network.
+async fn host_address(engine: &EngineClient) -> DriverResult<IpAddr> {
+    if matches!(engine.location, DaemonLocation::Host) && !engine.is_rootless() {
+        return Ok(Ipv4Addr::LOCALHOST.into());
+    }
+    let bridge = request(engine.api.inspect_network(DEFAULT_BRIDGE, None)).await?;
+    let subnets = bridge.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
+    match subnets
+        .into_iter()
+        .find_map(|subnet| subnet.gateway?.parse::<IpAddr>().ok())
+    {
+        Some(gateway) if engine.location.is_on_bridge() => Ok(gateway),
+        Some(gateway) if !engine.is_rootless() && UdpSocket::bind((gateway, 0)).is_ok() => {
+            Ok(Ipv4Addr::LOCALHOST.into())
+        }
+        _ => Err(unreachable_network()),
+    }
+}
+
+fn unreachable_network() -> DriverError {
+    DriverError::Unsupported(
+        "prismd cannot reach the container's network; use a `command` health check".to_owned(),
+    )
 }
 
 /// Like `docker stats`, this leaves out the inactive page cache.

@@ -65,6 +65,7 @@ impl Driver for DockerDriver {
                     tracing::warn!(instance = %instance.id, error = %e, "could not remove a leftover container; trying again at the next start");
                 }
             }
+            self.host.remove_unused_network().await;
             Ok(())
         })
     }

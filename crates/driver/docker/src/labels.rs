@@ -11,6 +11,12 @@ pub const NODE_LABEL: &str = "prism.node";
 pub const INSTANCE_LABEL: &str = "prism.instance";
 /// The container label that holds the workload's name.
 pub const WORKLOAD_LABEL: &str = "prism.workload";
+/// Holds the node's ID on network containers, which have none of the main container's labels.
+pub const NETWORK_NODE_LABEL: &str = "prism.network.node";
+/// Holds the instance's ID on its network container.
+pub const NETWORK_INSTANCE_LABEL: &str = "prism.network.instance";
+/// Specs cannot set labels with this prefix.
+pub(crate) const RESERVED_PREFIX: &str = "prism.";
 
 pub(crate) type ContainerLabels = HashMap<String, String>;
 
@@ -55,6 +61,33 @@ pub(crate) fn owner(node: NodeId, name: &str, labels: &ContainerLabels) -> Optio
     id.parse().ok().filter(|_| is_own)
 }
 
-pub(crate) fn node_filter(node: NodeId) -> HashMap<String, Vec<String>> {
-    HashMap::from([("label".to_owned(), vec![format!("{NODE_LABEL}={node}")])])
+pub(crate) fn node_filter(label: &str, node: NodeId) -> HashMap<String, Vec<String>> {
+    HashMap::from([("label".to_owned(), vec![format!("{label}={node}")])])
+}
+
+/// Contains neither the workload's name nor the instance's ID, because name filters match substrings.
+pub(crate) fn network_container_name(node: NodeId, id: InstanceId) -> String {
+    format!(
+        "prism.{}",
+        &crate::sha256(format!("{node}/{id}").as_bytes())[..24]
+    )
+}
+
+pub(crate) fn network_labels(node: NodeId, id: InstanceId) -> ContainerLabels {
+    HashMap::from([
+        (NETWORK_NODE_LABEL.to_owned(), node.to_string()),
+        (NETWORK_INSTANCE_LABEL.to_owned(), id.to_string()),
+    ])
+}
+
+/// Like [`owner`], for a network container.
+pub(crate) fn network_owner(
+    node: NodeId,
+    names: &[String],
+    labels: &ContainerLabels,
+) -> Option<InstanceId> {
+    let id: InstanceId = labels.get(NETWORK_INSTANCE_LABEL)?.parse().ok()?;
+    names
+        .contains(&format!("/{}", network_container_name(node, id)))
+        .then_some(id)
 }

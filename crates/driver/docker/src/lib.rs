@@ -2,6 +2,7 @@
 //!
 //! An instance is one container, whose writable layer is the instance's disk. Container labels are
 //! immutable, so the state of the current run is kept in a record in the state directory.
+//! A member of the service network has a second container, which owns its network namespace.
 
 #![forbid(unsafe_code)]
 
@@ -15,6 +16,7 @@ mod images;
 mod labels;
 mod logs;
 mod mounts;
+mod network;
 mod observe;
 mod prepare;
 mod record;
@@ -38,7 +40,10 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
-pub use labels::{INSTANCE_LABEL, NODE_LABEL, WORKLOAD_LABEL};
+pub use labels::{
+    INSTANCE_LABEL, NETWORK_INSTANCE_LABEL, NETWORK_NODE_LABEL, NODE_LABEL, WORKLOAD_LABEL,
+};
+pub use network::maybe_share_sockets;
 
 /// The settings of a [`DockerDriver`].
 #[derive(Clone, Debug)]
@@ -49,7 +54,7 @@ pub struct DockerConfig {
     pub node: NodeId,
     /// A directory for the driver alone, created on first use.
     pub state_dir: PathBuf,
-    /// Whether privileged containers may run.
+    /// Whether specs that need privilege may run, such as those with host namespaces.
     pub allow_privileged: bool,
     /// The registries that images may be pulled from.
     pub registries: Registries,
@@ -103,6 +108,7 @@ impl DockerDriver {
             execs: Mutex::default(),
             image_ids: Mutex::default(),
             seeding: Default::default(),
+            shared: Default::default(),
             sink: Mutex::default(),
             runtime: OnceLock::new(),
             watcher: Once::new(),
@@ -137,6 +143,7 @@ struct DockerHost {
     image_ids: Mutex<Option<images::ImageListing>>,
     /// Held while a volume is seeded, because replicas may share it.
     seeding: tokio::sync::Mutex<()>,
+    shared: tokio::sync::Mutex<network::SharedResources>,
     sink: Mutex<Option<EventSink>>,
     /// Runs the requests of the blocking exec facet.
     runtime: OnceLock<Handle>,

@@ -50,6 +50,23 @@ impl DaemonLocation {
         })
     }
 
+    /// Whether this process runs in a container on the engine's default bridge.
+    pub fn is_on_bridge(&self) -> bool {
+        matches!(
+            self,
+            Self::EngineContainer {
+                on_bridge: true,
+                ..
+            }
+        )
+    }
+
+    /// Mounts a path of this process.
+    pub fn bind(&self, path: &Path, target: &Path, read_only: bool) -> DriverResult<Mount> {
+        let source = self.host_path(path).ok_or_else(|| invisible(path))?;
+        Ok(bind(&source, target, read_only))
+    }
+
     /// The engine's path for one of this process, if the engine can see it.
     pub fn host_path(&self, path: &Path) -> Option<PathBuf> {
         let path = std::path::absolute(path).ok()?;
@@ -102,8 +119,17 @@ impl MountPlan {
                 .volumes
                 .iter()
                 .any(|other| other.at != at && at.starts_with(&other.at));
+            // A copy below another mount would stay in that volume, or be hidden by a tmpfs.
+            let can_copy = is_secret
+                && !is_nested
+                && !spec.options.read_only
+                && !spec
+                    .options
+                    .tmpfs
+                    .iter()
+                    .any(|tmpfs| at.starts_with(&tmpfs.at));
             let source = match location {
-                DaemonLocation::OtherContainer if is_secret && !is_nested => None,
+                DaemonLocation::OtherContainer if can_copy => None,
                 _ if is_host_path => location
                     .host_path(&volume.path)
                     .or_else(|| Some(volume.path.clone())),
@@ -111,8 +137,7 @@ impl MountPlan {
             };
             match source {
                 Some(source) => plan.mounts.push(bind(&source, at, volume.read_only)),
-                // A copy below another mount would stay in that volume.
-                None if is_secret && !is_nested => plan.copied_secrets.push(volume.clone()),
+                None if can_copy => plan.copied_secrets.push(volume.clone()),
                 None => return Err(invisible(&volume.path)),
             }
         }
@@ -120,7 +145,7 @@ impl MountPlan {
     }
 }
 
-pub(crate) fn invisible(path: &Path) -> DriverError {
+fn invisible(path: &Path) -> DriverError {
     DriverError::Unsupported(format!(
         "Docker cannot mount {} because it exists only in prismd's container; mount it from the host",
         path.display()
@@ -128,7 +153,7 @@ pub(crate) fn invisible(path: &Path) -> DriverError {
 }
 
 /// Unlike `docker run -v`, this fails for a missing source instead of creating a directory.
-pub(crate) fn bind(source: &Path, target: &Path, read_only: bool) -> Mount {
+fn bind(source: &Path, target: &Path, read_only: bool) -> Mount {
     Mount {
         typ: Some(MountType::BIND),
         source: Some(source.display().to_string()),

@@ -83,7 +83,8 @@ impl DockerHost {
         run.is_confirmed |= is_new_start || state.running == Some(true);
         let run = run.clone();
         if state.running == Some(true) {
-            let before = lock(&instance.running).replace(RunningContainer::new(&found));
+            let before = lock(&instance.running)
+                .replace(RunningContainer::new(&found, record.network.clone()));
             if before.is_none() {
                 self.follow_logs(instance, record);
                 self.emit(DriverEvent::Instance {
@@ -209,6 +210,10 @@ fn exit_report(run: &SavedRun, state: &ContainerState, was_signalled: bool) -> R
         Some(StopCause::DiskExceeded) => (
             StopCause::DiskExceeded,
             "the container exceeded its disk limit",
+        ),
+        Some(StopCause::Lost) => (
+            StopCause::Lost,
+            "the network container was stopped outside Prism",
         ),
         Some(cause) => (cause, ""),
         None if was_signalled => (StopCause::Lost, "the container was stopped outside Prism"),

@@ -1,19 +1,21 @@
 //! Creates an instance's container, or reuses the one of its previous run.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::CreateContainerOptions;
 use prism_driver::{DiskSource, DriverError, DriverResult, StagedInstance};
 use prism_spec::InstanceSpec;
-use prism_types::InstanceId;
+use prism_types::{Bytes, GRACE, InstanceId};
 
 use crate::engine::{EngineClient, request};
 use crate::labels::{container_name, labels, owner};
 use crate::logs::CURSOR_FILE;
 use crate::mounts::MountPlan;
+use crate::network::NetworkRequest;
 use crate::record::ContainerRecord;
-use crate::{DockerHost, blocking, ignore_missing, translate};
+use crate::{DockerConfig, DockerHost, blocking, ignore_missing, translate};
 
 impl DockerHost {
     pub(crate) async fn prepare(
@@ -29,12 +31,27 @@ impl DockerHost {
         if record.run.is_some() {
             return Ok(());
         }
-        let plan = MountPlan::new(&engine.location, spec, staged)?;
+        let mut plan = MountPlan::new(&engine.location, spec, staged)?;
+        if let Some(at) = &docker.host.socket {
+            let socket =
+                DockerConfig::socket_path(&self.config.host).map_err(DriverError::Invalid)?;
+            let (socket, at) = (Path::new(socket), Path::new(at));
+            plan.mounts.push(engine.location.bind(socket, at, true)?);
+        }
         let image = self.fetch_image(spec).await?;
         let mut body = translate::container(spec, docker, staged, image, plan.mounts);
-        body.labels = Some(labels(self.config.node, id, spec, staged.replica.as_ref()));
-        let settings = translate::digest(&body);
+        let own_labels = labels(self.config.node, id, spec, staged.replica.as_ref());
+        body.labels.get_or_insert_default().extend(own_labels);
         let exists = self.observe(&instance, &mut record).await?;
+        let run = NetworkRequest {
+            id,
+            spec,
+            docker,
+            staged,
+            previous: record.network.clone(),
+        };
+        let network = Box::pin(self.attach_network(&engine, &run, &mut body)).await?;
+        let settings = translate::digest(&body);
         // A volume may have been replaced since the container's last run.
         self.seed_volumes(&engine, id, &body, staged).await?;
         if !exists || staged.disk != DiskSource::Existing || record.settings != settings {
@@ -61,11 +78,8 @@ impl DockerHost {
         }
         self.copy_secrets(&engine, &record.container, spec, plan.copied_secrets)
             .await?;
-        record.stop_signal = spec.stop_signal();
-        record.disk_limit = spec.resources.disk;
-        record.log_dir = Some(staged.logs.dir.clone());
-        record.log_bytes = staged.logs.max_bytes;
-        record.is_prepared = true;
+        record.network = network;
+        mark_prepared(&mut record, spec, staged);
         Ok(())
     }
 
@@ -97,4 +111,17 @@ impl DockerHost {
         }
         Ok(created.id)
     }
+}
+
+fn mark_prepared(record: &mut ContainerRecord, spec: &InstanceSpec, staged: &StagedInstance) {
+    record.stop_signal = spec.stop_signal();
+    record.grace = spec.grace.unwrap_or(GRACE);
+    record.disk_limit = if spec.options.unlimited.disk {
+        Bytes(0)
+    } else {
+        spec.resources.disk
+    };
+    record.log_dir = Some(staged.logs.dir.clone());
+    record.log_bytes = staged.logs.max_bytes;
+    record.is_prepared = true;
 }

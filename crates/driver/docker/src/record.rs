@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use prism_driver::{DriverError, DriverResult, InventoryEntry, ObservedRun};
-use prism_types::{Bytes, InstanceId, RunReport, StopCause, TimeMs};
+use prism_types::{Bytes, InstanceId, Millis, RunReport, StopCause, TimeMs};
 use serde::{Deserialize, Serialize};
 use tokio::task::AbortHandle;
 
 use crate::access::RunningContainer;
+use crate::network::JoinedNetwork;
 use crate::{DockerHost, blocking, lock};
 
 const RECORD_FILE: &str = "record.json";
@@ -24,6 +25,13 @@ pub(crate) struct ContainerRecord {
     /// The engine's time for the last known start, in nanoseconds.
     pub engine_start: Option<u64>,
     pub stop_signal: i32,
+    /// The grace period of a run that loses its network container.
+    pub grace: Millis,
+    /// Set for a member of the service network.
+    pub network: Option<JoinedNetwork>,
+    /// Whether this process has inspected the network container since the run started.
+    #[serde(skip)]
+    pub is_network_checked: bool,
     /// Limit of the writable layer; 0 for none.
     pub disk_limit: Bytes,
     /// An orphan has none.

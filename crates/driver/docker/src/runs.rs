@@ -7,7 +7,8 @@ use prism_driver::{DriverError, DriverResult};
 use prism_types::{InstanceId, Millis, StopCause, TimeMs};
 
 use crate::engine::request;
-use crate::record::{SavedRun, TrackedInstance};
+use crate::labels::network_container_name;
+use crate::record::{ContainerRecord, SavedRun, TrackedInstance};
 use crate::{DockerHost, blocking, ignore_missing, lock, now};
 
 impl DockerHost {
@@ -31,6 +32,7 @@ impl DockerHost {
             generation: Some(generation),
             ..SavedRun::default()
         });
+        record.is_network_checked = false;
         let mut started = instance.save(&record).await;
         if started.is_ok() {
             started = match request(engine.api.start_container(&record.container, None)).await {
@@ -57,14 +59,25 @@ impl DockerHost {
             return Ok(());
         };
         let mut record = instance.record.lock().await;
+        self.stop_run(&instance, &mut record, StopCause::Requested, grace)
+            .await
+    }
+
+    pub(crate) async fn stop_run(
+        self: &Arc<Self>,
+        instance: &Arc<TrackedInstance>,
+        record: &mut ContainerRecord,
+        cause: StopCause,
+        grace: Millis,
+    ) -> DriverResult<()> {
         let Some(mut run) = record.active_run().cloned() else {
             return Ok(());
         };
         if run.kill_at.is_none() {
             let engine = self.engine().await?;
-            run.stop_cause.get_or_insert(StopCause::Requested);
+            run.stop_cause.get_or_insert(cause);
             record.run = Some(run.clone());
-            instance.save_or_warn(&record).await;
+            instance.save_or_warn(record).await;
             engine.signal(&record.container, record.stop_signal).await?;
         }
         let deadline = now().after(grace);
@@ -73,12 +86,12 @@ impl DockerHost {
             .map_or(deadline, |earlier| earlier.min(deadline));
         run.kill_at = Some(deadline);
         self.spawn(Arc::clone(self).kill_after(
-            Arc::clone(&instance),
+            Arc::clone(instance),
             run.since,
             deadline.since(now()),
         ));
         record.run = Some(run);
-        instance.save_or_warn(&record).await;
+        instance.save_or_warn(record).await;
         Ok(())
     }
 
@@ -125,9 +138,15 @@ impl DockerHost {
             return Ok(());
         };
         let mut record = instance.record.lock().await;
-        if !record.container.is_empty() {
+        let has_container = !record.container.is_empty();
+        if has_container || self.sockets_dir(id).exists() {
             let engine = self.engine().await?;
-            engine.remove(&record.container).await?;
+            if has_container {
+                engine.remove(&record.container).await?;
+            }
+            engine
+                .remove(&network_container_name(self.config.node, id))
+                .await?;
         }
         if let Some(task) = std::mem::take(&mut *record).log_task {
             task.abort();
@@ -138,6 +157,7 @@ impl DockerHost {
         })
         .await?;
         lock(&self.instances).remove(&id);
+        self.remove_unused_network().await;
         Ok(())
     }
 }

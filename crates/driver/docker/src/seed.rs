@@ -12,7 +12,6 @@ use tar::{EntryType, Header};
 
 use crate::archive::header;
 use crate::engine::{EngineClient, optional};
-use crate::mounts::{bind, invisible};
 use crate::user::FileOwner;
 use crate::{DockerHost, blocking, sha256};
 
@@ -39,16 +38,15 @@ impl DockerHost {
             if !blocking("check a volume", move || begin(&paths.0, &paths.1)).await? {
                 continue;
             }
-            let source = engine
+            let mount = engine
                 .location
-                .host_path(&volume.path)
-                .ok_or_else(|| invisible(&volume.path))?;
+                .bind(&volume.path, Path::new(MOUNT_POINT), false)?;
             let body = ContainerCreateBody {
                 image: main.image.clone(),
                 labels: main.labels.clone(),
                 entrypoint: Some(vec![MOUNT_POINT.to_owned()]),
                 host_config: Some(HostConfig {
-                    mounts: Some(vec![bind(&source, Path::new(MOUNT_POINT), false)]),
+                    mounts: Some(vec![mount]),
                     ..Default::default()
                 }),
                 ..Default::default()

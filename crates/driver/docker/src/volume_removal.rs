@@ -2,22 +2,18 @@
 //! file is copied over it, so this needs only a container of an empty image that never starts.
 
 use std::path::Path;
-use std::pin::pin;
 use std::{fs, io};
 
 use bollard::models::{ContainerCreateBody, HostConfig};
-use bollard::query_parameters::{CreateImageOptions, RemoveImageOptions};
 use prism_driver::{DriverError, DriverResult};
 use tar::EntryType;
 
 use crate::archive::header;
-use crate::engine::{EngineClient, next_item, optional, request};
-use crate::mounts::{bind, invisible};
+use crate::engine::EngineClient;
 use crate::user::FileOwner;
 use crate::{DockerHost, blocking, sha256};
 
 const MOUNT_POINT: &str = "/volume";
-const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 
 impl DockerHost {
     pub(crate) async fn remove_volume(&self, dir: &Path) -> DriverResult<()> {
@@ -46,14 +42,12 @@ impl DockerHost {
                 dir.display()
             )));
         };
-        let source = engine
+        let mut mount = engine
             .location
-            .host_path(parent)
-            .ok_or_else(|| invisible(parent))?;
-        let mut mount = bind(&source, Path::new(MOUNT_POINT), false);
+            .bind(parent, Path::new(MOUNT_POINT), false)?;
         // Spares file systems that are mounted inside the volume.
         mount.bind_options.get_or_insert_default().non_recursive = Some(true);
-        import_empty_image(engine, name).await?;
+        engine.import_empty_image(name).await?;
         let body = ContainerCreateBody {
             image: Some(name.to_owned()),
             entrypoint: Some(vec![MOUNT_POINT.to_owned()]),
@@ -73,22 +67,7 @@ impl DockerHost {
     }
 }
 
-async fn import_empty_image(engine: &EngineClient, name: &str) -> DriverResult<()> {
-    let options = CreateImageOptions {
-        from_src: Some("-".to_owned()),
-        repo: Some(name.to_owned()),
-        ..Default::default()
-    };
-    let root = bollard::body_full(EMPTY_ARCHIVE.into());
-    let mut progress = pin!(engine.api.create_image(Some(options), Some(root), None));
-    while next_item(&mut progress).await?.is_some() {}
-    Ok(())
-}
-
 async fn remove_container_and_image(engine: &EngineClient, name: &str) -> DriverResult<()> {
     engine.remove(name).await?;
-    let removal = engine
-        .api
-        .remove_image(name, None::<RemoveImageOptions>, None);
-    optional(request(removal).await).map(drop)
+    engine.remove_image(name).await
 }

@@ -9,10 +9,13 @@ use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, EventMessage}
 use bollard::query_parameters::{EventsOptions, ListContainersOptions};
 use futures::StreamExt;
 use prism_driver::{DriverError, DriverResult, InventoryEntry};
-use prism_types::{DriftKind, InstanceId, TimeMs, signal_number};
+use prism_types::{DriftKind, GRACE, InstanceId, TimeMs, signal_number};
 
 use crate::engine::{EngineClient, classify, request};
-use crate::labels::{INSTANCE_LABEL, node_filter, owner};
+use crate::labels::{
+    INSTANCE_LABEL, NETWORK_INSTANCE_LABEL, NETWORK_NODE_LABEL, NODE_LABEL, node_filter, owner,
+};
+use crate::network::JoinedNetwork;
 use crate::observe::{SIGTERM, enforce_disk_limit, is_usable, start_time};
 use crate::record::SavedRun;
 use crate::{DockerHost, lock, now};
@@ -49,21 +52,32 @@ impl DockerHost {
 
     async fn follow_events(self: &Arc<Self>) -> DriverResult<()> {
         let engine = self.engine().await?;
-        let mut filters = node_filter(self.config.node);
-        filters.insert("type".to_owned(), vec!["container".to_owned()]);
-        filters.insert("event".to_owned(), ACTIONS.map(str::to_owned).to_vec());
         // The engine replays the events that occur during the listing.
         let since = Some((now().0 / 1_000).to_string());
         self.resync().await?;
-        let mut events = pin!(engine.api.events(Some(EventsOptions {
-            since,
-            until: None,
-            filters: Some(filters)
-        })));
-        while let Some(event) = events.next().await {
+        // The labels of one filter must all match, so each kind of container needs its own stream.
+        let options = |label: &str| {
+            let mut filters = node_filter(label, self.config.node);
+            filters.insert("type".to_owned(), vec!["container".to_owned()]);
+            filters.insert("event".to_owned(), ACTIONS.map(str::to_owned).to_vec());
+            Some(EventsOptions {
+                since: since.clone(),
+                until: None,
+                filters: Some(filters),
+            })
+        };
+        let mut main = pin!(engine.api.events(options(NODE_LABEL)));
+        let mut network = pin!(engine.api.events(options(NETWORK_NODE_LABEL)));
+        loop {
+            let event = tokio::select! {
+                event = main.next() => event,
+                event = network.next() => event,
+            };
+            let Some(event) = event else {
+                return Ok(());
+            };
             self.on_event(event.map_err(classify)?);
         }
-        Ok(())
     }
 
     /// An event only prompts an inspection, so late and repeated events are harmless.
@@ -72,13 +86,15 @@ impl DockerHost {
             .actor
             .and_then(|actor| actor.attributes)
             .unwrap_or_default();
+        let is_network = !attributes.contains_key(INSTANCE_LABEL);
         let Some(instance) = attributes
             .get(INSTANCE_LABEL)
+            .or(attributes.get(NETWORK_INSTANCE_LABEL))
             .and_then(|id| self.find(id.parse().ok()?))
         else {
             return;
         };
-        if event.action.as_deref() == Some("kill") {
+        if !is_network && event.action.as_deref() == Some("kill") {
             let at = TimeMs(event.time_nano.unwrap_or(0).unsigned_abs() / 1_000_000);
             let signal = attributes
                 .get("signal")
@@ -89,7 +105,11 @@ impl DockerHost {
         let host = Arc::clone(self);
         self.spawn(async move {
             let mut record = instance.record.lock().await;
-            host.observe_or_warn(&instance, &mut record).await;
+            if is_network {
+                host.check_network(&instance, &mut record).await;
+            } else {
+                host.observe_or_warn(&instance, &mut record).await;
+            }
         });
     }
 
@@ -117,7 +137,7 @@ impl DockerHost {
         let engine = self.engine().await?;
         let options = ListContainersOptions {
             all: true,
-            filters: Some(node_filter(self.config.node)),
+            filters: Some(node_filter(NODE_LABEL, self.config.node)),
             ..Default::default()
         };
         let (mut running, mut paused) = (BTreeSet::new(), BTreeSet::new());
@@ -150,7 +170,7 @@ impl DockerHost {
                 self.observe_or_warn(&instance, &mut record).await;
             }
         }
-        Ok(())
+        self.compare_networks(&engine).await
     }
 
     /// Handles a container of this node that no record names. A running one becomes a run, which
@@ -193,6 +213,8 @@ impl DockerHost {
         }
         record.container.clone_from(container);
         record.engine_start = start_time(&state);
+        record.grace = GRACE;
+        record.network = JoinedNetwork::adopt(engine, found.host_config).await;
         record.stop_signal = found
             .config
             .and_then(|config| signal_number(&config.stop_signal?))

@@ -142,3 +142,16 @@ fn removing_a_volume_spares_link_targets_and_leaves_nothing_in_the_engine() {
     assert!(!data.exists() && parent.join("size").exists());
     assert_eq!(objects(), before);
 }
+
+#[test]
+fn terminal_output_has_no_timestamps() {
+    let rig = open();
+    let (mut spec, staged) = script(&rig, "echo a; echo b >&2; printf %40000s c");
+    spec.options.tty = true;
+    rig.start_spec(FIRST, &spec, &staged);
+    rig.expect_output(
+        FIRST,
+        "stdout",
+        &format!("a\r\nb\r\n{}c", " ".repeat(39_999)),
+    );
+}

@@ -7,3 +7,4 @@ mod containers;
 mod drift;
 mod fixture;
 mod images;
+mod network;

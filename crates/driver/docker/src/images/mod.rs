@@ -1,5 +1,6 @@
 //! Resolves and pulls images. Pulls are by digest, so they never move a tag in the engine.
 
+mod platform;
 mod retention;
 
 use std::pin::pin;
@@ -7,10 +8,10 @@ use std::time::Instant;
 
 use bollard::auth::DockerCredentials;
 use bollard::models::ImageInspect;
-use bollard::query_parameters::{CreateImageOptions, InspectImageOptions};
+use bollard::query_parameters::{CreateImageOptions, InspectImageOptions, RemoveImageOptions};
 use prism_content::Reference;
 use prism_driver::{DriverError, DriverResult};
-use prism_spec::{ImageRef, InstanceSpec};
+use prism_spec::{ImageRef, InstanceSpec, KindSpec};
 use prism_types::{ImageConfig, ImageHealthCheck, ResolvedImage};
 
 use crate::engine::{EngineClient, PING_TIMEOUT, TRANSFER_TIMEOUT, next_item, optional, request};
@@ -20,6 +21,7 @@ pub(crate) use retention::ImageListing;
 
 /// The user name with which credential helpers mark an identity token.
 const TOKEN_USER: &str = "<token>";
+const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 
 impl DockerHost {
     pub(crate) async fn resolve_image(&self, name: &str) -> DriverResult<ResolvedImage> {
@@ -61,7 +63,7 @@ impl DockerHost {
             None => (
                 image.digest.clone().unwrap_or_default(),
                 false,
-                self.pull(&engine, &image).await?,
+                self.pull(&engine, &image, None).await?,
             ),
         };
         *lock(&self.image_ids) = None;
@@ -79,13 +81,18 @@ impl DockerHost {
             ));
         };
         let engine = self.engine().await?;
+        let wanted = match &spec.kind {
+            KindSpec::Docker(docker) => docker.host.platform.as_deref(),
+            _ => None,
+        };
         if !spec.resolved.local_image {
-            return self.pull(&engine, &parse(name)?).await;
+            return platform::check(self.pull(&engine, &parse(name)?, wanted).await?, wanted);
         }
         let found = engine.image(&format!("sha256:{}", hex_of(name))).await?;
-        found.ok_or_else(|| {
+        let found = found.ok_or_else(|| {
             DriverError::NotFound(format!("this node's Docker engine does not have the local image {name}; build or load it, and apply again"))
-        })
+        })?;
+        platform::check(found, wanted)
     }
 
     async fn registry_digest(
@@ -107,15 +114,23 @@ impl DockerHost {
     }
 
     /// Returns a pinned image, which is pulled only if it is missing.
-    async fn pull(&self, engine: &EngineClient, image: &Reference) -> DriverResult<ImageInspect> {
+    async fn pull(
+        &self,
+        engine: &EngineClient,
+        image: &Reference,
+        wanted: Option<&str>,
+    ) -> DriverResult<ImageInspect> {
         let name = pinned_name(image);
-        if let Some(found) = engine.image(&name).await? {
+        if let Some(found) = engine.image(&name).await?
+            && platform::check(found.clone(), wanted).is_ok()
+        {
             return Ok(found);
         }
         let login = self.authorize(image).await?;
         self.mark_pulled(&name).await?;
         let options = CreateImageOptions {
             from_image: Some(name.clone()),
+            platform: wanted.unwrap_or_default().to_owned(),
             ..Default::default()
         };
         let mut progress = pin!(engine.api.create_image(Some(options), None, login));
@@ -173,7 +188,27 @@ impl DockerHost {
 }
 
 impl EngineClient {
-    async fn image(&self, name: &str) -> DriverResult<Option<ImageInspect>> {
+    pub async fn import_empty_image(&self, name: &str) -> DriverResult<()> {
+        let options = CreateImageOptions {
+            from_src: Some("-".to_owned()),
+            repo: Some(name.to_owned()),
+            ..Default::default()
+        };
+        let root = bollard::body_full(EMPTY_ARCHIVE.into());
+        let mut progress = pin!(self.api.create_image(Some(options), Some(root), None));
+        while next_item(&mut progress).await?.is_some() {}
+        Ok(())
+    }
+
+    /// Also succeeds if the image is missing.
+    pub async fn remove_image(&self, name: &str) -> DriverResult<()> {
+        let removal = self
+            .api
+            .remove_image(name, None::<RemoveImageOptions>, None);
+        optional(request(removal).await).map(drop)
+    }
+
+    pub async fn image(&self, name: &str) -> DriverResult<Option<ImageInspect>> {
         optional(request(self.api.inspect_image(name, None::<InspectImageOptions>)).await)
     }
 }

@@ -2,6 +2,7 @@
 
 mod cursor;
 mod output;
+mod terminal;
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -9,6 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
 use futures::StreamExt;
 use prism_driver::{DriverResult, LogTarget};
@@ -17,6 +19,7 @@ use crate::engine::{classify, parse_time};
 use crate::record::{ContainerRecord, TrackedInstance};
 use crate::{DockerHost, blocking};
 use cursor::{LogCursor, StreamAnchor};
+use terminal::TerminalEntries;
 
 pub(crate) use output::{BATCH_FRAMES, OutputWriter, split_frame};
 
@@ -122,13 +125,18 @@ impl DockerHost {
                 .logs(container, Some(options))
                 .ready_chunks(BATCH_FRAMES)
         );
+        let mut terminal = TerminalEntries::default();
         while let Some(batch) = batches.next().await {
             let mut output = [Vec::new(), Vec::new()];
             for frame in batch {
                 let frame = frame.map_err(classify)?;
                 let (stream, entry) = split_frame(&frame);
-                if let Some((time, text)) = split_timestamp(entry) {
-                    output[stream].extend_from_slice(cursor.accept(stream, time, text));
+                if matches!(frame, LogOutput::Console { .. }) {
+                    for entry in terminal.push(entry) {
+                        output[0].extend_from_slice(new_text(&mut cursor, 0, &entry));
+                    }
+                } else {
+                    output[stream].extend_from_slice(new_text(&mut cursor, stream, entry));
                 }
             }
             writer = writer.write(output).await?;
@@ -138,8 +146,19 @@ impl DockerHost {
             })
             .await?;
         }
+        if !follow && !terminal.pending.is_empty() {
+            let rest = new_text(&mut cursor, 0, &terminal.pending).to_vec();
+            writer = writer.write([rest, Vec::new()]).await?;
+        }
         Ok(writer.ends())
     }
+}
+
+/// The part of an entry's text that is not yet copied.
+fn new_text<'a>(cursor: &mut LogCursor, stream: usize, entry: &'a [u8]) -> &'a [u8] {
+    split_timestamp(entry)
+        .map(|(time, text)| cursor.accept(stream, time, text))
+        .unwrap_or_default()
 }
 
 fn save_anchors(file: &File, anchors: [StreamAnchor; 2]) -> std::io::Result<()> {
@@ -148,7 +167,7 @@ fn save_anchors(file: &File, anchors: [StreamAnchor; 2]) -> std::io::Result<()> 
     file.write_all_at(&json, 0)
 }
 
-fn split_timestamp(entry: &[u8]) -> Option<(u64, &[u8])> {
+pub(crate) fn split_timestamp(entry: &[u8]) -> Option<(u64, &[u8])> {
     let space = entry.iter().position(|byte| *byte == b' ')?;
     Some((
         parse_time(std::str::from_utf8(&entry[..space]).ok()?)?,

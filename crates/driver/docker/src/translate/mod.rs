@@ -1,18 +1,23 @@
 //! Translates a spec to the engine's container settings. Pure.
 
+mod options;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;
 
 use bollard::models::{
-    ContainerCreateBody, DeviceMapping, HealthConfig, HostConfig, HostConfigLogConfig,
-    ImageInspect, Mount, PortBinding, PortMap, RestartPolicy, RestartPolicyNameEnum, SystemInfo,
+    ContainerCreateBody, HealthConfig, HostConfig, HostConfigLogConfig, ImageInspect, Mount,
+    RestartPolicy, RestartPolicyNameEnum, SystemInfo,
 };
 use prism_driver::{DiskSource, DriverError, DriverResult, StagedInstance};
 use prism_runtime::Limits;
 use prism_spec::{DockerSpec, InstanceSpec, KindSpec, of_its_share};
-use prism_types::{Env, GRACE, GRACE_VARIABLE, PortProtocol, PublishedPort, grace_text};
+use prism_types::{Env, GRACE, GRACE_VARIABLE, grace_text};
+
+use crate::labels::RESERVED_PREFIX;
+
+pub(crate) use options::own_network;
 
 const CPU_PERIOD_US: i64 = 100_000;
 const MIN_CPU_QUOTA_US: i64 = 1_000;
@@ -34,9 +39,13 @@ pub(crate) fn check<'a>(
     };
     let attached = &spec.attached;
     let limits = [
-        ("memory", true, engine.memory_limit),
+        (
+            "memory",
+            !spec.options.unlimited.memory,
+            engine.memory_limit,
+        ),
         ("pids", docker.pids > 0, engine.pids_limit),
-        ("cpu", spec.resources.cpu.0 > 0, engine.cpu_cfs_quota),
+        ("cpu", cpu_limit(spec) > 0, engine.cpu_cfs_quota),
         ("cpu", docker.cpu_shares.is_some(), engine.cpu_shares),
     ];
     if let Some((name, ..)) = limits
@@ -47,8 +56,20 @@ pub(crate) fn check<'a>(
             "this node's Docker engine cannot enforce {name} limits; enable the {name} cgroup controller for it"
         )));
     }
-    let problem = if docker.privileged && !allow_privileged {
-        "this node does not allow privileged containers"
+    if let Some(setting) = spec.privileged_setting().filter(|_| !allow_privileged) {
+        return Err(DriverError::Unsupported(format!(
+            "this node does not allow privileged containers, which {setting} needs"
+        )));
+    }
+    let problem = if docker
+        .host
+        .labels
+        .keys()
+        .any(|key| key.starts_with(RESERVED_PREFIX))
+    {
+        "container labels that start with `prism.` are reserved; rename the label"
+    } else if spec.options.read_only && !staged.layers.is_empty() {
+        "Docker cannot copy uploaded files into a `read_only` container; put them in the image"
     } else if !attached.network.is_empty()
         || attached.secrets.iter().any(|secret| secret.host.is_some())
     {
@@ -63,6 +84,7 @@ pub(crate) fn check<'a>(
     Err(DriverError::Unsupported(problem.to_owned()))
 }
 
+/// The main container, without its network.
 pub(crate) fn container(
     spec: &InstanceSpec,
     docker: &DockerSpec,
@@ -70,20 +92,20 @@ pub(crate) fn container(
     image: ImageInspect,
     mounts: Vec<Mount>,
 ) -> ContainerCreateBody {
-    let ports = port_bindings(&spec.attached.publish);
     let image_env = image
         .config
         .and_then(|config| config.env)
         .unwrap_or_default();
     ContainerCreateBody {
         image: image.id,
-        hostname: spec.name.as_ref().map(ToString::to_string),
         // With an entrypoint, the engine does not add the image's CMD.
         entrypoint: Some(spec.main_command()),
         user: spec.user().map(str::to_owned),
         working_dir: spec.workdir().map(str::to_owned),
         env: Some(environment(spec, staged, &image_env)),
-        exposed_ports: Some(ports.keys().cloned().collect()),
+        tty: Some(spec.options.tty),
+        open_stdin: Some(spec.options.stdin_open),
+        labels: Some(docker.host.labels.clone().into_iter().collect()),
         // The engine uses these two when it shuts down.
         stop_signal: Some(spec.stop_signal().to_string()),
         stop_timeout: i64::try_from(spec.grace.unwrap_or(GRACE).0.div_ceil(1_000)).ok(),
@@ -93,7 +115,6 @@ pub(crate) fn container(
         }),
         host_config: Some(HostConfig {
             mounts: Some(mounts),
-            port_bindings: Some(ports),
             ..host_config(spec, docker, staged)
         }),
         ..Default::default()
@@ -102,25 +123,19 @@ pub(crate) fn container(
 
 fn host_config(spec: &InstanceSpec, docker: &DockerSpec, staged: &StagedInstance) -> HostConfig {
     let memory = i64::try_from(spec.resources.memory.max(Limits::MIN_MEMORY).0).unwrap_or(i64::MAX);
-    let cpu = i64::from(spec.resources.cpu.0);
-    let devices = staged.devices.iter().map(|path| DeviceMapping {
-        path_on_host: Some(path.display().to_string()),
-        path_in_container: Some(path.display().to_string()),
-        cgroup_permissions: Some("rw".to_owned()),
-    });
+    let memory = (!spec.options.unlimited.memory).then_some(memory);
+    let cpu = cpu_limit(spec);
     let rotation = [("max-size", "10m"), ("max-file", "3")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
     HostConfig {
-        memory: Some(memory),
-        memory_swap: Some(memory),
+        memory,
+        memory_swap: memory,
         cpu_period: (cpu > 0).then_some(CPU_PERIOD_US),
         cpu_quota: (cpu > 0).then_some((cpu * CPU_PERIOD_US / 1_000).max(MIN_CPU_QUOTA_US)),
         cpu_shares: docker.cpu_shares.map(i64::from),
         pids_limit: Some(i64::from(docker.pids)),
         privileged: Some(docker.privileged),
         init: Some(spec.wants_init()),
-        devices: Some(devices.collect()),
-        network_mode: Some("bridge".to_owned()),
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
@@ -130,14 +145,16 @@ fn host_config(spec: &InstanceSpec, docker: &DockerSpec, staged: &StagedInstance
             typ: Some("json-file".to_owned()),
             config: Some(HashMap::from(rotation)),
         }),
-        ..Default::default()
+        ..options::host_options(spec, docker, staged)
     }
 }
 
 /// Variables take effect in this order: defaults, image, spec, staged.
 fn environment(spec: &InstanceSpec, staged: &StagedInstance, image_env: &[String]) -> Vec<String> {
     let mut env = Env::from_iter([("PATH", DEFAULT_PATH), ("PYTHONUNBUFFERED", "1")]);
-    env.extend(of_its_share(spec.resources.cpu));
+    if !spec.options.unlimited.cpu {
+        env.extend(of_its_share(spec.resources.cpu));
+    }
     env.extend(image_env.iter().filter_map(|pair| pair.split_once('=')));
     env.extend(&spec.env);
     staged.env.apply_to(&mut env);
@@ -147,22 +164,13 @@ fn environment(spec: &InstanceSpec, staged: &StagedInstance, image_env: &[String
         .collect()
 }
 
-fn port_bindings(published: &[PublishedPort]) -> PortMap {
-    let mut ports = PortMap::new();
-    for port in published {
-        let protocol = match port.protocol {
-            PortProtocol::Tcp => "tcp",
-            PortProtocol::Udp => "udp",
-        };
-        let bindings = ports
-            .entry(format!("{}/{protocol}", port.inside))
-            .or_default();
-        bindings.get_or_insert_default().push(PortBinding {
-            host_ip: Some(port.outside.ip().to_string()),
-            host_port: Some(port.outside.port().to_string()),
-        });
+/// In thousandths of a CPU; 0 for none.
+fn cpu_limit(spec: &InstanceSpec) -> i64 {
+    if spec.options.unlimited.cpu {
+        0
+    } else {
+        i64::from(spec.resources.cpu.0)
     }
-    ports
 }
 
 /// Identifies the settings without storing the secrets among them.

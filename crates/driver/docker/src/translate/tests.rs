@@ -62,14 +62,35 @@ fn small_limits_are_rounded_up_and_never_become_unlimited() {
 }
 
 #[test]
-fn ports_keep_their_address_and_protocol() {
-    let ports = ["5353:53/udp", "0.0.0.0:53:53"].map(|port| port.parse::<PublishedPort>().unwrap());
-    let body = translated(|spec| spec.attached.publish = ports.to_vec());
-    let expected = json!({
-        "53/udp": [{"HostIp": "127.0.0.1", "HostPort": "5353"}],
-        "53/tcp": [{"HostIp": "0.0.0.0", "HostPort": "53"}],
+fn unlimited_resources_have_no_limit() {
+    let body = translated(|spec| {
+        spec.options.unlimited.cpu = true;
+        spec.options.unlimited.memory = true;
     });
-    assert_eq!(body["HostConfig"]["PortBindings"], expected);
+    for key in ["Memory", "MemorySwap", "CpuQuota"] {
+        assert!(body["HostConfig"][key].is_null(), "{key}");
+    }
+}
+
+#[test]
+fn a_tmpfs_mode_is_octal() {
+    let mount = prism_spec::TmpfsMount {
+        at: "/run".to_owned(),
+        mode: Some(0o1770),
+        exec: true,
+        ..Default::default()
+    };
+    let body = translated(|spec| spec.options.tmpfs.push(mount));
+    assert_eq!(body["HostConfig"]["Tmpfs"]["/run"], "exec,mode=1770");
+}
+
+#[test]
+fn the_engines_socket_needs_the_operators_permission() {
+    let (mut spec, staged) = inputs();
+    if let KindSpec::Docker(docker) = &mut spec.kind {
+        docker.host.socket = Some("/engine.sock".to_owned());
+    }
+    assert!(check(&spec, &staged, &SystemInfo::default(), false).is_err());
 }
 
 #[test]

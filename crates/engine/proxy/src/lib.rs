@@ -1,0 +1,42 @@
+//! The service proxy: one process per node that carries published ports, routes and traffic between
+//! workloads. It outlives the daemon, which controls it through [`ProxyClient`].
+
+#![forbid(unsafe_code)]
+
+mod buffer;
+mod client;
+mod files;
+mod framing;
+mod http;
+mod limits;
+mod listeners;
+mod members;
+mod process;
+mod protocol;
+mod remote;
+mod sockets;
+mod tcp;
+#[cfg(test)]
+mod tests;
+mod threads;
+mod udp;
+mod upstream;
+
+use std::sync::{LockResult, PoisonError};
+
+pub use client::{ProxyClient, shutdown, shutdown_blocking};
+pub use prism_tunnel::TunnelCredentials;
+pub use process::maybe_proxy;
+pub use protocol::{MemberRegistration, ProxyError, ProxySettings};
+
+/// Ignores lock poisoning, so that a panic in one connection does not stop the others.
+fn unpoison<T>(result: LockResult<T>) -> T {
+    result.unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs file and netlink operations away from the threads that carry traffic.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> std::io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

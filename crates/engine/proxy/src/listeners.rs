@@ -1,0 +1,200 @@
+//! The listeners of published ports and routes, on ordinary sockets of the host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, OnceLock};
+
+use prism_services::{ListenerStatus, ServiceTable};
+use prism_spec::RouteTls;
+use prism_types::{PortProtocol, WorkloadId};
+use tokio::io::unix::AsyncFd;
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::task::JoinHandle;
+
+use crate::http::HttpIngress;
+use crate::process::ProxyState;
+use crate::threads::MAX_THREADS;
+use crate::upstream::{ClientAddresses, ServiceTarget, TrafficOrigin};
+use crate::{ProxySettings, sockets, tcp, udp};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ListenerRole {
+    Published { service: WorkloadId, port: u16 },
+    Routes { tls: bool },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ListenerKey {
+    address: SocketAddr,
+    protocol: PortProtocol,
+    role: ListenerRole,
+}
+
+/// The listeners that each service needs on this node. Routes share theirs.
+pub(crate) fn wanted(
+    table: &ServiceTable,
+    settings: &ProxySettings,
+) -> Vec<(WorkloadId, ListenerKey)> {
+    let mut wanted = Vec::new();
+    for entry in table.services() {
+        if !entry
+            .only_node
+            .map_or(settings.ingress, |node| node == settings.node)
+        {
+            continue;
+        }
+        let mut add = |address, protocol, role| {
+            wanted.push((
+                entry.id,
+                ListenerKey {
+                    address,
+                    protocol,
+                    role,
+                },
+            ))
+        };
+        for port in &entry.publish {
+            add(
+                port.outside,
+                port.protocol,
+                ListenerRole::Published {
+                    service: entry.id,
+                    port: port.inside,
+                },
+            );
+        }
+        if let Some(address) = settings.http_listen
+            && !entry.routes.is_empty()
+        {
+            add(
+                address,
+                PortProtocol::Tcp,
+                ListenerRole::Routes { tls: false },
+            );
+        }
+        if let Some(address) = settings.https_listen
+            && entry.routes.iter().any(|route| route.tls != RouteTls::Off)
+        {
+            add(
+                address,
+                PortProtocol::Tcp,
+                ListenerRole::Routes { tls: true },
+            );
+        }
+    }
+    wanted
+}
+
+/// The open listeners. Closing one leaves its TCP connections open.
+#[derive(Default)]
+pub(crate) struct HostListeners {
+    open: BTreeMap<ListenerKey, JoinHandle<()>>,
+    /// The settings that the route listeners were opened with.
+    settings: ProxySettings,
+}
+
+impl HostListeners {
+    /// Opens and closes listeners to match the table, retrying those that failed before.
+    pub(crate) async fn reconcile(&mut self, proxy: &Arc<ProxyState>) -> Vec<ListenerStatus> {
+        let old = std::mem::replace(&mut self.settings, proxy.settings());
+        let routes_changed = old.trusted_proxies != self.settings.trusted_proxies
+            || old.https_listen != self.settings.https_listen;
+        let wanted = wanted(&proxy.upstreams.table(), &self.settings);
+        let keys: BTreeSet<_> = wanted.iter().map(|(_, key)| *key).collect();
+        let is_route = |key: &ListenerKey| matches!(key.role, ListenerRole::Routes { .. });
+        let closing: Vec<_> = self
+            .open
+            .extract_if(.., |key, task| {
+                !keys.contains(key) || task.is_finished() || routes_changed && is_route(key)
+            })
+            .collect();
+        for (_, task) in closing {
+            task.abort();
+            let _port_is_free = task.await;
+        }
+        let mut errors = BTreeMap::new();
+        for key in keys {
+            if self.open.contains_key(&key) {
+                continue;
+            }
+            match open(proxy, key) {
+                Ok(task) => drop(self.open.insert(key, task)),
+                Err(error) => {
+                    drop(errors.insert(key, sockets::describe_bind_error(key.address, &error)))
+                }
+            }
+        }
+        let status = |(service, key): (_, ListenerKey)| ListenerStatus {
+            service,
+            address: key.address,
+            protocol: key.protocol,
+            route: is_route(&key),
+            error: errors.get(&key).cloned(),
+        };
+        wanted.into_iter().map(status).collect()
+    }
+}
+
+fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<JoinHandle<()>> {
+    let socket = sockets::listen(key.address, key.protocol)?;
+    Ok(match key.role {
+        ListenerRole::Published { service, port } if key.protocol == PortProtocol::Udp => {
+            let socket = UdpSocket::from_std(socket.into())?;
+            tokio::spawn(udp::serve(
+                socket,
+                proxy.upstreams.clone(),
+                proxy.limits.flows.clone(),
+                published(service, port),
+            ))
+        }
+        _ => tokio::spawn(accept(proxy.clone(), AsyncFd::new(socket)?, key)),
+    })
+}
+
+fn published(service: WorkloadId, port: u16) -> ServiceTarget {
+    ServiceTarget {
+        service,
+        port,
+        origin: TrafficOrigin::Published,
+    }
+}
+
+async fn accept(proxy: Arc<ProxyState>, listener: AsyncFd<OwnedFd>, key: ListenerKey) {
+    // One for each thread, so that pooled connections stay on the thread that uses them.
+    let ingresses: Arc<[OnceLock<HttpIngress>; MAX_THREADS]> = Arc::default();
+    loop {
+        let (socket, peer) = sockets::accept(&listener).await;
+        let Some(permit) = proxy.admit(key.address, peer) else {
+            sockets::reset(socket);
+            continue;
+        };
+        let (shared, ingresses) = (proxy.clone(), ingresses.clone());
+        proxy.threads.spawn(|thread| async move {
+            let (_permit, socket) = (permit, TcpStream::from_std(socket)?);
+            match key.role {
+                ListenerRole::Published { service, port } => {
+                    let addresses = ClientAddresses {
+                        peer,
+                        local: socket.local_addr()?,
+                    };
+                    tcp::serve(
+                        &shared.upstreams,
+                        socket,
+                        addresses,
+                        published(service, port),
+                    )
+                    .await;
+                }
+                ListenerRole::Routes { tls } => {
+                    let ingress = ingresses[thread].get_or_init(|| {
+                        HttpIngress::new(shared.upstreams.clone(), &shared.settings())
+                    });
+                    Box::pin(ingress.serve(socket, peer, tls)).await;
+                }
+            }
+            io::Result::Ok(())
+        });
+    }
+}

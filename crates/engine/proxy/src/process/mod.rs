@@ -1,0 +1,90 @@
+//! The proxy process. Its main thread runs control, accepts, DNS, UDP and tunnels; TCP connections run
+//! on [`DataThreads`].
+
+pub(crate) mod control;
+mod log;
+mod startup;
+mod upkeep;
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, RwLock};
+
+use prism_services::{ProxyReport, ServiceTable};
+use prism_types::NodeId;
+use tokio::sync::watch;
+
+use crate::limits::{ProxyLimits, QuotaPermit};
+use crate::members::MemberNetwork;
+use crate::threads::DataThreads;
+use crate::upstream::Upstreams;
+use crate::{ProxySettings, listeners, unpoison};
+pub use startup::maybe_proxy;
+pub(crate) use startup::{is_built_in, start};
+
+/// The state that all tasks of the process share.
+pub(crate) struct ProxyState {
+    pub dir: PathBuf,
+    pub upstreams: Upstreams,
+    pub members: MemberNetwork,
+    pub limits: ProxyLimits,
+    pub threads: DataThreads,
+    pub settings: RwLock<ProxySettings>,
+    has_table: AtomicBool,
+    has_credentials: AtomicBool,
+    reports: watch::Sender<ProxyReport>,
+    /// Each control connection holds a receiver until it has announced the shutdown.
+    stopping: watch::Sender<bool>,
+}
+
+impl ProxyState {
+    pub(crate) fn new(dir: PathBuf, node: NodeId, open_files: usize) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            members: MemberNetwork::new(&dir)?,
+            dir,
+            upstreams: Upstreams::new(node),
+            limits: ProxyLimits::new(open_files),
+            threads: DataThreads::new(),
+            settings: RwLock::default(),
+            has_table: false.into(),
+            has_credentials: false.into(),
+            reports: watch::Sender::default(),
+            stopping: watch::Sender::default(),
+        }))
+    }
+
+    pub(crate) fn settings(&self) -> ProxySettings {
+        unpoison(self.settings.read()).clone()
+    }
+
+    /// Counts a new TCP connection against the limits.
+    pub(crate) fn admit(&self, listener: SocketAddr, peer: SocketAddr) -> Option<QuotaPermit> {
+        let is_trusted = unpoison(self.settings.read())
+            .trusted_proxies
+            .iter()
+            .any(|range| range.contains(peer.ip()));
+        let permit = self
+            .limits
+            .connections
+            .acquire(listener, (!is_trusted).then(|| peer.ip()));
+        if permit.is_none() {
+            tracing::warn!("refusing {peer} at {listener}: too many connections");
+        }
+        permit
+    }
+}
+
+/// Whether a node without members needs a proxy, to listen or to forward between two other nodes.
+pub(crate) fn has_duty(table: &ServiceTable, settings: &ProxySettings) -> bool {
+    // Only a running proxy has addresses. Those of servers do not count, or servers would keep each
+    // other's proxies running.
+    let forwards = table.peer(settings.node).is_some_and(|own| own.forwards)
+        && table.peers().nth(2).is_some()
+        && (table.services().next().is_some()
+            || table
+                .peers()
+                .any(|peer| !peer.forwards && !peer.addresses.is_empty()));
+    forwards || !listeners::wanted(table, settings).is_empty()
+}

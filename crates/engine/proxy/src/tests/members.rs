@@ -1,0 +1,131 @@
+use std::net::SocketAddrV4;
+
+use prism_services::MemberIdentity;
+use prism_types::{PortProtocol, named};
+use simple_dns::{CLASS, Packet, PacketFlag, Question, RCODE, TYPE};
+
+use super::*;
+use crate::MemberRegistration;
+use crate::members::{MemberNetwork, dns, registry::MemberRegistry, shortcuts, traffic};
+
+fn job(namespace: &str) -> MemberIdentity {
+    MemberIdentity::of_job(namespace.parse().unwrap(), vec!["*".into()])
+}
+
+fn ask(name: &str, kind: TYPE, protocol: PortProtocol) -> Vec<u8> {
+    let upstreams = upstreams((1..=100).map(ready).chain([web(|_| ())]));
+    let mut query = Packet::new_query(7);
+    query.questions.push(Question::new(
+        name.try_into().unwrap(),
+        kind.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    let query = query.build_bytes_vec().unwrap();
+    let reply = dns::answer(&upstreams.table(), &job("default"), &query, protocol);
+    reply.unwrap().build_bytes_vec_compressed().unwrap()
+}
+
+#[test]
+fn only_names_of_the_service_network_get_authoritative_answers() {
+    for (name, kind, expected) in [
+        ("WEB", TYPE::A, (true, RCODE::NoError, 1)),
+        ("web", TYPE::AAAA, (true, RCODE::NoError, 0)),
+        (
+            "db.default.prism.internal",
+            TYPE::A,
+            (true, RCODE::NameError, 0),
+        ),
+        (
+            "1.0.212.10.in-addr.arpa",
+            TYPE::PTR,
+            (true, RCODE::NameError, 0),
+        ),
+        ("example.test", TYPE::A, (false, RCODE::NameError, 0)),
+    ] {
+        let reply = ask(name, kind, PortProtocol::Udp);
+        let reply = Packet::parse(&reply).unwrap();
+        assert_eq!(
+            (
+                reply.has_flags(PacketFlag::AUTHORITATIVE_ANSWER),
+                reply.rcode(),
+                reply.answers.len()
+            ),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
+    let udp = ask("tasks.web", TYPE::A, PortProtocol::Udp);
+    assert!(
+        udp.len() <= 512
+            && Packet::parse(&udp)
+                .unwrap()
+                .has_flags(PacketFlag::TRUNCATION)
+    );
+    let tcp = ask("tasks.web", TYPE::A, PortProtocol::Tcp);
+    assert_eq!(Packet::parse(&tcp).unwrap().answers.len(), 100);
+}
+
+#[test]
+fn another_namespace_reaches_neither_a_service_nor_its_instances() {
+    let upstreams = upstreams([web(|web| web.spec.all_ports = true), ready(1)]);
+    for address in [WEB_ADDRESS, endpoint(1).address] {
+        let reaches = |namespace| {
+            traffic::authorize(
+                &upstreams.table(),
+                &job(namespace),
+                SocketAddrV4::new(address, 80),
+                PortProtocol::Tcp,
+            )
+            .is_some()
+        };
+        assert!(reaches("default") && !reaches("other"));
+    }
+}
+
+#[test]
+fn remote_endpoints_and_request_scaling_rule_out_a_shortcut() {
+    let remote = TableChange::Endpoint(ServiceEndpoint {
+        node: NodeId(Id(9)),
+        ..endpoint(2)
+    });
+    for change in [remote, web(|web| web.counts_requests = true)] {
+        let upstreams = upstreams([web(|_| ()), ready(1)]);
+        assert!(shortcuts::plan(&upstreams, WEB_ADDRESS).is_some());
+        upstreams.apply(update([change]));
+        assert!(shortcuts::plan(&upstreams, WEB_ADDRESS).is_none());
+    }
+}
+
+#[test]
+fn a_task_keeps_its_address_across_a_restart_until_its_job_leaves() {
+    let member = MemberRegistration {
+        key: "job".into(),
+        identity: job("default"),
+        instance: None,
+        address: None,
+        external_dns: false,
+        dns: Vec::new(),
+    };
+    let mut registry = MemberRegistry::default();
+    registry.insert("ticket", member.clone());
+    let address = registry.next_client_address().unwrap();
+    registry.assign("ticket", address);
+    registry = named::decode(&named::append(&registry, Vec::new()).unwrap()).unwrap();
+    registry.insert("ticket", member);
+    assert!(registry.at(address).is_some());
+    registry.remove("ticket");
+    assert!(registry.at(address).is_none() && registry.released.contains(&address));
+}
+
+#[test]
+fn tickets_survive_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let ticket = |key| MemberNetwork::new(dir.path()).unwrap().ticket(key);
+    assert_eq!(ticket("a"), ticket("a"));
+    assert_ne!(ticket("a"), ticket("b"));
+}

@@ -149,7 +149,7 @@ fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<JoinHandle<()>>
                 published(service, port),
             ))
         }
-        _ => tokio::spawn(accept(proxy.clone(), AsyncFd::new(socket)?, key)),
+        _ => tokio::spawn(accept(proxy.clone(), sockets::register(socket)?, key)),
     })
 }
 

@@ -108,3 +108,12 @@ pub(crate) async fn pause_after(error: io::Error) {
     tracing::warn!("a listener failed and will retry: {error}");
     tokio::time::sleep(Duration::from_millis(100)).await;
 }
+
+/// Prepares a listener for [`accept`].
+#[expect(
+    deprecated,
+    reason = "unsound only for a type that does not own its descriptor"
+)]
+pub(crate) fn register(listener: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    AsyncFd::new(listener)
+}

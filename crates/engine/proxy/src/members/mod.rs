@@ -62,6 +62,9 @@ impl MemberNetwork {
             getrandom::fill(&mut network.ticket_key)
                 .map_err(|error| io::Error::other(error.to_string()))?;
             files::save(&path, &network.ticket_key, false)?;
+            // A new key would recreate Docker containers, but the first start must not wait for a sync.
+            let file = files::open(&path)?;
+            std::thread::Builder::new().spawn(move || file.sync_all())?;
         }
         Ok(network)
     }

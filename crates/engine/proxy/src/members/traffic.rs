@@ -27,7 +27,10 @@ pub(super) fn listen(proxy: &Arc<ProxyState>, router: &Arc<Router>) -> io::Resul
         router: router.clone(),
     };
     let mut tasks = JoinSet::new();
-    tasks.spawn(gate.clone().accept(AsyncFd::new(listeners.tcp.into())?));
+    tasks.spawn(
+        gate.clone()
+            .accept(sockets::register(listeners.tcp.into())?),
+    );
     tasks.spawn(udp::serve(
         UdpSocket::from_std(listeners.udp)?,
         proxy.upstreams.clone(),
@@ -40,7 +43,7 @@ pub(super) fn listen(proxy: &Arc<ProxyState>, router: &Arc<Router>) -> io::Resul
     ));
     tasks.spawn(dns::serve_tcp(
         proxy.clone(),
-        AsyncFd::new(listeners.dns_tcp.into())?,
+        sockets::register(listeners.dns_tcp.into())?,
     ));
     Ok(tasks)
 }

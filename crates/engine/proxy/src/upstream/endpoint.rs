@@ -57,7 +57,7 @@ impl LiveEndpoint {
     /// The numbers of open streams, indexed by [`StreamUse`].
     pub(super) fn streams(&self) -> [u64; 3] {
         let packed = self.streams.load(SeqCst);
-        [0, 1, 2].map(|index| packed >> (index * COUNT_BITS) & ((1 << COUNT_BITS) - 1))
+        [0, 1, 2].map(|index| (packed >> (index * COUNT_BITS)) & ((1 << COUNT_BITS) - 1))
     }
 
     pub(super) fn note_connected(&self) {

@@ -43,9 +43,9 @@ impl RetainedInputs {
         if let Some(ImageRef::Named(reference)) = &spec.resolved.image {
             self.images.insert(reference.clone());
         }
-        for tree in &spec.project.trees {
+        for digest in spec.tree_digests() {
             self.trees
-                .insert((spec.namespace.clone(), tree.sha256.clone()));
+                .insert((spec.namespace.clone(), digest.to_owned()));
         }
     }
 }

@@ -10,6 +10,7 @@ mod message;
 mod node;
 mod readings;
 pub mod resume;
+mod table_keys;
 
 pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
 pub use data::{
@@ -24,3 +25,4 @@ pub use node::{
     SnapshotInfo, Stream, not_found, too_old,
 };
 pub use readings::{NodeFacts, Readings};
+pub use table_keys::TableKeys;

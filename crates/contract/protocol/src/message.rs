@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes as Blob;
+use prism_services::{ProxyReport, TableUpdate};
 use prism_spec::{InstanceOrder, JobSpec};
 use prism_types::{
     DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Name, NodeId, NodeOffers,
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::resume::{HashSum, InventoryDiff, Summary};
-use crate::{NodeFacts, Readings};
+use crate::{NodeFacts, Readings, TableKeys};
 
 /// Queue capacity in messages. A full queue blocks the sender.
 const QUEUE: usize = 1024;
@@ -158,6 +159,9 @@ pub enum ToControl {
     /// An instance differed from its record, and the node is repairing it. Since protocol
     /// version 10.
     Drift(DriftReport),
+    /// The status of the node's proxy, sent in each session and on change. Since protocol
+    /// version 10.
+    Services(ProxyReport),
 }
 
 /// A job's spec and file contents, sent to each worker once.
@@ -254,6 +258,11 @@ pub enum ToWorker {
     LogOwners(Vec<(Id, Option<Name>)>),
     /// Response to [`ToControl::Want`]. Since protocol version 9.
     Given(u64, Result<crate::DataAnswer, String>),
+    /// Changes the service table, ahead of the orders that need it. Since protocol version 10.
+    Services(TableUpdate),
+    /// Starts a full service table, whose entries follow as [`ToWorker::Services`]. Since protocol
+    /// version 10.
+    ServicesKept(TableKeys),
 }
 
 /// The control plane's end of a session.

@@ -4,3 +4,4 @@
 
 mod offers;
 mod resume;
+mod table_keys;

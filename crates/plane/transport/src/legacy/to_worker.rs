@@ -72,6 +72,7 @@ impl ToWorker {
             Current::InstancesKept(ids) => Self::SandboxesKept(ids),
             Current::LogOwners(owners) => Self::LogOwners(owners),
             Current::Given(number, answer) => Self::Given(number, answer),
+            Current::Services(_) | Current::ServicesKept(_) => return None,
         };
         message.supported_in(version)?.to_bytes(version)
     }

@@ -20,6 +20,23 @@ fn every_message_round_trips() {
 }
 
 #[test]
+fn service_messages_are_left_out_of_older_sessions() {
+    for message in [
+        ToWorker::Services(Default::default()),
+        ToWorker::ServicesKept(Default::default()),
+    ] {
+        assert!(message.clone().encode_all(9).is_empty());
+        let bytes = message.clone().encode(10).unwrap();
+        assert_eq!(ToWorker::decode(10, &bytes), Some(message));
+    }
+    assert!(
+        ToControl::Services(Default::default())
+            .encode_all(9)
+            .is_empty()
+    );
+}
+
+#[test]
 fn task_batches_are_positional() {
     let assign = ToWorker::Assign {
         job: JOB,

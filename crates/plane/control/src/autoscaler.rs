@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use prism_controllers::{ScaleHistory, autoscale};
+use prism_controllers::{ScaleHistory, ScaleMetrics, autoscale};
 use prism_protocol::{DataAnswer, DataCall, InstanceUsage};
 use prism_state::State;
 use prism_types::{InstanceId, NodeId, WorkloadId};
+use tokio::sync::Mutex;
 
 use crate::Control;
 use crate::cpu_meter::{CpuMeter, SampledRun, choose_sample};
@@ -18,39 +19,72 @@ const BATCH: usize = 256;
 /// Longer than the time after which a node returns partial readings.
 const USAGE_WAIT: Duration = Duration::from_secs(5);
 
-#[derive(Default)]
-struct ScaledWorkload {
-    meter: CpuMeter,
-    history: ScaleHistory,
-}
-
 type WorkloadSample = (WorkloadId, Vec<SampledRun>);
+type ScaleHistories = Mutex<BTreeMap<WorkloadId, ScaleHistory>>;
 
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
-    let mut tracked: BTreeMap<WorkloadId, ScaledWorkload> = BTreeMap::new();
+    let histories = ScaleHistories::default();
+    tokio::join!(measure(&control, &histories), wake(&control, &histories));
+}
+
+async fn measure(control: &Control, histories: &ScaleHistories) {
+    let mut meters: BTreeMap<WorkloadId, CpuMeter> = BTreeMap::new();
     let mut remaining: Vec<WorkloadId> = Vec::new();
     loop {
         tokio::time::sleep(INTERVAL).await;
         if remaining.is_empty() {
             remaining = control.read(scaled_workloads).await;
-            tracked.retain(|id, _| remaining.binary_search(id).is_ok());
+            meters.retain(|id, _| remaining.binary_search(id).is_ok());
+            histories
+                .lock()
+                .await
+                .retain(|id, _| remaining.binary_search(id).is_ok());
         }
         let batch = remaining.split_off(remaining.len().saturating_sub(BATCH));
         let samples = control.read(|s| choose_samples(s, &batch)).await;
-        let usage = read_usage(&control, &samples).await;
+        let usage = read_usage(control, &samples).await;
         for (id, sample) in samples {
-            let workload = tracked.entry(id).or_default();
-            let cpu = workload.meter.update(&sample, &usage);
-            let command = control
-                .read(|s| autoscale(s, id, cpu, &mut workload.history, control.now()))
-                .await;
-            if let Some(command) = command
-                && let Err(error) = control.propose(command, None).await
-            {
-                tracing::warn!(workload = %id, %error, "could not autoscale a workload");
-            }
+            let cpu = meters.entry(id).or_default().update(&sample, &usage);
+            scale(control, histories, id, cpu).await;
         }
+    }
+}
+
+/// Runs beside [`measure`], so that a held request never waits for a slow node's CPU readings.
+async fn wake(control: &Control, histories: &ScaleHistories) {
+    let signals = control.service_signals();
+    loop {
+        signals.wake.notified().await;
+        let due = std::mem::take(&mut control.services().to_wake);
+        for id in due {
+            scale(control, histories, id, None).await;
+        }
+    }
+}
+
+async fn scale(
+    control: &Control,
+    histories: &ScaleHistories,
+    id: WorkloadId,
+    cpu_percent: Option<f64>,
+) {
+    // Held until the commit, so that the next decision sees this one.
+    let mut histories = histories.lock().await;
+    let history = histories.entry(id).or_default();
+    let decide = |state: &State| {
+        let (open_requests, active) = control.services().sample_load(id);
+        let metrics = ScaleMetrics {
+            cpu_percent,
+            open_requests,
+            active,
+        };
+        autoscale(state, id, metrics, history, control.now())
+    };
+    if let Some(command) = control.read(decide).await
+        && let Err(error) = control.propose(command, None).await
+    {
+        tracing::warn!(workload = %id, %error, "could not autoscale a workload");
     }
 }
 

@@ -50,6 +50,8 @@ pub(crate) struct ControlShared {
     pub(crate) revisions_changed: Notify,
     /// A workload whose volumes are to be removed has no instances left.
     pub(crate) volumes_released: Notify,
+    /// Locked after the state and before the sessions.
+    pub(crate) services: Mutex<crate::services::ServicePublisher>,
     pub(crate) clock: Clock,
     pub(crate) numbers: Counters,
 }

@@ -50,7 +50,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
         generation: record.generation,
         desired,
         spec: (desired == DesiredState::Running).then(|| Arc::clone(&record.spec)),
-        replica: record.parent.replica(),
+        replica: record.replica(),
     }
 }
 

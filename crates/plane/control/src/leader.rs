@@ -17,7 +17,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::{ControlShared, Counters, Request};
-use crate::{Clock, Control, ControlError, autoscaler, retained_inputs, volume_removal};
+use crate::{
+    Clock, Control, ControlError, autoscaler, certificates, retained_inputs, services,
+    volume_removal,
+};
 
 /// Proposals that wait for the loop; more callers wait in turn.
 const QUEUE: usize = 4096;
@@ -92,6 +95,7 @@ pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader
         let mut reconcile_queue = ReconcileQueue::default();
         reconcile_queue.visit_all(&state);
         let (control, requests, restores) = handle(store, state, leadership.fence);
+        control.read(|s| control.services().load(s)).await;
         let leader = Leader {
             restores,
             started: control.steady(),
@@ -140,6 +144,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         retained: watch::channel(None).0,
         revisions_changed: Notify::new(),
         volumes_released: Notify::new(),
+        services: std::sync::Mutex::default(),
         clock,
         numbers: Counters::default(),
     };
@@ -263,6 +268,8 @@ impl Leader {
             background.spawn(autoscaler::run(self.control.clone()));
             background.spawn(retained_inputs::publish(self.control.clone()));
             background.spawn(volume_removal::run(self.control.clone()));
+            background.spawn(services::announce_addresses(self.control.clone()));
+            background.spawn(certificates::run(self.control.clone()));
             let result = self.run_rounds(shutdown).await;
             background.shutdown().await;
             result
@@ -418,6 +425,8 @@ impl Leader {
                 }
             }
             committed?;
+            self.control
+                .change_services(|p| p.after_commit(&state, &round.changes, &round.actions));
         }
         drop(state);
         self.finish(round, batch.drain(..taken)).await;

@@ -7,6 +7,7 @@
 mod act;
 mod autoscaler;
 mod backup;
+mod certificates;
 mod clock;
 mod cpu_meter;
 mod data_format;
@@ -21,6 +22,7 @@ mod resume;
 mod retained_inputs;
 mod retention;
 mod secrets;
+mod services;
 mod session;
 mod session_table;
 mod snapshots;
@@ -28,6 +30,10 @@ mod volume_removal;
 mod waits;
 mod worker_requests;
 
+pub use certificates::{
+    AcmeHost, CertificateState, CertificateStatus, IssuedCertificate, PublishedChallenge,
+    ValidityPeriod,
+};
 pub use clock::Clock;
 pub use error::ControlError;
 pub use handle::{Control, LiveNode, LoopStats};
@@ -36,6 +42,7 @@ pub use leader_state::{LeaderState, LeaderWatch};
 pub use restore::{RestoreOutcome, Source};
 pub use results::{results_page, sweep_rows};
 pub use retention::{JobHold, RetentionSweeper, room_for_jobs};
+pub use secrets::is_internal_secret;
 pub use snapshots::{LocatedSnapshot, snapshot_namespace, snapshots_of};
 pub use waits::ChangeWaiter;
 pub use worker_requests::DataNode;

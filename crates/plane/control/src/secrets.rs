@@ -15,6 +15,19 @@ use crate::Control;
 /// How long the servers' own nodes, which have the keys, may take to find a new leader.
 const NODES_WAIT: Duration = Duration::from_secs(5);
 
+/// Whether Prism keeps this secret for itself. Users cannot name it, because their secrets start
+/// with a letter.
+pub fn is_internal_secret(name: &str) -> bool {
+    name.starts_with('.')
+}
+
+pub(crate) fn missing_key(name: &str, sealed: &[u8]) -> String {
+    let id = key_id(sealed).unwrap_or_default();
+    format!(
+        "no server has the encryption key for secret {name}: copy worker/keys/{id:016x} from the data directory of a previous server, or set the secret again"
+    )
+}
+
 impl Control {
     /// The key, or how many servers have said that they lack it.
     async fn key(&self, id: u64) -> Result<SealingKey, usize> {
@@ -136,6 +149,7 @@ impl Control {
                 .map(|it| (&it.spec.namespace, &it.spec.attached));
             let (namespace, attached) = job.or(instance)?;
             s.secret(namespace, name)
+                .filter(|_| !is_internal_secret(name))
                 .filter(|_| attached.secrets.iter().any(|used| used.name == name))
                 .cloned()
         };
@@ -155,13 +169,25 @@ impl Control {
         name: &str,
         sealed: &[u8],
     ) -> Result<Vec<u8>, String> {
+        self.try_unseal(namespace, name, sealed)
+            .await?
+            .ok_or_else(|| missing_key(name, sealed))
+    }
+
+    /// Returns `None` if every server lacks the key, and an error if one could not be asked.
+    pub(crate) async fn try_unseal(
+        &self,
+        namespace: &Name,
+        name: &str,
+        sealed: &[u8],
+    ) -> Result<Option<Vec<u8>>, String> {
         let id = key_id(sealed).unwrap_or_default();
         let servers = self.read(|s| s.servers().count()).await.max(1);
         let end = tokio::time::Instant::now() + NODES_WAIT;
-        let opened = loop {
+        loop {
             match self.key(id).await {
-                Ok(key) => break key.open(namespace.as_str(), name, sealed),
-                Err(lacking) if lacking >= servers => break None,
+                Ok(key) => return Ok(key.open(namespace.as_str(), name, sealed)),
+                Err(lacking) if lacking >= servers => return Ok(None),
                 Err(_) if tokio::time::Instant::now() < end => {
                     tokio::time::sleep(NODES_WAIT / 50).await
                 }
@@ -171,7 +197,6 @@ impl Control {
                     ));
                 }
             }
-        };
-        opened.ok_or_else(|| format!("no server has the encryption key for secret {name}: copy worker/keys/{id:016x} from the data directory of a previous server, or set the secret again"))
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use prism_protocol::resume::Summary;
 use prism_protocol::{ControlEnd, Hello, NodeRpc, ToControl, ToWorker};
 use prism_scheduler::{JOBS_MAX, NodeView, Utilization};
-use prism_state::{Command, DataFormat, Metric, Registration, Reply, TaskResult};
+use prism_state::{Command, DataFormat, Metric, Registration, Reply, State, TaskResult};
 use prism_store::BoxFuture;
 use prism_types::{JobId, NodeId, NodeState, Reason, Rejection, StopCause, TaskRef};
 use tokio::sync::{mpsc, oneshot};
@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::instance_resume::has_disconnected;
 use crate::resume::WorkerState;
+use crate::services::SubscriptionGuard;
 use crate::{Control, LiveNode};
 
 /// Reports taken at once.
@@ -208,13 +209,7 @@ impl Control {
         };
         // First what it should hold, then the session: from then on the leader assigns, and nothing assigned may be dropped.
         self.send_desired(node, &held, &end.to_worker).await;
-        {
-            let mut sessions = self.sessions();
-            if let Some(before) = sessions.insert(node, session) {
-                self.note_past(node, &before);
-                before.over.cancel();
-            }
-        }
+        let _subscription = self.read(|s| self.open_session(s, node, session)).await?;
         // What it still has to be told takes as long as it takes to read it; what it says is heard meanwhile.
         let to = end.to_worker.clone();
         let told = async {
@@ -236,6 +231,37 @@ impl Control {
             self.note_past(node, &session);
         }
         Ok(())
+    }
+
+    /// Queues the service table, and then makes the session visible, so that no order overtakes it.
+    fn open_session(
+        &self,
+        state: &State,
+        node: NodeId,
+        session: Session,
+    ) -> Result<SubscriptionGuard, Rejection> {
+        let mut services = self.services();
+        let number = services.begin_session(node);
+        if session.is_current() {
+            services.subscribe(state, node);
+        }
+        for (_, message) in services.take_messages() {
+            if session.outbox.try_send(message).is_err() {
+                services.unsubscribe(node);
+                let why = "the worker did not accept the service table";
+                return Err(Rejection::retryable(Reason::Lost, why));
+            }
+        }
+        let mut sessions = self.sessions();
+        if let Some(before) = sessions.insert(node, session) {
+            self.note_past(node, &before);
+            before.over.cancel();
+        }
+        Ok(SubscriptionGuard {
+            control: self.clone(),
+            node,
+            number,
+        })
     }
 
     /// Registers a node, and returns its work and [`Session::reports_only`].
@@ -353,22 +379,17 @@ impl Control {
                 self.give(node, number, want);
                 return Ok(None);
             }
+            ToControl::Services(report) => {
+                self.read(|s| self.change_services(|p| p.on_report(s, node, report)))
+                    .await;
+                return Ok(None);
+            }
             ToControl::LogsHeld(ids) => {
                 self.tell_log_owners(node, ids).await;
                 return Ok(None);
             }
-            ToControl::Hello(mut hello) => {
-                let bound = self.sessions().get(&node).is_some_and(|s| s.bound);
-                if bound {
-                    self.bind(node, &mut hello).await?;
-                }
-                let reports_only = self.register(&hello).await?;
-                if let Some(session) = self.sessions().get_mut(&node) {
-                    session.live.facts = hello.facts;
-                    if std::mem::replace(&mut session.reports_only, reports_only) {
-                        self.shared.poke.notify_one();
-                    }
-                }
+            ToControl::Hello(hello) => {
+                self.register_again(node, *hello).await?;
                 return Ok(None);
             }
             ToControl::Resume(_) | ToControl::Held(_) => {
@@ -402,6 +423,21 @@ impl Control {
         };
         let answer = self.send(command.into()).await?;
         Ok(Some((tasks, answer)))
+    }
+
+    async fn register_again(&self, node: NodeId, mut hello: Hello) -> Result<(), Rejection> {
+        let bound = self.sessions().get(&node).is_some_and(|s| s.bound);
+        if bound {
+            self.bind(node, &mut hello).await?;
+        }
+        let reports_only = self.register(&hello).await?;
+        if let Some(session) = self.sessions().get_mut(&node) {
+            session.live.facts = hello.facts;
+            if std::mem::replace(&mut session.reports_only, reports_only) {
+                self.shared.poke.notify_one();
+            }
+        }
+        Ok(())
     }
 
     async fn heartbeat(&self, node: NodeId, readings: prism_protocol::Readings, credits: u32) {

@@ -53,14 +53,33 @@ pub(crate) async fn run(control: Control) {
 fn due_workloads(state: &State) -> Vec<WorkloadId> {
     state
         .workloads()
-        .filter(|w| w.deleting && w.remove_volumes)
+        .filter(|w| removes_volumes(w) && has_stopped(state, w.id))
         .map(|w| w.id)
-        .filter(|id| {
-            state
-                .instances_of(*id)
-                .all(|i| i.is_deleted() && i.state.is_final())
-        })
         .collect()
+}
+
+fn removes_volumes(workload: &WorkloadRecord) -> bool {
+    workload.deleting && workload.remove_volumes
+}
+
+fn has_stopped(state: &State, id: WorkloadId) -> bool {
+    state
+        .instances_of(id)
+        .all(|i| i.is_deleted() && i.state.is_final())
+}
+
+/// Whether a workload that is also being deleted still runs on one of the volumes. That workload
+/// would not remove a volume that it only reads, so this removal must wait for it.
+fn is_still_mounted(state: &State, calls: &[(NodeId, DataCall)]) -> bool {
+    let mounted: BTreeSet<&str> = state
+        .retained_revisions()
+        .filter(|(w, _)| removes_volumes(w) && !has_stopped(state, w.id))
+        .flat_map(|(_, revision)| &revision.spec.attached.volumes)
+        .filter_map(|volume| volume.managed.as_deref())
+        .collect();
+    calls.iter().any(
+        |(_, call)| matches!(call, DataCall::RemoveVolume(key) if mounted.contains(key.as_str())),
+    )
 }
 
 /// Takes the next step of a removal. Returns the error if a volume cannot be removed.
@@ -70,6 +89,9 @@ async fn remove(control: &Control, id: WorkloadId) -> Option<String> {
         if let Err(error) = control.propose(Command::RemoveWorkload { id }, None).await {
             tracing::warn!(workload = %id, %error, "could not remove a workload; retrying");
         }
+        return None;
+    }
+    if control.read(|s| is_still_mounted(s, &calls)).await {
         return None;
     }
     control.confirm().await.ok()?;
@@ -108,14 +130,18 @@ fn removal_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
     let Some(workload) = state.workload(id).filter(|w| w.remove_volumes) else {
         return Vec::new();
     };
+    // A stack's external volumes are never removed.
+    let is_standalone = state
+        .revisions_of(id)
+        .all(|r| r.spec.service.stack.is_none());
     let mounted: BTreeSet<&str> = state
         .revisions_of(id)
         .flat_map(|revision| &revision.spec.attached.volumes)
-        .filter(|volume| volume.size.is_some() || volume.read_only != Some(true))
+        .filter(|volume| volume.size.is_some() || (is_standalone && volume.read_only != Some(true)))
         .filter_map(|volume| volume.managed.as_deref())
         .filter(|key| !state.workloads().any(|w| owns_image_volume(w, key)))
         .collect();
-    let shared = used_by_others(state, id);
+    let shared = used_by_others(state);
     let mut calls = Vec::new();
     for node in state.nodes().map(|node| node.record()) {
         for key in node.offers.managed_volumes.keys().map(String::as_str) {
@@ -134,7 +160,7 @@ fn owns_image_volume(workload: &WorkloadRecord, key: &str) -> bool {
     })
 }
 
-fn used_by_others(state: &State, id: WorkloadId) -> BTreeSet<&str> {
+fn used_by_others(state: &State) -> BTreeSet<&str> {
     let mut users: Vec<&Attachments> = Vec::new();
     users.extend(state.scheduled_specs().map(|spec| &spec.attached.0));
     for job in state.jobs().filter(|job| !job.record().state.is_final()) {
@@ -146,7 +172,10 @@ fn used_by_others(state: &State, id: WorkloadId) -> BTreeSet<&str> {
     {
         users.push(&sandbox.spec.attached);
     }
-    for (_, revision) in state.retained_revisions().filter(|(w, _)| w.id != id) {
+    for (_, revision) in state
+        .retained_revisions()
+        .filter(|(w, _)| !removes_volumes(w))
+    {
         users.push(&revision.spec.attached);
     }
     users

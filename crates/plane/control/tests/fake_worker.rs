@@ -1,7 +1,7 @@
 //! A worker session that a test drives by hand.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes as Blob;
@@ -11,6 +11,7 @@ use prism_protocol::{
     LogOf, NodeError, NodeFacts, NodeRpc, SnapshotInfo, Stream, ToControl, ToWorker, WorkerEnd,
     pair, too_old,
 };
+use prism_services::ServiceTable;
 use prism_spec::InstanceOrder;
 use prism_types::{Bytes, Id, InstanceId, Labels, MilliCpu, NodeId, NodeOffers, Resources};
 use tokio::sync::mpsc;
@@ -47,6 +48,7 @@ pub fn hello(number: u128) -> Hello {
 }
 
 pub struct FakeWorker {
+    pub table: ServiceTable,
     end: WorkerEnd,
     calls: mpsc::Receiver<DataCall>,
 }
@@ -58,10 +60,15 @@ impl FakeWorker {
         let service = Arc::new(BusyNode {
             calls: sender,
             clock_ms: AtomicU64::new(0),
+            key: OnceLock::new(),
         });
         let control = control.clone();
         tokio::spawn(async move { control.serve_worker(control_end, service).await });
-        let mut worker = Self { end, calls };
+        let mut worker = Self {
+            table: ServiceTable::default(),
+            end,
+            calls,
+        };
         worker.send(ToControl::Hello(Box::new(hello))).await;
         while !matches!(worker.receive().await, ToWorker::InstancesKept(_)) {}
         worker
@@ -72,7 +79,19 @@ impl FakeWorker {
     }
 
     async fn receive(&mut self) -> ToWorker {
-        bounded(self.end.from_control.recv()).await.unwrap()
+        let message = bounded(self.end.from_control.recv()).await.unwrap();
+        match &message {
+            ToWorker::Services(update) => self.table.apply(update.clone()),
+            ToWorker::ServicesKept(keys) => self.table.apply(keys.update_for(&self.table)),
+            _ => {}
+        }
+        message
+    }
+
+    pub async fn await_table(&mut self, holds: impl Fn(&ServiceTable) -> bool) {
+        while !holds(&self.table) {
+            self.receive().await;
+        }
     }
 
     pub async fn next_order(&mut self) -> InstanceOrder {
@@ -98,6 +117,7 @@ impl FakeWorker {
 struct BusyNode {
     calls: mpsc::Sender<DataCall>,
     clock_ms: AtomicU64,
+    key: OnceLock<Blob>,
 }
 
 macro_rules! unsupported {
@@ -122,6 +142,11 @@ impl NodeRpc for BusyNode {
             DataCall::InstanceUsage(ids) => {
                 DataAnswer::InstanceUsage(ids.iter().map(reading).collect())
             }
+            DataCall::KeepKey(_, key) => {
+                self.key.get_or_init(|| key.0.clone());
+                DataAnswer::Done
+            }
+            DataCall::Key(_) => DataAnswer::bytes(self.key.get().cloned().unwrap_or_default()),
             _ => DataAnswer::Done,
         };
         let _unread = self.calls.try_send(call);

@@ -6,4 +6,5 @@ mod fake_worker;
 mod instances;
 mod lead;
 mod restore;
+mod services;
 mod workloads;

@@ -14,26 +14,26 @@ use tokio_util::sync::CancellationToken;
 
 use crate::fake_worker::{FakeWorker, bounded, hello};
 
-const WEB: WorkloadId = WorkloadId(Id(1 << 100));
+pub const WEB: WorkloadId = WorkloadId(Id(1 << 100));
 
-async fn lead(store: Arc<FakeStore>, shutdown: CancellationToken) -> Control {
+pub async fn lead(store: Arc<FakeStore>, shutdown: CancellationToken) -> Control {
     let (control, leader) = prism_control::open(store).await.unwrap();
     tokio::spawn(leader.with_node_lease(Millis::DAY).run(shutdown));
     control
 }
 
-async fn cluster() -> (Control, FakeWorker) {
+pub async fn cluster() -> (Control, FakeWorker) {
     let control = lead(Arc::default(), CancellationToken::new()).await;
     let worker = FakeWorker::connect(&control, hello(1)).await;
     (control, worker)
 }
 
-fn spec(name: &str, fields: &str) -> WorkloadSpec {
+pub fn spec(name: &str, fields: &str) -> WorkloadSpec {
     let text = format!("workload: {name}\ncommand: [x]\n{fields}\n");
     parse_workload_file("w.yaml", text.as_bytes()).unwrap()
 }
 
-async fn apply(control: &Control, id: WorkloadId, spec: WorkloadSpec) {
+pub async fn apply(control: &Control, id: WorkloadId, spec: WorkloadSpec) {
     let command = Command::ApplyWorkload {
         id,
         spec: Arc::new(spec),
@@ -43,14 +43,14 @@ async fn apply(control: &Control, id: WorkloadId, spec: WorkloadSpec) {
     control.propose(command, None).await.unwrap();
 }
 
-async fn delete(control: &Control, volumes: bool) {
+pub async fn delete(control: &Control, volumes: bool) {
     control
         .propose(Command::DeleteWorkload { id: WEB, volumes }, None)
         .await
         .unwrap();
 }
 
-async fn until(control: &Control, holds: impl Fn(&State) -> bool) {
+pub async fn until(control: &Control, holds: impl Fn(&State) -> bool) {
     bounded(async {
         while !control.read(&holds).await {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -63,7 +63,7 @@ async fn assert_pending(control: &Control) {
     assert_eq!(control.read(|s| s.instances_pending().count()).await, 1);
 }
 
-fn running(id: InstanceId) -> ToControl {
+pub fn running(id: InstanceId) -> ToControl {
     ToControl::Status {
         id,
         status: InstanceStatus::new(1, InstancePhase::Running { since: TimeMs(1) }),
@@ -187,6 +187,9 @@ fn with_volumes(name: &str, volumes: &[(&str, bool)]) -> WorkloadSpec {
                 read_only: Some(*read_only),
                 size: None,
                 keep: false,
+                subpath: None,
+                no_copy: false,
+                sync: None,
                 managed: Some(format!("default.{volume}")),
             });
     }

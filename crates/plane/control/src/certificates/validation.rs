@@ -1,0 +1,77 @@
+//! Checks that a certificate matches its key and its host.
+
+use prism_types::TimeMs;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::ParsedCertificate;
+use rustls::sign::CertifiedKey;
+
+/// The time in which a certificate is valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValidityPeriod {
+    /// The start.
+    pub not_before: TimeMs,
+    /// The end.
+    pub not_after: TimeMs,
+}
+
+/// PEM errors are not passed on, because they can quote a secret.
+pub(super) fn validate(
+    host: &str,
+    chain_pem: &str,
+    key_pem: &str,
+) -> Result<ValidityPeriod, String> {
+    let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes())
+        .collect::<Result<Vec<_>, _>>()
+        .unwrap_or_default();
+    let leaf = chain
+        .first()
+        .ok_or("the certificate is not in PEM format")?;
+    let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
+        .map_err(|_| "the key is not an unencrypted private key in PEM format")?;
+    let malformed = "the certificate is not a valid X.509 version 3 certificate";
+    let parsed = ParsedCertificate::try_from(leaf).map_err(|_| malformed)?;
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    match CertifiedKey::from_der(chain.clone(), key, &provider) {
+        Ok(_) => {}
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            return Err("the key does not belong to the first certificate of the chain".into());
+        }
+        Err(_) => {
+            return Err("the key must be ECDSA, Ed25519, or RSA of at least 2048 bits".into());
+        }
+    }
+    // Only a wildcard certificate covers an arbitrary label.
+    let name = ServerName::try_from(host.replace('*', "any-label"));
+    if !name.is_ok_and(|name| rustls::client::verify_server_name(&parsed, &name).is_ok()) {
+        return Err(format!(
+            "the certificate's subject alternative names do not cover {host}"
+        ));
+    }
+    let (_, fields) = x509_parser::parse_x509_certificate(leaf).map_err(|_| malformed)?;
+    let time = |seconds: i64| TimeMs(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000));
+    Ok(ValidityPeriod {
+        not_before: time(fields.validity().not_before.timestamp()),
+        not_after: time(fields.validity().not_after.timestamp()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_must_cover_its_host() {
+        for (name, host, covers) in [
+            ("www.a.test", "www.a.test", true),
+            ("*.a.test", "www.a.test", true),
+            ("*.a.test", "*.a.test", true),
+            ("*.a.test", "a.test", false),
+            ("www.a.test", "*.a.test", false),
+        ] {
+            let pair = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+            let result = validate(host, &pair.cert.pem(), &pair.signing_key.serialize_pem());
+            assert_eq!(result.is_ok(), covers, "{name} for {host}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Updates the table entries that a commit affects.
+
+use std::collections::BTreeSet;
+
+use prism_services::{ServiceEndpoint, ServiceEntry, TableChange};
+use prism_state::{Action, Change, DenyTarget, ServiceChanges, State};
+use prism_types::{InstanceId, NodeId, WorkloadId};
+
+use super::ServicePublisher;
+
+impl ServicePublisher {
+    /// Derives the whole table, for a new leader.
+    pub(crate) fn load(&mut self, state: &State) {
+        self.derive(state, ServiceChanges::all(state));
+        for node in state.nodes() {
+            self.refresh_peer(state, node.record().id);
+        }
+    }
+
+    /// Runs under the state lock, before the round's orders are sent.
+    pub(crate) fn after_commit(&mut self, state: &State, changes: &[Change], actions: &[Action]) {
+        let had_services = self.has_services();
+        for change in changes {
+            if let Some(node) = affected_node(change) {
+                self.refresh_peer(state, node);
+            } else if matches!(change, Change::Secret(_) | Change::SecretRemoved(..)) {
+                self.signals.certificates.notify_one();
+            }
+        }
+        if !had_services && state.workloads().next().is_none() {
+            return;
+        }
+        let mut changed = ServiceChanges::default();
+        changed.observe(state, changes);
+        self.derive(state, changed);
+        if had_services != self.has_services() {
+            for node in Vec::from_iter(self.subscribers.keys().copied()) {
+                self.send_table(state, node);
+            }
+        }
+        for action in actions {
+            self.prepare_for(state, action);
+        }
+    }
+
+    fn derive(&mut self, state: &State, changed: ServiceChanges) {
+        let mut hosts = BTreeSet::new();
+        for id in changed.services {
+            let (old, new) = (self.table.service(id), state.service_entry(id));
+            if old != new.as_ref() {
+                let routes = old.into_iter().chain(&new).flat_map(|entry| &entry.routes);
+                hosts.extend(routes.map(|route| route.host.clone()));
+                self.set_service(id, new);
+                self.check_load(id);
+            }
+        }
+        for id in changed.endpoints {
+            self.set_endpoint(id, state.service_endpoint(id));
+        }
+        for host in hosts {
+            self.refresh_host(host);
+        }
+    }
+
+    fn set_service(&mut self, id: WorkloadId, new: Option<ServiceEntry>) {
+        let change = new.map_or(TableChange::RemoveService(id), |entry| {
+            TableChange::Service(Box::new(entry))
+        });
+        let before = self.recipients(id);
+        self.table.apply_change(change.clone());
+        let after = self.recipients(id);
+        for node in before.difference(&after) {
+            self.outbox.push(*node, TableChange::RemoveService(id));
+        }
+        for node in after {
+            if before.contains(&node) {
+                self.outbox.push(node, change.clone());
+            } else {
+                self.send_service(node, id);
+            }
+        }
+    }
+
+    fn set_endpoint(&mut self, id: InstanceId, new: Option<ServiceEndpoint>) {
+        let (service, change) = match (self.table.endpoint(id).copied(), new) {
+            (old, Some(new)) if old != Some(new) => (new.service, TableChange::Endpoint(new)),
+            (Some(old), None) => (old.service, TableChange::RemoveEndpoint(id)),
+            _ => return,
+        };
+        for node in self.recipients(service) {
+            self.outbox.push(node, change.clone());
+        }
+        self.table.apply_change(change);
+    }
+}
+
+fn affected_node(change: &Change) -> Option<NodeId> {
+    match change {
+        Change::Node(record) => Some(record.id),
+        Change::Member(record) => Some(record.id),
+        Change::Server(record) => Some(record.id),
+        Change::NodeRemoved(id)
+        | Change::MemberRemoved(id)
+        | Change::DeniedRemoved(DenyTarget::Node(id)) => Some(*id),
+        Change::Denied(record) => match record.whom {
+            DenyTarget::Node(id) => Some(id),
+            DenyTarget::Certificate(_) => None,
+        },
+        _ => None,
+    }
+}

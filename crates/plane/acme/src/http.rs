@@ -1,0 +1,74 @@
+//! Connects instant-acme to Prism's blocking HTTP client.
+
+use std::io;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::BodyExt;
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use ureq::Agent;
+use ureq::http::{Request, Response, request::Parts};
+
+const RESPONSE_MAX: u64 = 256 << 10;
+const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+pub(crate) struct DirectoryClient(pub(crate) Agent);
+
+impl HttpClient for DirectoryClient {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let agent = self.0.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let (body, uri) = (body.to_bytes(), head.uri.clone());
+            // Unlike `spawn_blocking`, a thread does not delay the daemon's shutdown.
+            let (sender, receiver) = tokio::sync::oneshot::channel();
+            let thread = std::thread::Builder::new()
+                .name("acme".into())
+                .spawn(move || drop(sender.send(exchange(&agent, head, &body))));
+            let result = match thread {
+                Ok(_) => receiver
+                    .await
+                    .unwrap_or_else(|error| Err(io::Error::other(error))),
+                Err(error) => Err(error),
+            };
+            result.map_err(|error| Error::Other(format!("request to {uri} failed: {error}").into()))
+        })
+    }
+}
+
+fn exchange(agent: &Agent, head: Parts, body: &[u8]) -> io::Result<BytesResponse> {
+    let response = match body {
+        [] => send(agent, Request::from_parts(head, ()))?,
+        _ => send(agent, Request::from_parts(head, body))?,
+    };
+    // The error page of a gateway or a wrong URL would otherwise be reported as bad JSON.
+    let is_json =
+        prism_http::header(&response, "content-type").is_some_and(|kind| kind.contains("json"));
+    let response = if is_json {
+        response
+    } else {
+        prism_http::success(response)?
+    };
+    let (parts, body) = response.into_parts();
+    let body = prism_http::body(Response::new(body), RESPONSE_MAX)?;
+    Ok(BytesResponse {
+        parts,
+        body: Box::new(Bytes::from(body)),
+    })
+}
+
+fn send(
+    agent: &Agent,
+    request: Request<impl ureq::AsSendBody>,
+) -> io::Result<prism_http::Response> {
+    let request = agent
+        .configure_request(request)
+        .https_only(true)
+        .timeout_global(Some(REQUEST_TIMEOUT))
+        .build();
+    agent.run(request).map_err(ureq::Error::into_io)
+}

@@ -1,0 +1,103 @@
+//! Starts the orders that are due, while this server leads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_control::{AcmeHost, LeaderWatch, ValidityPeriod};
+use tokio::task::JoinSet;
+
+use crate::AcmeSettings;
+use crate::account::AcmeClient;
+use crate::error::OrderError;
+use crate::schedule::OrderHistory;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
+const CONCURRENT_ORDERS: usize = 4;
+
+type OrderOutcome = (String, Result<ValidityPeriod, OrderError>);
+
+/// Manages certificates whenever this server is the leader. Runs until it is dropped.
+pub async fn run(mut leaders: LeaderWatch, settings: AcmeSettings) {
+    loop {
+        let control = leaders.control().await;
+        control.enable_acme();
+        let renewals = RenewalLoop {
+            client: Arc::new(AcmeClient::new(control.clone(), settings.clone())),
+            histories: BTreeMap::new(),
+            ordering: BTreeSet::new(),
+            orders: JoinSet::new(),
+        };
+        tokio::select! {
+            () = leaders.over(&control) => {}
+            () = renewals.run() => {}
+        }
+    }
+}
+
+struct RenewalLoop {
+    client: Arc<AcmeClient>,
+    histories: BTreeMap<String, OrderHistory>,
+    /// The hosts of `orders`.
+    ordering: BTreeSet<String>,
+    orders: JoinSet<OrderOutcome>,
+}
+
+impl RenewalLoop {
+    async fn run(mut self) {
+        let client = Arc::clone(&self.client);
+        let (control, directory) = (&client.control, client.settings.directory.as_str());
+        let mut cleanup = tokio::time::interval(CLEANUP_INTERVAL);
+        loop {
+            let hosts = control.read(|s| control.acme_hosts(s, directory)).await;
+            self.start_due(hosts);
+            tokio::select! {
+                Some(joined) = self.orders.join_next() => match joined {
+                    Ok(outcome) => self.finish(outcome),
+                    Err(error) => tracing::error!(%error, "a certificate order crashed"),
+                },
+                _ = cleanup.tick() => control.remove_unused_certificates().await,
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            }
+        }
+    }
+
+    fn start_due(&mut self, hosts: Vec<AcmeHost>) {
+        let now = self.client.control.now();
+        self.histories
+            .retain(|name, _| hosts.binary_search_by(|host| host.name.cmp(name)).is_ok());
+        for host in hosts {
+            let history = self.histories.entry(host.name.clone()).or_default();
+            if self.orders.len() < CONCURRENT_ORDERS
+                && host.can_order
+                && history.is_due(host.validity, now)
+                && self.ordering.insert(host.name.clone())
+            {
+                let client = Arc::clone(&self.client);
+                self.orders.spawn(async move {
+                    let result = client.obtain(&host).await;
+                    (host.name, result)
+                });
+            }
+        }
+    }
+
+    fn finish(&mut self, (host, result): OrderOutcome) {
+        let control = &self.client.control;
+        self.ordering.remove(&host);
+        let history = self.histories.entry(host.clone()).or_default();
+        match result {
+            Ok(validity) => {
+                tracing::info!(%host, expires = %validity.not_after.utc(), "obtained a certificate");
+                history.succeeded(validity, control.now());
+                control.set_acme_error(&host, None);
+            }
+            Err(error) => {
+                let retry = history.failed(error.kind(), control.now()).utc();
+                tracing::warn!(%host, %error, %retry, "could not obtain a certificate");
+                control.set_acme_error(&host, Some(format!("{error} (next try at {retry})")));
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Decides when a certificate is renewed, and when a failed order is retried.
+
+use prism_control::ValidityPeriod;
+use prism_types::{Millis, TimeMs};
+
+const MINUTE: u64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// The authority or the secret store was unavailable.
+    Transient,
+    /// The failure may count against the authority's limits.
+    Refused,
+    RateLimited,
+}
+
+/// The recent orders for one host.
+#[derive(Debug, Default)]
+pub(crate) struct OrderHistory {
+    /// Counts by [`FailureKind`].
+    failures: [u32; 3],
+    next_try: TimeMs,
+}
+
+impl OrderHistory {
+    /// A certificate is renewed in the last third of its life.
+    pub(crate) fn is_due(&self, validity: Option<ValidityPeriod>, now: TimeMs) -> bool {
+        now >= self.next_try
+            && validity.is_none_or(|period| period.not_after.since(now) <= third(period))
+    }
+
+    /// The pause prevents a loop of orders when a wrong clock makes every certificate look old.
+    pub(crate) fn succeeded(&mut self, validity: ValidityPeriod, now: TimeMs) {
+        self.failures = [0; 3];
+        self.next_try = now.after(third(validity).clamp(Millis(1_000), Millis::DAY));
+    }
+
+    /// Returns the time of the next try.
+    pub(crate) fn failed(&mut self, kind: FailureKind, now: TimeMs) -> TimeMs {
+        let (first, factor, longest): (u64, u64, u64) = match kind {
+            FailureKind::Transient => (2_000, 2, 10 * MINUTE),
+            FailureKind::Refused => (MINUTE, 4, 360 * MINUTE),
+            FailureKind::RateLimited => (60 * MINUTE, 2, Millis::DAY.0),
+        };
+        let count = &mut self.failures[kind as usize];
+        let pause = first.saturating_mul(factor.saturating_pow(*count));
+        *count = count.saturating_add(1);
+        self.next_try = now.after(Millis(pause.min(longest)));
+        self.next_try
+    }
+}
+
+fn third(period: ValidityPeriod) -> Millis {
+    Millis(period.not_after.since(period.not_before).0 / 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PERIOD: ValidityPeriod = ValidityPeriod {
+        not_before: TimeMs(0),
+        not_after: TimeMs(90 * MINUTE),
+    };
+
+    #[test]
+    fn renewal_starts_after_two_thirds_of_the_lifetime() {
+        let history = OrderHistory::default();
+        assert!(!history.is_due(Some(PERIOD), TimeMs(59 * MINUTE)));
+        assert!(history.is_due(Some(PERIOD), TimeMs(60 * MINUTE)));
+    }
+
+    #[test]
+    fn a_certificate_that_arrives_expired_is_not_ordered_again_at_once() {
+        let mut history = OrderHistory::default();
+        history.succeeded(PERIOD, TimeMs(100 * MINUTE));
+        assert!(!history.is_due(Some(PERIOD), TimeMs(101 * MINUTE)));
+    }
+
+    #[test]
+    fn refusals_back_off_to_six_hours() {
+        let mut history = OrderHistory::default();
+        let pauses = [(); 100].map(|()| history.failed(FailureKind::Refused, TimeMs(0)).0 / MINUTE);
+        assert_eq!(pauses[..5], [1, 4, 16, 64, 256]);
+        assert_eq!(pauses[99], 360);
+    }
+}

@@ -17,6 +17,7 @@ use prism_types::{Fence, Id, JobId, NodeId, NodeState, Reason, Rejection, TimeMs
 use crate::bugs::Bug;
 use crate::instances::coverage::count_decision;
 use crate::invariants::a_retry_waits_no_longer_than_it_may;
+use crate::invariants::addresses_are_unique;
 use crate::invariants::rollouts_respect_max_unavailable;
 use crate::invariants::the_state_is_what_the_store_holds as state_held;
 use crate::log::Write;
@@ -632,7 +633,7 @@ impl Control {
             }
         }
         count_decision(sim, &self.state, &proposal.command, &changes);
-        self.take(round, changes, decided.actions);
+        self.take(sim, round, changes, decided.actions);
         Ok(decided.reply)
     }
 
@@ -640,7 +641,7 @@ impl Control {
         match prism_state::decide(&self.state, &command, now) {
             Ok(decided) => {
                 count_decision(sim, &self.state, &command, &decided.changes);
-                self.take(round, decided.changes, decided.actions);
+                self.take(sim, round, decided.changes, decided.actions);
             }
             Err(e) => {
                 let what = format!("the core refused what the leader itself asked: {e}");
@@ -665,7 +666,7 @@ impl Control {
                 };
                 rollouts_respect_max_unavailable::check(sim, &self.state, &decided.changes);
                 count_decision(sim, &self.state, command, &decided.changes);
-                self.take(round, decided.changes, decided.actions);
+                self.take(sim, round, decided.changes, decided.actions);
             }
             if let Some(time) = wake_at {
                 self.reconcile_queue.wake_at(parent, time);
@@ -673,8 +674,17 @@ impl Control {
         }
     }
 
-    fn take(&mut self, round: &mut Round, changes: Vec<Change>, actions: Vec<Action>) {
+    fn take(
+        &mut self,
+        sim: &mut Sim,
+        round: &mut Round,
+        changes: Vec<Change>,
+        actions: Vec<Action>,
+    ) {
+        let unchanged = addresses_are_unique::before(&self.state, &changes);
         self.state.apply(&changes);
+        let unique = addresses_are_unique::after(&self.state, &changes);
+        sim.check("addresses_are_unique", unchanged.and(unique));
         self.reconcile_queue.observe(&self.state, &changes);
         for change in &changes {
             if let Change::Job(record) = change

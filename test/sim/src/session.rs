@@ -165,6 +165,7 @@ impl Server {
             ToControl::Hello(_)
             | ToControl::LogsHeld(_)
             | ToControl::Progress(_)
+            | ToControl::Services(_)
             | ToControl::Want(..) => return,
         };
         let Some(control) = &mut self.control else {

@@ -483,7 +483,10 @@ impl Worker {
                 }
             }
             ToWorker::InstancesKept(kept) => self.step_instances(sim, Input::Kept(kept)),
-            ToWorker::Given(..) | ToWorker::LogOwners(_) => {}
+            ToWorker::Given(..)
+            | ToWorker::LogOwners(_)
+            | ToWorker::Services(_)
+            | ToWorker::ServicesKept(_) => {}
         }
         self.tell(sim);
         self.start_tasks(sim);

@@ -59,6 +59,9 @@ impl WorkloadShape {
             read_only: Some(false),
             size: None,
             keep: false,
+            subpath: None,
+            no_copy: false,
+            sync: None,
             managed: None,
         })
     }
@@ -176,6 +179,7 @@ pub(super) fn random_spec(shape: WorkloadShape, rng: &mut Rng) -> WorkloadSpec {
         min_healthy: Millis(rng.within(200, 1_500)),
         deadline: Millis(rng.within(10_000, 40_000)),
         rollback: rng.permille(750),
+        drain: None,
     };
     // The policy must stay valid when the workload is scaled up.
     spec.replicas = (!spec.policy.per_node).then_some(MAX_REPLICAS);

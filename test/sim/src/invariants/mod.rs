@@ -10,6 +10,7 @@ pub mod a_stopped_instance_keeps_its_disk;
 pub mod a_task_has_one_result;
 pub mod a_term_has_one_leader;
 pub mod a_volume_has_one_revision;
+pub mod addresses_are_unique;
 pub mod an_attempt_has_one_outcome;
 pub mod committed_entries_never_change;
 pub mod everything_converges;

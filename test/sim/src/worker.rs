@@ -486,7 +486,8 @@ impl Worker {
             ToWorker::Given(..)
             | ToWorker::LogOwners(_)
             | ToWorker::Services(_)
-            | ToWorker::ServicesKept(_) => {}
+            | ToWorker::ServicesKept(_)
+            | ToWorker::ServiceScope(_) => {}
         }
         self.tell(sim);
         self.start_tasks(sim);

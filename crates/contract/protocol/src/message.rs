@@ -263,6 +263,9 @@ pub enum ToWorker {
     /// Starts a full service table, whose entries follow as [`ToWorker::Services`]. Since protocol
     /// version 10.
     ServicesKept(TableKeys),
+    /// The namespaces whose services the node has received. The set only grows within a session.
+    /// Since protocol version 10.
+    ServiceScope(Vec<Name>),
 }
 
 /// The control plane's end of a session.

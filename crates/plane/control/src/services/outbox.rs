@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_protocol::{TableKeys, ToWorker};
 use prism_services::{TableChange, TableUpdate};
-use prism_types::NodeId;
+use prism_types::{Name, NodeId};
 
 /// The estimated size at which a message is full.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -40,6 +40,14 @@ impl TableOutbox {
             }));
             queue.last_bytes = bytes;
         }
+    }
+
+    pub(super) fn push_scope(&mut self, node: NodeId, namespaces: Vec<Name>) {
+        self.0
+            .entry(node)
+            .or_default()
+            .messages
+            .push(ToWorker::ServiceScope(namespaces));
     }
 
     pub(super) fn take(&mut self) -> Vec<(NodeId, ToWorker)> {

@@ -27,12 +27,11 @@ impl ServicePublisher {
                 self.signals.certificates.notify_one();
             }
         }
-        if !had_services && state.workloads().next().is_none() {
-            return;
+        if had_services || state.workloads().next().is_some() {
+            let mut changed = ServiceChanges::default();
+            changed.observe(state, changes);
+            self.derive(state, changed);
         }
-        let mut changed = ServiceChanges::default();
-        changed.observe(state, changes);
-        self.derive(state, changed);
         if had_services != self.has_services() {
             for node in Vec::from_iter(self.subscribers.keys().copied()) {
                 self.send_table(state, node);

@@ -50,7 +50,7 @@ impl ServicePublisher {
 
     pub(crate) fn subscribe(&mut self, state: &State, node: NodeId) {
         self.subscribers.entry(node).or_default().session = self.last_session;
-        if self.has_services() {
+        if self.has_services() || !namespaces_on(state, node).is_empty() {
             self.send_table(state, node);
         }
     }
@@ -69,9 +69,6 @@ impl ServicePublisher {
         if let Some(subscriber) = self.subscribers.get_mut(&node) {
             subscriber.has_table = true;
         }
-        if !self.has_services() {
-            return self.outbox.restart(node, TableKeys::default());
-        }
         for namespace in namespaces_on(state, node) {
             self.nodes_by_namespace
                 .entry(namespace.clone())
@@ -88,7 +85,12 @@ impl ServicePublisher {
             services: services.clone(),
             endpoints: endpoints.map(|endpoint| endpoint.instance).collect(),
             hosts: self.hosts.keys().cloned().collect(),
-            peers: self.table.peers().cloned().collect(),
+            peers: self
+                .table
+                .peers()
+                .filter(|_| self.has_services())
+                .cloned()
+                .collect(),
         };
         self.outbox.restart(node, keys);
         for certificate in self.table.certificates() {
@@ -102,6 +104,16 @@ impl ServicePublisher {
         for id in services {
             self.send_service(node, id);
         }
+        self.send_scope(node);
+    }
+
+    fn send_scope(&mut self, node: NodeId) {
+        let covered = self
+            .nodes_by_namespace
+            .iter()
+            .filter(|(_, nodes)| nodes.contains(&node));
+        let namespaces = covered.map(|(namespace, _)| namespace.clone()).collect();
+        self.outbox.push_scope(node, namespaces);
     }
 
     pub(super) fn send_service(&mut self, node: NodeId, id: WorkloadId) {
@@ -147,6 +159,7 @@ impl ServicePublisher {
         for id in added {
             self.send_service(node, id);
         }
+        self.send_scope(node);
     }
 
     pub(super) fn recipients(&self, id: WorkloadId) -> BTreeSet<NodeId> {

@@ -72,7 +72,9 @@ impl ToWorker {
             Current::InstancesKept(ids) => Self::SandboxesKept(ids),
             Current::LogOwners(owners) => Self::LogOwners(owners),
             Current::Given(number, answer) => Self::Given(number, answer),
-            Current::Services(_) | Current::ServicesKept(_) => return None,
+            Current::Services(_) | Current::ServicesKept(_) | Current::ServiceScope(_) => {
+                return None;
+            }
         };
         message.supported_in(version)?.to_bytes(version)
     }

@@ -1,0 +1,24 @@
+//! Translates a Compose project into a stack of workloads.
+//!
+//! The crate does no I/O. [`inputs`] lists the files to upload and the images to build, and
+//! [`translate`] takes the results. Every key is honoured, refused, or named in a warning.
+
+mod binds;
+mod definitions;
+mod field;
+mod inputs;
+mod names;
+mod options;
+mod outcome;
+mod placement;
+mod report;
+mod service;
+#[cfg(test)]
+mod tests;
+mod translate;
+
+pub use inputs::{BindInput, BuildInput, StackInputs, inputs};
+pub use names::stack_name;
+pub use options::{SecretBytes, SourceTree, TranslateOptions};
+pub use outcome::{KeyNote, KeyRefusal, PermissionNeed, PullPolicy, StackPermission, Translation};
+pub use translate::translate;

@@ -1,0 +1,154 @@
+//! Lists the files and builds that a project needs before it can be translated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_compose::{ComposeNode, ComposeProject, SourceLocation, clean_path};
+
+/// The inputs of the enabled services. Paths are clean and relative to the project's directory,
+/// unless they start with `/` or `~`. They can also start with `..`, so a server must confine them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackInputs {
+    /// Relative bind sources and config files, each to upload as a tree, ordered by path.
+    pub binds: Vec<BindInput>,
+    /// Files that hold secrets.
+    pub secret_files: BTreeSet<String>,
+    /// Images to build, ordered by service.
+    pub builds: Vec<BuildInput>,
+}
+
+/// A file or directory that services mount.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BindInput {
+    /// The path.
+    pub source: String,
+    /// Whether any service mounts the path writable.
+    pub writable: bool,
+    /// The position of the first use.
+    pub location: SourceLocation,
+}
+
+/// The `build` section of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BuildInput {
+    /// The service's name.
+    pub service: String,
+    /// The service's `image`, which is pulled if it is not built.
+    pub image: Option<String>,
+    /// A directory or URL, as written.
+    pub context: String,
+    /// The Dockerfile's path, relative to the context.
+    pub dockerfile: Option<String>,
+    /// The Dockerfile's text.
+    pub dockerfile_inline: Option<String>,
+    /// Build arguments that have a value.
+    pub args: BTreeMap<String, String>,
+    /// Labels of the image.
+    pub labels: BTreeMap<String, String>,
+    /// The stage to build.
+    pub target: Option<String>,
+    /// The service's `platform`.
+    pub platform: Option<String>,
+    /// Disables the build cache.
+    pub no_cache: bool,
+    /// Pulls base images even if they are present.
+    pub pull: bool,
+    /// The position of the section.
+    pub location: SourceLocation,
+}
+
+/// The keys of `build` that a [`BuildInput`] carries.
+pub(crate) const BUILD_KEYS: &[&str] = &[
+    "context",
+    "dockerfile",
+    "dockerfile_inline",
+    "args",
+    "labels",
+    "target",
+    "no_cache",
+    "pull",
+];
+
+/// Lists the inputs of a project.
+pub fn inputs(project: &ComposeProject) -> StackInputs {
+    let mut binds = relative_binds(project);
+    for (source, node) in used_files(project, "configs") {
+        bind_entry(&mut binds, source, node);
+    }
+    StackInputs {
+        binds: binds.into_values().collect(),
+        secret_files: used_files(project, "secrets")
+            .map(|(path, _)| path)
+            .collect(),
+        builds: project.services().filter_map(build_input).collect(),
+    }
+}
+
+pub(crate) fn relative_binds(project: &ComposeProject) -> BTreeMap<String, BindInput> {
+    let mut binds = BTreeMap::new();
+    for mount in project
+        .services()
+        .flat_map(|(_, service)| service.items_of("volumes"))
+    {
+        if mount.str_of("type") == Some("bind")
+            && let Some(source) = mount
+                .str_of("source")
+                .filter(|path| !path.is_empty() && !path.starts_with('/'))
+        {
+            bind_entry(&mut binds, clean_path(source), mount).writable |=
+                mount.bool_of("read_only") != Some(true);
+        }
+    }
+    binds
+}
+
+fn bind_entry<'a>(
+    binds: &'a mut BTreeMap<String, BindInput>,
+    source: String,
+    node: &ComposeNode,
+) -> &'a mut BindInput {
+    binds.entry(source.clone()).or_insert_with(|| BindInput {
+        source,
+        writable: false,
+        location: node.location.clone(),
+    })
+}
+
+fn used_files<'a>(
+    project: &'a ComposeProject,
+    section: &'a str,
+) -> impl Iterator<Item = (String, &'a ComposeNode)> {
+    let uses = project
+        .services()
+        .flat_map(move |(_, service)| service.items_of(section));
+    uses.filter_map(move |entry| {
+        let file = project
+            .root
+            .get_path(&[section, entry.str_of("source")?, "file"])?;
+        Some((clean_path(file.as_str()?), file))
+    })
+}
+
+fn build_input((name, service): (&str, &ComposeNode)) -> Option<BuildInput> {
+    let build = service.get("build").filter(|build| !build.is_null())?;
+    let text = |node: &ComposeNode, key| node.str_of(key).map(str::to_owned);
+    let table = |key| {
+        build
+            .entries_of(key)
+            .filter_map(|(name, value)| Some((name.to_owned(), value.to_text()?)))
+            .collect()
+    };
+    Some(BuildInput {
+        service: name.to_owned(),
+        image: text(service, "image"),
+        context: build.str_of("context").unwrap_or(".").to_owned(),
+        dockerfile: text(build, "dockerfile"),
+        dockerfile_inline: text(build, "dockerfile_inline"),
+        args: table("args"),
+        labels: table("labels"),
+        target: text(build, "target"),
+        platform: text(service, "platform"),
+        no_cache: build.bool_of("no_cache") == Some(true),
+        pull: build.bool_of("pull") == Some(true),
+        location: build.location.clone(),
+    })
+}

@@ -1,0 +1,63 @@
+//! Collects the findings of a translation, so that all refusals are reported at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::Name;
+
+use crate::field::{KeyField, KeyResult};
+use crate::{KeyNote, KeyRefusal, PermissionNeed, SecretBytes, StackPermission};
+
+#[derive(Default)]
+pub(crate) struct StackReport {
+    pub refusals: BTreeSet<KeyRefusal>,
+    pub warnings: BTreeSet<KeyNote>,
+    pub docker_reasons: BTreeSet<KeyNote>,
+    pub permissions: BTreeSet<PermissionNeed>,
+    pub secrets: BTreeMap<String, SecretBytes>,
+    pub volumes: BTreeMap<Name, String>,
+}
+
+impl StackReport {
+    pub fn record<T>(&mut self, result: KeyResult<T>) -> Option<T> {
+        result.map_err(|refusal| self.refusals.insert(refusal)).ok()
+    }
+
+    pub fn refuse(&mut self, field: &KeyField<'_>, reason: impl Into<String>) {
+        self.refusals.insert(field.note(reason));
+    }
+
+    pub fn warn(&mut self, field: &KeyField<'_>, message: impl Into<String>) {
+        self.warnings.insert(field.note(message));
+    }
+
+    pub fn no_effect(&mut self, field: &KeyField<'_>, reason: &str) {
+        self.warn(field, format!("has no effect: {reason}"));
+    }
+
+    /// Refuses every key of `table` that is not `known`.
+    pub fn only(&mut self, table: &KeyField<'_>, known: &[&str]) {
+        let unknown = table
+            .settings()
+            .into_iter()
+            .filter(|field| !known.contains(&field.key));
+        self.refusals
+            .extend(unknown.map(|field| field.unsupported()));
+    }
+
+    pub fn need(&mut self, field: &KeyField<'_>, permission: StackPermission, effect: &str) {
+        self.permissions.insert(PermissionNeed {
+            note: field.note(effect),
+            permission,
+        });
+    }
+
+    pub fn need_docker(&mut self, field: &KeyField<'_>) {
+        self.docker_reasons
+            .insert(field.note("needs the Docker engine"));
+        self.need(
+            field,
+            StackPermission::HostAccess,
+            "needs the Docker engine",
+        );
+    }
+}

@@ -33,7 +33,7 @@ pub enum Effect {
     Start(StartRequest),
     /// A hint that the `Start` in flight is no longer needed and may fail early.
     CancelStart(InstanceId),
-    /// Operation: stop the run. May complete before or after the run exits.
+    /// Operation: drain and stop the run. May complete before or after the run exits.
     Stop {
         /// The instance.
         id: InstanceId,

@@ -20,6 +20,7 @@ pub(crate) struct HealthMonitor {
     /// Token of the probe in flight: the time at which it started.
     in_flight: Option<u64>,
     startup_delay: Millis,
+    start_period_end: BootMs,
     /// Earlier failures are not counted. At most one counts per interval, so that startup probes
     /// do not use up the retries.
     count_from: BootMs,
@@ -35,6 +36,7 @@ impl HealthMonitor {
             in_flight: None,
             startup_delay: FIRST_STARTUP_DELAY,
             count_from: now.after(start_period.max(check.interval)),
+            start_period_end: now.after(start_period),
             failures: 0,
             check,
         }
@@ -93,10 +95,13 @@ impl HealthMonitor {
 
     fn schedule(&mut self, health: Health, now: BootMs) {
         self.startup_delay = Millis(self.startup_delay.0 * 2).min(MAX_STARTUP_DELAY);
-        self.due = now.after(match health {
-            Health::Starting => self.startup_delay.min(self.check.interval),
-            _ => self.check.interval,
-        });
+        self.due = match (health, self.check.start_interval) {
+            (Health::Starting, Some(interval)) if now < self.start_period_end => {
+                now.after(interval).min(self.start_period_end)
+            }
+            (Health::Starting, _) => now.after(self.startup_delay.min(self.check.interval)),
+            _ => now.after(self.check.interval),
+        };
     }
 
     fn on_failure(&mut self, record: &mut SavedInstance, error: &str, now: BootMs) {

@@ -120,6 +120,9 @@ pub enum Input {
         /// The token of the `Probe` effect.
         token: u64,
     },
+    /// The current run has lost its link to the service network. Restarts a workload's instance
+    /// whatever its restart policy.
+    LinkLost(InstanceId),
     /// Fires the timers that are due.
     Tick,
 }

@@ -21,6 +21,9 @@
 //!   [`Input::Completed`], even after a panic. An instance has at most one operation in flight. All
 //!   but `Start` must be idempotent, and are retried until they succeed. The `Start` of a
 //!   `fetch_only` spec fetches its inputs and starts no run.
+//! - **Services.** Route traffic by [`SavedInstance::endpoint_state`], and drain an instance as part
+//!   of its `Stop`. Call [`InstanceManager::check_dependencies`] periodically while
+//!   [`InstanceManager::has_gated_starts`].
 //! - **Sessions.** Send [`Input::SessionOpened`] and read [`InstanceManager::holdings`] for the
 //!   greeting, with no step in between. Queue later `Report`s behind the handshake, in order. When
 //!   the session ends, drop the queue and send [`Input::SessionClosed`].
@@ -53,5 +56,5 @@ mod record;
 
 pub use effect::{Effect, StartRequest};
 pub use input::{Input, InventoryEntry, NodeTime, ObservedRun};
-pub use manager::{ExecAdmission, InstanceManager};
+pub use manager::{ExecAdmission, InstanceManager, ServiceView};
 pub use record::SavedInstance;

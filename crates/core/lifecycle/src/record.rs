@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use prism_services::EndpointState;
 use prism_spec::{
     ImageRef, InstanceSpec, NamedVolume, ReplicaIdentity, RestartMode, SandboxSpec,
     image_volume_name,
 };
 use prism_types::{
-    DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, TimeMs, WorkloadReason,
+    DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, RunReport, TimeMs,
+    WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +62,15 @@ pub struct SavedInstance {
     /// The leader may have missed the final exit, so the next greeting includes it.
     #[serde(default)]
     pub(crate) exit_unconfirmed: bool,
+    /// Set while a dependency delays the next start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) waiting: Option<DependencyWait>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DependencyWait {
+    pub(crate) since: TimeMs,
+    pub(crate) reason: String,
 }
 
 impl SavedInstance {
@@ -82,6 +93,7 @@ impl SavedInstance {
             finished_run: None,
             run_abandoned: false,
             exit_unconfirmed: false,
+            waiting: None,
         }
     }
 
@@ -99,12 +111,40 @@ impl SavedInstance {
     pub fn status(&self) -> Option<InstanceStatus> {
         Some(InstanceStatus {
             generation: self.generation,
-            phase: self.phase.clone()?,
+            phase: self.reported_phase()?,
             restarts: self.restarts,
             health: self.health,
             health_detail: self.health_detail.clone(),
             cause: self.cause,
         })
+    }
+
+    fn reported_phase(&self) -> Option<InstancePhase> {
+        let mut phase = self.phase.clone();
+        if let Some(wait) = &self.waiting {
+            let phase = phase.get_or_insert_with(|| InstancePhase::Backoff {
+                last: RunReport::not_started(wait.since, ""),
+                retry_at: wait.since,
+            });
+            if let InstancePhase::Backoff { last, .. } = phase {
+                last.add_detail(&wait.reason);
+            }
+        }
+        phase
+    }
+
+    /// The instance's readiness for traffic, which the node knows before the leader does.
+    pub fn endpoint_state(&self) -> EndpointState {
+        match self.health {
+            _ if !self.is_running() => EndpointState::Pending,
+            _ if self.must_stop() => EndpointState::Draining,
+            Health::Healthy | Health::Unchecked => EndpointState::Ready,
+            _ => EndpointState::Starting,
+        }
+    }
+
+    pub(crate) fn must_stop(&self) -> bool {
+        self.desired != DesiredState::Running || self.run_abandoned || self.is_unhealthy()
     }
 
     /// Whether the instance is starting, running or waiting for a restart.
@@ -147,6 +187,17 @@ impl SavedInstance {
             }
         }
         volumes
+    }
+
+    /// The mount points of the volumes that get the image's files while they are empty.
+    pub fn seeded_volumes(&self) -> Vec<&str> {
+        let mut points = Vec::from_iter(self.managed_volumes().into_iter().map(|(at, _)| at));
+        for volume in &self.spec.attached.volumes {
+            if volume.no_copy || volume.sync.is_some() || volume.subpath.is_some() {
+                points.retain(|at| *at != volume.at.as_str());
+            }
+        }
+        points
     }
 
     /// Whether the journal needs this record, given the record of the previous `Save`. Skipping the

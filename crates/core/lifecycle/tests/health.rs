@@ -1,6 +1,7 @@
 //! Health checks.
 
 use prism_lifecycle::Input;
+use prism_services::EndpointState;
 use prism_spec::InstanceSpec;
 use prism_types::{Health, ImageHealthCheck, WorkloadReason};
 
@@ -112,4 +113,38 @@ fn skipped_probes_are_not_failures() {
         node.step(Input::ProbeSkipped { id: ID, token });
     }
     assert_eq!(node.status().health, Health::Healthy);
+}
+
+#[test]
+fn the_start_interval_applies_only_in_the_start_period() {
+    let mut node = checked("5s, start_interval: 3s");
+    let delays = [false, false, false, true, true].map(|passes| probe(&mut node, passes));
+    assert_eq!(delays, [50, 3_000, 1_950, 400, 10_000]);
+}
+
+#[test]
+fn traffic_follows_health_and_is_withdrawn_before_the_stop() {
+    use EndpointState::{Draining, Ready, Starting};
+    let mut node = checked("0s");
+    let states = [false, true, false, false].map(|passes| {
+        probe(&mut node, passes);
+        node.journal.as_ref().unwrap().endpoint_state()
+    });
+    assert_eq!(states, [Starting, Ready, Ready, Draining]);
+    assert!(node.is_running());
+}
+
+#[test]
+fn on_unhealthy_restarts_after_a_failed_check_but_not_after_an_exit() {
+    let mut spec = InstanceSpec::clone(&workload("restart: never\nhealth: {tcp: 80, retries: 1}"));
+    spec.restart.on_unhealthy = true;
+    let mut node = TestNode::running(spec.into());
+    probe(&mut node, true);
+    probe(&mut node, false);
+    node.settle();
+    node.wake();
+    node.settle();
+    assert!(node.is_running());
+    node.exit(1);
+    assert!(node.status().phase.is_final());
 }

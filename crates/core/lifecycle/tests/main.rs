@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod claims;
+mod dependencies;
 mod drift;
 mod events;
 mod health;

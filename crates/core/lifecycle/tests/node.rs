@@ -6,7 +6,9 @@ use std::sync::Arc;
 use prism_lifecycle::{
     Effect, Input, InstanceManager, InventoryEntry, NodeTime, ObservedRun, SavedInstance,
 };
-use prism_spec::{InstanceOrder, InstanceSpec, parse_sandbox_wire, parse_workload_file};
+use prism_spec::{
+    InstanceOrder, InstanceSpec, ReplicaIdentity, parse_sandbox_wire, parse_workload_file,
+};
 use prism_types::{
     BootMs, DesiredState, DriftKind, ExitStatus, GRACE, Id, InstanceId, InstanceStatus, RunReport,
     StopCause, TimeMs, named,
@@ -35,6 +37,7 @@ pub struct TestNode {
     pub probe: Option<u64>,
     pub reports: Vec<InstanceStatus>,
     pub effects: Vec<Effect>,
+    pub replica: Option<ReplicaIdentity>,
     spec: Arc<InstanceSpec>,
 }
 
@@ -53,6 +56,7 @@ impl TestNode {
             probe: None,
             reports: Vec::new(),
             effects: Vec::new(),
+            replica: None,
             spec,
         };
         node.connect(&[]);
@@ -71,7 +75,7 @@ impl TestNode {
         self.execute(effects);
     }
 
-    fn execute(&mut self, effects: Vec<Effect>) {
+    pub fn execute(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match &effect {
                 Effect::Save(record) => self.journal = Some(record.clone()),
@@ -110,7 +114,7 @@ impl TestNode {
             id: ID,
             generation,
             desired,
-            replica: None,
+            replica: self.replica,
             spec,
         }));
     }

@@ -50,6 +50,7 @@ fn disturb(node: &mut TestNode, random: &mut SeededRandom) {
             14 => node.reboot(),
             15 => node.connect(&[ID][..random.below(2) as usize]),
             16 => node.step(Input::SessionClosed),
+            17 if step.is_multiple_of(4) => node.step(Input::LinkLost(ID)),
             _ => node.wait(random.below(500)),
         }
         if node.journal.is_none() {

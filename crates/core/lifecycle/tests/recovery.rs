@@ -127,3 +127,20 @@ fn a_sandbox_is_written_when_it_gets_a_disk_and_when_it_is_deleted() {
     }
     assert_eq!(written, [(Running, true), (Deleted, true)]);
 }
+
+#[test]
+fn a_lost_link_restarts_only_workloads_that_are_members() {
+    for (spec, restarts) in [
+        (workload("restart: never"), 1),
+        (workload("services: none"), 0),
+        (sandbox(), 0),
+    ] {
+        let mut node = TestNode::running(spec);
+        node.step(Input::LinkLost(ID));
+        node.step(Input::LinkLost(ID));
+        node.wait(100);
+        node.settle();
+        assert!(node.is_running());
+        assert_eq!(node.status().restarts, restarts);
+    }
+}

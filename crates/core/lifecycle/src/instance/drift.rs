@@ -86,9 +86,7 @@ impl ManagedInstance {
             }
             RunDrift::WrongGeneration(since) => {
                 self.run_since = Some(since);
-                self.record.run_abandoned = true;
-                self.record.reset_health();
-                self.schedule_restart(lost(since), now);
+                self.replace_run(lost(since), now);
             }
         }
     }

@@ -39,7 +39,9 @@ pub(crate) struct ManagedInstance {
     pub(crate) destroyed: bool,
     /// The driver has been unreachable since startup, so the state of the run is unknown.
     pub(crate) awaits_driver: bool,
-    /// A stopping instance holds a volume or port that the next start needs.
+    /// Recovery has just found the instance active, but without a run to keep.
+    pub(crate) interrupted: bool,
+    /// The next start waits for a dependency, or for a volume or port of a stopping instance.
     pub(crate) start_blocked: bool,
     /// The last inventory differed, and no operation or event has happened since.
     pub(crate) drift_suspected: bool,
@@ -67,6 +69,7 @@ impl ManagedInstance {
             wake: None,
             destroyed: false,
             awaits_driver: false,
+            interrupted: false,
             start_blocked: false,
             drift_suspected: false,
             run: RunState::Idle,
@@ -174,7 +177,6 @@ impl ManagedInstance {
     }
 
     fn must_stop(&self) -> bool {
-        let record = &self.record;
-        record.desired != DesiredState::Running || record.run_abandoned || record.is_unhealthy()
+        self.record.must_stop()
     }
 }

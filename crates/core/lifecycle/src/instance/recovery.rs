@@ -15,6 +15,7 @@ impl ManagedInstance {
     }
 
     pub(crate) fn recover(&mut self, observed: Option<ObservedRun>, now: NodeTime) {
+        let was_active = self.record.is_active();
         self.awaits_driver = false;
         self.run = RunState::Idle;
         if let Some(InstancePhase::Backoff { retry_at, .. }) = &self.record.phase {
@@ -29,6 +30,7 @@ impl ManagedInstance {
             Some(run) => self.adopt(run, now),
             None => self.recover_without_run(now),
         }
+        self.interrupted = was_active && !self.record.is_running();
     }
 
     fn adopt(&mut self, run: ObservedRun, now: NodeTime) {

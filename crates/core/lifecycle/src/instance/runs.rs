@@ -1,5 +1,6 @@
 //! Handles the start and exit of a run, and applies the restart policy.
 
+use prism_spec::RestartMode;
 use prism_types::{
     DesiredState, InstancePhase, Millis, RunReport, StopCause, TimeMs, WorkloadReason,
 };
@@ -105,8 +106,31 @@ impl ManagedInstance {
 
     pub(super) fn may_restart(&self, failed: bool) -> bool {
         let record = &self.record;
-        record.desired == DesiredState::Running
-            && record.spec.restart.allows_restart(failed, record.restarts)
+        let mut restart = record.spec.restart;
+        if restart.on_unhealthy && record.is_unhealthy() {
+            restart.policy = RestartMode::Always;
+        }
+        record.desired == DesiredState::Running && restart.allows_restart(failed, record.restarts)
+    }
+
+    pub(crate) fn on_link_lost(&mut self, now: NodeTime) {
+        let spec = &self.record.spec;
+        // A restart would not bring back a sandbox's processes or its files in memory.
+        if spec.is_sandbox() || !spec.is_service_member() || !self.has_run() || self.must_stop() {
+            return;
+        }
+        let since = self.run_since.unwrap_or(now.wall);
+        let mut report = RunReport::not_started(since, "the node's service network was recreated");
+        report.cause = StopCause::Lost;
+        self.record.backoff_steps = 0;
+        self.replace_run(report, now);
+    }
+
+    /// Stops the current run and starts another, whatever the restart policy.
+    pub(super) fn replace_run(&mut self, report: RunReport, now: NodeTime) {
+        self.record.run_abandoned = true;
+        self.record.reset_health();
+        self.schedule_restart(report, now);
     }
 
     pub(super) fn schedule_restart(&mut self, last: RunReport, now: NodeTime) {

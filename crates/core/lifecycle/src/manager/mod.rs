@@ -1,5 +1,6 @@
 //! Routes inputs to instances and keeps their timers.
 
+mod dependencies;
 mod drift;
 mod session;
 mod views;
@@ -11,9 +12,11 @@ use prism_types::{BootMs, InstanceId, Millis};
 use crate::claims::StoppingClaims;
 use crate::instance::ManagedInstance;
 use crate::{Effect, Input, NodeTime, ObservedRun, SavedInstance};
+use dependencies::DependencyGate;
 use drift::InventoryFindings;
 use session::LeaderSession;
 
+pub use dependencies::ServiceView;
 pub(crate) use session::SessionState;
 pub use views::ExecAdmission;
 
@@ -24,6 +27,7 @@ pub struct InstanceManager {
     timers: BTreeSet<(BootMs, InstanceId)>,
     session: LeaderSession,
     claims: StoppingClaims,
+    gate: DependencyGate,
     /// By the kinds of each driver.
     findings: BTreeMap<Vec<String>, InventoryFindings>,
     default_grace: Millis,
@@ -39,6 +43,7 @@ impl InstanceManager {
             timers: BTreeSet::new(),
             session: LeaderSession::default(),
             claims: StoppingClaims::default(),
+            gate: DependencyGate::default(),
             findings: BTreeMap::new(),
             default_grace,
             effects: Vec::new(),
@@ -114,6 +119,7 @@ impl InstanceManager {
             }
             Input::DriverRecovered { kinds, runs } => self.on_driver_recovered(&kinds, runs, now),
             Input::Inventory { kinds, runs } => self.on_inventory(kinds, &runs, now),
+            Input::LinkLost(id) => self.update(id, now, |instance| instance.on_link_lost(now)),
             Input::Tick => self.on_tick(now),
         }
         std::mem::take(&mut self.effects)
@@ -155,7 +161,8 @@ impl InstanceManager {
         } else {
             self.claims.release(id)
         };
-        instance.start_blocked = instance.awaits_start() && self.claims.enqueue(&instance.record);
+        instance.start_blocked = self.gate.holds(instance, now.boot)
+            || (instance.awaits_start() && self.claims.enqueue(&instance.record));
         instance.advance(
             &saved,
             self.session.state,

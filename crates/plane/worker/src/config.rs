@@ -67,6 +67,8 @@ pub struct Config {
     pub disabled_kinds: Vec<String>,
     /// Maximum number of instances on this node, including stopped ones.
     pub sandboxes_max: u32,
+    /// The node's service proxy. Without one, work that needs the service network fails to start.
+    pub proxy: Option<prism_proxy::ProxyClient>,
 }
 
 impl Config {
@@ -96,6 +98,7 @@ impl Config {
             reconcile_interval: Millis(30_000),
             disabled_kinds: Vec::new(),
             sandboxes_max: 20_000,
+            proxy: None,
         }
     }
 }

@@ -237,6 +237,7 @@ pub(crate) fn task(
         volumes,
         devices: Vec::new(),
         network: None,
+        service: None,
         scratch,
         program: Some(Program {
             argv: command.argv,

@@ -18,6 +18,7 @@ mod launch;
 mod lease;
 mod log_budget;
 mod logs;
+mod membership;
 mod metrics;
 mod offers;
 mod outcome;

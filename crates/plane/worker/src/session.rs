@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::facts::{self, Meter};
 use crate::instances::{DriverSet, ExecutorHandle, InstanceTable};
 use crate::lease::{Lease, boot_now};
+use crate::membership::ServiceMembership;
 use crate::queue::Queue;
 use crate::{Config, PlainInstead, retention, service, staging};
 
@@ -29,6 +30,7 @@ mod greeting;
 mod kept_logs;
 mod orders;
 mod reports;
+mod services;
 mod staged;
 
 use reports::Reports;
@@ -87,6 +89,7 @@ pub(crate) struct WorkerShared {
     pub(crate) files: Arc<dyn HostFiles>,
     pub(crate) table: InstanceTable,
     pub(crate) drivers: DriverSet,
+    pub(crate) membership: Arc<ServiceMembership>,
     pub(crate) gpus: staging::gpus::Gpus,
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) lookups: service::ImageLookups,
@@ -126,6 +129,7 @@ pub struct Worker {
     logs: kept_logs::KeptLogs,
     staging: staged::Staging,
     lease: Lease,
+    losses: services::RouterLosses,
     /// What was to be stopped because the control plane did not want it: it gets no more time, even where stopping failed.
     unwanted: BTreeSet<TaskRef>,
     /// Those that held as this session began.
@@ -169,6 +173,13 @@ async fn until(moment: Option<Instant>) {
     if let Some(moment) = moment {
         tokio::time::sleep_until(moment.into()).await;
     }
+}
+
+/// An interval that does not catch up on missed ticks.
+pub(crate) fn ticker(period: Duration) -> tokio::time::Interval {
+    let mut interval = tokio::time::interval(period);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    interval
 }
 
 fn directory_error(path: &Path, e: std::io::Error) -> WorkerError {
@@ -251,6 +262,7 @@ impl Worker {
         let (staging, wants) = staged::Staging::new();
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
+            membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
             wants,
@@ -286,6 +298,7 @@ impl Worker {
             logs: kept_logs::KeptLogs::new(),
             staging,
             lease: Lease::default(),
+            losses: services::RouterLosses::default(),
             unwanted: BTreeSet::new(),
             limits,
             hostname: crate::facts::hostname(),
@@ -334,6 +347,7 @@ impl Worker {
                 || shared.table.is_active(prism_types::InstanceId(id))
         };
         staging::secrets::keep_only(shared.config.node, is_held);
+        services::retain_members(shared, observed);
         let store = staging::store(&shared.config);
         let _next_time = store
             .0
@@ -383,11 +397,9 @@ impl Worker {
                 .unanswered()
                 .for_each(|want| self.reports.push(want));
             let mut orders: Vec<ToWorker> = Vec::new();
-            let mut heartbeat =
-                tokio::time::interval(Duration::from_millis(self.shared.config.heartbeat.0));
-            heartbeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            let mut pace = tokio::time::interval(PACE);
-            pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let mut services = self.open_services();
+            let mut heartbeat = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
+            let mut pace = ticker(PACE);
             let mut measured = Instant::now();
             loop {
                 let busy = self.queue.counts() != (0, 0);
@@ -404,6 +416,7 @@ impl Worker {
                     }
                     Some(batch) = self.events.recv() => self.on_events(batch),
                     Some(news) = self.staging.next() => self.on_staging(news),
+                    event = services.next() => self.on_service_event(event),
                     status = statuses.next() => {
                         let Some(status) = status else { break };
                         self.reports.push(status);

@@ -8,11 +8,14 @@ use prism_driver::Driver;
 use prism_protocol::{
     ControlEnd, DataAnswer, DataCall, NodeRpc, RetainedInputs, ToControl, ToWorker,
 };
+use prism_proxy::{ProxyClient, ProxySettings};
 use prism_runtime_kit::{NoFiles, Script};
-use prism_spec::{InstanceOrder, InstanceSpec, ReplicaIdentity, parse_workload_file};
+use prism_spec::{
+    ContentMount, ContentSource, InstanceOrder, InstanceSpec, ReplicaIdentity, parse_workload_file,
+};
 use prism_types::{
-    DesiredState, DriftKind, Id, InstanceId, InstancePhase, InstanceStatus, Millis, NodeId, Reason,
-    WorkloadId, WorkloadReason,
+    Bytes, DesiredState, DriftKind, Id, InstanceId, InstancePhase, InstanceStatus, Millis, NodeId,
+    Reason, WorkloadId, WorkloadReason,
 };
 use prism_worker::{Config, Worker};
 use tokio_util::sync::CancellationToken;
@@ -37,10 +40,15 @@ struct TestWorker {
 
 impl TestWorker {
     fn open(driver: Arc<RecordingDriver>) -> Self {
+        Self::with_config(driver, |_| {})
+    }
+
+    fn with_config(driver: Arc<RecordingDriver>, adjust: impl FnOnce(&mut Config)) -> Self {
         let (dir, script) = (tempfile::tempdir().unwrap(), Arc::new(Script::default()));
         let mut config = Config::new(NodeId::new(2, 2), "n1".parse().unwrap(), dir.path().into());
         config.heartbeat = Millis(20);
         config.reconcile_interval = Millis(20);
+        adjust(&mut config);
         let drivers = vec![driver.clone() as Arc<dyn Driver>];
         let mut worker = Worker::open_with_drivers(config, Arc::new(NoFiles), |sink| {
             Ok((script.runtime(sink), drivers))
@@ -68,6 +76,11 @@ impl TestWorker {
     }
 
     async fn start(&mut self, spec: InstanceSpec) -> InstanceStatus {
+        self.order(spec);
+        self.status().await
+    }
+
+    fn order(&self, spec: InstanceSpec) {
         let order = InstanceOrder {
             id: ID,
             generation: 1,
@@ -77,13 +90,13 @@ impl TestWorker {
                 workload: WorkloadId::new(1, 1),
                 slot: 3,
                 revision: 7,
+                address: None,
             }),
         };
         self.control
             .to_worker
             .try_send(ToWorker::Apply(vec![order]))
             .unwrap();
-        self.status().await
     }
 
     async fn next<T>(&mut self, pick: impl Fn(ToControl) -> Option<T>) -> T {
@@ -216,4 +229,60 @@ async fn a_driver_that_is_down_at_startup_is_reported_and_used_when_it_returns()
     worker.driver.state().is_down = false;
     let status = worker.start(database()).await;
     assert!(matches!(status.phase, InstancePhase::Running { .. }));
+}
+
+#[tokio::test]
+async fn a_member_reports_its_namespace() {
+    let mut worker = without_router();
+    worker.order(database());
+    let announced = worker.next(|message| match message {
+        ToControl::Services(report) if !report.namespaces.is_empty() => Some(report.namespaces),
+        _ => None,
+    });
+    assert_eq!(announced.await, [database().namespace]);
+}
+
+#[tokio::test]
+async fn a_workload_without_ports_runs_without_a_router() {
+    let status = without_router().start(database()).await;
+    assert!(matches!(status.phase, InstancePhase::Running { .. }));
+}
+
+fn without_router() -> TestWorker {
+    // A test program contains no proxy, so this node is one that cannot create a router.
+    TestWorker::with_config(Arc::default(), |config| {
+        config.proxy = Some(ProxyClient::new(
+            config.data_dir.join("proxy"),
+            ProxySettings::default(),
+        ));
+    })
+}
+
+#[tokio::test]
+async fn a_start_fails_without_the_network_or_privilege_that_it_needs() {
+    let (mut server, mut privileged) = (database(), database());
+    server.service.all_ports = true;
+    privileged.options.cap_add.push("SYS_ADMIN".into());
+    for spec in [server, privileged] {
+        let status = TestWorker::open(Arc::default()).start(spec).await;
+        assert_eq!(status.cause, Some(WorkloadReason::StartFailed));
+    }
+}
+
+#[tokio::test]
+async fn a_text_mount_and_the_log_limit_reach_the_driver() {
+    let (mut worker, mut spec) = (TestWorker::open(Arc::default()), database());
+    spec.options.log_bytes = Some(Bytes(1 << 20));
+    spec.mounts.push(ContentMount {
+        at: "/etc/db.conf".into(),
+        source: ContentSource::Text("a=$b".into()),
+        mode: None,
+        uid: None,
+        gid: None,
+    });
+    worker.start(spec).await;
+    let mut staged = worker.driver.state().prepared.remove(0);
+    let mount = staged.volumes.pop().unwrap();
+    assert_eq!(std::fs::read_to_string(&mount.path).unwrap(), "a=$b");
+    assert_eq!((mount.read_only, staged.logs.max_bytes), (true, 1 << 20));
 }

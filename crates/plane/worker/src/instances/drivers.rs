@@ -77,6 +77,17 @@ impl RegisteredDriver {
         self.fingerprint.borrow().status.error.is_none()
     }
 
+    /// Repeats the scheduler's check, because the operator may have withdrawn the permission since.
+    pub(super) fn check_privilege(&self, spec: &InstanceSpec) -> Result<(), String> {
+        if !spec.needs_privilege() || self.fingerprint.borrow().status.privileged {
+            return Ok(());
+        }
+        let setting = spec.privileged_setting().unwrap_or_default();
+        Err(format!(
+            "this node does not allow privileged containers, which {setting} needs"
+        ))
+    }
+
     pub(super) async fn until_reachable(&self) {
         let mut changes = self.fingerprint.subscribe();
         while !self.is_reachable() && changes.changed().await.is_ok() {}
@@ -125,6 +136,11 @@ impl DriverSet {
 
     pub(super) fn find(&self, spec: &InstanceSpec) -> DriverResult<&Arc<RegisteredDriver>> {
         self.find_kind(spec.kind.name())
+    }
+
+    pub(super) fn manages_network(&self, spec: &InstanceSpec) -> bool {
+        self.find(spec)
+            .is_ok_and(|found| found.driver.manages_network())
     }
 
     /// The driver for a kind, if it has recovered.

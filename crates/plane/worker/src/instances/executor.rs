@@ -1,6 +1,7 @@
 //! Feeds the instance manager and dispatches its effects.
 
 mod reconcile;
+mod services;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::AssertUnwindSafe;
@@ -14,21 +15,20 @@ use prism_lifecycle::{
 };
 use prism_protocol::ToControl;
 use prism_spec::InstanceSpec;
-use prism_types::{
-    BootMs, DesiredState, DriftReport, InstanceId, InstancePhase, Millis, StopCause,
-};
+use prism_types::{DesiredState, DriftReport, InstanceId, InstancePhase, Millis, StopCause};
 use tokio::sync::mpsc;
-use tokio::time::MissedTickBehavior;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::OperationError;
-use super::{execs, operations, probes, start, unknown};
+use super::{execs, members, operations, probes, start, unknown};
 use crate::lease::boot_now;
-use crate::session::{WorkerShared, now};
+use crate::session::{WorkerShared, now, ticker};
 use crate::staging::secrets;
 
 const MESSAGE_BATCH: usize = 64;
+const DEPENDENCY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct InstanceExecutor {
     shared: Arc<WorkerShared>,
@@ -37,8 +37,10 @@ pub(super) struct InstanceExecutor {
     session: Option<mpsc::Sender<ToControl>>,
     /// Cancels the starts in flight.
     starts: BTreeMap<InstanceId, CancellationToken>,
-    /// Runs that were stopped for overfilling a volume, with the explanation and the kill time.
-    volume_kills: BTreeMap<InstanceId, (String, BootMs)>,
+    /// Runs that were stopped for overfilling a volume, with the explanation.
+    volume_kills: BTreeMap<InstanceId, String>,
+    /// Stops that the manager did not order.
+    forced_stops: BTreeMap<InstanceId, JoinHandle<()>>,
     /// Events of the drivers that have not recovered yet, by driver index.
     held_events: BTreeMap<usize, Vec<DriverEvent>>,
     /// Drift reports that wait for a session.
@@ -62,9 +64,9 @@ impl InstanceExecutor {
         stop: CancellationToken,
     ) {
         tokio::spawn(crate::offers::announce_volumes(self.shared.clone()));
-        let mut upkeep =
-            tokio::time::interval(Duration::from_millis(self.shared.config.heartbeat.0));
-        upkeep.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut upkeep = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
+        let mut dependencies = ticker(DEPENDENCY_INTERVAL);
+        let mut router = self.shared.membership.watch_router(0);
         let mut batch = Vec::new();
         loop {
             let wake = self.manager.next_wake();
@@ -73,6 +75,8 @@ impl InstanceExecutor {
                 biased;
                 () = stop.cancelled() => return,
                 _ = upkeep.tick() => self.on_upkeep(),
+                Some(_) = router.next() => self.on_router_lost(),
+                _ = dependencies.tick(), if self.manager.has_gated_starts() => self.check_dependencies(),
                 _ = messages.recv_many(&mut batch, MESSAGE_BATCH) => {
                     batch.drain(..).for_each(|message| self.on_message(message));
                 }
@@ -99,8 +103,8 @@ impl InstanceExecutor {
         match message {
             ExecutorMessage::Suspend => {
                 self.suspended.get_or_insert_default();
-                for record in self.manager.active() {
-                    self.stop_if_suspended(record.id);
+                for id in Vec::from_iter(self.manager.active().map(|record| record.id)) {
+                    self.stop_if_suspended(id);
                 }
             }
             ExecutorMessage::Input(input @ Input::Wanted(_)) => {
@@ -151,15 +155,20 @@ impl InstanceExecutor {
             true => Millis(0),
             false => record.spec.grace.unwrap_or(self.shared.config.grace),
         };
+        self.force_stop(record.clone(), grace);
+        self.volume_kills.insert(id, why);
+    }
+
+    fn force_stop(&mut self, record: SavedInstance, grace: Millis) {
+        let id = record.id;
         // Many programs treat a second signal as a demand to exit at once.
-        let now = boot_now();
         if self
-            .volume_kills
+            .forced_stops
             .get(&id)
-            .is_none_or(|(_, deadline)| *deadline <= now)
+            .is_none_or(JoinHandle::is_finished)
         {
-            tokio::spawn(operations::stop(self.shared.clone(), record.clone(), grace));
-            self.volume_kills.insert(id, (why, now.after(grace)));
+            let stop = operations::force_stop(self.shared.clone(), record, grace);
+            self.forced_stops.insert(id, tokio::spawn(stop));
         }
     }
 
@@ -174,7 +183,7 @@ impl InstanceExecutor {
             }
             DriverEvent::Instance { id, mut run } => {
                 if let ObservedRun::Exited(report) = &mut run
-                    && let Some((why, _)) = self.volume_kills.remove(&id)
+                    && let Some(why) = self.volume_kills.remove(&id)
                 {
                     report.cause = StopCause::DiskExceeded;
                     report.replace_detail(why);
@@ -192,12 +201,12 @@ impl InstanceExecutor {
         }
     }
 
-    fn stop_if_suspended(&self, id: InstanceId) {
+    fn stop_if_suspended(&mut self, id: InstanceId) {
         if self.suspended.is_some()
             && let Some(record) = self.manager.record(id).filter(|record| record.is_running())
         {
             let grace = record.spec.grace.unwrap_or(self.shared.config.grace);
-            tokio::spawn(operations::stop(self.shared.clone(), record.clone(), grace));
+            self.force_stop(record.clone(), grace);
         }
     }
 
@@ -237,6 +246,10 @@ impl InstanceExecutor {
             }
             Effect::Release(id) => {
                 self.volume_kills.remove(&id);
+                // A stop that is still draining must not reach the next run.
+                if let Some(stop) = self.forced_stops.remove(&id) {
+                    stop.abort();
+                }
                 self.begin(id, operations::release);
             }
             Effect::Destroy(id) => self.begin(id, operations::destroy),
@@ -270,11 +283,11 @@ impl InstanceExecutor {
 
     fn save(&self, record: SavedInstance) {
         let (id, is_active) = (record.id, record.is_active());
-        let before = self
-            .shared
-            .table
-            .save(record)
-            .and_then(|before| before.status());
+        let before = self.shared.table.save(record.clone());
+        if let Some(before) = &before {
+            members::on_change(&self.shared, before, &record);
+        }
+        let before = before.and_then(|before| before.status());
         // The last release kept the secrets for a restart that is now cancelled.
         if !is_active && before.is_some_and(|s| matches!(s.phase, InstancePhase::Backoff { .. })) {
             // Queued behind a pending release, which needs them to redact the output.

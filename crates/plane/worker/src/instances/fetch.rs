@@ -40,7 +40,7 @@ impl FetchQueue {
 
 fn input_names(record: &SavedInstance) -> Vec<String> {
     let spec = &record.spec;
-    let mut names = Vec::from_iter(spec.project.trees.iter().map(|tree| tree.sha256.clone()));
+    let mut names = Vec::from_iter(spec.tree_digests().into_iter().map(str::to_owned));
     if let ImageRef::Named(name) = spec.resolved.image.as_ref().unwrap_or(spec.image()) {
         names.push(name.clone());
     }
@@ -62,7 +62,7 @@ pub(super) async fn run(
     let fetched = registered.driver.fetch_image(&spec).await;
     fetched.map_err(|e| OperationError::Pull(e.to_string()))?;
     let pulls = !registered.driver.manages_images() && spec.image().digest().is_some();
-    if !pulls && spec.project.trees.is_empty() {
+    if !pulls && spec.tree_digests().is_empty() {
         return Ok(StagedInputs::default());
     }
     let download = move |shared: &WorkerShared| -> Result<StagedInputs, OperationError> {
@@ -73,6 +73,10 @@ pub(super) async fn run(
         }
         let mut staged = StagedInputs::default();
         staging::stage_trees(shared, owner, &spec.namespace, &spec.project, &mut staged)?;
+        for digest in spec.tree_digests() {
+            staging::hold(shared, spec.namespace.as_str(), digest, Some(owner))
+                .map_err(|e| format!("cannot fetch the mounted files: {e}"))?;
+        }
         Ok(staged)
     };
     blocking(shared, download).await?

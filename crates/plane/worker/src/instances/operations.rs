@@ -6,7 +6,7 @@ use prism_driver::{Driver, DriverResult};
 use prism_lifecycle::{ObservedRun, SavedInstance};
 use prism_types::{InstanceId, Millis};
 
-use super::{MAIN_LOG, log_target};
+use super::{MAIN_LOG, log_target, members};
 use crate::redact::Redactor;
 use crate::session::WorkerShared;
 use crate::staging::{self, secrets};
@@ -42,6 +42,22 @@ fn logged(instance: InstanceId, verb: &str, result: DriverResult<()>) -> Result<
 }
 
 pub(super) async fn stop(
+    shared: Arc<WorkerShared>,
+    record: SavedInstance,
+    grace: Millis,
+) -> Result<(), String> {
+    members::drain(&shared, &record).await;
+    signal(shared, record, grace).await
+}
+
+/// A stop that the manager did not order. Lasts until the kill time, and may be aborted.
+pub(super) async fn force_stop(shared: Arc<WorkerShared>, record: SavedInstance, grace: Millis) {
+    members::drain(&shared, &record).await;
+    tokio::spawn(signal(shared, record, grace));
+    tokio::time::sleep(std::time::Duration::from_millis(grace.0)).await;
+}
+
+async fn signal(
     shared: Arc<WorkerShared>,
     record: SavedInstance,
     grace: Millis,

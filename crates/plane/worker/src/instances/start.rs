@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_driver::{DiskSource, StagedInstance};
-use prism_lifecycle::{SavedInstance, StartRequest};
+use prism_lifecycle::{Input, SavedInstance, StartRequest};
 use prism_spec::ImageRef;
 use prism_types::Env;
 use tokio::sync::{Semaphore, oneshot};
@@ -12,11 +12,11 @@ use tokio_util::sync::CancellationToken;
 use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
-use super::{MAIN_LOG, fetch, log_target};
+use super::{MAIN_LOG, fetch, log_target, members};
 use crate::service::{snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
-use crate::staging::{self, StagedInputs, volumes};
+use crate::staging::{self, StagedInputs, mounts, resolver, volumes};
 
 pub(super) async fn run(
     shared: Arc<WorkerShared>,
@@ -33,6 +33,7 @@ pub(super) async fn run(
         let reachable = cancel.run_until_cancelled(registered.until_reachable());
         reachable.await.ok_or_else(cancelled)?;
     }
+    registered.check_privilege(spec)?;
     let mut trees = StagedInputs::default();
     if !spec.is_sandbox() {
         let fetched =
@@ -42,8 +43,14 @@ pub(super) async fn run(
     if spec.fetch_only {
         return Ok(());
     }
+    let mut staged = without_attachments(&shared, &request);
+    if spec.is_service_member() {
+        let joined = cancel.run_until_cancelled(Box::pin(members::join(&shared, &record)));
+        staged.service = joined.await.ok_or_else(cancelled)??;
+    }
+    let router_losses = shared.membership.router_losses();
     let (source, queue) = choose_queue(&shared, registered, &record);
-    let needs_io = spec.needs_staging() || spec.snapshot().is_some();
+    let needs_io = spec.needs_staging() || spec.snapshot().is_some() || staged.service.is_some();
     let permit = if needs_io || !spec.is_sandbox() {
         let permit = cancel.run_until_cancelled(queue.acquire());
         permit.await.ok_or_else(cancelled)?
@@ -51,7 +58,6 @@ pub(super) async fn run(
         // Not cancelled, so that a sandbox that is stopped at once has a disk to start from.
         queue.acquire().await
     };
-    let mut staged = without_attachments(&shared, &request);
     if needs_io {
         let record = record.clone();
         staged = blocking(&shared, move |shared| {
@@ -73,6 +79,9 @@ pub(super) async fn run(
         saved.map_err(|e| format!("cannot save the {} record: {e}", super::noun(spec)))?;
     }
     let started = registered.driver.start(id, request.generation).await;
+    if shared.membership.router_losses() != router_losses {
+        inbox.input(Input::LinkLost(id));
+    }
     started.map_err(|e| OperationError::Other(e.to_string()))
 }
 
@@ -118,9 +127,13 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
     } else {
         MAIN_LOG
     };
+    let mut logs = log_target(&shared.config, request.id, log);
+    if let Some(bytes) = request.spec.options.log_bytes {
+        logs.max_bytes = bytes.min(shared.config.logs_total).0;
+    }
     StagedInstance {
         image: request.pinned_image.clone(),
-        ..StagedInstance::new(disk, log_target(&shared.config, request.id, log))
+        ..StagedInstance::new(disk, logs)
     }
 }
 
@@ -149,22 +162,32 @@ fn stage(
     if spec.is_sandbox() {
         staging::fetch_image(shared, id.0, image)?;
     } else {
-        let writable = record.managed_volumes().into_iter();
-        base.seed = writable.map(|(at, _)| at.into()).collect();
+        base.seed = record
+            .seeded_volumes()
+            .into_iter()
+            .map(Into::into)
+            .collect();
     }
     let mut attached = spec.attached.clone();
-    if shared
-        .drivers
-        .find(spec)
-        .is_ok_and(|found| found.driver.manages_network())
-    {
+    if shared.drivers.manages_network(spec) {
         attached.publish.clear();
     }
     // The image's volumes come first, because other mounts may lie inside them.
     let mut staged = StagedInputs::default();
     volumes::stage_image_volumes(shared, record, &mut staged)
         .map_err(|e| format!("cannot create the image's volumes: {e}"))?;
-    staging::stage(shared, id.0, (image, &attached), source, &mut staged)?;
+    volumes::populate(shared, record)?;
+    mounts::stage(shared, id.0, spec, &mut staged)?;
+    staging::stage(
+        shared,
+        id.0,
+        (image, &attached, &spec.options),
+        source,
+        &mut staged,
+    )?;
+    if base.service.is_some() && !shared.drivers.manages_network(spec) {
+        resolver::stage_gateway(&shared.config, id.0, &spec.options.dns_search, &mut staged)?;
+    }
     let has_image = *image != ImageRef::Host || spec.resolved.image.is_some();
     // An image's entrypoint may switch to any user.
     if spec.program().is_some() && (has_image || spec.user().is_some()) {

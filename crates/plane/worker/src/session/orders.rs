@@ -9,7 +9,7 @@ use prism_protocol::{JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, TaskRef};
 
-use super::{LAUNCH_BATCH, Worker, is_single, now};
+use super::{LAUNCH_BATCH, Worker, is_single, now, services};
 use crate::lease::boot_now;
 use crate::queue::MayStart;
 use crate::{inputs, launch};
@@ -56,9 +56,16 @@ impl Worker {
                     // A replica's start must see the stops in its batch to wait for their volumes.
                     orders.sort_by_key(|order| order.replica.is_some() && order.spec.is_some());
                     for order in orders {
+                        if let Some(spec) = &order.spec
+                            && services::needs_table(spec)
+                        {
+                            self.shared.membership.announce(&spec.namespace);
+                        }
                         self.instances.input(Input::Order(order));
                     }
                 }
+                ToWorker::Services(update) => self.shared.membership.on_update(update),
+                ToWorker::ServicesKept(keys) => self.shared.membership.on_kept(&keys),
                 ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
                 ToWorker::LogOwners(told) => self.on_log_owners(told),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
@@ -139,8 +146,12 @@ impl Worker {
         if spec.needs_staging() {
             self.staging.want(job);
         }
+        if !spec.attached.services.is_empty() {
+            self.shared.membership.announce(&spec.namespace);
+        }
         let single = spec.single_instance;
         self.jobs.insert(job, spec);
+        self.stop_unlinked_tasks();
         if single {
             self.reports.renew(boot_now());
         }
@@ -178,7 +189,7 @@ impl Worker {
             .is_none_or(|spec| spec.needs_staging())
         {
             self.staging.forget(job);
-            crate::staging::release(&self.shared.config, job);
+            crate::staging::release(&self.shared, job);
         }
         self.unwritten.remove(&job);
         let data_dir = self.shared.config.data_dir.clone();
@@ -283,6 +294,7 @@ impl Worker {
                     || job.concurrency == Some(1)
                     || job.has_gpus()
                     || job.attached.has_network()
+                    || !job.attached.services.is_empty()
             }) {
                 // What is given ahead may begin after a failure, or come back and lose its turn.
                 MayStart::FillLanes

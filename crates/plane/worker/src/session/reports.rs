@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use prism_faults::point;
 use prism_protocol::{Readings, TaskMetric, TaskOutcome, ToControl};
 use prism_runtime::{BootMs, RuntimeError};
+use prism_services::ProxyReport;
 use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
@@ -56,6 +57,8 @@ pub(super) struct Reports {
     join: bool,
     told: Instant,
     heartbeat: Option<(Readings, u32)>,
+    /// The unsent status of the proxy.
+    services: Option<ProxyReport>,
     /// When more time was asked for, if that is not told yet.
     renew: Option<BootMs>,
     told_target: u32,
@@ -83,6 +86,7 @@ impl Reports {
             join: false,
             told: Instant::now(),
             heartbeat: None,
+            services: None,
             renew: None,
             told_target: 0,
             unacknowledged: BTreeMap::new(),
@@ -130,6 +134,31 @@ impl Reports {
         self.told_target = credits;
     }
 
+    /// Replaces the unsent report, but keeps its activity so that a busy service does not sleep.
+    pub(super) fn services(&mut self, mut report: ProxyReport) {
+        let unsent = self.services.take().unwrap_or_default().load;
+        for mut earlier in unsent.into_iter().filter(|load| load.active) {
+            match report
+                .load
+                .iter_mut()
+                .find(|load| load.service == earlier.service)
+            {
+                Some(load) => load.active = true,
+                None => {
+                    earlier.open = 0;
+                    report.load.push(earlier);
+                }
+            }
+        }
+        self.services = Some(report);
+    }
+
+    /// The leader starts each session with an empty report.
+    pub(super) fn skip_empty_services(&mut self) {
+        self.services
+            .take_if(|report| *report == ProxyReport::default());
+    }
+
     /// Asks for more time for what may run once only.
     pub(super) fn renew(&mut self, now: BootMs) {
         self.renew = Some(now);
@@ -162,6 +191,7 @@ impl Reports {
         let news = !self.outbox.is_empty()
             || self.heartbeat.is_some()
             || self.renew.is_some()
+            || self.services.is_some()
             || self.has_news() && self.is_due();
         !self.first.is_empty() || self.open && news
     }
@@ -170,6 +200,10 @@ impl Reports {
     pub(super) fn take(&mut self) -> ToControl {
         if let Some(message) = self.first.pop_front() {
             return message;
+        }
+        // Held requests wait for the leader's response to this report.
+        if let Some(report) = self.services.take() {
+            return ToControl::Services(report);
         }
         // Thousands of instance reports must not delay the messages that keep the node alive.
         let overtakes = (self.heartbeat.is_some() || self.renew.is_some())

@@ -11,6 +11,7 @@ use prism_types::{JobId, Millis, RunId, RunReport, StopCause, TaskRef};
 use tokio::sync::mpsc;
 
 use super::Worker;
+use super::services::PendingLink;
 use crate::staging::wants::{DataRequester, PendingRequest};
 use crate::staging::{self, StagedInputs, volumes};
 
@@ -44,8 +45,8 @@ pub(super) struct Staging {
     /// `None` while volumes are being counted.
     next_count: Option<Instant>,
     overfull: BTreeMap<String, u64>,
-    /// Runs that were ended for a volume, and why.
-    ended: BTreeMap<RunId, String>,
+    /// Runs that the worker killed, and why.
+    ended: BTreeMap<RunId, (StopCause, String)>,
 }
 
 impl Staging {
@@ -119,7 +120,7 @@ impl Worker {
                 staging.asked.insert(staging.last_asked, asked);
             }
             StagingEvent::Staged(job, _) if !self.jobs.contains_key(&job) => {
-                staging::release(&self.shared.config, job)
+                staging::release(&self.shared, job)
             }
             StagingEvent::Staged(job, Ok(staged)) => {
                 staging.unready.remove(&job);
@@ -154,9 +155,14 @@ impl Worker {
             let (shared, Some(spec)) = (self.shared.clone(), self.jobs.get(&job).cloned()) else {
                 continue;
             };
+            let link = PendingLink::begin(&shared, job, &spec);
+            let stage = move || {
+                link.wait()
+                    .and_then(|link| staging::stage_job(&shared, job, &spec, link))
+            };
             if self
                 .staging
-                .spawn(move || StagingEvent::Staged(job, staging::stage_job(&shared, job, &spec)))
+                .spawn(move || StagingEvent::Staged(job, stage()))
             {
                 self.staging.jobs.insert(job, StagingPhase::Begun);
             }
@@ -205,11 +211,19 @@ impl Worker {
         }
     }
 
+    /// Kills runs, whose reports then have this cause and detail.
+    pub(super) fn kill_runs(&mut self, runs: Vec<RunId>, cause: StopCause, why: &str) {
+        self.stop_runs(&runs, Millis(0));
+        self.staging
+            .ended
+            .extend(runs.into_iter().map(|run| (run, (cause, why.to_owned()))));
+    }
+
     /// A run is over, or never began.
     pub(super) fn detach(&mut self, run: &RunId, report: &mut RunReport) {
         self.shared.gpus.release(run);
-        if let Some(why) = self.staging.ended.remove(run) {
-            report.cause = StopCause::DiskExceeded;
+        if let Some((cause, why)) = self.staging.ended.remove(run) {
+            report.cause = cause;
             report.replace_detail(why);
         }
     }
@@ -275,10 +289,7 @@ impl Worker {
                 for id in self.shared.table.writers_of(&key) {
                     self.instances.kill_for_volume(id, why.clone());
                 }
-                self.stop_runs(&runs, Millis(0));
-                self.staging
-                    .ended
-                    .extend(runs.into_iter().map(|run| (run, why.clone())));
+                self.kill_runs(runs, StopCause::DiskExceeded, &why);
             }
         }
     }

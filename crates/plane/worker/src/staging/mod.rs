@@ -3,8 +3,13 @@
 
 pub(crate) mod gpus;
 pub(crate) mod images;
+pub(crate) mod mounts;
+mod ownership;
+pub(crate) mod resolver;
 pub(crate) mod retained;
 pub(crate) mod secrets;
+mod sync;
+mod volume_files;
 pub(crate) mod volumes;
 pub(crate) mod wants;
 
@@ -13,8 +18,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_content::{Store, entries};
-use prism_runtime::{Launch, Volume};
-use prism_spec::{Attachments, ImageRef, JobSpec, Project, TASK_DIR};
+use prism_runtime::{Launch, ServiceLink, Volume};
+use prism_spec::{Attachments, ContainerOptions, ImageRef, JobSpec, Project, TASK_DIR};
 use prism_types::{Env, Id, JobId, Name};
 
 use crate::Config;
@@ -28,6 +33,7 @@ pub(crate) struct StagedInputs {
     pub volumes: Vec<Volume>,
     pub devices: Vec<PathBuf>,
     pub network: Option<PathBuf>,
+    pub service: Option<ServiceLink>,
     pub env: Env,
 }
 
@@ -47,6 +53,7 @@ impl StagedInputs {
         if self.network.is_some() {
             launch.network.clone_from(&self.network);
         }
+        launch.service.clone_from(&self.service);
         if let Some(program) = &mut launch.program {
             program.env.extend(self.env.iter());
         }
@@ -92,7 +99,7 @@ pub(crate) fn fetch_image(
 pub(crate) fn stage(
     shared: &WorkerShared,
     owner: Id,
-    (image, attached): (&ImageRef, &Attachments),
+    (image, attached, options): (&ImageRef, &Attachments, &ContainerOptions),
     source: SecretSource,
     staged: &mut StagedInputs,
 ) -> Result<(), String> {
@@ -106,18 +113,27 @@ pub(crate) fn stage(
             .ok_or_else(|| format!("devices: this node does not offer {name}"))?;
         staged.devices.extend_from_slice(files);
     }
-    secrets::stage(shared, owner, (image, attached), source, staged).map_err(of("secrets"))
+    secrets::stage(shared, owner, (image, attached, options), source, staged).map_err(of("secrets"))
 }
 
 pub(crate) fn stage_job(
     shared: &WorkerShared,
     job: JobId,
     spec: &JobSpec,
+    service: Option<ServiceLink>,
 ) -> Result<StagedInputs, String> {
-    let (mut staged, inputs) = (StagedInputs::default(), (&spec.image, &*spec.attached));
+    let options = ContainerOptions::default();
+    let (mut staged, inputs) = (
+        StagedInputs::default(),
+        (&spec.image, &*spec.attached, &options),
+    );
     fetch_image(shared, job.0, &spec.image)?;
     stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
+    if service.is_some() {
+        resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
+    }
+    staged.service = service;
     crate::outputs::note_rule(&shared.config, job, spec).map_err(of("outputs"))?;
     Ok(staged)
 }
@@ -159,7 +175,9 @@ pub(crate) fn hold(
 }
 
 /// Nothing of a job runs here any more.
-pub(crate) fn release(config: &Config, job: JobId) {
+pub(crate) fn release(shared: &WorkerShared, job: JobId) {
+    let config = &shared.config;
+    shared.membership.leave(job.0);
     secrets::remove(config, job.0);
     let _mostly_none = std::fs::remove_file(kept(config, job.0).join("image"));
 }

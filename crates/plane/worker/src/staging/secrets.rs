@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use prism_content::{entries, private_dir, replace};
 use prism_network::{Credential, Settings};
 use prism_protocol::DataRequest;
-use prism_spec::{Attachments, SecretUse};
+use prism_spec::{Attachments, ContainerOptions, SecretUse};
 use prism_types::{Env, Id, InstanceId, MessageMarker, NodeId, RunId, RunNote, RunReport};
 
 use super::StagedInputs;
@@ -167,7 +167,7 @@ pub(crate) fn share_files(config: &Config, owner: Id) -> io::Result<()> {
 pub(super) fn stage(
     shared: &WorkerShared,
     owner: Id,
-    (image, attached): (&prism_spec::ImageRef, &Attachments),
+    (image, attached, options): (&prism_spec::ImageRef, &Attachments, &ContainerOptions),
     source: SecretSource,
     staged: &mut StagedInputs,
 ) -> io::Result<()> {
@@ -180,6 +180,7 @@ pub(super) fn stage(
         allow: attached.network.clone(),
         publish: attached.publish.clone(),
         credentials: Vec::new(),
+        dns: options.dns.clone(),
     };
     for (n, secret) in attached.secrets.iter().enumerate() {
         SecretUse::check_name(&secret.name).map_err(io::Error::other)?;
@@ -227,7 +228,7 @@ pub(super) fn stage(
     if attached.has_network() {
         let files = settings.write(&dir, prism_content::roots_pem)?;
         staged.network = Some(dir);
-        staged.show(files.resolver, "/etc/resolv.conf", true);
+        super::resolver::stage_relay(&files.resolver, &options.dns_search, staged)?;
         if let Some(roots) = files.roots {
             let own = super::images::read(shared, image, BUNDLE).unwrap_or_default();
             io::Write::write_all(&mut fs::File::options().append(true).open(&roots)?, &own)?;

@@ -9,10 +9,12 @@ use std::path::{Path, PathBuf};
 use prism_content::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
 use prism_runtime::RuntimeError;
-use prism_spec::Attachments;
+use prism_spec::{Attachments, Manifest, NamedVolume};
 use prism_types::{Bytes, Id};
 
 use super::StagedInputs;
+use super::ownership::FileOwner;
+use super::volume_files::{LockedVolume, mount_source};
 use crate::Config;
 use crate::session::WorkerShared;
 
@@ -146,7 +148,10 @@ pub(crate) fn stage_image_volumes(
     record: &SavedInstance,
     staged: &mut StagedInputs,
 ) -> io::Result<()> {
-    let limit = record.spec.resources.disk;
+    let limit = match record.spec.options.unlimited.disk {
+        true => Bytes(0),
+        false => record.spec.resources.disk,
+    };
     for (at, key) in record.image_volumes() {
         if size(&shared.config, &key) != Some(limit) {
             create(shared, &key, limit)?;
@@ -155,6 +160,55 @@ pub(crate) fn stage_image_volumes(
         staged.show(dir(&shared.config, &key)?.join("data"), at, false);
     }
     Ok(())
+}
+
+/// Prepares the managed volumes that the driver does not seed: their owner, files and subpaths.
+pub(crate) fn populate(shared: &WorkerShared, record: &SavedInstance) -> Result<(), String> {
+    let mut volumes = Vec::from_iter(&record.spec.attached.volumes);
+    // A subpath may name a file that another mount of the volume syncs.
+    volumes.sort_by_key(|volume| volume.sync.is_none());
+    volumes.into_iter().try_for_each(|volume| {
+        populate_one(shared, record, volume).map_err(|e| {
+            format!(
+                "cannot prepare volume {} for {}: {e}",
+                volume.name, volume.at
+            )
+        })
+    })
+}
+
+fn populate_one(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+    volume: &NamedVolume,
+) -> io::Result<()> {
+    let key = match &volume.managed {
+        Some(key) if volume.no_copy || volume.sync.is_some() || volume.subpath.is_some() => key,
+        None if volume.sync.is_some() => {
+            return Err(io::Error::other(
+                "uploaded files can be copied only into a managed volume",
+            ));
+        }
+        _ => return Ok(()),
+    };
+    let user = FileOwner::of_program(shared, &record.spec);
+    let locked = LockedVolume::open(dir(&shared.config, key)?, user)?;
+    if volume.read_only != Some(true) {
+        locked.claim_if_empty()?;
+    }
+    // A restart must not undo the newer tree of another instance that shares the volume.
+    if let Some(digest) = &volume.sync
+        && !(record.has_disk && locked.was_synced())
+    {
+        let scope = super::store(&shared.config).scope(record.spec.namespace.as_str())?;
+        let manifest =
+            Manifest::parse(&fs::read(scope.object(digest)?)?).map_err(io::Error::other)?;
+        locked.sync(manifest, &|sha256| fs::File::open(scope.object(sha256)?))?;
+    }
+    match volume.subpath.as_deref() {
+        None | Some("") => Ok(()),
+        Some(path) => locked.create_subpath(path),
+    }
 }
 
 pub(super) fn stage(
@@ -182,6 +236,8 @@ pub(super) fn stage(
                     io::Error::other(format!("this node does not offer {}", volume.name))
                 })?,
         };
+        let path = mount_source(&path, volume.subpath.as_deref().unwrap_or_default())
+            .map_err(|e| io::Error::other(format!("{}: subpath {e}", volume.name)))?;
         staged.show(
             path,
             &volume.at,

@@ -38,6 +38,7 @@ impl InstanceExecutor {
             session: None,
             starts: BTreeMap::new(),
             volume_kills: BTreeMap::new(),
+            forced_stops: BTreeMap::new(),
             held_events: (0..drivers.len())
                 .map(|index| (index, Vec::new()))
                 .collect(),
@@ -60,6 +61,7 @@ impl InstanceExecutor {
             }
             tokio::spawn(monitor.run());
         }
+        executor.adopt_members();
         executor
     }
 

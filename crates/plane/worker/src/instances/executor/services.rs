@@ -1,0 +1,48 @@
+//! The executor's part in the service network: adoption, dependencies and a lost router.
+
+use prism_lifecycle::Input;
+
+use super::{InstanceExecutor, node_time};
+use crate::instances::members;
+
+impl InstanceExecutor {
+    pub(super) fn adopt_members(&self) {
+        for record in self
+            .manager
+            .active()
+            .filter(|record| record.spec.is_service_member())
+        {
+            members::send_readiness(&self.shared, record);
+            tokio::spawn(members::adopt(self.shared.clone(), record.id));
+        }
+    }
+
+    pub(super) fn check_dependencies(&mut self) {
+        let (shared, manager) = (&self.shared, &mut self.manager);
+        let effects = shared.membership.with_view(shared.config.node, |view| {
+            manager.check_dependencies(view, node_time())
+        });
+        for effect in effects {
+            self.execute(effect);
+        }
+    }
+
+    pub(super) fn on_router_lost(&mut self) {
+        let mut unlinked = Vec::new();
+        for record in self.manager.active() {
+            // A start in flight may not have joined yet, so it checks for itself.
+            if !record.spec.is_service_member()
+                || (self.starts.contains_key(&record.id) && !record.is_running())
+            {
+                continue;
+            }
+            if record.spec.is_sandbox() {
+                tracing::warn!(sandbox = %record.id, "the service network was recreated; stop and start the sandbox to reconnect it");
+            }
+            unlinked.push(record.id);
+        }
+        for id in unlinked {
+            self.step(Input::LinkLost(id));
+        }
+    }
+}

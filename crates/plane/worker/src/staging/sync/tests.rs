@@ -1,0 +1,134 @@
+//! Syncs of volumes that a service has changed.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use prism_content::{entries, sha256_of};
+use prism_spec::{Manifest, ManifestEntry};
+
+use crate::staging::ownership::FileOwner;
+use crate::staging::volume_files::{LockedVolume, mount_source};
+
+/// Content that cannot be opened, which interrupts a sync.
+const MISSING: &str = "missing";
+
+struct TestVolume(tempfile::TempDir);
+
+impl TestVolume {
+    fn new(files: &[(&str, &str)]) -> Self {
+        let volume = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(volume.path("")).unwrap();
+        volume.sync(files).unwrap();
+        volume
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.0.path().join("data").join(path)
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.path(path)).unwrap_or_default()
+    }
+
+    fn lock(&self) -> LockedVolume {
+        LockedVolume::open(self.0.path().into(), FileOwner::Daemon).unwrap()
+    }
+
+    fn sync(&self, files: &[(&str, &str)]) -> io::Result<()> {
+        let mut manifest = Manifest::default();
+        for &(path, text) in files {
+            let (sha256, size) = sha256_of(text.as_bytes())?;
+            if text != MISSING {
+                fs::write(self.0.path().join(&sha256), text)?;
+            }
+            manifest.entries.push(ManifestEntry {
+                path: path.into(),
+                sha256: Some(sha256),
+                size,
+                ..ManifestEntry::default()
+            });
+        }
+        self.lock()
+            .sync(manifest, &|sha256| File::open(self.0.path().join(sha256)))
+    }
+}
+
+#[test]
+fn unchanged_files_never_overwrite_data() {
+    let volume = TestVolume::new(&[("conf", "1"), ("db", "seed")]);
+    fs::write(volume.path("db"), "data").unwrap();
+    volume.sync(&[("conf", "2"), ("db", "seed")]).unwrap();
+    assert_eq!(["conf", "db"].map(|path| volume.read(path)), ["2", "data"]);
+}
+
+#[test]
+fn only_unmodified_files_are_removed() {
+    let volume = TestVolume::new(&[("a/x", "1"), ("b/x", "1")]);
+    fs::write(volume.path("b/x"), "2").unwrap();
+    volume.sync(&[]).unwrap();
+    assert!(!volume.path("a").exists());
+    assert_eq!(volume.read("b/x"), "2");
+}
+
+#[test]
+fn a_file_that_both_sides_changed_is_set_aside() {
+    let volume = TestVolume::new(&[("a", "1")]);
+    fs::write(volume.path("a"), "own").unwrap();
+    volume.sync(&[("a", "2")]).unwrap();
+    let (_, saved) = entries(&volume.0.path().join("replaced")).next().unwrap();
+    assert_eq!(
+        [volume.read("a"), fs::read_to_string(saved).unwrap()],
+        ["2", "own"]
+    );
+}
+
+#[test]
+fn files_and_directories_can_replace_each_other() {
+    let volume = TestVolume::new(&[("a", "1"), ("b/x", "1")]);
+    volume.sync(&[("a/x", "2"), ("b", "2")]).unwrap();
+    assert_eq!(["a/x", "b"].map(|path| volume.read(path)), ["2", "2"]);
+}
+
+#[test]
+fn an_interrupted_sync_can_be_rolled_back() {
+    let first = [("a", "1"), ("b", "1"), ("d", "1")];
+    let volume = TestVolume::new(&first);
+    fs::write(volume.path("d"), "own").unwrap();
+    volume
+        .sync(&[("a", "2"), ("c", "2"), ("d", MISSING)])
+        .unwrap_err();
+    volume.sync(&first).unwrap();
+    assert_eq!(
+        ["a", "b", "c", "d"].map(|path| volume.read(path)),
+        ["1", "1", "", "own"]
+    );
+}
+
+#[test]
+fn links_in_the_volume_are_never_followed() {
+    let (volume, other) = (
+        TestVolume::new(&[("dir/x", "1")]),
+        TestVolume::new(&[("x", "1")]),
+    );
+    fs::remove_dir_all(volume.path("dir")).unwrap();
+    symlink(other.path(""), volume.path("dir")).unwrap();
+    symlink(other.path("x"), volume.path("file")).unwrap();
+    for path in ["dir", "dir/x", "file", "../synced"] {
+        mount_source(&volume.path(""), path).unwrap_err();
+    }
+    volume.sync(&[("file", "2")]).unwrap();
+    volume.sync(&[("dir/x", "2")]).unwrap_err();
+    assert_eq!(other.read("x"), "1");
+}
+
+#[test]
+fn a_missing_subpath_becomes_a_directory_unless_it_was_a_file() {
+    let volume = TestVolume::new(&[("file", "1")]);
+    fs::remove_file(volume.path("file")).unwrap();
+    for (path, created) in [("a/b", true), ("file", false)] {
+        volume.lock().create_subpath(path).unwrap();
+        assert_eq!(volume.path(path).is_dir(), created);
+    }
+}

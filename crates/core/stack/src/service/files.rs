@@ -92,6 +92,11 @@ impl ServiceReader<'_> {
             uid: field.optional("uid", KeyField::count)?,
             gid: field.optional("gid", KeyField::count)?,
         };
+        let is_directory =
+            matches!(&mount.source, ContentSource::Tree { path, .. } if path.is_empty());
+        if is_directory && mount.mode.or(mount.uid).or(mount.gid).is_some() {
+            return Err(field.note("`mode`, `uid` and `gid` apply only to a file, and this config is a directory; remove them"));
+        }
         self.push(field, mount, |d| &mut d.instance.mounts)
     }
 

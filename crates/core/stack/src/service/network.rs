@@ -38,7 +38,7 @@ impl ServiceReader<'_> {
 
     pub(super) fn network_mode(&mut self, field: &KeyField<'_>) -> KeyResult {
         match field.text()?.as_str() {
-            "host" => self.set(field, |d| d.docker.host.network = true),
+            "host" => self.set(field, |d| { d.docker.host.network = true; d.instance.service.isolated = true; }),
             "none" => self.set(field, |d| d.instance.service.isolated = true),
             "bridge" | "default" => self.join(field, &format!("{}.bridge", self.stack.options.name), false),
             mode if mode.contains(':') => Err(field.note("services are replaced independently, so they cannot share a network namespace; use `networks` and connect by service name")),

@@ -35,7 +35,6 @@ impl ServiceMembership {
     pub(crate) fn on_update(&self, update: TableUpdate) {
         if let Some(proxy) = &self.proxy {
             proxy.update(update);
-            self.has_live_table.store(true, Ordering::Release);
         }
     }
 
@@ -44,6 +43,11 @@ impl ServiceMembership {
         if let Some(proxy) = &self.proxy {
             proxy.update(proxy.with_table(|table| keys.update_for(table)));
         }
+    }
+
+    /// The leader has sent a whole table, so no entry from disk remains.
+    pub(crate) fn on_table_complete(&self) {
+        self.has_live_table.store(true, Ordering::Release);
     }
 
     /// Asks the leader for the services that a namespace may reach.

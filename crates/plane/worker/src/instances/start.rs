@@ -16,7 +16,7 @@ use super::{MAIN_LOG, fetch, log_target, members};
 use crate::service::{snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
-use crate::staging::{self, StagedInputs, mounts, resolver, volumes};
+use crate::staging::{self, StagedInputs, mount_points, mounts, resolver, volumes};
 
 pub(super) async fn run(
     shared: Arc<WorkerShared>,
@@ -187,6 +187,10 @@ fn stage(
     )?;
     if base.service.is_some() && !shared.drivers.manages_network(spec) {
         resolver::stage_gateway(&shared.config, id.0, &spec.options.dns_search, &mut staged)?;
+    }
+    // Prism's engine creates missing mount points itself.
+    if !spec.needs_isolation() {
+        mount_points::add_missing(&shared.config, id.0, spec, &mut staged)?;
     }
     let has_image = *image != ImageRef::Host || spec.resolved.image.is_some();
     // An image's entrypoint may switch to any user.

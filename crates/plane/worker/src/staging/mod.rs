@@ -3,6 +3,7 @@
 
 pub(crate) mod gpus;
 pub(crate) mod images;
+pub(crate) mod mount_points;
 pub(crate) mod mounts;
 mod ownership;
 pub(crate) mod resolver;

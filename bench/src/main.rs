@@ -19,6 +19,7 @@ mod placement;
 mod plane;
 mod played;
 mod procs;
+mod proxy;
 mod sandbox_start;
 mod searches;
 mod servers;
@@ -102,6 +103,11 @@ const BENCHES: &[Bench] = &[
         name: "placement",
         about: "placement decisions per second over simulated nodes",
         run: placement::run,
+    },
+    Bench {
+        name: "proxy",
+        about: "published ports and routes compared with HAProxy; traffic between services compared with Docker's bridge",
+        run: proxy::run,
     },
     Bench {
         name: "sandbox-start",

@@ -52,6 +52,15 @@ impl Shell {
         timed(self.command("sh")?.args(["-ec", lines]))
     }
 
+    /// Writes `image.tar` from programs of this host and files of the home directory, each separated by spaces.
+    pub fn write_image(&self, name: &str, programs: &str, files: &str) -> Result<()> {
+        let script = include_str!("image.sh");
+        self.time(&format!(
+            "IMAGE={name} PROGRAMS='{programs}' FILES='{files}'\n{script}"
+        ))
+        .map(drop)
+    }
+
     /// Moves this thread, and the threads and programs that it starts later, to a network namespace that has only loopback.
     /// Needs root.
     pub fn isolate_network(&mut self) -> Result<()> {

@@ -135,6 +135,19 @@ fn workload_start_measures_each_peer_or_reports_why_not() {
     }
 }
 
+/// Needs `prismd` and `prismctl`.
+#[test]
+fn proxy_measures_each_comparison_or_reports_why_not() {
+    let metrics = &check("proxy", &[], &[])["metrics"];
+    for side in ["port", "port_close", "route", "service", "service_bulk"] {
+        assert_ne!(
+            metrics[format!("{side}_ratio")].is_number(),
+            metrics["skipped"].is_string(),
+            "{metrics}"
+        );
+    }
+}
+
 #[test]
 fn store_commit() {
     check(

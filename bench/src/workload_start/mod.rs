@@ -37,7 +37,7 @@ type TimedStart<'a> = Box<dyn Fn(&str) -> Result<Duration> + 'a>;
 
 pub fn run(scale: Scale) -> Result<Value> {
     let mut shell = Shell::new()?;
-    shell.time(&format!("IMAGE={IMAGE}\n{}", include_str!("image.sh")))?;
+    shell.write_image(IMAGE, "/bin/sleep", "")?;
     let mut metrics = json!({"quick": scale.quick, "skipped": {}});
     // Nomad is first, because it changes this thread's network namespace.
     let nomad = available("nomad", NomadAgent::find(), &shell, &mut metrics)

@@ -1,5 +1,5 @@
-# Writes image.tar, in the format of `docker save`, with this host's /bin/sleep and its libraries.
-ldd /bin/sleep | grep -o '/[^ ]*' | tar -chf layer.tar --hard-dereference /bin/sleep -T -
+# Writes image.tar, in the format of `docker save`, with this host's $PROGRAMS, their libraries, and $FILES.
+ldd $PROGRAMS | grep -o '/[^ ]* (' | cut -d ' ' -f 1 | sort -u | tar -chf layer.tar --hard-dereference $PROGRAMS $FILES -T -
 digest=$(sha256sum layer.tar | cut -d ' ' -f 1)
 arch=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
 printf '{"architecture":"%s","os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' "$arch" "$digest" >config.json

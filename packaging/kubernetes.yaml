@@ -34,6 +34,7 @@ spec:
   ports:
     - {name: api, port: 8008}
     - {name: join, port: 4200}
+    - {name: proxy, port: 4210}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -72,6 +73,7 @@ spec:
           ports:
             - containerPort: 8008
             - containerPort: 4200
+            - containerPort: 4210
           readinessProbe:
             httpGet: {path: /health, port: 8008, scheme: HTTPS}
           securityContext:

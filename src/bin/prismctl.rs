@@ -1,5 +1,5 @@
 //! Entry point of `prismctl`. Runs the CLI, unless the process was re-executed as a supervisor or network
-//! relay.
+//! process.
 
 use std::process::ExitCode;
 
@@ -11,6 +11,7 @@ fn main() -> ExitCode {
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
+    prism_daemon::maybe_service_process();
     prism_sys::init::stand_in_front();
     let _the_old_one_holds = prism_sys::creds::raise_open_files();
     match armed {

@@ -141,6 +141,8 @@ pub(crate) struct Args {
     pub(crate) offers: crate::offers::OfferArgs,
     #[command(flatten)]
     pub(crate) drivers: crate::drivers::DriverArgs,
+    #[command(flatten)]
+    pub(crate) services: crate::services::ServiceArgs,
     /// Serve the gRPC node service on this address with mutual TLS, such as 0.0.0.0:50051; servers only. Clients need a certificate from `prismctl ca issue`
     #[arg(long, global = true, env = "PRISM_GRPC", value_name = "ADDRESS")]
     #[arg(help_heading = help::WORKLOADS)]
@@ -169,7 +171,7 @@ pub(crate) enum DaemonCommand {
     /// Recover a cluster that has lost most of its servers
     #[command(subcommand)]
     Server(ServerVerb),
-    /// Stop tasks and sandboxes left running by a stopped server or worker
+    /// Stop the work and the service proxy left running by a stopped server or worker
     End {
         /// Also delete sandbox files, snapshots, images and output, including files that this user cannot delete directly
         #[arg(long)]

@@ -58,7 +58,10 @@ pub(crate) fn end(
             let _ = files.run(users.as_deref(), &nothing);
         }
         runtime.shutdown();
-        let containers = prism_daemon::end_containers(data, removes)?;
+        let containers = prism_daemon::end_containers(data, removes);
+        // The proxy stops last, but also when the Docker engine is unreachable.
+        prism_daemon::end_proxy(data)?;
+        let containers = containers?;
         if removes {
             discard_files(data, &files, users.as_deref())?;
         }
@@ -81,6 +84,9 @@ pub(crate) fn after_removal(data: &Path) {
             why,
             "work on this node is still running; stop it with: prismd end"
         ),
+    }
+    if let Err(why) = prism_daemon::end_proxy(data) {
+        tracing::warn!("{why}");
     }
 }
 

@@ -7,6 +7,7 @@ pub(crate) const CLUSTER: &str = "Cluster";
 pub(crate) const API: &str = "HTTP API";
 pub(crate) const TASKS: &str = "Tasks and data";
 pub(crate) const WORKLOADS: &str = "Workloads";
+pub(crate) const ROUTES: &str = "Published ports and routes";
 pub(crate) const IMAGES: &str = "Images";
 pub(crate) const LOGGING: &str = "Logging";
 pub(crate) const STORE: &str = "State store";
@@ -28,6 +29,9 @@ Examples:
 
   # Run Docker containers for your own scheduler, over gRPC
   prismd --bootstrap --grpc=0.0.0.0:50051 --docker-driver
+
+  # Serve routes over HTTPS, with certificates from Let's Encrypt
+  prismd --bootstrap --acme-email=ops@example.com
 
   # Store the cluster state in an existing etcd
   prismd --bootstrap --store=etcd --etcd-endpoints=http://127.0.0.1:2379

@@ -23,6 +23,7 @@ mod output;
 mod places;
 mod purge;
 mod runs_beside;
+mod services;
 mod settings;
 mod signals;
 mod timeouts;
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
+    prism_daemon::maybe_service_process();
     container_init::stand_in_front();
     prism_sys::memory::give_back_early();
     let _the_old_one_holds = prism_sys::creds::raise_open_files();
@@ -238,6 +240,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.tls = settings.tls.clone();
     config.grpc = settings.grpc;
     config.drivers = settings.drivers.clone();
+    config.services = settings.services.clone();
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();

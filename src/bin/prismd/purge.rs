@@ -8,10 +8,13 @@ use prism_cli::dirs;
 use crate::end::{self, NotEnded};
 
 /// What a node makes in its directory, which may be a mount point with other things in it. `format` marks it, and goes last.
-const OWN: [&str; 20] = [
+const OWN: [&str; 23] = [
     "worker",
     "images",
     "supervisor",
+    "proxy",
+    "proxy-port",
+    "stack-sources",
     "store",
     "store.json",
     "stored",

@@ -203,6 +203,8 @@ struct File {
     #[serde(flatten)]
     drivers: crate::drivers::DriverArgs,
     #[serde(flatten)]
+    services: crate::services::ServiceArgs,
+    #[serde(flatten)]
     timeouts: crate::timeouts::TimeoutArgs,
     #[serde(flatten)]
     store: StoreFile,
@@ -276,6 +278,7 @@ pub(crate) struct Settings {
     pub(crate) api_tls: bool,
     pub(crate) grpc: Option<SocketAddr>,
     pub(crate) drivers: prism_daemon::DriverSettings,
+    pub(crate) services: prism_daemon::ServiceSettings,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
@@ -294,10 +297,7 @@ impl Settings {
         let file = args.config.as_deref().map(read_file).transpose()?;
         let file = file.unwrap_or_default();
         let (mode, servers) = args.how(&file)?;
-        let expected = args
-            .bootstrap_expect
-            .or(file.bootstrap_expect)
-            .filter(|_| mode == Mode::Expect);
+        let expected = args.bootstrap_expect.or(file.bootstrap_expect);
         let strict_join = args.strict_join || file.strict_join.unwrap_or(false);
         strict(strict_join, mode)?;
         let token_file = args.token_file.or(file.token_file);
@@ -315,7 +315,7 @@ impl Settings {
             args.tls_ca.or(file.tls_ca),
         )?;
         let (api, api_tls) = api(args.api.or(file.api).as_deref(), mode)?;
-        let expect = match expected {
+        let expect = match expected.filter(|_| mode == Mode::Expect) {
             Some(servers) => Some(ExpectConfig {
                 servers,
                 token: token_file.as_deref().map_or(Ok(None), token)?,
@@ -355,6 +355,7 @@ impl Settings {
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
             drivers: crate::drivers::read(args.drivers, file.drivers)?,
+            services: crate::services::read(args.services, file.services, mode)?,
             timeouts: crate::timeouts::read(args.timeouts, file.timeouts)?,
             pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
             log_level: log_level(args.log_level.or(file.log_level))?,
@@ -503,6 +504,7 @@ fn read_file(path: &Path) -> Result<File, String> {
                 .chain(crate::offers::FILE_KEYS)
                 .chain(crate::timeouts::FILE_KEYS)
                 .chain(crate::drivers::FILE_KEYS)
+                .chain(crate::services::FILE_KEYS)
         };
         let hint =
             nearest(key, known()).map_or_else(String::new, |n| format!("; did you mean {n:?}"));
@@ -519,6 +521,7 @@ fn read_file(path: &Path) -> Result<File, String> {
         &mut file.tls_cert,
         &mut file.tls_key,
         &mut file.tls_ca,
+        &mut file.services.acme_ca,
     ];
     for named in paths.into_iter().flatten() {
         *named = beside(folder, named);
@@ -597,6 +600,7 @@ mod tests {
             .chain(crate::offers::FILE_KEYS)
             .chain(crate::timeouts::FILE_KEYS)
             .chain(crate::drivers::FILE_KEYS)
+            .chain(crate::services::FILE_KEYS)
         {
             assert!(keys.contains_key(key), "{key}");
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prism_control::LeaderWatch;
-use prism_pki::{ClusterId, CommonToken, TrustStore};
+use prism_pki::{ClusterId, CommonToken, DenyList, TrustStore};
 use prism_store::{BoxFuture, Store};
 use prism_types::NodeId;
 use rustls::ServerConfig;
@@ -168,6 +168,12 @@ impl ClusterListener {
         address: &'a str,
     ) -> BoxFuture<'a, Result<DialedSession, MemberError>> {
         self.dial(address, alpn::SESSION)
+    }
+
+    /// Reads this server's current identity and the cluster's denylist.
+    pub fn with_identity<T>(&self, read: impl FnOnce(&Membership, &DenyList) -> T) -> T {
+        let denied = self.trust.denied();
+        read(&self.me(), &denied)
     }
 
     /// Which node this is.

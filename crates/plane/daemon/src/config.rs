@@ -62,6 +62,8 @@ pub struct NodeConfig {
     pub offers: prism_worker::OfferConfig,
     /// Settings of the built-in drivers.
     pub drivers: crate::DriverSettings,
+    /// Settings of the service proxy and ACME.
+    pub services: crate::ServiceSettings,
     /// Drivers for custom kinds, in addition to the built-in drivers.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
@@ -119,6 +121,7 @@ impl NodeConfig {
             cors_origins: Vec::new(),
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
+            services: crate::ServiceSettings::default(),
             extra_drivers: Vec::new(),
             cache_dir: None,
             plain_instead: false,

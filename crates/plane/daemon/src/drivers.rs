@@ -109,6 +109,7 @@ async fn stop_all(data: &Path, remove: bool) -> Result<usize, Box<dyn Error + Se
     {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+    driver.stop_network_containers().await?;
     if remove {
         for id in runs.keys() {
             driver.destroy(*id).await?;

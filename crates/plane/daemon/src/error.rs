@@ -63,6 +63,8 @@ pub enum NodeError {
     StoreGone(String),
     /// It cannot be said where the others reach it.
     Advertise(String),
+    /// A `--proxy-*` setting has no effect, because the node does not listen for other nodes.
+    ProxyUnused(String),
     /// The etcd that is to keep the state cannot be used.
     Etcd(prism_etcd::OpenError),
     /// The directory was used with the other store.
@@ -139,7 +141,7 @@ impl std::fmt::Display for NodeError {
                 f,
                 "{data} belongs to a cluster server, but its store is missing; resuming without its Raft votes and log could lose committed data; nothing was started"
             ),
-            Self::Advertise(why) | Self::TakenOut(why) | Self::Newer(why) => f.write_str(why),
+            Self::Advertise(why) | Self::ProxyUnused(why) | Self::TakenOut(why) | Self::Newer(why) => f.write_str(why),
             Self::Etcd(e) => write!(f, "{e}"),
             Self::OtherStore(what) => write!(
                 f,
@@ -205,7 +207,7 @@ impl NodeError {
 
             Self::Unknown(..) | Self::NoLeader | Self::Strict(..) => Fault::Unreachable,
             Self::NoIdentity(_) | Self::StoreGone(_) => Fault::DataDamaged,
-            Self::Advertise(_) => Fault::Usage,
+            Self::Advertise(_) | Self::ProxyUnused(_) => Fault::Usage,
             Self::Etcd(e) => match e {
                 Config { .. } | Tls { .. } => Fault::Usage,
                 prism_etcd::OpenError::Newer { .. } | prism_etcd::OpenError::Foreign { .. } => {
@@ -303,7 +305,7 @@ impl NodeError {
             }
             Self::Renamed(..) => "omit --name; the node name need not match the host name",
             Self::Member(MemberError::Refused(why)) if why.reason == Reason::Conflict => AS_IT_SAYS,
-            Self::OwnCluster(_) => AS_IT_SAYS,
+            Self::OwnCluster(_) | Self::ProxyUnused(_) => AS_IT_SAYS,
             Self::Member(_) | Self::NoToken => {
                 "on a server, run: prismctl server join-token; then start this node with --token-file FILE"
             }

@@ -25,6 +25,7 @@ use crate::gossip::{GossipService, GossipSetup};
 use crate::identity::{self, Identity};
 use crate::joining::{JoiningServer, enter, fresh_id, joining_key, lock, resolve};
 use crate::saved_addresses::{self, SavedAddresses};
+use crate::services::ClusterExposure;
 use crate::store_backend::StoreBackend;
 use crate::{JoinConfig, NodeConfig, advertise, join_check, lan};
 
@@ -338,6 +339,14 @@ impl StartingServer {
         }
         self.own = Some(own);
         Ok(())
+    }
+
+    /// The cluster listener's addresses, from which the tunnel listener takes its defaults.
+    pub(crate) fn exposure(&self) -> ClusterExposure<'_> {
+        match (self.listens, self.advertised.as_deref()) {
+            (Some(listen), Some(advertised)) => ClusterExposure::Server { listen, advertised },
+            _ => ClusterExposure::Standalone,
+        }
     }
 
     /// Its number in the configuration of the store.

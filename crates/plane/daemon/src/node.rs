@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_faults::point;
 use prism_gateway::{Gateway, GatewayConfig};
 use prism_gossip::mdns::Announcement;
+use prism_proxy::ProxyClient;
 use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
 use prism_store::BoxFuture;
@@ -32,6 +33,7 @@ use crate::host_files::EngineFiles;
 use crate::introduction::ServerAnnouncer;
 use crate::members::{self, StartingServer};
 use crate::peer_dialer::PeerDialer;
+use crate::services::{self, CredentialSource};
 use crate::store_backend::{self, StoreBackend};
 use crate::{
     bootstrap, disk, forget, format, format_upgrade, gossip, identity, leadership, open_files,
@@ -90,6 +92,7 @@ pub struct Node {
     store: StoreBackend,
     runtime: Arc<ProcessRuntime>,
     runs_end: bool,
+    data_dir: PathBuf,
     stop_serving: CancellationToken,
     stop_leading: CancellationToken,
     serving: Vec<JoinHandle<()>>,
@@ -124,6 +127,9 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
         match start_on(&config, store.clone(), peer_dialer, opening).await {
             Ok(node) => Ok(node),
             Err(e) => {
+                if config.runs_end_with_node {
+                    services::stop_proxy(data).await;
+                }
                 store.close().await;
                 Err(e)
             }
@@ -153,8 +159,9 @@ async fn start_on(
     opening.fits(data, &store).await?;
     let identity = opening.identity(data, config.name.as_ref(), store.is_alone())?;
     let token_name = config.token_name.filter(|_| opening.number() == 1);
+    let proxy = services::proxy_client(config, identity.id, opening.exposure()).await?;
     let mut parts = lead(config, &store, dialer.clone(), identity.id).await?;
-    let (worker, runtime) = open_apart(config, &identity).await?;
+    let (worker, runtime) = open_apart(config, &identity, proxy.clone()).await?;
     opening.found(data, &parts.seats, &identity).await?;
     bootstrap::admit(data, config.expect, &parts.seats).await?;
     let desk = crate::api::AuthorityHandle::new(data);
@@ -168,7 +175,7 @@ async fn start_on(
     let known = opened.await?;
     if let Some(listener) = &known {
         dialer.open_unless_copy(listener, &store).await?;
-        look_after_members(config, listener, (&store, &dialer), &mut parts)?;
+        look_after_members(config, listener, (&store, &dialer), proxy, &mut parts)?;
     }
     let (told, credentials) = watch::channel(Credentials::default());
     let introduction = ServerAnnouncer {
@@ -180,10 +187,9 @@ async fn start_on(
         credentials: told.clone(),
         data: data.clone(),
     };
-    let later = introduction.make(parts.stop_serving.clone()).await?;
-    parts.serving.extend(later);
-    store.began(data, &parts.seats).await?;
     let (tasks, stop) = (&mut parts.serving, parts.stop_serving.clone());
+    tasks.extend(introduction.make(stop.clone()).await?);
+    store.began(data, &parts.seats).await?;
     let (server, issuer) = ((api, &parts.seats, &store), (&mut opening, known, &*desk));
     let served = crate::api::serve(config, server, issuer, (&mut *tasks, &stop)).await?;
     tasks.extend(grpc.serve(identity.id, &gateway, served.face.clone()));
@@ -206,6 +212,7 @@ async fn start_on(
         store,
         runtime,
         runs_end: config.runs_end_with_node,
+        data_dir: data.clone(),
         stop_serving: parts.stop_serving,
         stop_leading: parts.stop_leading,
         serving: parts.serving,
@@ -218,14 +225,18 @@ async fn start_on(
 /// Begins what a server does once members can come to it.
 fn look_after_members(
     config: &NodeConfig,
-    listener: &prism_cluster::ClusterListener,
+    listener: &Arc<prism_cluster::ClusterListener>,
     (store, peer_dialer): (&StoreBackend, &PeerDialer),
+    proxy: Option<ProxyClient>,
     parts: &mut NodeParts,
 ) -> Result<(), NodeError> {
     if let Some(token) = config.expect.and_then(|e| e.token) {
         listener.answer_cohort(&token).map_err(NodeError::Member)?;
     }
     let (seats, stop) = (&parts.seats, &parts.stop_serving);
+    let source = CredentialSource::Server(listener.clone());
+    let follow = proxy.map(|proxy| source.follow(proxy, stop.clone()));
+    parts.serving.extend(follow);
     let forget = forget::long_gone(seats.clone(), config.forget_workers_after, stop.clone());
     let room = disk::hand_over_when_full(
         config.data_dir.clone(),
@@ -270,6 +281,10 @@ fn gateway_config(
     gateway.peers = Some(store.peers(&parts.seats));
     gateway.store = store.gauge();
     gateway.spool = config.data_dir.clone();
+    gateway.docker_host = config.drivers.docker_host.clone();
+    gateway.checkout_dir = config.data_dir.join("stack-sources");
+    // A killed server leaves its checkouts and image archives behind.
+    let _usually_missing = fs::remove_dir_all(&gateway.checkout_dir);
     gateway.cors_origins = config.cors_origins.clone();
     gateway.secret_reader = crate::vault_secrets::reader(config)?;
     gateway.tls = config.api_tls;
@@ -333,6 +348,7 @@ async fn lead(
     tokio::spawn(session::hold_lease_until_session(seats.clone(), own));
     format_upgrade::await_first_round(&seats).await;
     let mut serving = vec![tend];
+    serving.extend(services::spawn_acme(config, &seats, &stop_serving));
     // `prismctl run` bounds what its runs leave by itself.
     if !config.is_brief {
         let janitor = retention::keep_to(config.retention, seats.clone(), stop_serving.clone());
@@ -348,18 +364,20 @@ async fn lead(
 }
 
 /// On a thread that may block: a supervisor that went away tells so while the runtime opens.
-async fn open_apart(
+pub(crate) async fn open_apart(
     config: &NodeConfig,
     identity: &identity::Identity,
+    proxy: Option<ProxyClient>,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let (settings, own) = (config.clone(), identity.clone());
-    let opened = tokio::task::spawn_blocking(move || open_worker(&settings, &own));
+    let opened = tokio::task::spawn_blocking(move || open_worker(&settings, &own, proxy));
     opened.await.expect("opening a worker does not panic")
 }
 
-pub(crate) fn open_worker(
+fn open_worker(
     config: &NodeConfig,
     identity: &identity::Identity,
+    proxy: Option<ProxyClient>,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let data = &config.data_dir;
     format::raise(data)?;
@@ -384,6 +402,7 @@ pub(crate) fn open_worker(
     settings.pressure_memory = config.pressure_threshold;
     settings.pressure_disk = config.pressure_disk;
     settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
+    settings.proxy = proxy;
     settings.logs_total = LOGS_TOTAL;
     settings.reconcile_interval = config.drivers.reconcile_interval;
     if !config.drivers.native {
@@ -521,6 +540,9 @@ impl Node {
                 parts.await;
             }
             let _ended_or_panicked = ended.await;
+            if runs_end {
+                services::stop_proxy(&self.data_dir).await;
+            }
             // Whoever takes over need not wait until this server is missed.
             self.store.hand_over().await;
             self.stop_leading.cancel();

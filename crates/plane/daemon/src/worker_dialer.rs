@@ -100,6 +100,11 @@ impl Dialer {
         self.me.lock().await.life
     }
 
+    /// Reads the node's identity, unless a dial or a renewal is using it.
+    pub(crate) fn try_with_identity<T>(&self, read: impl FnOnce(&Membership) -> T) -> Option<T> {
+        self.me.try_lock().ok().map(|me| read(&me))
+    }
+
     /// Every server that it knows of, first those that it was told.
     fn all(&self) -> Vec<String> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);

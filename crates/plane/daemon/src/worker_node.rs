@@ -1,17 +1,19 @@
-//! A worker-only node. It joins with a token, reconnects to the servers as needed and opens no port. Its work
+//! A worker-only node. It joins with a token, reconnects to the servers as needed and opens no cluster port. Its work
 //! continues while no server is reachable.
 
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_cluster::{DialedSession, Membership, probe, unix_now};
 use prism_pki::{ClusterId, Pin, Role, again_in};
 use prism_protocol::NodeRpc;
+use prism_proxy::ProxyClient;
 use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
+use prism_services::TableUpdate;
 use prism_store::BoxFuture;
 use prism_transport::{WireError, carry_greeted, greet_control};
 use prism_types::{Millis, Name, NodeId};
@@ -22,8 +24,9 @@ use tokio_util::sync::CancellationToken;
 use crate::error::NodeError;
 use crate::identity::{self, Identity};
 use crate::joining::{JoinConfig, enter, fresh_id, joining_key, lock, resolve};
-use crate::node::{PanicGuard, STOP_WAIT, open_worker};
+use crate::node::{PanicGuard, STOP_WAIT, open_apart};
 use crate::saved_addresses::SavedAddresses;
+use crate::services::{self, ClusterExposure, CredentialSource};
 use crate::worker_dialer::{Dialer, is_out};
 use crate::worker_status::note_session;
 use crate::{NodeConfig, StartedAs, format, join_check, started_as};
@@ -54,6 +57,7 @@ pub struct WorkerNode {
     pub cluster: ClusterId,
     runtime: Arc<ProcessRuntime>,
     runs_end: bool,
+    data_dir: PathBuf,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
     _lock: File,
@@ -89,28 +93,35 @@ pub fn start_worker(
         let kept = Membership::load(data).map_err(NodeError::Member)?;
         join_check::check(&config, kept.as_ref(), None).await?;
         let (own, me) = member(&config, &joining).await?;
-        let settings = (config.clone(), own.clone());
-        let opening = tokio::task::spawn_blocking(move || open_worker(&settings.0, &settings.1));
-        let (worker, runtime) = opening.await.expect("opening a worker does not panic")?;
+        let proxy = services::proxy_client(&config, own.id, ClusterExposure::Worker).await?;
+        let (worker, runtime) = open_apart(&config, &own, proxy.clone()).await?;
         crate::worker_status::write(data, &runtime.capabilities());
         let stop = CancellationToken::new();
         let cluster = me.cluster;
         let dialer = Arc::new(Dialer::new(data.clone(), joining, own.clone(), me)?);
-        let tasks = vec![
+        // The session's first dial holds the identity, possibly for seconds, so it is read first.
+        let source = CredentialSource::Worker(dialer.clone());
+        let follow = proxy
+            .clone()
+            .map(|proxy| source.follow(proxy, stop.clone()));
+        let mut tasks = vec![
             tokio::spawn(keep_session(
                 dialer.clone(),
                 worker,
+                proxy,
                 runtime.clone(),
                 stop.clone(),
             )),
             tokio::spawn(keep_certificate(dialer, stop.clone())),
         ];
+        tasks.extend(follow);
         Ok(WorkerNode {
             id: own.id,
             name: own.name,
             cluster,
             runtime,
             runs_end,
+            data_dir: data.clone(),
             stop,
             tasks,
             _lock: lock,
@@ -240,6 +251,7 @@ impl WorkerNode {
                 let _ended_or_panicked =
                     tokio::task::spawn_blocking(move || self.runtime.shutdown()).await;
                 prism_worker::Worker::remove_secrets(self.id);
+                services::stop_proxy(&self.data_dir).await;
             }
         })
     }
@@ -280,6 +292,7 @@ async fn serve(
 async fn keep_session(
     dialer: Arc<Dialer>,
     mut worker: Worker,
+    proxy: Option<ProxyClient>,
     runtime: Arc<ProcessRuntime>,
     stop: CancellationToken,
 ) {
@@ -325,7 +338,7 @@ async fn keep_session(
             Some(Err(why)) if is_out(&why) => {
                 if std::mem::replace(&mut told, "out".to_owned()) != told {
                     note_session(&dialer.data, Some(&why.to_string()));
-                    worker.suspend_instances();
+                    suspend(&worker, proxy.as_ref());
                     let again = left_out(&why, &dialer, runtime.clone());
                     // The server that was asked may be one that is denied itself.
                     rejoins += 1;
@@ -349,6 +362,17 @@ async fn keep_session(
         stop.run_until_cancelled(tokio::time::sleep(spread(wait)))
             .await;
         wait = (wait * 2).min(LATER);
+    }
+}
+
+/// Stops the instances, listeners and tunnels of a node that is no longer in its cluster.
+fn suspend(worker: &Worker, proxy: Option<&ProxyClient>) {
+    worker.suspend_instances();
+    if let Some(proxy) = proxy {
+        proxy.update(TableUpdate {
+            reset: true,
+            changes: Vec::new(),
+        });
     }
 }
 

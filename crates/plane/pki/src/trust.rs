@@ -196,6 +196,11 @@ impl TrustStore {
         Ok(())
     }
 
+    /// The current denylist.
+    pub fn denied(&self) -> DenyList {
+        self.now().denied.clone()
+    }
+
     /// Denies these from now on. Those who are connected are to be judged again: [`TrustStore::still`].
     pub fn set_denied(&self, denied: DenyList) {
         let mut now = self.now.write().expect("no holder of this lock panics");

@@ -31,13 +31,20 @@ impl<'a> Admission<'a> {
     /// Takes the share, if that can be now.
     ///
     /// # Errors
-    /// When its place in the queue cannot be written.
+    /// If the job needs the service network, or its place in the queue cannot be written.
     pub async fn ask(
         home: &'a RunDir,
         spec: &'a JobSpec,
         machine: Resources,
         out: &impl RunObserver,
     ) -> Result<Self, LocalError> {
+        if !spec.attached.services.is_empty() {
+            let problem =
+                "`services` needs a server, because a local run has no workloads to reach";
+            return Err(LocalError::invalid(problem).next(
+                "submit the job to the server that runs those workloads, such as `prismd dev`",
+            ));
+        }
         let mut own = Self {
             home,
             spec,

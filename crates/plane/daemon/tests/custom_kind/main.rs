@@ -39,6 +39,7 @@ const CASES: &[support::Case] = cases![
 
 fn main() -> std::process::ExitCode {
     prism_sandbox::maybe_supervise();
+    prism_daemon::maybe_service_process();
     harness::run(&[("custom_kind", CASES)], &[])
 }
 

@@ -1,0 +1,126 @@
+//! Connects a node to its service proxy, and a server to ACME.
+
+mod credentials;
+mod tunnel;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use prism_acme::AcmeSettings;
+use prism_control::LeaderWatch;
+use prism_proxy::{ProxyClient, ProxySettings};
+use prism_types::{IpRange, NodeId};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::{NodeConfig, NodeError};
+pub(crate) use credentials::CredentialSource;
+pub(crate) use tunnel::ClusterExposure;
+
+const PROXY_DIR: &str = "proxy";
+
+/// Settings of the service proxy and of certificates for routes.
+#[derive(Clone, Debug)]
+pub struct ServiceSettings {
+    /// The listener for other nodes' service traffic. By default only servers with a cluster listener have one.
+    pub proxy_listen: Option<SocketAddr>,
+    /// The `HOST` or `HOST:PORT` addresses at which other nodes reach that listener.
+    pub proxy_advertise: Vec<String>,
+    /// Whether the node serves the cluster's published ports and routes.
+    pub ingress: bool,
+    /// The listener for HTTP routes.
+    pub http_listen: SocketAddr,
+    /// The listener for HTTPS routes.
+    pub https_listen: SocketAddr,
+    /// Clients whose forwarded headers are accepted.
+    pub trusted_proxies: Vec<IpRange>,
+    /// The ACME account, which only the leader uses.
+    pub acme: Option<AcmeSettings>,
+}
+
+impl Default for ServiceSettings {
+    fn default() -> Self {
+        Self {
+            proxy_listen: None,
+            proxy_advertise: Vec::new(),
+            ingress: true,
+            http_listen: (Ipv4Addr::UNSPECIFIED, 80).into(),
+            https_listen: (Ipv4Addr::UNSPECIFIED, 443).into(),
+            trusted_proxies: Vec::new(),
+            acme: None,
+        }
+    }
+}
+
+/// Runs a process of the service network and never returns, if a node started this program as one.
+/// A program that embeds a node must call this in `main` before it starts threads.
+pub fn maybe_service_process() {
+    prism_proxy::maybe_proxy();
+    prism_router::maybe_holder();
+    prism_router::maybe_join_network();
+    prism_driver_docker::maybe_share_sockets();
+}
+
+/// Creates the proxy's client. The node of a local run has none.
+pub(crate) async fn proxy_client(
+    config: &NodeConfig,
+    node: NodeId,
+    exposure: ClusterExposure<'_>,
+) -> Result<Option<ProxyClient>, NodeError> {
+    if config.is_brief {
+        return Ok(None);
+    }
+    let services = &config.services;
+    let (tunnel_listen, advertise) = tunnel::addresses(config, exposure).await?.unzip();
+    let settings = ProxySettings {
+        node,
+        ingress: services.ingress,
+        http_listen: Some(services.http_listen),
+        https_listen: Some(services.https_listen),
+        tunnel_listen,
+        advertise: advertise.unwrap_or_default(),
+        trusted_proxies: services.trusted_proxies.clone(),
+    };
+    Ok(Some(ProxyClient::new(
+        config.data_dir.join(PROXY_DIR),
+        settings,
+    )))
+}
+
+/// Obtains certificates for routes whenever this server leads.
+pub(crate) fn spawn_acme(
+    config: &NodeConfig,
+    leaders: &LeaderWatch,
+    stop: &CancellationToken,
+) -> Option<JoinHandle<()>> {
+    let run = prism_acme::run(leaders.clone(), config.services.acme.clone()?);
+    let stop = stop.clone();
+    Some(tokio::spawn(async move {
+        stop.run_until_cancelled(run).await;
+    }))
+}
+
+/// Stops the service proxy and router of a data directory, if they run. Blocks.
+///
+/// # Errors
+/// If one of them does not stop.
+pub fn end_proxy(data: &Path) -> Result<(), String> {
+    let dir = data.join(PROXY_DIR);
+    if !dir.exists() {
+        return Ok(());
+    }
+    prism_proxy::shutdown_blocking(&dir).map_err(|error| {
+        format!(
+            "cannot stop the service proxy of {}: {error}",
+            data.display()
+        )
+    })
+}
+
+/// As [`end_proxy`], but logs a failure.
+pub(crate) async fn stop_proxy(data: &Path) {
+    let data = data.to_owned();
+    if let Ok(Err(why)) = tokio::task::spawn_blocking(move || end_proxy(&data)).await {
+        tracing::warn!("{why}");
+    }
+}

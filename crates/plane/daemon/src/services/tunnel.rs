@@ -1,0 +1,187 @@
+//! Chooses the addresses at which the proxy accepts tunnels from other nodes.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::time::Duration;
+
+use crate::saved_addresses::SavedAddresses;
+use crate::{NodeConfig, NodeError, advertise};
+
+const DEFAULT_PORT: u16 = 4210;
+const PORT_FILE: &str = "proxy-port";
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The node's listener for other nodes. By default the tunnel listener is never more exposed.
+#[derive(Clone, Copy)]
+pub(crate) enum ClusterExposure<'a> {
+    /// A server that no other node can join.
+    Standalone,
+    Server {
+        listen: SocketAddr,
+        advertised: &'a str,
+    },
+    /// A worker, which only makes outgoing connections.
+    Worker,
+}
+
+/// Returns the listen address and the advertised addresses, unless the node accepts no tunnels.
+pub(super) async fn addresses(
+    config: &NodeConfig,
+    exposure: ClusterExposure<'_>,
+) -> Result<Option<(SocketAddr, Vec<String>)>, NodeError> {
+    let settings = &config.services;
+    let (mut listen, preferred) = match (exposure, settings.proxy_listen) {
+        (ClusterExposure::Server { listen, .. }, None) => {
+            (SocketAddr::new(listen.ip(), 0), DEFAULT_PORT)
+        }
+        (_, None) if settings.proxy_advertise.is_empty() => return Ok(None),
+        (ClusterExposure::Standalone, _) => {
+            return Err(needs("--serf 0.0.0.0:4200"));
+        }
+        (ClusterExposure::Worker, None) => {
+            return Err(needs("--proxy-listen 0.0.0.0:4210"));
+        }
+        (_, Some(listen)) => (listen, listen.port()),
+    };
+    listen.set_port(stable_port(&config.data_dir, listen, preferred));
+    tracing::info!(address = %listen, "the service proxy accepts other nodes here while it runs");
+    if !settings.proxy_advertise.is_empty() {
+        return Ok(Some((listen, settings.proxy_advertise.clone())));
+    }
+    let address = match exposure {
+        ClusterExposure::Server {
+            listen: cluster,
+            advertised,
+        } if listen.ip().is_unspecified() || listen.ip() == cluster.ip() => advertised.to_owned(),
+        _ if !listen.ip().is_unspecified() => listen.to_string(),
+        _ => {
+            advertise::choose(None, listen, &server_addresses(config).await, None)
+                .map_err(NodeError::Advertise)?
+                .0
+        }
+    };
+    // The proxy adds the port that it has bound.
+    let host = address
+        .rsplit_once(':')
+        .map_or(address.as_str(), |(host, _)| host);
+    Ok(Some((listen, vec![host.to_owned()])))
+}
+
+fn needs(flag: &str) -> NodeError {
+    NodeError::ProxyUnused(format!(
+        "the --proxy-* settings have no effect, because this node does not listen for other nodes; nothing was started; add {flag}"
+    ))
+}
+
+/// Replaces port 0 with the saved port, or at the first start with `preferred` or any free port.
+/// The saved port is not probed: the running proxy may hold it, and a change restarts the proxy.
+fn stable_port(data: &Path, listen: SocketAddr, preferred: u16) -> u16 {
+    let path = data.join(PORT_FILE);
+    let saved: Option<u16> = fs::read_to_string(&path)
+        .ok()
+        .and_then(|text| text.trim().parse().ok());
+    let probe = |port: u16| {
+        Some(
+            TcpListener::bind((listen.ip(), port))
+                .ok()?
+                .local_addr()
+                .ok()?
+                .port(),
+        )
+    };
+    let port = match listen.port() {
+        0 => saved
+            .or_else(|| probe(preferred))
+            .or_else(|| probe(0))
+            .unwrap_or(preferred),
+        port => port,
+    };
+    if saved != Some(port)
+        && let Err(why) = fs::write(path, format!("{port}\n"))
+    {
+        tracing::warn!(%why, "cannot save the service proxy's port; the next start may choose another");
+    }
+    port
+}
+
+async fn server_addresses(config: &NodeConfig) -> Vec<SocketAddr> {
+    let mut servers: Vec<String> = config
+        .join
+        .iter()
+        .flat_map(|join| join.servers.clone())
+        .collect();
+    servers.extend(SavedAddresses::load(&config.data_dir).servers);
+    let mut found = Vec::new();
+    let resolve = async {
+        for server in &servers {
+            found.extend(crate::joining::resolve(server).await.unwrap_or_default());
+        }
+    };
+    let _a_partial_list_is_enough = tokio::time::timeout(RESOLVE_TIMEOUT, resolve).await;
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn loopback(port: u16) -> SocketAddr {
+        ([127, 0, 0, 1], port).into()
+    }
+
+    async fn chosen(
+        listen: Option<SocketAddr>,
+        exposure: ClusterExposure<'_>,
+    ) -> Result<Option<(SocketAddr, Vec<String>)>, NodeError> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = NodeConfig::new(dir.path().to_owned());
+        config.services.proxy_listen = listen;
+        addresses(&config, exposure).await
+    }
+
+    #[tokio::test]
+    async fn a_server_accepts_tunnels_on_its_cluster_address() {
+        let server = ClusterExposure::Server {
+            listen: loopback(4200),
+            advertised: "first-node:4200",
+        };
+        let (listen, advertised) = chosen(None, server).await.unwrap().unwrap();
+        assert!(listen.ip().is_loopback() && listen.port() != 0);
+        assert_eq!(advertised, ["first-node"]);
+    }
+
+    #[tokio::test]
+    async fn a_worker_accepts_tunnels_only_on_request() {
+        assert_eq!(chosen(None, ClusterExposure::Worker).await.unwrap(), None);
+        let requested = chosen(Some(loopback(7000)), ClusterExposure::Worker).await;
+        assert_eq!(
+            requested.unwrap(),
+            Some((loopback(7000), vec!["127.0.0.1".to_owned()]))
+        );
+    }
+
+    #[tokio::test]
+    async fn a_standalone_server_never_accepts_tunnels() {
+        assert_eq!(
+            chosen(None, ClusterExposure::Standalone).await.unwrap(),
+            None
+        );
+        assert!(
+            chosen(Some(loopback(0)), ClusterExposure::Standalone)
+                .await
+                .is_err()
+        );
+    }
+
+    #[test]
+    fn the_replacement_for_a_taken_port_is_remembered() {
+        let dir = tempfile::tempdir().unwrap();
+        let other = TcpListener::bind(loopback(0)).unwrap();
+        let taken = other.local_addr().unwrap().port();
+        let port = stable_port(dir.path(), loopback(0), taken);
+        assert!(port != taken && port != 0);
+        drop(other);
+        assert_eq!(stable_port(dir.path(), loopback(0), taken), port);
+    }
+}

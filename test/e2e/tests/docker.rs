@@ -9,6 +9,11 @@ use prism_e2e::{Place, Server};
 
 use crate::workloads::{assert_clean_stop, script};
 
+/// Checks that the engine has no container, volume, network or network image left.
+pub(crate) const NO_DOCKER_LEFTOVERS: &str =
+    "soon lacks . docker ps -aq; lacks . docker volume ls -q
+soon lacks . docker network ls -q --filter type=custom; soon lacks prism.network docker images";
+
 /// Starts an engine whose registry has the image `busybox:1.37`.
 pub(crate) fn engine_with_registry() -> DockerEngine {
     let mut engine = DockerEngine::start();
@@ -54,10 +59,7 @@ impl DockerNode {
 fn follow_example(kind: &str) {
     let mut node = DockerNode::start();
     node.bash(kind, include_str!("workloads/example.sh"));
-    node.bash(
-        kind,
-        "soon lacks . docker ps -aq; lacks . docker volume ls -q",
-    );
+    node.bash(kind, NO_DOCKER_LEFTOVERS);
     assert_clean_stop(&mut node.server);
 }
 
@@ -76,7 +78,7 @@ fn a_datagram_reaches_a_published_udp_port() {
     DockerNode::start().bash(
         "docker",
         r#"apply "image: '$busybox', command: [sleep, '600'], publish: ['5300:53/udp']"
-nsenter -n -t "$(docker inspect -f '{{.State.Pid}}' $(docker ps -q))" python3 -c 'import socket
+nsenter -n -t "$(docker inspect -f '{{.State.Pid}}' $(containers))" python3 -c 'import socket
 listener = socket.socket(type=socket.SOCK_DGRAM)
 listener.bind(("", 53))
 print(listener.recv(64))' > received &

@@ -10,6 +10,9 @@ agent() {
     first --grpc $endpoint --allow-plain "$@"; export XDG_CONFIG_HOME=$PWD/s1; healthy s1 s1
     prismctl ca issue agent --allow-plain
 }
+grpcurl() { /opt/prism-test/tools/bin/grpcurl -max-time 90 -emit-defaults -cacert agent-ca.pem "$@"; }
+call() { grpcurl -cert agent.pem -key agent.key -d "$2" $endpoint prism.node.v1.NodeService/$1; }
+returns() { same "$(call "$1" "$2" | field "$3")" "$4"; }
 mkdir -m 777 site
 request() { sed "s|@IMAGE@|$busybox|; s|@SITE@|$PWD/site|" "$repo/test/e2e/tests/grpc/apply.json"; }
 "#;
@@ -26,16 +29,13 @@ fn bash(lines: &str) {
 fn grpcurl_drives_a_docker_node_through_reflection() {
     bash(
         r#"agent --docker-host $DOCKER_HOST
-grpcurl() { /opt/prism-test/tools/bin/grpcurl -max-time 90 -emit-defaults -cacert agent-ca.pem "$@"; }
-call() { grpcurl -cert agent.pem -key agent.key -d "$2" $endpoint prism.node.v1.NodeService/$1; }
-returns() { same "$(call "$1" "$2" | field "$3")" "$4"; }
 web='{"id": "web"}'
 fails Unauthenticated grpcurl $endpoint list
 soon returns HealthCheck {} healthy true; says '"memory_?[bB]ytes": "[1-9]' call GetResources {}
 returns ApplyWorkload "$(request)" applied true; returns ApplyWorkload "$(request)" skipped true
 soon says ACTUAL_STATE_RUNNING call GetWorkloadStatus "$web"; soon says hello curl -fsS 127.0.0.1:8080
 returns ListWorkloads {} workloads.0.kind docker; says hello cat site/index.html
-same "$(docker inspect -f '{{.HostConfig.CpuShares}} {{.HostConfig.Memory}}' $(docker ps -q))" '512 67108864'
+same "$(docker inspect -f '{{.HostConfig.CpuShares}} {{.HostConfig.Memory}}' $(docker ps -q --filter label=prism.workload))" '512 67108864'
 returns DeleteWorkload "$web" existed true; soon fails NotFound call GetWorkloadStatus "$web"
 soon lacks . docker ps -aq"#,
     );
@@ -47,5 +47,33 @@ fn a_generated_python_client_drives_a_node_without_docker() {
         r#"agent; python=/opt/prism-test/clients/bin/python
 $python -m grpc_tools.protoc -I "$repo/proto" --python_out=. --grpc_python_out=. prism/node/v1/node.proto
 request | PYTHONPATH=. $python "$repo/test/e2e/tests/grpc/client.py" $endpoint"#,
+    );
+}
+
+#[test]
+fn a_compose_spec_runs_as_a_stack() {
+    bash(
+        r#"agent; soon returns HealthCheck {} healthy true
+yaml=$(base64 -w 0 << END
+services:
+  web:
+    image: $busybox
+    command: sh -c "echo \$GREETING > /tmp/index.html; exec httpd -f -p 80 -h /tmp"
+    ports: ["8080:80"]
+    stop_grace_period: 1s
+END
+)
+compose() {
+    printf '{"id": "shop", "type": "compose", "revision_id": "%s", "desired_state": "%s", "spec": {"compose":
+        {"project_name": "shop", "compose_yaml": "%s", "env": {"GREETING": "%s"}}}}' $1 $2 $yaml $1
+}
+shop='{"id": "shop"}'
+for greeting in hello goodbye; do
+    returns ApplyWorkload "$(compose $greeting Running)" applied true; soon says $greeting curl -fsS 127.0.0.1:8080
+    returns ApplyWorkload "$(compose $greeting Running)" skipped true
+done
+returns GetWorkloadStatus "$shop" status.services.0.id web; returns ListWorkloads {} workloads.0.id shop
+returns ApplyWorkload "$(compose goodbye Stopped)" applied true; soon says ACTUAL_STATE_STOPPED call GetWorkloadStatus "$shop"
+returns DeleteWorkload "$shop" existed true; soon fails NotFound call GetWorkloadStatus "$shop""#,
     );
 }

@@ -21,6 +21,8 @@ fn every_verb_has_help_with_an_exit_code_of_0() {
         "sandbox exec --help",
         "workload --help",
         "workload apply --help",
+        "stack --help",
+        "stack up --help",
         "schedule --help",
         "image --help",
         "node --help",

@@ -268,6 +268,27 @@ def restart():
     run("prismctl sandbox rm kept")
 
 
+@check("a workload reaches another by name, and neither restarts with the server")
+def service_network():
+    web = {"workload": "web", "command": "echo hello > index.html; exec busybox httpd -f -p 8000", "ports": 8000}
+    client = {"workload": "client", "command": "exec sleep 900"}
+    for spec in (web, client):
+        run("prismctl workload apply -", stdin=json.dumps({**spec, "resources": {"memory": "32Mi"}, "grace": "1s"}))
+
+    def answers():
+        return "hello" in run("prismctl workload exec client -- busybox wget -qO- http://web:8000/", status=None)
+
+    until(answers, "the page")
+    find_processes = f"pgrep -f ' (proxy|router) {DATA}/'"
+    before = run(find_processes)
+    run(f"{SYSTEMCTL} restart prismd")
+    until(answers, "the page after the restart", 180)
+    same(run(find_processes), before, "the PIDs of the proxy and the router")
+    for name in ("client", "web"):
+        same(document(f"prismctl workload get {name}")["instances"][0]["restarts"], 0, f"restarts of {name}")
+        run(f"prismctl workload rm {name}")
+
+
 @check("after that a plain task of an account has its limits, and sees who owns the machine's files", not ROOT, long=True)
 def plain():
     submit("plain", ["sh", "-c", "stat -c %u /; cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max"], isolation="none", resources=SMALL)

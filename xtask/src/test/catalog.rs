@@ -21,6 +21,8 @@ pub enum Suite {
     Networks,
     Programs,
     Sandbox,
+    Services,
+    Stacks,
     Unit,
 }
 
@@ -60,6 +62,8 @@ impl TestRun {
             ("prism-e2e", "docker") => Suite::Docker,
             ("prism-driver-docker", _) if self.is_integration() => Suite::Docker,
             ("prism-e2e", "grpc") => Suite::Grpc,
+            ("prism-e2e", "services") => Suite::Services,
+            ("prism-e2e", "stacks") => Suite::Stacks,
             ("prism-e2e", "programs") => Suite::Programs,
             ("prism-e2e", "http_api") => Suite::Clients,
             ("prism-e2e", "attachments" | "capture" | "lan" | "single_instance" | "tls")

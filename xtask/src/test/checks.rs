@@ -12,6 +12,12 @@ use crate::tidy;
 /// The Python linter that `scripts/setup-test-host` installs.
 pub const RUFF: &str = "/opt/prism-test/clients/bin/ruff";
 
+/// The Python type checker that `scripts/setup-test-host` installs.
+pub const MYPY: &str = "/opt/prism-test/clients/bin/mypy";
+
+/// The directories whose Python files have complete type annotations.
+const TYPED_PYTHON: &[&str] = &["examples/stack/app", "test/e2e/tests/services"];
+
 /// Runs the tree checks, rustfmt and clippy.
 pub fn lints(session: &Session<'_>) -> Result<Outcome> {
     let mut problems = tidy::problems(session.repo)?;
@@ -48,7 +54,7 @@ pub fn lints(session: &Session<'_>) -> Result<Outcome> {
     })
 }
 
-/// Lints the Python files, except the escape probes, which are fragments of one program.
+/// Lints the Python files, except the escape probes, which are fragments of one program. Also checks types.
 pub fn python(session: &Session<'_>) -> Result<Outcome> {
     let mut command = Command::new(RUFF);
     command.current_dir(&session.repo.root).args([
@@ -58,7 +64,11 @@ pub fn python(session: &Session<'_>) -> Result<Outcome> {
         "--select=E4,E7,E9,F",
         "--extend-exclude=target,crates/engine/sandbox/tests/probes",
     ]);
-    session.check(&mut command)
+    let mut mypy = Command::new(MYPY);
+    mypy.current_dir(&session.repo.root)
+        .args(["--strict", "--cache-dir=/dev/null"])
+        .args(TYPED_PYTHON);
+    Ok(session.check(&mut command)?.and(session.check(&mut mypy)?))
 }
 
 /// Builds the API documentation, denying warnings.

@@ -54,10 +54,10 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "python",
-        about: "ruff on the Python examples and tests",
+        about: "ruff and mypy on the Python examples and tests",
         phase: GroupPhase::Lint,
         long_only: false,
-        skip_reason: |_| host::missing(&[checks::RUFF]),
+        skip_reason: |_| host::missing(&[checks::RUFF, checks::MYPY]),
         work: GroupWork::Check(checks::python),
     },
     Group {
@@ -163,6 +163,22 @@ pub const GROUPS: &[Group] = &[
         long_only: false,
         skip_reason: host::docker,
         work: GroupWork::Tests(Suite::Docker, RunAs::Caller),
+    },
+    Group {
+        name: "services",
+        about: "service names, published ports, routes and updates under load",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::services,
+        work: GroupWork::Tests(Suite::Services, RunAs::Caller),
+    },
+    Group {
+        name: "stacks",
+        about: "Compose stacks on both engines",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::stacks,
+        work: GroupWork::Tests(Suite::Stacks, RunAs::Caller),
     },
     Group {
         name: "grpc",

@@ -91,6 +91,21 @@ pub fn docker(session: &Session<'_>) -> Option<String> {
         .or_else(|| networks(session))
 }
 
+/// Requires network namespaces for both accounts, and an ACME server.
+pub fn services(session: &Session<'_>) -> Option<String> {
+    root(session)
+        .or_else(|| missing(&["curl", "nsenter", "openssl", "pebble"]))
+        .or_else(|| networks(session))
+        .or_else(|| user_sandboxes(session))
+}
+
+/// Requires Docker and the programs of `examples/stack`.
+pub fn stacks(session: &Session<'_>) -> Option<String> {
+    docker(session)
+        .or_else(|| missing(&["git", "nginx", "openssl", "pg_ctlcluster", "redis-server"]))
+        .or_else(|| user_sandboxes(session))
+}
+
 /// Requires Docker and the gRPC clients.
 pub fn grpc(session: &Session<'_>) -> Option<String> {
     const CLIENTS: &[&str] = &[

@@ -15,13 +15,18 @@ const RINGS: &[&str] = &[
     "crates/surface/",
 ];
 
-/// Who may use whom within a ring. An engine uses only `prism-sys`, images, the HTTP client and the failpoints of its ring, and wiring is left to
-/// `prism-daemon`.
+/// Who may use whom within a ring. Wiring is left to `prism-daemon`.
 const WITHIN: &[(&str, &[&str])] = &[
     ("prism-diagnostics", &["prism-types"]),
     ("prism-spec", &["prism-types"]),
-    ("prism-state", &["prism-types", "prism-spec"]),
-    ("prism-lifecycle", &["prism-types", "prism-spec"]),
+    (
+        "prism-state",
+        &["prism-types", "prism-spec", "prism-services"],
+    ),
+    (
+        "prism-lifecycle",
+        &["prism-types", "prism-spec", "prism-services"],
+    ),
     (
         "prism-controllers",
         &["prism-types", "prism-spec", "prism-state"],
@@ -38,7 +43,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-router", &["prism-sys"]),
     (
         "prism-proxy",
-        &["prism-sys", "prism-router", "prism-tunnel"],
+        &["prism-sys", "prism-router", "prism-sandbox", "prism-tunnel"],
     ),
     ("prism-acme", &["prism-control"]),
     ("prism-runtime-kit", &["prism-runtime"]),
@@ -48,10 +53,10 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-image", &["prism-sys", "prism-faults"]),
     (
         "prism-sandbox",
-        &["prism-sys", "prism-faults", "prism-image"],
+        &["prism-sys", "prism-faults", "prism-image", "prism-router"],
     ),
     ("prism-content", &["prism-http", "prism-image"]),
-    ("prism-network", &["prism-sys"]),
+    ("prism-network", &["prism-sys", "prism-router"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),
     ("prism-grpc", &["prism-gateway"]),
@@ -73,7 +78,6 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-transport",
         ],
     ),
-    ("prism-grpc", &["prism-gateway"]),
     ("prism-local", &["prism-client"]),
     ("prism-cli", &["prism-client", "prism-local"]),
 ];

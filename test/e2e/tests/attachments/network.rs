@@ -60,13 +60,13 @@ ends 1 grep emases said"#,
 }
 
 #[test]
-fn a_workload_fails_to_start_until_its_published_port_is_free() {
+fn a_workload_reports_a_busy_published_port_until_it_is_free() {
     in_world(
         r#"server --allow-plain
 apply() { echo "--- {workload: $1, command: exec sleep 600, resources: {memory: 32Mi}, grace: 1s, publish: ['8080']}" | prismctl workload apply -; }
-has_status() { prismctl workload ls | grep -E "^web +$1"; }
+is_busy() { prismctl workload get web -o json | grep 'in use'; }
 /usr/bin/python3 -m http.server -b 127.0.0.1 8080 &> /dev/null & soon curl -f 127.0.0.1:8080
-fails 'in use' apply web; soon has_status DEGRADED
-kill $!; soon has_status RUNNING; prismctl workload rm web"#,
+fails 'in use' apply web; is_busy
+kill $!; soon ends 1 is_busy; : < /dev/tcp/127.0.0.1/8080; prismctl workload rm web"#,
     );
 }

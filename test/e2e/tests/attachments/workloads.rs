@@ -1,4 +1,4 @@
-//! Tests workloads that publish ports, which needs access to `/dev/net/tun`.
+//! Tests the `process` workload of `examples/service`.
 
 use prism_e2e::Place;
 

@@ -34,6 +34,6 @@ fn a_container_that_stopped_with_its_engine_starts_again() {
     node.bash(
         "docker",
         r#"soon says '^[1-9]' get instances.0.restarts; soon in_web true
-same "$(docker ps -aq | wc -l)" 1; wl rm web; soon lacks . docker ps -aq"#,
+same "$(containers | wc -l)" 1; same "$(docker ps -aq | wc -l)" 2; wl rm web; soon lacks . docker ps -aq"#,
     );
 }

@@ -1,4 +1,5 @@
 # Builds the Dockerfile offline and starts the image with the `docker run` flags in $options.
+# $publish is empty unless these flags let prismd create the service network's router.
 # The base is BusyBox with this host's C library. A placeholder for Python skips the package installation.
 mkdir -p context/programs context/base/{usr/bin,var/run,root}
 for program in prismd prismctl; do strip -o context/programs/$program "$(command -v $program)"; done
@@ -17,19 +18,21 @@ start_prism() {
     docker logs -f prism &>> prism.log &
     soon says HEALTHY prismctl node ls
 }
-containers() { docker ps -aq --filter label=prism.workload=web; }
 started() { docker inspect -f '{{.State.StartedAt}}' $(containers); }
 
 start_prism
 echo open-sesame | prismctl secret set key
 prismctl volume create site --size 10Mi
 kind=docker apply "image: '$busybox', command: 'cat /run/key > /site/index.html; exec httpd -f -p 80 -h /site',
-    volumes: [{name: site, at: /site}], secrets: [{name: key, file: /run/key}], publish: ['8080:80'], health: {http: /, port: 80}"
-says open-sesame curl -fsS 127.0.0.1:8080
+    volumes: [{name: site, at: /site}], secrets: [{name: key, file: /run/key}], publish: [$publish], health: {http: /, port: 80}"
+says open-sesame in_web 'wget -qO- http://127.0.0.1/'
+[ -z "$publish" ] || says open-sesame curl -fsS 127.0.0.1:8080
 
 # Replacing Prism's container, as an upgrade does, leaves the workload running.
+# A router stops with that container, though, so its members restart.
 before=$(started)
 docker stop --time 60 prism; docker rm prism; start_prism
-soon in_web true; same "$(started)" "$before"
+soon in_web true
+if [ -n "$publish" ]; then soon says open-sesame curl -fsS 127.0.0.1:8080; else same "$(started)" "$before"; fi
 wl rm web; soon lacks . containers
 docker rm -f prism

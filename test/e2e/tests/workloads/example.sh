@@ -20,7 +20,7 @@ says unchanged wl apply web.yaml
 
 kill -9 $(web_servers); healed 1
 if [ "$kind" = docker ]; then
-    docker rm -f "$(docker ps -q)"; healed 2
+    docker rm -f "$(containers)"; healed 2
     soon says instance.drift prismctl events
 fi
 

@@ -18,6 +18,8 @@ print(value if isinstance(value, str) else json.dumps(value))' "$1"
 }
 get() { wl get web -o json | field "$1"; }
 has() { same "$(get "$1")" "$2"; }
+# The Docker containers of `web`, without its network containers.
+containers() { docker ps -aq --filter label=prism.workload=web; }
 # A command that no other test runs, and its PIDs.
 nap="sleep 600.$$"
 naps() { pgrep -xf "$nap"; }

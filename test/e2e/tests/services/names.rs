@@ -1,0 +1,39 @@
+//! Tests who can resolve and reach a workload.
+
+use super::{AS_ROOT, run_as, run_as_both};
+
+#[test]
+fn a_workload_is_reached_by_name_and_by_published_port_over_tcp_and_udp() {
+    run_as_both(
+        r#"start_server; start_client; web v1 "replicas: 2, publish: ['8080:8000', '8080:8000/udp']"
+client_gets web:8000 v1; client_gets web.default.prism.internal:8000 v1; client_gets web-1:8000/slot 1
+says "^$(get address) " in_client getent ahostsv4 web
+same "$(for _ in {1..30}; do fetch 127.0.0.1:8080/slot; done | sort -u | xargs)" '0 1'
+same "$(in_client python3 client.py udp web 8000)" v1; same "$(python3 client.py udp 127.0.0.1 8080)" v1"#,
+    );
+}
+
+#[test]
+fn jobs_and_sandboxes_reach_only_the_services_that_they_list() {
+    run_as_both(
+        r#"start_server; start_client; web v1 'ports: 8000'
+reached='curl -fsS -m 60 web:8000'
+blocked="! getent ahostsv4 web && ! curl -sS -m 5 $(get address):8000"
+job() { echo "--- {job: probe, services: $1, command: '$2', resources: {cpu: 100m}}" | prismctl job submit - --wait; }
+job web "$reached"; job client "$blocked"; job none "$blocked"
+sb create --name box --service web; inside "$reached"
+sb create --name closed; sb exec closed -- sh -c "$blocked""#,
+    );
+}
+
+#[test]
+fn another_namespace_is_unreachable_until_the_workload_allows_it() {
+    run_as(
+        AS_ROOT,
+        r#"start_server; start_client; prismctl namespace create other; web v1 'ports: 8000' --namespace other
+for name in web web.other.prism.internal; do ends 2 in_client getent ahostsv4 $name; done
+fails 'curl: (' in_client curl -sS -m 5 "$(PRISM_NAMESPACE=other get address):8000"
+web v1 'ports: 8000, allow_namespaces: default' --namespace other
+soon client_gets web.other.prism.internal:8000 v1"#,
+    );
+}

@@ -1,0 +1,94 @@
+//! Tests running Compose stacks on both engines. Needs root.
+
+use prism_driver_kit::docker::DockerEngine;
+use prism_e2e::Place;
+
+use crate::attachments::{AS_ACCOUNT, AS_ROOT};
+use crate::docker::{NO_DOCKER_LEFTOVERS, bash_beside, engine_with_registry};
+use crate::services::{HELPERS, SHUTDOWN, THREE_NODES, run_as};
+
+const EXAMPLE: &str = include_str!("stacks/example.sh");
+const REMOVE: &str =
+    "\nstack down --volumes; soon lacks guestbook prismctl volume ls; lacks guestbook wl ls\n";
+
+fn run_with_docker(engine: &DockerEngine, lines: &str) {
+    let start = "export PRISM_DOCKER_HOST=$DOCKER_HOST; start_server\n";
+    let script = [HELPERS, start, lines, NO_DOCKER_LEFTOVERS, SHUTDOWN].concat();
+    bash_beside(engine, &Place::new(), &script);
+}
+
+#[test]
+fn the_example_keeps_its_data_on_prisms_engine() {
+    run_as(
+        AS_ROOT,
+        &["engine=prism; start_server\n", EXAMPLE, REMOVE].concat(),
+    );
+}
+
+/// The account has no subordinate IDs, so programs must run as root inside, which PostgreSQL refuses.
+#[test]
+fn an_ordinary_accounts_stack_keeps_its_data() {
+    run_as(
+        AS_ACCOUNT,
+        r#"start_server; stack/build-images.sh; prismctl image load images/redis.tar --timeout 2m
+cat > compose.yaml << 'END'
+services:
+  redis: {extends: {file: stack/compose.yaml, service: redis}, user: root, ports: ["6379:6379"]}
+  count:
+    image: guestbook-redis
+    user: root
+    command: redis-cli -e -h redis incr starts
+    depends_on: {redis: {condition: service_healthy}}
+volumes: {redis: {}}
+END
+for starts in 1 2; do prismctl stack up; same "$(redis-cli get starts)" $starts; prismctl stack down; done"#,
+    );
+}
+
+#[test]
+fn the_example_keeps_its_data_on_docker() {
+    let prepare = "engine=docker; cp -r \"$repo/examples/stack\" .\n";
+    run_with_docker(&DockerEngine::start(), &[prepare, EXAMPLE, REMOVE].concat());
+}
+
+#[test]
+fn the_example_keeps_its_data_across_three_nodes() {
+    let place = "engine=prism; cat > stack/compose.override.yaml << END
+x-prism: {placement: any}
+services:
+  web: {x-prism: {constraints: {node.name: w2}}}
+  app: {x-prism: {constraints: {node.name: w1}}}
+  db: {x-prism: {constraints: {node.name: w2}}}
+  redis: {x-prism: {constraints: {node.name: s1}}}
+END
+";
+    let check = r#"for pair in app:w1 db:w2 redis:s1; do says "RUNNING .* ${pair#*:} " wl get guestbook-${pair%:*}; done
+for node in w1 w2; do says HELLO at $node curl -fsS -m 60 127.0.0.1:8080; done"#;
+    run_as(
+        AS_ROOT,
+        &[THREE_NODES, place, EXAMPLE, check, REMOVE].concat(),
+    );
+}
+
+#[test]
+fn a_short_name_stays_within_its_stack() {
+    run_with_docker(
+        &engine_with_registry(),
+        r#"cat > compose.yaml << 'END'
+x-base: &base {image: $busybox, stop_grace_period: 1s}
+services:
+  app: {<<: *base, command: sleep 900}
+  db: {<<: *base, command: sh -c "echo $COMPOSE_PROJECT_NAME > /tmp/index.html; exec httpd -f -p 80 -h /tmp"}
+END
+prismctl stack up -p one --engine prism; prismctl stack up -p two --engine docker
+request() { wl exec $1-app -- timeout 30 wget -qO- http://$2/; }
+for pair in one:two two:one; do
+    own=${pair%:*} other=${pair#*:}
+    same "$(request $own db)" $own
+    fails 'bad address' request $own $other-db.default.prism.internal
+    fails wget: request $own "$(wl get $other-db -o json | field address)"
+done
+prismctl stack down one; prismctl stack down two
+"#,
+    );
+}

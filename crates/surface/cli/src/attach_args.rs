@@ -14,6 +14,9 @@ pub struct AttachArgs {
     /// Allow outbound connections to `internet`, or to host names and IP ranges with :PORT [default: none]
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     network: Vec<String>,
+    /// Allow connections to this workload: NAME, NAME.NAMESPACE, or * for the whole namespace; may be repeated
+    #[arg(long, value_delimiter = ',', value_name = "WORKLOAD")]
+    service: Vec<String>,
     /// Publish this TCP port on the node; may be repeated
     #[arg(long, value_name = "[OUTSIDE:]PORT")]
     publish: Vec<PublishedPort>,
@@ -73,6 +76,7 @@ impl AttachArgs {
     pub fn lay_over(&self, spec: &mut Value) -> Result<(), Failure> {
         let lists = [
             ("network", json!(self.network)),
+            ("services", json!(self.service)),
             ("publish", json!(self.publish)),
             ("secrets", json!(self.secret)),
             ("devices", json!(self.device)),

@@ -19,6 +19,7 @@ pub fn follows(command: &Command) -> bool {
         Command::Job(JobCommand::Results(args)) => args.follow,
         Command::Sandbox(SandboxCommand::Logs { follow, .. }) => *follow,
         Command::Workload(WorkloadCommand::Logs(args)) => args.follow,
+        Command::Stack(args) => args.follows(),
         _ => false,
     }
 }
@@ -30,9 +31,11 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Doctor(_)
         | Command::Job(JobCommand::Wait(_) | JobCommand::Submit(_))
         | Command::Sweep(SweepCommand::Run(_)) => true,
-        Command::Job(_) | Command::Sweep(_) | Command::Node(_) | Command::Workload(_) => {
-            command.about().changes
-        }
+        Command::Job(_)
+        | Command::Sweep(_)
+        | Command::Node(_)
+        | Command::Workload(_)
+        | Command::Stack(_) => command.about().changes,
         _ => false,
     }
 }

@@ -28,6 +28,7 @@ Examples:
   prismctl sandbox create --name box         create a sandbox
   prismctl sandbox exec box -- python3 -c 'print(6*7)'
   prismctl workload apply web.yaml           keep a service running
+  prismctl stack up                          run this directory's compose.yaml
   prismctl doctor                            check this machine's setup
 
 Exit codes:
@@ -89,6 +90,8 @@ pub enum Command {
     /// Deploy and manage long-running services
     #[command(subcommand)]
     Workload(verb::workload::WorkloadCommand),
+    /// Run Compose files as stacks of workloads
+    Stack(Box<verb::stack::StackArgs>),
     /// Manage jobs and sweeps that run at set times
     #[command(subcommand)]
     Schedule(verb::schedule::ScheduleCommand),
@@ -149,6 +152,7 @@ impl Command {
             Self::Sweep(c) => ("sweep", true, c.about()),
             Self::Sandbox(c) => ("sandbox", true, c.about()),
             Self::Workload(c) => ("workload", true, c.about()),
+            Self::Stack(args) => ("stack", true, (None, args.changes())),
             Self::Image(c) => {
                 let load = !matches!(c, verb::image::ImageCommand::Ls(_));
                 ("image", true, (None, load))
@@ -315,6 +319,15 @@ mod tests {
         "sandbox rm box",
         "workload apply web.yaml --time-limit 30s",
         "workload apply - --detach",
+        "stack up -d -f a.yaml -f b.yaml -p shop --profile debug --engine docker",
+        "stack --git https://git.example/shop#main --env-file prod.env plan",
+        "stack config -o json",
+        "stack ls --watch",
+        "stack get shop --webhook",
+        "stack logs shop web --follow --tail 10",
+        "stack down --volumes",
+        "job submit --service db --service cache.lab -- true",
+        "sandbox create --service db",
         "schedule ls --watch -o csv",
         "schedule get nightly --watch",
         "schedule pause nightly",

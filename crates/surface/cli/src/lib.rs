@@ -135,6 +135,9 @@ fn dispatch(cli: Cli, out: &CliOutput) -> CliResult {
         Command::Server(verb::server::ServerCommand::Recover(args)) => {
             finish(runtime()?, verb::recover::run(&args, out))
         }
+        Command::Stack(args) if args.is_local() => {
+            finish(runtime()?, verb::stack::run(*args, None, out))
+        }
         Command::Run(args) => verb::run::run(&args, &globals, out),
         Command::Server(verb::server::ServerCommand::BootstrapToken) => {
             verb::server::bootstrap_token(out)
@@ -278,6 +281,7 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         (Some(limit), Command::Workload(command)) => command.limit(limit, out),
+        (Some(limit), Command::Stack(args)) => args.limit(limit),
         _ => {}
     }
 }
@@ -381,6 +385,7 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
         Command::Sweep(command) => verb::sweep::run(command, server, out).await,
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
         Command::Workload(command) => verb::workload::run(command, server, out).await,
+        Command::Stack(args) => verb::stack::run(*args, Some(server), out).await,
         Command::Image(command) => verb::image::run(command, server, out).await,
         Command::Volume(command) => verb::volume::run(command, server, out).await,
         Command::Schedule(command) => verb::schedule::run(command, server, out).await,

@@ -75,7 +75,14 @@ impl Target {
 
     /// Says in which namespace the name in the path is looked up, where there is one and nothing is said yet.
     pub(crate) fn within(self, namespace: &str) -> Self {
-        const NAMED: &[&str] = &["jobs", "sweeps", "sandboxes", "workloads", "explain"];
+        const NAMED: &[&str] = &[
+            "jobs",
+            "sweeps",
+            "sandboxes",
+            "workloads",
+            "stacks",
+            "explain",
+        ];
         let (path, query) = self.text.split_once('?').unwrap_or((&self.text, ""));
         let names = |noun: &&str| {
             let rest = path.strip_prefix("/api/v1/")?.strip_prefix(*noun)?;

@@ -32,6 +32,15 @@ fn about(path: &Path) -> impl Fn(io::Error) -> io::Error {
 }
 
 fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<ScannedFiles> {
+    walk_reporting(root, walker, |_| {})
+}
+
+/// Calls `skipped` for each socket, pipe and device, which a manifest cannot hold.
+fn walk_reporting(
+    root: &Path,
+    walker: &WalkBuilder,
+    mut skipped: impl FnMut(&Path),
+) -> io::Result<ScannedFiles> {
     let mut found = ScannedFiles::new();
     for entry in walker.build() {
         let entry = entry.map_err(io::Error::other)?;
@@ -44,6 +53,8 @@ fn walk(root: &Path, walker: &WalkBuilder) -> io::Result<ScannedFiles> {
         let meta = entry.metadata().map_err(io::Error::other)?;
         if entry.depth() > 0 && (meta.is_file() || meta.is_dir() || meta.is_symlink()) {
             found.insert(path.to_owned(), meta);
+        } else if entry.depth() > 0 {
+            skipped(entry.path());
         }
         if found.len() > limits::TREE_FILES_MAX {
             return Err(io::Error::other(format!(
@@ -126,6 +137,30 @@ pub(super) fn files(root: &Path, paths: &[String]) -> io::Result<Manifest> {
             .map(|path| Ok((path.clone(), root.join(path).metadata()?)))
             .collect::<io::Result<_>>()?,
     )
+}
+
+/// The manifest of a bind source: `file` in `root`, or all of `root` regardless of ignore files.
+/// File times are fixed, so that a fresh checkout restarts no service.
+pub(crate) fn bind_source(
+    root: &Path,
+    file: Option<&str>,
+    skipped: impl FnMut(&Path),
+) -> io::Result<Manifest> {
+    let mut manifest = match file {
+        Some(file) => files(root, &[file.to_owned()])?,
+        None => {
+            let found = walk_reporting(
+                root,
+                WalkBuilder::new(root).standard_filters(false),
+                skipped,
+            )?;
+            manifest(root, found)?
+        }
+    };
+    for entry in &mut manifest.entries {
+        entry.modified = TimeMs::default();
+    }
+    Ok(manifest)
 }
 
 /// Of all that is in a folder, but for conda's downloads and other environments.

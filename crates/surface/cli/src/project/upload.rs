@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use prism_api::{ContentsOffer, MissingContent, Op, Page};
 use prism_client::RawRequest;
@@ -76,7 +77,14 @@ pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), 
         }
     }
     for (root, manifest) in &submission.local.uploads {
-        send(server, submission, root, manifest).await?;
+        send(
+            server,
+            submission.spec.namespace.as_str(),
+            root,
+            manifest,
+            &submission.blobs,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -98,13 +106,17 @@ async fn missing(
     Ok(all)
 }
 
-async fn send(
+/// Uploads a tree. Contents come from `blobs`, by digest, or else from the directory `root`.
+///
+/// # Errors
+/// As [`body`].
+pub async fn send(
     server: &Server,
-    submission: &Submission,
+    namespace: &str,
     root: &str,
     manifest: &Manifest,
+    blobs: &BTreeMap<String, Arc<[u8]>>,
 ) -> Result<(), Failure> {
-    let namespace = submission.spec.namespace.as_str();
     let (listing, own) = (manifest.to_bytes(), manifest.tree_at("").sha256);
     let files: BTreeMap<_, _> = manifest.files().collect();
     let all = Vec::from_iter(files.keys().map(|sha256| (*sha256).to_owned()).chain([own]));
@@ -130,7 +142,7 @@ async fn send(
             let (offset, length) = (piece.offset, piece.length);
             let at = body.len();
             body.resize(at + length as usize, 0);
-            let blob = submission.blobs.get(piece.sha256.as_str());
+            let blob = blobs.get(piece.sha256.as_str());
             match files.get(piece.sha256.as_str()).filter(|_| blob.is_none()) {
                 Some(file) => File::open(Path::new(root).join(&file.path))
                     .and_then(|open| open.read_exact_at(&mut body[at..], offset))
@@ -177,6 +189,7 @@ fn upload_failure(
         });
         if let Some(file) = changed {
             return Failure::file(format!("{} changed during the upload", file.path))
+                .with_cause(Some(FailureCause::DigestMismatch))
                 .next("submit again, or add the file to .prismignore");
         }
     }

@@ -23,6 +23,7 @@ pub mod sandbox;
 pub mod schedule;
 pub mod secret;
 pub mod server;
+pub mod stack;
 pub mod sweep;
 pub mod token;
 pub mod volume;

@@ -23,7 +23,8 @@ Examples:
 Uploads `files`, `project` and `python`, then waits for the rollout. If it
 fails, prints the cause and the failed instance's output and exits with
 status 1, even after an automatic rollback. A timeout or Ctrl-C stops the wait
-but not the rollout.")]
+but not the rollout. A published port or route that listens on no node is a
+failure too.")]
 pub struct ApplyArgs {
     #[command(flatten)]
     file: FileArgs,
@@ -39,6 +40,7 @@ pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> R
     let request = async || workloads.apply(name, &body, args.file.options()).await;
     let applied = file.send(request, limit, &server, out).await?;
     let mut goal = WaitGoal::of(&applied);
+    goal.listens = true;
     if let Some(id) = file.spec.revision_id.as_ref().filter(|_| !applied.changed) {
         out.note(&format!(
             "revision ID {id} was already applied, so the file was skipped"

@@ -68,7 +68,10 @@ impl ChangeArgs {
 }
 
 /// Ignores a closed pipe, whose exit status 0 would hide a failed rollout or skip other workloads.
-fn outcome(waited: Result<(), Failure>, printed: Result<(), Failure>) -> Result<(), Failure> {
+pub(crate) fn outcome(
+    waited: Result<(), Failure>,
+    printed: Result<(), Failure>,
+) -> Result<(), Failure> {
     match printed {
         Err(error) if error.exit() == Exit::Ok => waited,
         _ => waited.and(printed),

@@ -80,7 +80,7 @@ pub(super) fn superseded(view: &WorkloadView, revision: u64, change: &str) -> Fa
 }
 
 /// Makes clear that only a poll failed, and not the change itself.
-pub(super) fn wait_interrupted(failure: Failure) -> Failure {
+pub(crate) fn wait_interrupted(failure: Failure) -> Failure {
     let message = format!(
         "the change was accepted, but checking its progress failed: {}",
         failure.message()

@@ -2,13 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Args;
 use prism_api::ErrorBody;
 use prism_client::{ApplyOptions, ClientError};
 use prism_spec::{SpecError, Submission, WorkloadSpec, limits, locate_field, parse_workload_draft};
-use prism_types::{FailureCause, Millis, Outcome};
+use prism_types::{FailureCause, Outcome};
 
 use super::wait::TimeLimit;
 use crate::exit::Failure;
@@ -16,9 +15,6 @@ use crate::output::CliOutput;
 use crate::server::Server;
 use crate::verb::image::with_progress;
 use crate::{project, spec_file};
-
-const PULL_LIMIT: Millis = Millis(3_600_000);
-const PULL_RETRY: Duration = Duration::from_secs(1);
 
 /// The workload file and its overrides.
 #[derive(Args, Debug)]
@@ -103,8 +99,7 @@ impl WorkloadFile {
         Ok((Self { spec, name, text }, inputs))
     }
 
-    /// Repeats `request` while the image is being pulled. The limit never interrupts a request,
-    /// so a timeout means that nothing was changed.
+    /// Repeats `request` while the image is being pulled.
     pub(super) async fn send<T>(
         &self,
         request: impl AsyncFn() -> Result<T, ClientError>,
@@ -113,22 +108,17 @@ impl WorkloadFile {
         out: &CliOutput,
     ) -> Result<T, Failure> {
         let image = self.spec.instance.written_image();
-        let retry = async {
-            let mut result = request().await;
-            let mut note = image.map(|image| format!("waiting for the pull of {image}"));
-            while result.as_ref().is_err_and(ClientError::is_image_pulling) {
-                if let Some(note) = note.take() {
-                    out.note(&note);
-                }
-                let state = "the image is still being pulled; nothing was changed";
-                limit
-                    .run(PULL_LIMIT, state, tokio::time::sleep(PULL_RETRY))
-                    .await?;
-                result = request().await;
+        let mut note = image.map(|image| format!("waiting for the pull of {image}"));
+        let report = |_| {
+            if let Some(note) = note.take() {
+                out.note(&note);
             }
-            result.map_err(|error| self.refusal(error))
         };
-        with_progress(server, image, retry).await
+        let state = "the image is still being pulled; nothing was changed";
+        let retry = limit.repeat_while_preparing(state, request, report);
+        with_progress(server, image, retry)
+            .await?
+            .map_err(|error| self.refusal(error))
     }
 
     fn refusal(&self, mut error: ClientError) -> Failure {

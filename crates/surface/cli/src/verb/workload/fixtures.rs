@@ -21,7 +21,7 @@ pub(super) fn replica(slot: u32, revision: u64, status: ReplicaState) -> Instanc
     }
 }
 
-pub(super) fn failure(revision: u64) -> RolloutFailureView {
+pub(crate) fn failure(revision: u64) -> RolloutFailureView {
     RolloutFailureView {
         revision,
         reason: WorkloadReason::Unhealthy,
@@ -31,7 +31,7 @@ pub(super) fn failure(revision: u64) -> RolloutFailureView {
 }
 
 /// A workload with one ready replica.
-pub(super) fn workload(revision: u64, phase: RolloutPhase) -> WorkloadView {
+pub(crate) fn workload(revision: u64, phase: RolloutPhase) -> WorkloadView {
     WorkloadView {
         name: "web".to_owned(),
         status: WorkloadState::Running,

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use clap::Args;
-use prism_api::{InstanceView, Stream};
+use prism_api::{InstanceView, ServiceView, Stream, WorkloadView};
 use prism_client::LogsQuery;
 use prism_types::{InstanceId, InstanceRole, Reason, WorkloadId};
 
@@ -42,17 +42,49 @@ pub struct LogsArgs {
 }
 
 pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let (view, mut instances) = args.select.find(server).await?;
+    let (view, instances) = args.select.find(server).await?;
+    print(args, view, instances, None, server, out).await
+}
+
+/// Prints the output of a stack's service, with its name before each line.
+pub(crate) async fn print_service(
+    service: &ServiceView,
+    follow: bool,
+    tail: Option<u32>,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
+    let view = service.workload.clone();
+    let select = InstanceArgs::all(&view.name);
+    let instances = select.instances(&view, server).await?;
+    let args = LogsArgs {
+        select,
+        follow,
+        tail,
+    };
+    print(&args, view, instances, Some(&service.name), server, out).await
+}
+
+async fn print(
+    args: &LogsArgs,
+    view: WorkloadView,
+    mut instances: Vec<InstanceView>,
+    service: Option<&str>,
+    server: &Server,
+    out: &CliOutput,
+) -> CliResult {
     let printer = LogPrinter {
         args,
         server,
         out,
+        service,
         workload: view.id,
         replicas: Cell::new(view.replicas),
     };
     instances.retain(has_output);
     if instances.is_empty() {
-        out.note("no instance has started yet");
+        let subject = service.map(|name| format!("{name}: ")).unwrap_or_default();
+        out.note(&format!("{subject}no instance has started yet"));
     }
     match args.follow {
         true => follow::run(&printer, view, instances).await,
@@ -112,6 +144,7 @@ pub(super) struct LogPrinter<'a> {
     pub(super) args: &'a LogsArgs,
     pub(super) server: &'a Server,
     pub(super) out: &'a CliOutput,
+    service: Option<&'a str>,
     workload: WorkloadId,
     /// The highest replica count seen, so that prefixes stay during a scale-down.
     pub(super) replicas: Cell<u32>,
@@ -120,9 +153,13 @@ pub(super) struct LogPrinter<'a> {
 impl LogPrinter<'_> {
     fn prefix(&self, label: &str, is_current: bool) -> String {
         let select = &self.args.select;
-        match select.is_all() && self.replicas.get() > 1 || !is_current && !select.is_by_id() {
-            true => format!("[{label}] "),
-            false => String::new(),
+        let has_label =
+            select.is_all() && self.replicas.get() > 1 || !is_current && !select.is_by_id();
+        match (self.service, has_label) {
+            (Some(service), true) => format!("[{service} {label}] "),
+            (Some(service), false) => format!("[{service}] "),
+            (None, true) => format!("[{label}] "),
+            (None, false) => String::new(),
         }
     }
 
@@ -183,7 +220,7 @@ impl LogPrinter<'_> {
 }
 
 /// Whether the error can come from one instance's node or state, leaving other logs readable.
-pub(super) fn is_unavailable(failure: &Failure) -> bool {
+pub(crate) fn is_unavailable(failure: &Failure) -> bool {
     failure.exit() == Exit::Unreachable
         || matches!(
             failure.reason(),

@@ -1,24 +1,26 @@
 //! `workload`: subcommand definitions.
 
 mod apply;
-mod change;
+pub(super) mod change;
 mod exec;
-mod failure;
+pub(super) mod failure;
 mod file;
 #[cfg(test)]
-mod fixtures;
+pub(super) mod fixtures;
 mod follow;
 mod history;
 mod lines;
-mod logs;
-mod plan;
-mod remove;
-mod rollout;
-mod select;
+pub(super) mod listeners;
+pub(super) mod logs;
+pub(super) mod network;
+pub(super) mod plan;
+pub(super) mod remove;
+pub(super) mod rollout;
+pub(super) mod select;
 mod show;
 mod tail;
-mod verdict;
-mod wait;
+pub(super) mod verdict;
+pub(super) mod wait;
 
 use clap::Subcommand;
 use prism_api::Op;

@@ -6,7 +6,7 @@ use prism_types::{Millis, parse_duration};
 use serde_json::json;
 
 use super::file::FileArgs;
-use super::show;
+use super::network;
 use super::wait::TimeLimit;
 use crate::exit::Failure;
 use crate::output::{CliOutput, Table, human};
@@ -70,7 +70,13 @@ fn fields(plan: &WorkloadPlan) -> Table {
             .unwrap_or("no node is available");
         table.row(["would wait", &format!("{count}: {why}")]);
     }
-    section(&mut table, "publish", plan.published.iter().map(show::port));
+    section(
+        &mut table,
+        "publish",
+        plan.published.iter().map(network::port),
+    );
+    section(&mut table, "routes", plan.routes.iter().map(network::route));
+    section(&mut table, "becomes public", &plan.public);
     section(&mut table, "warnings", &plan.warnings);
     if let Some(etag) = &plan.etag
         && plan.action != PlanAction::Unchanged
@@ -83,13 +89,17 @@ fn fields(plan: &WorkloadPlan) -> Table {
     table
 }
 
-fn section<S: AsRef<str>>(table: &mut Table, mut title: &str, lines: impl IntoIterator<Item = S>) {
+pub(crate) fn section<S: AsRef<str>>(
+    table: &mut Table,
+    mut title: &str,
+    lines: impl IntoIterator<Item = S>,
+) {
     for line in lines {
         table.row([std::mem::take(&mut title), line.as_ref()]);
     }
 }
 
-fn difference(FieldChangeView { field, from, to }: &FieldChangeView) -> String {
+pub(crate) fn difference(FieldChangeView { field, from, to }: &FieldChangeView) -> String {
     match (from, to) {
         (Some(from), Some(to)) => format!("~ {field}: {from} -> {to}"),
         (None, Some(to)) => format!("+ {field}: {to}"),

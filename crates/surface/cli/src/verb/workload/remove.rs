@@ -32,17 +32,23 @@ pub(super) async fn run(
     Ok(())
 }
 
-async fn await_removal(
+/// Fails if a node cannot delete the workload's volumes.
+pub(crate) fn check_removable(view: &WorkloadView) -> Result<(), Failure> {
+    if let Some(error) = view.removal_error() {
+        return Err(Failure::defect(error)
+                .and("Prism keeps retrying. To keep the data instead, repeat the command without --volumes")
+                .because(Reason::WrongState, ""));
+    }
+    Ok(())
+}
+
+pub(crate) async fn await_removal(
     mut view: WorkloadView,
     mut limit: TimeLimit,
     server: &Server,
 ) -> Result<(), Failure> {
     loop {
-        if let Some(error) = view.removal_error() {
-            return Err(Failure::defect(error)
-                .and("Prism keeps retrying. To keep the data instead, repeat the command without --volumes")
-                .because(Reason::WrongState, ""));
-        }
+        check_removable(&view)?;
         let awaited = match view.instances_total {
             0 => "volumes have been deleted",
             _ => "instances have stopped",

@@ -7,16 +7,16 @@ use prism_types::{Millis, RolloutPhase};
 
 use super::verdict::{Verdict, WaitGoal};
 use super::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, next_view};
-use super::{failure, tail};
+use super::{failure, listeners, tail};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::output::live::{LiveProgress, Progress};
 use crate::server::Server;
 
 /// The verdict and the display depend on time too, so a poll must return without a change.
-const REFRESH: Duration = Duration::from_secs(1);
+pub(crate) const REFRESH: Duration = Duration::from_secs(1);
 /// A shorter wait needs no progress display.
-const SHOW_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const SHOW_AFTER: Duration = Duration::from_secs(2);
 /// The server has no deadline for an automatic rollback.
 const ROLLBACK_LIMIT: Millis = Millis(60_000);
 
@@ -36,6 +36,23 @@ pub(super) async fn wait(
             .await
             .map_err(|e| e.next(format!("prismctl workload get {}", view.name)))?,
     };
+    conclude(view, &goal, verdict, detach, limit, server, out).await?;
+    if goal.listens && !detach {
+        listeners::check(view, limit, server, out).await?;
+    }
+    Ok(())
+}
+
+/// Turns a bad verdict into an error, after printing the instance's output and awaiting a rollback.
+pub(crate) async fn conclude(
+    view: &mut WorkloadView,
+    goal: &WaitGoal,
+    verdict: Verdict,
+    detach: bool,
+    mut limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
     let failed = match verdict {
         Verdict::Waiting | Verdict::Succeeded => return Ok(()),
         Verdict::Failed(failed) => failed,
@@ -109,11 +126,7 @@ async fn watch(
                 ..Progress::default()
             });
         }
-        let has_deadline = matches!(
-            view.rollout.phase,
-            RolloutPhase::Fetching | RolloutPhase::Hook | RolloutPhase::Rolling
-        );
-        if has_deadline && !goal.stops || view.up_to_date > most_ready {
+        if has_deadline(view) && !goal.stops || view.up_to_date > most_ready {
             most_ready = most_ready.max(view.up_to_date);
             limit.renew();
         }
@@ -127,8 +140,17 @@ async fn watch(
     }
 }
 
-/// What the change is waiting for.
-fn activity(view: &WorkloadView, stops: bool) -> String {
+/// Whether the server ends the rollout by itself. Waiting for a dependency pauses its deadline.
+pub(crate) fn has_deadline(view: &WorkloadView) -> bool {
+    use RolloutPhase::{Fetching, Hook, Rolling};
+    view.waiting.is_none() && matches!(view.rollout.phase, Fetching | Hook | Rolling)
+}
+
+/// Describes the step or obstacle that the change is waiting for.
+pub(crate) fn activity(view: &WorkloadView, stops: bool) -> String {
+    if let Some(dependency) = view.waiting.as_ref().filter(|_| !stops) {
+        return dependency.clone();
+    }
     let obstacle = view
         .instances
         .iter()

@@ -21,7 +21,7 @@ pub struct InstanceArgs {
     instance: Option<InstanceId>,
 }
 
-pub(super) fn workload_name(text: &str) -> Result<String, &'static str> {
+pub(crate) fn workload_name(text: &str) -> Result<String, &'static str> {
     match text {
         "" => Err("the name or ID is empty; check for an unset shell variable"),
         _ => Ok(text.to_owned()),
@@ -29,6 +29,14 @@ pub(super) fn workload_name(text: &str) -> Result<String, &'static str> {
 }
 
 impl InstanceArgs {
+    pub(super) fn all(workload: &str) -> Self {
+        Self {
+            workload: workload.to_owned(),
+            slot: None,
+            instance: None,
+        }
+    }
+
     pub(super) fn is_all(&self) -> bool {
         self.slot.is_none() && self.instance.is_none()
     }

@@ -1,9 +1,11 @@
 //! Tables of workloads and their instances.
 
-use prism_api::{InstanceView, PublishedPortView, WorkloadView};
+use prism_api::{InstanceView, WorkloadView};
 use prism_types::InstanceRole;
 use serde_json::Value;
 
+use super::network;
+use super::plan::section;
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{now, typed, typed_all};
@@ -71,6 +73,7 @@ fn fields(view: &WorkloadView) -> Table {
     if let Some(owner) = &view.owner {
         table.row(["owner", owner]);
     }
+    section(&mut table, "stack", &view.stack);
     table.row(["kind", &view.kind]);
     if let Some(image) = &view.image {
         table.row(["image", image]);
@@ -81,6 +84,14 @@ fn fields(view: &WorkloadView) -> Table {
     table.row(["status", &view.status.to_string()]);
     if let Some(message) = &view.message {
         table.row(["why", message]);
+    }
+    section(
+        &mut table,
+        "waiting",
+        view.waiting.iter().filter(|_| view.waiting != view.message),
+    );
+    if view.asleep {
+        table.row(["asleep", "the next request starts an instance"]);
     }
     add_revision(&mut table, view);
     let ready = format!(
@@ -97,9 +108,7 @@ fn fields(view: &WorkloadView) -> Table {
             &format!("{} to {} replicas", scale.min, scale.max),
         ]);
     }
-    for published in &view.published {
-        table.row(["publish", &port(published)]);
-    }
+    network::add_fields(&mut table, view);
     table.row(["cpu", &view.resources.cpu.to_string()]);
     table.row(["memory", &human::size(view.resources.memory.0)]);
     let labels: Vec<String> = view
@@ -137,18 +146,6 @@ fn add_revision(table: &mut Table, view: &WorkloadView) {
         );
         table.row(["stale secrets", &text]);
     }
-}
-
-pub(super) fn port(port: &PublishedPortView) -> String {
-    let address = match port.address.contains(':') {
-        true => format!("[{}]", port.address),
-        false => port.address.clone(),
-    };
-    let reach = if port.public { "public" } else { "node only" };
-    format!(
-        "{address}:{} -> {}/{} ({reach})",
-        port.node_port, port.port, port.protocol
-    )
 }
 
 /// The slot of a replica, or the role of another instance.

@@ -15,7 +15,7 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(15);
 const CRASH_LIMIT: u32 = 3;
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Waiting,
     Succeeded,
     Failed(RolloutFailureView),
@@ -25,10 +25,12 @@ pub(super) enum Verdict {
 
 /// The effect that a command waits for.
 #[derive(Debug)]
-pub(super) struct WaitGoal {
+pub(crate) struct WaitGoal {
     pub(super) revision: u64,
     /// Whether the goal is that no instance runs.
     pub(super) stops: bool,
+    /// Whether published ports and routes must listen too.
+    pub(super) listens: bool,
     changed: bool,
     was_stopped: bool,
     first_phase: RolloutPhase,
@@ -40,16 +42,25 @@ impl WaitGoal {
     pub(super) fn of(applied: &WorkloadApplied) -> Self {
         Self {
             revision: applied.revision,
+            ..Self::new(&applied.workload, applied.changed)
+        }
+    }
+
+    /// The goal that the view's current revision is ready.
+    pub(crate) fn new(view: &WorkloadView, changed: bool) -> Self {
+        Self {
+            revision: view.revision,
             stops: false,
-            changed: applied.changed,
-            was_stopped: applied.workload.stopped,
-            first_phase: applied.workload.rollout.phase,
+            listens: false,
+            changed,
+            was_stopped: view.stopped,
+            first_phase: view.rollout.phase,
             ready: None,
         }
     }
 
     /// `elapsed` is the time since the server accepted the change.
-    pub(super) fn judge(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
+    pub(crate) fn judge(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
         use RolloutPhase::{Complete, Failed, RolledBack};
         if view.status == WorkloadState::Deleting {
             return Verdict::Superseded("removed");

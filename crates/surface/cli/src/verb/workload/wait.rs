@@ -3,26 +3,29 @@
 use std::time::{Duration, Instant};
 
 use prism_api::WorkloadView;
+use prism_client::ClientError;
 use prism_types::{Fault, Millis, Reason};
 
 use crate::exit::{Exit, Failure};
 use crate::server::Server;
 
 /// The default limit of a wait for which the server has no deadline.
-pub(super) const STALL_LIMIT: Millis = Millis(300_000);
-pub(super) const LONG_POLL: Duration = Duration::from_secs(30);
+pub(crate) const STALL_LIMIT: Millis = Millis(300_000);
+pub(crate) const LONG_POLL: Duration = Duration::from_secs(30);
+const PULL_LIMIT: Millis = Millis(3_600_000);
+const PULL_RETRY: Duration = Duration::from_secs(1);
 /// The exit code of `timeout(1)`.
 const TIMED_OUT: Exit = Exit::Program(124);
 
 /// The `--time-limit` of a command. Without one, each step has its own default.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TimeLimit {
+pub(crate) struct TimeLimit {
     explicit: Option<Millis>,
     since: Instant,
 }
 
 impl TimeLimit {
-    pub(super) fn start(explicit: Option<Millis>) -> Self {
+    pub(crate) fn start(explicit: Option<Millis>) -> Self {
         Self {
             explicit,
             since: Instant::now(),
@@ -30,14 +33,32 @@ impl TimeLimit {
     }
 
     /// Restarts a default limit. An explicit one keeps counting.
-    pub(super) fn renew(&mut self) {
+    pub(crate) fn renew(&mut self) {
         if self.explicit.is_none() {
             self.since = Instant::now();
         }
     }
 
+    /// Repeats `request` while the server pulls, checks out or builds, and passes each such answer
+    /// to `report`. The limit never interrupts a request, so a timeout means that nothing was changed.
+    pub(crate) async fn repeat_while_preparing<T>(
+        self,
+        state: &str,
+        request: impl AsyncFn() -> Result<T, ClientError>,
+        mut report: impl FnMut(ClientError),
+    ) -> Result<Result<T, ClientError>, Failure> {
+        loop {
+            match request().await {
+                Err(error) if error.is_image_pulling() => report(error),
+                result => return Ok(result),
+            }
+            self.run(PULL_LIMIT, state, tokio::time::sleep(PULL_RETRY))
+                .await?;
+        }
+    }
+
     /// Runs `work` until the limit. `state` describes the situation after a timeout.
-    pub(super) async fn run<T>(
+    pub(crate) async fn run<T>(
         self,
         default: Millis,
         state: &str,

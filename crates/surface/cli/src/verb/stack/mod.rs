@@ -1,0 +1,92 @@
+//! `stack`: runs Compose projects. The server translates a project; the client reads it only for
+//! `config`, and to find the files, variables and images to send.
+
+mod args;
+mod binds;
+mod build;
+mod change;
+mod git;
+mod local_work;
+mod logs;
+mod project;
+mod request;
+mod show;
+#[cfg(test)]
+mod tests;
+mod wait;
+
+use prism_api::Op;
+use prism_client::RawRequest;
+
+use crate::exit::{CliResult, Exit, Failure};
+use crate::listing;
+use crate::output::{CliOutput, Format, Table, doc};
+use crate::server::Server;
+pub use args::StackArgs;
+use args::{ProjectArgs, StackCommand};
+use project::LocalProject;
+
+/// Runs the subcommand. Only `config` works without a server.
+///
+/// # Errors
+/// If the project is invalid, a request or a service fails, or the output cannot be written.
+pub async fn run(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
+    local_work::interruptible(Box::pin(dispatch(args, server, out))).await
+}
+
+async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> CliResult {
+    let outer = args.project;
+    let server = || server.ok_or_else(|| crate::settings::no_server(None));
+    match args.command {
+        StackCommand::Config(project) => config(&outer.merged(project), out).await?,
+        StackCommand::Up {
+            project,
+            wait,
+            queue,
+        } => change::up(&outer.merged(project), wait, queue, server()?, out).await?,
+        StackCommand::Plan {
+            project,
+            time_limit,
+            queue,
+        } => change::plan(&outer.merged(project), time_limit, queue, server()?, out).await?,
+        StackCommand::Ls { limit, watch } => {
+            if outer != ProjectArgs::default() {
+                out.note("`ls` lists all stacks; the project options do not apply");
+            }
+            let ask = RawRequest::new(Op::StackList);
+            listing::show(server()?, out, ask, limit, watch, show::listing).await?;
+        }
+        StackCommand::Get {
+            stack,
+            webhook,
+            watch,
+        } => {
+            let name = project::selected_name(stack.stack, &outer.merged(stack.project)).await?;
+            match webhook {
+                true => show::webhook(&name, server()?, out).await?,
+                false => show::details(&name, watch, server()?, out).await?,
+            }
+        }
+        StackCommand::Logs(args) => return logs::run(outer, args.resolved(), server()?, out).await,
+        StackCommand::Down {
+            stack,
+            volumes,
+            wait,
+        } => {
+            let name = project::selected_name(stack.stack, &outer.merged(stack.project)).await?;
+            change::down(&name, volumes, wait, server()?, out).await?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+async fn config(args: &ProjectArgs, out: &CliOutput) -> Result<(), Failure> {
+    let project = LocalProject::load(args).await?.compose;
+    for warning in &project.warnings {
+        out.note(&format!("warning: {warning}"));
+    }
+    match out.format {
+        Format::Table => out.print(&doc::yaml(&project.to_json())),
+        _ => out.doc(&project.to_json(), Table::fields),
+    }
+}

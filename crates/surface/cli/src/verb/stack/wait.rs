@@ -1,0 +1,243 @@
+//! Waits for all services of a stack, judging each as `workload apply` does.
+
+use std::time::{Duration, Instant};
+
+use prism_api::{ServiceAction, ServiceView, StackApplied, StackView, WorkloadState};
+use prism_types::{Reason, WorkloadReason};
+
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::output::live::{LiveProgress, Progress};
+use crate::server::Server;
+use crate::verb::workload::failure::wait_interrupted;
+use crate::verb::workload::rollout::{self, REFRESH, SHOW_AFTER};
+use crate::verb::workload::verdict::{Verdict, WaitGoal};
+use crate::verb::workload::wait::{LONG_POLL, STALL_LIMIT, TimeLimit};
+use crate::verb::workload::{listeners, remove};
+
+pub(super) struct ServiceWait {
+    pub(super) service: ServiceView,
+    goal: WaitGoal,
+    verdict: Verdict,
+}
+
+/// The services that an apply has not made ready yet.
+pub(super) struct PendingServices(pub(super) Vec<ServiceWait>);
+
+impl PendingServices {
+    /// Leaves out removed services and those of disabled profiles.
+    pub(super) fn of(applied: &StackApplied) -> Self {
+        let wait_for = |service: &ServiceView| {
+            let plan = applied
+                .services
+                .iter()
+                .find(|plan| plan.name == service.name);
+            let changed = match plan.map(|plan| plan.action) {
+                // The answer to a retried request lists no actions.
+                None if applied.services.is_empty()
+                    && service.status != WorkloadState::Deleting =>
+                {
+                    applied.changed
+                }
+                None | Some(ServiceAction::Remove) => return None,
+                Some(action) => action != ServiceAction::Unchanged,
+            };
+            Some(ServiceWait {
+                service: service.clone(),
+                goal: WaitGoal::new(&service.workload, changed),
+                verdict: Verdict::Waiting,
+            })
+        };
+        Self(applied.stack.services.iter().filter_map(wait_for).collect())
+    }
+
+    /// Drops the services that are ready, and returns one that has failed.
+    pub(super) fn judge(&mut self, stack: &StackView, elapsed: Duration) -> Option<ServiceWait> {
+        for wait in &mut self.0 {
+            let id = wait.service.workload.id;
+            wait.verdict = match stack
+                .services
+                .iter()
+                .find(|s| s.name == wait.service.name && s.workload.id == id)
+            {
+                Some(current) => {
+                    wait.service.clone_from(current);
+                    wait.goal.judge(&current.workload, elapsed)
+                }
+                None => Verdict::Superseded("removed"),
+            };
+        }
+        self.0.retain(|wait| wait.verdict != Verdict::Succeeded);
+        // A failed dependency has the cause and the output, so its dependents are reported last.
+        let rank = |wait: &ServiceWait| match &wait.verdict {
+            Verdict::Failed(failure) if failure.reason == WorkloadReason::DependencyFailed => 2,
+            Verdict::Waiting => 1,
+            _ => 0,
+        };
+        let first = (0..self.0.len()).min_by_key(|&index| rank(&self.0[index]))?;
+        (self.0[first].verdict != Verdict::Waiting).then(|| self.0.remove(first))
+    }
+
+    /// Describes the service that holds up the others. Returns `None` once all are ready.
+    fn activity(&self) -> Option<String> {
+        let services = self.0.iter().map(|wait| &wait.service);
+        let service = services.min_by_key(|service| service.workload.waiting.is_some())?;
+        Some(format!(
+            "{}: {}",
+            service.name,
+            rollout::activity(&service.workload, false)
+        ))
+    }
+}
+
+/// Keeps `applied.stack` current while it waits.
+pub(super) async fn until_ready(
+    applied: &mut StackApplied,
+    mut limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let pending = PendingServices::of(applied);
+    let awaited: Vec<_> = pending
+        .0
+        .iter()
+        .map(|wait| wait.service.workload.id)
+        .collect();
+    if let Some(mut failed) = watch(&mut applied.stack, pending, limit, server, out).await? {
+        out.note(&format!(
+            "service {} did not become ready",
+            failed.service.name
+        ));
+        let view = &mut failed.service.workload;
+        let result = rollout::conclude(
+            view,
+            &failed.goal,
+            failed.verdict,
+            false,
+            limit,
+            server,
+            out,
+        )
+        .await;
+        if let Ok(current) = server.client().stacks().get(&applied.stack.name).await {
+            applied.stack = current;
+        }
+        return result;
+    }
+    limit.renew();
+    for removed in applied
+        .services
+        .iter()
+        .filter(|plan| plan.action == ServiceAction::Remove)
+    {
+        match server.client().workloads().get(&removed.workload).await {
+            Ok(view) if view.status == WorkloadState::Deleting => {
+                remove::await_removal(view, limit, server).await?
+            }
+            Err(e) if e.reason() != Some(Reason::NotFound) => {
+                return Err(wait_interrupted(e.into()));
+            }
+            _ => {}
+        }
+        applied
+            .stack
+            .services
+            .retain(|service| service.name != removed.name);
+    }
+    for service in &mut applied.stack.services {
+        if awaited.contains(&service.workload.id) {
+            listeners::check(&mut service.workload, limit, server, out).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the first service that fails, or `None` once all are ready.
+async fn watch(
+    stack: &mut StackView,
+    mut pending: PendingServices,
+    mut limit: TimeLimit,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<Option<ServiceWait>, Failure> {
+    let (since, total) = (Instant::now(), pending.0.len());
+    let mut display = LiveProgress::new(out.live);
+    limit.renew();
+    loop {
+        let before = pending.0.len();
+        if let Some(failed) = pending.judge(stack, since.elapsed()) {
+            return Ok(Some(failed));
+        }
+        let Some(activity) = pending.activity() else {
+            return Ok(None);
+        };
+        let state = format!("the change to stack {} continues ({activity})", stack.name);
+        if since.elapsed() >= SHOW_AFTER {
+            display.show(&Progress {
+                total: total as u64,
+                done: (total - pending.0.len()) as u64,
+                note: Some(activity),
+                ..Progress::default()
+            });
+        }
+        let has_deadline = |wait: &ServiceWait| rollout::has_deadline(&wait.service.workload);
+        if pending.0.len() < before || pending.0.iter().any(has_deadline) {
+            limit.renew();
+        }
+        match limit
+            .run(STALL_LIMIT, &state, next_view(stack, REFRESH, server))
+            .await??
+        {
+            Some(next) => *stack = next,
+            None => stack.services.clear(),
+        }
+    }
+}
+
+pub(super) async fn until_removed(
+    mut stack: StackView,
+    mut limit: TimeLimit,
+    server: &Server,
+) -> Result<(), Failure> {
+    loop {
+        for service in &stack.services {
+            remove::check_removable(&service.workload)?;
+        }
+        let names: Vec<_> = stack
+            .services
+            .iter()
+            .map(|service| service.name.as_str())
+            .collect();
+        let state = format!(
+            "stack {} is still removing {}",
+            stack.name,
+            names.join(", ")
+        );
+        let Some(next) = limit
+            .run(STALL_LIMIT, &state, next_view(&stack, LONG_POLL, server))
+            .await??
+        else {
+            return Ok(());
+        };
+        if next.services.len() < stack.services.len() {
+            limit.renew();
+        }
+        stack = next;
+    }
+}
+
+/// Waits up to `wait` for a change. Returns `None` once the stack is removed, even if its name is reused.
+async fn next_view(
+    seen: &StackView,
+    wait: Duration,
+    server: &Server,
+) -> Result<Option<StackView>, Failure> {
+    // The server's cost of a view grows with the number of services.
+    let pause = (seen.services.len() as u64 * 5).clamp(20, 2_000);
+    tokio::time::sleep(Duration::from_millis(pause)).await;
+    match server.client().stacks().next_change(seen, wait).await {
+        Ok(view) => Ok((view.created == seen.created).then_some(view)),
+        Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
+        Err(e) => Err(wait_interrupted(e.into())),
+    }
+}

@@ -1,0 +1,86 @@
+//! API calls for stacks.
+
+use std::time::Duration;
+
+use hyper::Method;
+use prism_api::{Page, StackApplied, StackBody, StackPlan, StackView, StackWebhook};
+
+use crate::transport::Call;
+use crate::url::Target;
+use crate::{Client, ListQuery, Result};
+
+const STACKS: &str = "/api/v1/stacks";
+/// Time that the server may spend on checkouts and images, in addition to the client's timeout.
+const PREPARE_WAIT: Duration = Duration::from_secs(60);
+
+/// API calls for stacks. Each fails if the server refuses the request or is unreachable.
+#[derive(Clone, Copy, Debug)]
+pub struct Stacks<'a> {
+    client: &'a Client,
+}
+
+impl Client {
+    /// API calls for stacks.
+    pub fn stacks(&self) -> Stacks<'_> {
+        Stacks { client: self }
+    }
+}
+
+fn stack(name: &str) -> Target {
+    Target::new(STACKS).push(name)
+}
+
+impl Stacks<'_> {
+    /// Creates or updates a stack, without waiting for its services. `fit` refuses a stack that no
+    /// current node could run. Repeat the call while [`crate::ClientError::is_image_pulling`].
+    pub async fn apply(&self, name: &str, body: &StackBody, fit: bool) -> Result<StackApplied> {
+        let call = Call::change(Method::PUT, stack(name).query("fit", fit)).json(body)?;
+        self.client.answer(call.patient(PREPARE_WAIT)).await
+    }
+
+    /// Returns the changes that [`Self::apply`] would make. Can also report an unfinished pull.
+    pub async fn plan(&self, name: &str, body: &StackBody, fit: bool) -> Result<StackPlan> {
+        let call = Call::post(stack(name).push("plan").query("fit", fit)).json(body)?;
+        self.client.answer(call.patient(PREPARE_WAIT)).await
+    }
+
+    /// Deploys the latest commit of a stack that came from Git. Can also report an unfinished pull.
+    pub async fn redeploy(&self, name: &str) -> Result<StackApplied> {
+        let call = Call::post(stack(name).push("redeploy"));
+        self.client.answer(call.patient(PREPARE_WAIT)).await
+    }
+
+    /// Returns one page of stacks.
+    pub async fn list(&self, query: &ListQuery) -> Result<Page<StackView>> {
+        self.client.answer(Call::get(query.on(STACKS))).await
+    }
+
+    /// Returns a stack with its services.
+    pub async fn get(&self, name: &str) -> Result<StackView> {
+        self.client.answer(Call::get(stack(name))).await
+    }
+
+    /// Returns the stack once it differs from `seen`, or after `wait` (at most 10 minutes).
+    pub async fn next_change(&self, seen: &StackView, wait: Duration) -> Result<StackView> {
+        let target = stack(&seen.name)
+            .query("namespace", &seen.namespace)
+            .query("wait", format!("{}ms", wait.as_millis()))
+            .query("changed_since", &seen.change_token);
+        self.client.answer(Call::get(target).patient(wait)).await
+    }
+
+    /// Returns the path and secret of the push webhook.
+    pub async fn webhook(&self, name: &str) -> Result<StackWebhook> {
+        self.client
+            .answer(Call::get(stack(name).push("webhook")))
+            .await
+    }
+
+    /// Starts deleting a stack and, with `volumes`, its volumes.
+    pub async fn delete(&self, name: &str, volumes: bool) -> Result<StackView> {
+        let target = stack(name).flag("volumes", volumes);
+        self.client
+            .answer(Call::change(Method::DELETE, target))
+            .await
+    }
+}

@@ -31,6 +31,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .out_dir(&out)
         .compile_fds(descriptors)?;
 
+    // tonic appends the server to the messages, which together exceed the limit on file length.
+    let combined = out.join("prism.node.v1.rs");
+    let code = fs::read_to_string(&combined)?;
+    let server = code
+        .find("/// Generated server implementations.")
+        .ok_or("the generated code has no server module")?;
+    fs::write(out.join("messages.rs"), &code[..server])?;
+    fs::write(out.join("server.rs"), &code[server..])?;
+    fs::remove_file(combined)?;
+
     let digest = Sha256::digest(fs::read(protos.join(SOURCE))?);
     fs::write(out.join("node.proto.sha256"), format!("{digest:x}\n"))?;
     Ok(())

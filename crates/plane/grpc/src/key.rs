@@ -8,6 +8,9 @@ use tonic::Status;
 pub(crate) const ID_LABEL: &str = "grpc.prism/id";
 pub(crate) const NODE_LABEL: &str = "grpc.prism/node";
 
+/// Holds a digest of the node and the `id`, because not every `id` is valid in a label filter.
+pub(crate) const STACK_LABEL: &str = "grpc.prism/stack";
+
 /// Identifies a workload of the node service.
 #[derive(Debug)]
 pub(crate) struct WorkloadKey<'a> {
@@ -47,15 +50,28 @@ impl<'a> WorkloadKey<'a> {
     /// The names that the workload can have, in order of preference. Stored workloads are found
     /// by these names, so the derivation must not change.
     pub(crate) fn names(&self) -> Vec<String> {
-        let words = self.id.split(|c: char| !c.is_ascii_alphanumeric());
+        let plain = self.id.parse::<Name>().is_ok().then(|| self.id.to_owned());
+        plain
+            .into_iter()
+            .chain([self.node_scoped_name(self.id)])
+            .collect()
+    }
+
+    /// The value of [`STACK_LABEL`].
+    pub(crate) fn stack_label(&self) -> String {
+        self.node_scoped_name(self.id)
+    }
+
+    /// A valid name for `text` that differs on every node.
+    pub(crate) fn node_scoped_name(&self, text: &str) -> String {
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric());
         let mut prefix: String = words
             .filter(|word| !word.is_empty())
             .map(|word| word.to_ascii_lowercase() + "-")
             .collect();
         prefix.truncate(46);
-        let digest = format!("{:x}", Sha256::digest(format!("{}/{}", self.node, self.id)));
-        let plain = self.id.parse::<Name>().is_ok().then(|| self.id.to_owned());
-        plain.into_iter().chain([prefix + &digest[..16]]).collect()
+        let digest = format!("{:x}", Sha256::digest(format!("{}/{text}", self.node)));
+        prefix + &digest[..16]
     }
 }
 

@@ -6,8 +6,10 @@
 mod api;
 mod error;
 mod key;
+mod list;
 mod proto;
 mod service;
+mod stacks;
 mod translate;
 mod views;
 mod workloads;

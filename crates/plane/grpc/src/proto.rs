@@ -8,7 +8,8 @@
     reason = "generated code"
 )]
 
-include!("generated/prism.node.v1.rs");
+include!("generated/messages.rs");
+include!("generated/server.rs");
 
 pub(crate) const DESCRIPTOR: &[u8] = include_bytes!("generated/node.binpb");
 

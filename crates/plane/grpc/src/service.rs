@@ -1,13 +1,15 @@
 //! The methods of `NodeService`.
 
-use prism_api::{NodeView, Page, WorkloadView};
+use prism_api::NodeView;
 use tonic::{Request, Response, Status};
 
 use crate::api::ApiCaller;
-use crate::key::{NODE_LABEL, WorkloadKey};
+use crate::key::WorkloadKey;
 use crate::proto::node_service_server::NodeService;
-use crate::translate::{TranslatedApply, check_type};
-use crate::workloads::is_settled;
+use crate::proto::workload_spec::Kind;
+use crate::translate::TranslatedApply;
+use crate::translate::compose::TranslatedStack;
+use crate::workloads::{deleted_meanwhile, is_settled, type_conflict};
 use crate::{LocalNode, proto, views};
 
 type CallResult<T> = Result<Response<T>, Status>;
@@ -20,15 +22,22 @@ impl NodeService for LocalNode {
     ) -> CallResult<proto::ApplyWorkloadResponse> {
         let (api, request) = ApiCaller::split(call)?;
         let key = WorkloadKey::new(self.id, &request.id, &request.namespace)?;
+        if let Some(Kind::Compose(compose)) =
+            request.spec.as_ref().and_then(|spec| spec.kind.as_ref())
+        {
+            let stack = TranslatedStack::new(*self, &key, &request, compose)?;
+            return api.apply_stack(&key, &stack).await.map(Response::new);
+        }
         let apply = TranslatedApply::new(*self, &key, &request)?;
+        if api.find_stack(&key).await?.is_some() {
+            return Err(type_conflict("compose"));
+        }
         let applied = api.apply(&key, &apply).await?;
         let view = match applied.changed {
             true => api.wait(applied.workload, is_settled).await,
             false => Some(applied.workload),
         };
-        let view = view.ok_or_else(|| {
-            Status::aborted("the workload was applied, but another request deleted it")
-        })?;
+        let view = view.ok_or_else(deleted_meanwhile)?;
         Ok(Response::new(proto::ApplyWorkloadResponse {
             applied: applied.changed,
             skipped: !applied.changed,
@@ -47,6 +56,9 @@ impl NodeService for LocalNode {
         if let Some(view) = api.find(&key).await?.workload {
             response.existed = true;
             response.status = api.delete(&view).await?.map(views::status);
+        } else if let Some(stack) = api.find_stack(&key).await? {
+            response.existed = true;
+            response.status = api.delete(&stack).await?.map(views::stack_status);
         }
         Ok(Response::new(response))
     }
@@ -63,9 +75,12 @@ impl NodeService for LocalNode {
                 request.id
             ))
         };
-        let view = api.find(&key).await?.workload.ok_or_else(missing)?;
+        let status = match api.find(&key).await?.workload {
+            Some(view) => views::status(view),
+            None => views::stack_status(api.find_stack(&key).await?.ok_or_else(missing)?),
+        };
         Ok(Response::new(proto::GetWorkloadStatusResponse {
-            status: Some(views::status(view)),
+            status: Some(status),
         }))
     }
 
@@ -74,20 +89,7 @@ impl NodeService for LocalNode {
         call: Request<proto::ListWorkloadsRequest>,
     ) -> CallResult<proto::ListWorkloadsResponse> {
         let (api, request) = ApiCaller::split(call)?;
-        check_type(request.r#type)?;
-        let label = format!("{NODE_LABEL}={}", self.id);
-        let limit = prism_api::LIMIT_MAX.to_string();
-        let query = [
-            ("label", label.as_str()),
-            ("limit", limit.as_str()),
-            ("namespace", request.namespace.as_str()),
-            ("cursor", request.page_token.as_str()),
-        ];
-        let page: Page<WorkloadView> = api.get("/workloads", &query).await?;
-        Ok(Response::new(proto::ListWorkloadsResponse {
-            workloads: page.items.into_iter().map(views::status).collect(),
-            next_page_token: page.next.unwrap_or_default(),
-        }))
+        api.list(self.id, &request).await.map(Response::new)
     }
 
     async fn health_check(

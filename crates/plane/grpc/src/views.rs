@@ -1,6 +1,8 @@
 //! Converts API views to Protobuf messages.
 
-use prism_api::{DriverView, NodeHealth, NodeResources, WorkloadState, WorkloadView};
+use prism_api::{
+    DriverView, NodeHealth, NodeResources, ServiceView, StackView, WorkloadState, WorkloadView,
+};
 use prism_spec::{DockerSpec, ProcessSpec};
 use prism_types::{InstanceRole, Resources, RolloutPhase};
 
@@ -10,6 +12,7 @@ use crate::proto::{
     ActualState, DesiredState, GetResourcesResponse, HealthCheckResponse, ResourceAmounts,
     ResourceUsage, RuntimeStatus, WorkloadStatus, WorkloadType,
 };
+use crate::stacks::{is_stopped, stack_labels};
 
 pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
     let replica = view
@@ -21,16 +24,11 @@ pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
         Some(failure) if view.message.is_none() => (Some(failure.reason), Some(failure.message)),
         _ => (view.cause, view.message),
     };
-    let desired = if view.stopped {
-        DesiredState::Stopped
-    } else {
-        DesiredState::Running
-    };
     WorkloadStatus {
         id: view.labels.remove(ID_LABEL).unwrap_or_default(),
         r#type: WorkloadType::Container.into(),
         revision_id: view.revision_id.unwrap_or_default(),
-        desired_state: desired.into(),
+        desired_state: desired_state(view.stopped).into(),
         actual_state: actual_state(view.status).into(),
         reason: cause.map(|cause| cause.to_string()).unwrap_or_default(),
         message: message.unwrap_or_default(),
@@ -46,6 +44,50 @@ pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
         namespace: view.namespace,
         kind: view.kind,
         image: view.pinned_image.unwrap_or_default(),
+        services: Vec::new(),
+    }
+}
+
+pub(crate) fn stack_status(view: StackView) -> WorkloadStatus {
+    let id = stack_labels(&view).and_then(|labels| labels.get(ID_LABEL).cloned());
+    let desired = desired_state(is_stopped(&view));
+    let service_status = |service: ServiceView| WorkloadStatus {
+        id: service.name,
+        ..status(service.workload)
+    };
+    let services: Vec<_> = view.services.into_iter().map(service_status).collect();
+    let affected = services
+        .iter()
+        .find(|s| !s.reason.is_empty() && view.message.is_some());
+    let restarts = services.iter().map(|s| s.next_restart_unix_ms);
+    WorkloadStatus {
+        id: id.unwrap_or_default(),
+        r#type: WorkloadType::Compose.into(),
+        revision_id: view.revision_id.unwrap_or_default(),
+        desired_state: desired.into(),
+        actual_state: actual_state(view.status).into(),
+        reason: affected.map(|s| s.reason.clone()).unwrap_or_default(),
+        message: view.message.unwrap_or_default(),
+        rolled_back: services.iter().any(|s| s.rolled_back),
+        restart_count: services
+            .iter()
+            .map(|s| s.restart_count)
+            .fold(0, u32::saturating_add),
+        next_restart_unix_ms: restarts.filter(|at| *at > 0).min().unwrap_or(0),
+        created_unix_ms: view.created.0,
+        updated_unix_ms: view.updated.0,
+        workload: view.name,
+        namespace: view.namespace,
+        kind: services.first().map(|s| s.kind.clone()).unwrap_or_default(),
+        image: String::new(),
+        services,
+    }
+}
+
+fn desired_state(stopped: bool) -> DesiredState {
+    match stopped {
+        true => DesiredState::Stopped,
+        false => DesiredState::Running,
     }
 }
 

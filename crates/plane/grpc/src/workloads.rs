@@ -6,10 +6,11 @@ use axum::http::Method;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use prism_api::{WorkloadApplied, WorkloadState, WorkloadView};
 use prism_types::FailureCause;
+use serde::de::DeserializeOwned;
 use tonic::{Code, Status};
 
 use crate::api::{ApiCaller, request};
-use crate::error::optional;
+use crate::error::{CallError, optional};
 use crate::key::WorkloadKey;
 use crate::translate::TranslatedApply;
 
@@ -18,6 +19,27 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 const PULL_PAUSE: Duration = Duration::from_secs(1);
 /// How often an apply starts again after a concurrent change.
 const CONFLICT_RETRIES: u32 = 8;
+
+/// A view whose changes can be awaited with a long poll.
+pub(crate) trait PolledView: DeserializeOwned + Send + Sync {
+    fn path(&self) -> String;
+    fn namespace(&self) -> &str;
+    fn change_token(&self) -> &str;
+}
+
+impl PolledView for WorkloadView {
+    fn path(&self) -> String {
+        format!("/workloads/{}", self.id)
+    }
+
+    fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    fn change_token(&self) -> &str {
+        &self.change_token
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct NameLookup {
@@ -31,7 +53,7 @@ impl ApiCaller {
         for name in key.names() {
             let (path, query) = (format!("/workloads/{name}"), [("namespace", key.namespace)]);
             match optional(self.get::<WorkloadView>(&path, &query).await)? {
-                Some(view) if key.matches(&view.labels) => {
+                Some(view) if view.stack.is_none() && key.matches(&view.labels) => {
                     lookup.workload = Some(view);
                     break;
                 }
@@ -69,24 +91,37 @@ impl ApiCaller {
             };
             let head =
                 request(Method::PUT, &format!("/workloads/{name}"), &query).header(condition, tag);
-            let error = match self.send(head, apply.body(&name)).await {
+            match self.send(head, apply.body(&name)).await {
                 Ok(applied) => return Ok(applied),
-                Err(error) => error,
-            };
-            if error.cause == Some(FailureCause::ImagePulling) && self.time_left() > PULL_PAUSE {
-                tokio::time::sleep(PULL_PAUSE).await;
-            } else if error.status.code() == Code::Aborted && conflicts < CONFLICT_RETRIES {
-                conflicts += 1;
-            } else {
-                return Err(error.status);
+                Err(error) => self.prepare_retry(error, &mut conflicts).await?,
             }
         }
     }
 
-    /// Returns the workload if it is still stopping.
-    pub(crate) async fn delete(&self, view: &WorkloadView) -> Result<Option<WorkloadView>, Status> {
-        let head = request(Method::DELETE, &format!("/workloads/{}", view.id), &[]);
-        match optional(self.send(head, String::new()).await)? {
+    /// Returns the error, unless it is an unfinished pull or a concurrent change that allows another try.
+    pub(crate) async fn prepare_retry(
+        &self,
+        error: CallError,
+        conflicts: &mut u32,
+    ) -> Result<(), Status> {
+        if error.cause == Some(FailureCause::ImagePulling) && self.time_left() > PULL_PAUSE {
+            tokio::time::sleep(PULL_PAUSE).await;
+        } else if error.status.code() == Code::Aborted && *conflicts < CONFLICT_RETRIES {
+            *conflicts += 1;
+        } else {
+            return Err(error.status);
+        }
+        Ok(())
+    }
+
+    /// Returns the workload or stack if it is still stopping.
+    pub(crate) async fn delete<V: PolledView>(&self, view: &V) -> Result<Option<V>, Status> {
+        let head = request(
+            Method::DELETE,
+            &view.path(),
+            &[("namespace", view.namespace())],
+        );
+        match optional(self.send::<V>(head, String::new()).await)? {
             Some(view) => Ok(self.wait(view, |_| false).await),
             None => Ok(None),
         }
@@ -94,23 +129,22 @@ impl ApiCaller {
 
     /// Returns the latest view, or `None` once the workload is gone. The change is already stored,
     /// so a failed read only ends the wait.
-    pub(crate) async fn wait(
+    pub(crate) async fn wait<V: PolledView>(
         &self,
-        mut view: WorkloadView,
-        is_done: fn(&WorkloadView) -> bool,
-    ) -> Option<WorkloadView> {
+        mut view: V,
+        is_done: fn(&V) -> bool,
+    ) -> Option<V> {
         let deadline = Instant::now() + SETTLE_TIMEOUT.min(self.time_left());
-        let path = format!("/workloads/{}", view.id);
+        let (path, namespace) = (view.path(), view.namespace().to_owned());
         let seconds = SETTLE_TIMEOUT.as_secs().to_string();
         while !is_done(&view) && Instant::now() < deadline {
-            let token = view.change_token.clone();
+            let token = view.change_token().to_owned();
             let query = [
+                ("namespace", namespace.as_str()),
                 ("wait", seconds.as_str()),
                 ("changed_since", token.as_str()),
             ];
-            let next =
-                tokio::time::timeout_at(deadline.into(), self.get::<WorkloadView>(&path, &query))
-                    .await;
+            let next = tokio::time::timeout_at(deadline.into(), self.get::<V>(&path, &query)).await;
             match next.map(optional) {
                 Ok(Ok(next)) => view = next?,
                 _ => break,
@@ -118,6 +152,16 @@ impl ApiCaller {
         }
         Some(view)
     }
+}
+
+pub(crate) fn deleted_meanwhile() -> Status {
+    Status::aborted("the workload was applied, but another request deleted it")
+}
+
+pub(crate) fn type_conflict(current: &str) -> Status {
+    Status::failed_precondition(format!(
+        "this id belongs to a {current} workload; delete it before changing its type"
+    ))
 }
 
 /// Whether an apply has taken effect or has failed.

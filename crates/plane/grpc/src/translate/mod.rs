@@ -1,5 +1,6 @@
 //! Translates an `ApplyWorkloadRequest` into a workload spec. The API validates the result.
 
+pub(crate) mod compose;
 #[cfg(test)]
 mod tests;
 
@@ -31,14 +32,12 @@ impl TranslatedApply {
         key: &WorkloadKey<'_>,
         request: &ApplyWorkloadRequest,
     ) -> Result<Self, Status> {
-        check_type(request.r#type)?;
-        let state = DesiredState::try_from(request.desired_state)
-            .map_err(|_| invalid("desired_state", "Running or Stopped"))?;
         let Some(Kind::Container(container)) =
             request.spec.as_ref().and_then(|spec| spec.kind.as_ref())
         else {
-            return Err(invalid("spec.container", "a container spec"));
+            return Err(invalid("spec", "a container or compose spec"));
         };
+        check_type(request, WorkloadType::Container)?;
         let mut spec = container_fields(container)?;
         spec["kind"] = json!(node.container_kind());
         spec["replicas"] = json!(1);
@@ -63,7 +62,7 @@ impl TranslatedApply {
         }
         Ok(Self {
             spec,
-            stopped: state == DesiredState::Stopped,
+            stopped: wants_stopped(request)?,
             warnings,
         })
     }
@@ -76,10 +75,24 @@ impl TranslatedApply {
     }
 }
 
-pub(crate) fn check_type(number: i32) -> Result<(), Status> {
-    WorkloadType::try_from(number)
-        .map(drop)
-        .map_err(|_| invalid("type", "container"))
+pub(crate) fn workload_type(number: i32) -> Result<WorkloadType, Status> {
+    WorkloadType::try_from(number).map_err(|_| invalid("type", "container or compose"))
+}
+
+fn check_type(request: &ApplyWorkloadRequest, of_spec: WorkloadType) -> Result<(), Status> {
+    match [WorkloadType::Unspecified, of_spec].contains(&workload_type(request.r#type)?) {
+        true => Ok(()),
+        false => Err(invalid(
+            "type",
+            &format!("{}, to match the spec", of_spec.as_str_name()),
+        )),
+    }
+}
+
+fn wants_stopped(request: &ApplyWorkloadRequest) -> Result<bool, Status> {
+    DesiredState::try_from(request.desired_state)
+        .map(|state| state == DesiredState::Stopped)
+        .map_err(|_| invalid("desired_state", "Running or Stopped"))
 }
 
 fn invalid(field: &str, expected: &str) -> Status {

@@ -70,7 +70,7 @@ fn a_full_spec_means_the_same_on_both_engines() {
         assert_eq!(spec.env["ENV_VAR"], "${value} {x}");
         assert_eq!(spec.attached.paths[0].path, "/data");
         assert_eq!(spec.attached.paths[0].at, "/app/data");
-        assert_eq!(spec.attached.publish[0].to_string(), "0.0.0.0:8080:80");
+        assert_eq!(workload.policy.publish[0].to_string(), "0.0.0.0:8080:80");
         assert_eq!(spec.resources.memory, Bytes::mib(512));
         assert_eq!(spec.restart.policy, RestartMode::UnlessStopped);
         assert_eq!(spec.restart.max_retries, Some(3));

@@ -1,0 +1,238 @@
+//! Finds and applies stacks through the API. A stack's key is in the labels of its workloads.
+
+use axum::http::Method;
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use prism_api::{
+    Page, ServiceAction, StackApplied, StackPlan, StackView, WorkloadApplied, WorkloadState,
+    WorkloadView,
+};
+use prism_types::Labels;
+use serde_json::json;
+use tonic::Status;
+
+use crate::api::{ApiCaller, request};
+use crate::error::{CallError, optional};
+use crate::key::{STACK_LABEL, WorkloadKey};
+use crate::proto::ApplyWorkloadResponse;
+use crate::translate::compose::TranslatedStack;
+use crate::views;
+use crate::workloads::{PolledView, deleted_meanwhile, is_settled, type_conflict};
+
+impl PolledView for StackView {
+    fn path(&self) -> String {
+        format!("/stacks/{}", self.name)
+    }
+
+    fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    fn change_token(&self) -> &str {
+        &self.change_token
+    }
+}
+
+/// Returns `None` for a stack that was not applied through this service.
+pub(crate) fn stack_labels(stack: &StackView) -> Option<&Labels> {
+    let mut labels = stack
+        .services
+        .iter()
+        .map(|service| &service.workload.labels);
+    labels.find(|labels| labels.contains_key(STACK_LABEL))
+}
+
+fn has_key(stack: &StackView, key: &WorkloadKey<'_>) -> bool {
+    stack_labels(stack).is_some_and(|labels| key.matches(labels))
+}
+
+pub(crate) fn is_stopped(stack: &StackView) -> bool {
+    stack
+        .services
+        .iter()
+        .all(|s| s.workload.stopped || s.status == WorkloadState::Deleting)
+}
+
+fn is_stack_settled(stack: &StackView) -> bool {
+    match is_stopped(stack) {
+        true => stack.services.iter().all(|s| is_settled(&s.workload)),
+        // A service that was just started reports STOPPED until the controller acts.
+        false => {
+            stack.settled
+                && stack.services.iter().all(|s| {
+                    s.status != WorkloadState::Stopped || s.completed || s.workload.replicas == 0
+                })
+        }
+    }
+}
+
+fn unchanged(stack: StackView) -> StackApplied {
+    StackApplied {
+        created: false,
+        changed: false,
+        version: stack.version,
+        services: Vec::new(),
+        warnings: Vec::new(),
+        stack,
+    }
+}
+
+impl ApiCaller {
+    async fn get_stack(&self, name: &str, namespace: &str) -> Result<Option<StackView>, Status> {
+        optional(
+            self.get(&format!("/stacks/{name}"), &[("namespace", namespace)])
+                .await,
+        )
+    }
+
+    pub(crate) async fn find_stack(
+        &self,
+        key: &WorkloadKey<'_>,
+    ) -> Result<Option<StackView>, Status> {
+        let label = format!("{STACK_LABEL}={}", key.stack_label());
+        let limit = prism_api::LIMIT_MAX.to_string();
+        let query = [
+            ("label", label.as_str()),
+            ("limit", limit.as_str()),
+            ("namespace", key.namespace),
+        ];
+        let page: Page<WorkloadView> = self.get("/workloads", &query).await?;
+        // Without a namespace, the list covers all of them, but a lookup by name only the default.
+        let names: std::collections::BTreeSet<_> = page
+            .items
+            .into_iter()
+            .filter_map(|view| view.stack)
+            .collect();
+        for name in names {
+            if let Some(stack) = self.get_stack(&name, key.namespace).await?
+                && has_key(&stack, key)
+            {
+                return Ok(Some(stack));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) async fn apply_stack(
+        &self,
+        key: &WorkloadKey<'_>,
+        wanted: &TranslatedStack,
+    ) -> Result<ApplyWorkloadResponse, Status> {
+        if self.find(key).await?.workload.is_some() {
+            return Err(type_conflict("container"));
+        }
+        let mut conflicts = 0;
+        let applied = loop {
+            let current = self.current_stack(key, wanted).await?;
+            match self.store_stack(current, wanted, key.namespace).await {
+                Ok(applied) => break applied,
+                Err(error) => self.prepare_retry(error, &mut conflicts).await?,
+            }
+        };
+        let mut stack = applied.stack;
+        let changed = self.set_stopped(&stack, wanted.stopped).await? || applied.changed;
+        if changed {
+            let current = self
+                .get_stack(&stack.name, &stack.namespace)
+                .await?
+                .ok_or_else(deleted_meanwhile)?;
+            stack = self
+                .wait(current, is_stack_settled)
+                .await
+                .ok_or_else(deleted_meanwhile)?;
+        }
+        Ok(ApplyWorkloadResponse {
+            applied: changed,
+            skipped: !changed,
+            status: Some(views::stack_status(stack)),
+            warnings: applied.warnings,
+        })
+    }
+
+    /// Returns the stack to update. An `id` and a project belong to each other until deletion.
+    async fn current_stack(
+        &self,
+        key: &WorkloadKey<'_>,
+        wanted: &TranslatedStack,
+    ) -> Result<Option<StackView>, Status> {
+        let current = match self.find_stack(key).await? {
+            None => self.get_stack(&wanted.name, key.namespace).await?,
+            found => found,
+        };
+        match current {
+            Some(stack) if !has_key(&stack, key) => Err(Status::already_exists(format!(
+                "project_name: stack {} belongs to another id; choose another name",
+                stack.name
+            ))),
+            Some(stack) if stack.status == WorkloadState::Deleting => {
+                Err(Status::failed_precondition(
+                    "the workload is being deleted; apply it again once it is gone",
+                ))
+            }
+            Some(stack) if stack.name != wanted.name && !wanted.repeats_revision(&stack) => {
+                Err(Status::failed_precondition(format!(
+                    "project_name: this id runs stack {}; delete it before changing the name",
+                    stack.name
+                )))
+            }
+            current => Ok(current),
+        }
+    }
+
+    async fn store_stack(
+        &self,
+        current: Option<StackView>,
+        wanted: &TranslatedStack,
+        namespace: &str,
+    ) -> Result<StackApplied, CallError> {
+        let (path, body) = (
+            format!("/stacks/{}", wanted.name),
+            json!(wanted.body).to_string(),
+        );
+        let query = [
+            ("namespace", namespace),
+            ("fit", if wanted.stopped { "false" } else { "true" }),
+        ];
+        let (condition, tag) = match current {
+            None => (IF_NONE_MATCH, "*".to_owned()),
+            Some(stack) if wanted.repeats_revision(&stack) => return Ok(unchanged(stack)),
+            Some(stack) => {
+                // An apply starts stopped services, even if their specs are the same.
+                if wanted.stopped && wanted.body.revision_id.is_none() {
+                    let head = request(Method::POST, &format!("{path}/plan"), &query);
+                    let plan: StackPlan = self.send(head, body.clone()).await?;
+                    if plan.services.iter().all(|s| {
+                        matches!(s.action, ServiceAction::Unchanged | ServiceAction::Restart)
+                    }) {
+                        return Ok(unchanged(stack));
+                    }
+                }
+                (IF_MATCH, format!("\"{}\"", stack.version))
+            }
+        };
+        self.send(
+            request(Method::PUT, &path, &query).header(condition, tag),
+            body,
+        )
+        .await
+    }
+
+    /// Stops or starts the services, and returns whether any changed.
+    async fn set_stopped(&self, stack: &StackView, stopped: bool) -> Result<bool, Status> {
+        let action = if stopped { "stop" } else { "start" };
+        let mut changed = false;
+        for service in &stack.services {
+            if service.workload.stopped != stopped && service.status != WorkloadState::Deleting {
+                let head = request(
+                    Method::POST,
+                    &format!("{}/{action}", service.workload.path()),
+                    &[],
+                );
+                changed |= self
+                    .send::<WorkloadApplied>(head, String::new())
+                    .await?
+                    .changed;
+            }
+        }
+        Ok(changed)
+    }
+}

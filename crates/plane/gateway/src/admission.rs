@@ -1,6 +1,8 @@
 //! Admission checks for jobs, sandboxes and workloads: resolves the image digest, finds or creates
 //! volumes, and rejects work that no node could ever run.
 
+use std::collections::BTreeMap;
+
 use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
 use prism_state::{
     NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached, unmet_constraint,
@@ -23,6 +25,8 @@ pub(crate) struct AdmissionRequest<'a> {
     pub isolation: IsolationSpec,
     /// A workload's spec, whose kind a node must offer.
     pub instance: Option<&'a InstanceSpec>,
+    /// The node for new volumes. Default: the eligible node with the most free disk.
+    pub volume_node: Option<NodeId>,
     pub resources: Resources,
     pub may_run_plain: bool,
 }
@@ -83,7 +87,8 @@ impl AdmissionRequest<'_> {
         {
             return Ok(Vec::new());
         }
-        if !self.attached.secrets.is_empty() {
+        // A workload has checked its secrets, some of which its stack may be about to store.
+        if self.instance.is_none() && !self.attached.secrets.is_empty() {
             app.control
                 .read(|s| secrets::versions(s, self.namespace, self.attached))
                 .await?;
@@ -163,7 +168,7 @@ impl AdmissionRequest<'_> {
         mode: AdmissionMode,
     ) -> ApiResult<Vec<VolumeChange>> {
         let _turn = app.volumes.lock().await;
-        let (mut new, mut changes) = (Vec::new(), Vec::new());
+        let (mut new, mut changes) = (BTreeMap::new(), Vec::new());
         for volume in &mut self.attached.volumes {
             let key = Self::volume_key(app, (self.namespace, self.id), volume).await?;
             let known = app.control.read(|s| volumes::find(s, &key)).await;
@@ -186,36 +191,47 @@ impl AdmissionRequest<'_> {
             }
             let is_known = known.is_some();
             volume.managed = is_known.then(|| key.clone());
-            new.push(volume.size.filter(|_| !is_known).map(|size| (key, size)));
+            // A volume can be mounted several times.
+            new.extend(
+                volume
+                    .size
+                    .filter(|_| !is_known)
+                    .map(|size| (key, (volume.name.clone(), size))),
+            );
+        }
+        if new.is_empty() {
+            return Ok(changes);
         }
         let bytes = new
-            .iter()
-            .flatten()
+            .values()
             .fold(0_u64, |sum, (_, size)| sum.saturating_add(size.0));
-        if bytes > 0 {
-            let node = app
-                .control
-                .read(|s| volumes::place(s, &self.nodes(s, usize::MAX)?, self.namespace, bytes))
-                .await?;
-            for (volume, new) in self.attached.volumes.iter_mut().zip(new) {
-                let Some((key, size)) = new else { continue };
-                if mode == AdmissionMode::Apply {
-                    volumes::change(app, node, &key, Some(size)).await?;
-                    volume.managed = Some(key);
+        let choose = |s: &State| {
+            let mut nodes = self.nodes(s, usize::MAX)?;
+            nodes.retain(|node| self.volume_node.is_none_or(|only| only == *node));
+            volumes::place(s, &nodes, self.namespace, bytes)
+        };
+        let node = app.control.read(choose).await?;
+        for (key, (name, size)) in new {
+            if mode == AdmissionMode::Apply {
+                volumes::change(app, node, &key, Some(size)).await?;
+                for volume in &mut self.attached.volumes {
+                    if volume.name == name && volume.size.is_some() {
+                        volume.managed = Some(key.clone());
+                    }
                 }
-                changes.push(VolumeChange {
-                    name: volume.name.clone(),
-                    node,
-                    size,
-                    is_new: true,
-                });
             }
+            changes.push(VolumeChange {
+                name,
+                node,
+                size,
+                is_new: true,
+            });
         }
         Ok(changes)
     }
 
     /// So many of the nodes that could run it, whether or not they are there now.
-    fn nodes(&self, state: &State, most: usize) -> ApiResult<Vec<NodeId>> {
+    pub(crate) fn nodes(&self, state: &State, most: usize) -> ApiResult<Vec<NodeId>> {
         let mut attached = self.attached.clone();
         attached.paths.extend_from_slice(self.paths);
         attached

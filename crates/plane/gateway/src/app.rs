@@ -24,7 +24,7 @@ use crate::stream::StreamCounter;
 use crate::{
     GatewayConfig, answer, backups, ca, cluster, events, execs, explain, files, gossip_keys,
     health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results, sandboxes,
-    snapshots, submit, sweeps, tasks, tokens, workloads,
+    snapshots, stacks, submit, sweeps, tasks, tokens, workloads,
 };
 
 /// Shared by every request, whoever leads.
@@ -36,6 +36,8 @@ pub(crate) struct GatewayShared {
     pub(crate) removed_jobs: crate::webhooks::RemovedViews<prism_api::JobView>,
     pub(crate) removed_workloads: crate::webhooks::RemovedViews<prism_api::WorkloadView>,
     pub(crate) image_lookups: workloads::SuspendedLookups,
+    pub(crate) stack_loads: stacks::BackgroundLoads,
+    pub(crate) pushes: stacks::PushQueue,
     /// The OpenAPI document, rendered on first use.
     openapi: std::sync::OnceLock<Bytes>,
     /// Room for large request bodies, and for small ones.
@@ -126,6 +128,8 @@ impl GatewayShared {
             replays: ReplayCache::default(),
             removed_jobs: Default::default(),
             image_lookups: Default::default(),
+            stack_loads: Default::default(),
+            pushes: Default::default(),
             removed_workloads: Default::default(),
             config,
             address,
@@ -151,6 +155,19 @@ impl App {
         request
             .effect
             .record(self.control.propose_for(command, key, origin).await)
+    }
+
+    /// Like [`Self::propose`], but leaves the request's idempotency key unused.
+    pub(crate) async fn propose_step(
+        &self,
+        request: &ApiRequest,
+        command: Command,
+    ) -> Result<Reply, Rejection> {
+        request.effect.record(
+            self.control
+                .propose_for(command, None, request.origin())
+                .await,
+        )
     }
 
     /// The namespace that a request works in.
@@ -362,6 +379,14 @@ pub(crate) async fn dispatch(
         | Op::WorkloadRollback => workloads::change(app, &request).await,
         Op::WorkloadDelete => workloads::delete(app, &request).await,
         Op::WorkloadExplain => workloads::explain(app, &request).await,
+        Op::StackList => stacks::list(app, &request).await,
+        Op::StackGet => stacks::get(app, &request).await,
+        Op::StackApply => stacks::apply(app, request).await,
+        Op::StackPlan => stacks::plan(app, &request).await,
+        Op::StackRedeploy => stacks::redeploy(app, request).await,
+        Op::StackDelete => stacks::delete(app, &request).await,
+        Op::StackWebhookGet => stacks::webhook(app, &request).await,
+        Op::StackPush => stacks::receive_push(app, &request).await,
         Op::TokenCreate => tokens::create(app, request).await,
         Op::TokenList => tokens::list(app, &request).await,
         Op::TokenRevoke => tokens::revoke(app, request).await,

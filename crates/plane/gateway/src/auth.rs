@@ -136,6 +136,24 @@ pub(crate) async fn check(
     }
 }
 
+/// The current rights of an earlier caller, for work that runs on their behalf.
+pub(crate) async fn recall(
+    control: &Control,
+    token: TokenId,
+    certificate: Option<&str>,
+    route: &Route,
+) -> ApiResult<Caller> {
+    if let Some(text) = certificate {
+        let client: Client = text
+            .parse()
+            .map_err(|_| unauthenticated("the client certificate is not known"))?;
+        return check(control, (&[][..], Some(&client)), route, "").await;
+    }
+    let record = control.read(|state| state.token(token).cloned()).await;
+    let record = record.ok_or_else(|| unauthenticated("the token was revoked or has expired"))?;
+    allowed(&record, route, control.now())
+}
+
 fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller> {
     if record.expires.is_some_and(|at| at <= now) {
         return Err(unauthenticated(

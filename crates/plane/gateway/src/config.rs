@@ -173,6 +173,10 @@ pub struct GatewayConfig {
     pub store: Option<StoreGauge>,
     /// Where backups and slow uploads lie for a moment, on the way out and in; the files have no name there.
     pub spool: PathBuf,
+    /// Parent directory of Git checkouts and of the archives of built images.
+    pub checkout_dir: PathBuf,
+    /// The Docker engine that builds the images of stacks from Git. `None` disables builds.
+    pub docker_host: Option<String>,
     /// The memory of this server: no job is accepted while those there are take half of it.
     pub memory: Option<prism_types::Bytes>,
     /// How long open requests may go on after the end is asked for.
@@ -215,6 +219,8 @@ impl GatewayConfig {
             memory: None,
             store: None,
             spool: std::env::temp_dir(),
+            checkout_dir: std::env::temp_dir(),
+            docker_host: None,
             drain: Duration::from_secs(3),
             secret_reader: None,
             secret_refresh: Duration::from_secs(60),

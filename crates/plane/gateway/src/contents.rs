@@ -16,20 +16,18 @@ use crate::app::App;
 /// How long a submission waits for the other servers' copies; they go on after that.
 const COPIES: std::time::Duration = std::time::Duration::from_secs(10);
 
-async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
-    match app
-        .control
-        .data_nodes()
-        .await
-        .first()
-        .filter(|node| node.is_server)
-    {
-        Some(own) => own.service.data(call).await,
-        None => Err(Rejection::retryable(
+pub(crate) async fn own_node(app: &App) -> Result<prism_control::DataNode, NodeError> {
+    let first = app.control.data_nodes().await.into_iter().next();
+    first.filter(|node| node.is_server).ok_or_else(|| {
+        Rejection::retryable(
             Reason::NotLeader,
             "the server's own node is not connected yet; try again",
-        )),
-    }
+        )
+    })
+}
+
+pub(crate) async fn call(app: &App, call: DataCall) -> Result<DataAnswer, NodeError> {
+    own_node(app).await?.service.data(call).await
 }
 
 pub(crate) async fn missing(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -79,15 +77,23 @@ pub(crate) async fn write(app: &App, request: &ApiRequest) -> ApiResult<Response
     Ok(answer::nothing())
 }
 
-fn hold(namespace: &Name, project: &Project, job: Option<JobId>) -> DataCall {
-    let trees = project.trees.iter().map(|tree| tree.sha256.clone());
+pub(crate) fn digests(project: &Project) -> Vec<&str> {
+    project
+        .trees
+        .iter()
+        .map(|tree| tree.sha256.as_str())
+        .collect()
+}
+
+fn hold(namespace: &Name, trees: &[&str], job: Option<JobId>) -> DataCall {
+    let trees = trees.iter().map(|digest| (*digest).to_owned());
     DataCall::Hold(namespace.clone(), trees.collect(), job)
 }
 
 /// Refuses a job or workload whose trees are not fully uploaded.
-pub(crate) async fn check(app: &App, namespace: &Name, project: &Project) -> ApiResult<()> {
-    if !project.trees.is_empty() {
-        call(app, hold(namespace, project, None))
+pub(crate) async fn check(app: &App, namespace: &Name, trees: &[&str]) -> ApiResult<()> {
+    if !trees.is_empty() {
+        call(app, hold(namespace, trees, None))
             .await
             .map_err(|e| crate::admission::about("trees", e))?;
     }
@@ -97,7 +103,7 @@ pub(crate) async fn check(app: &App, namespace: &Name, project: &Project) -> Api
 /// Has every server keep them for a job.
 pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
     if !spec.project.trees.is_empty() || spec.has_outputs() {
-        copy_to_servers(app, &spec.namespace, &spec.project, Some(job)).await;
+        copy_to_servers(app, &spec.namespace, &digests(&spec.project), Some(job)).await;
     }
 }
 
@@ -105,7 +111,7 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
 pub(crate) async fn copy_to_servers(
     app: &App,
     namespace: &Name,
-    project: &Project,
+    trees: &[&str],
     job: Option<JobId>,
 ) {
     let mut copies = Vec::new();
@@ -116,7 +122,7 @@ pub(crate) async fn copy_to_servers(
         .into_iter()
         .filter(|node| node.is_server)
     {
-        let call = hold(namespace, project, job);
+        let call = hold(namespace, trees, job);
         copies.push(tokio::spawn(async move {
             if let Err(e) = server.service.data(call).await {
                 tracing::warn!(job = job.map(tracing::field::display), node = %server.id, error = %e, "could not copy uploaded files to a server");

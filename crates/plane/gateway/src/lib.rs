@@ -66,6 +66,7 @@ mod secrets;
 mod server;
 mod snapshots;
 mod sse;
+mod stacks;
 mod stream;
 mod submit;
 mod sweeps;

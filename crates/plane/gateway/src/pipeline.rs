@@ -415,6 +415,9 @@ fn adds(op: Op) -> bool {
             | Op::SandboxCreate
             | Op::WorkloadApply
             | Op::WorkloadPlan
+            | Op::StackApply
+            | Op::StackPlan
+            | Op::StackRedeploy
             | Op::SnapshotCreate
             | Op::ImageLoad
             | Op::ImagePull

@@ -56,6 +56,7 @@ pub(crate) async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, S
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let is_meant = |secret: &&SecretRecord| {
         request.sees(&secret.namespace)
+            && !prism_control::is_internal_secret(&secret.name)
             && request
                 .query
                 .text("namespace")
@@ -100,11 +101,8 @@ pub(crate) async fn set(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     };
     let view = view(&secret);
     // Without the request's key: that is stored with a digest of the body, against which a value could be guessed.
-    request.effect.record(
-        app.control
-            .propose_for(Command::SetSecret(secret), None, request.origin())
-            .await,
-    )?;
+    app.propose_step(request, Command::SetSecret(secret))
+        .await?;
     answer::json(&view)
 }
 

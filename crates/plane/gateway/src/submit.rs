@@ -111,7 +111,12 @@ pub(crate) async fn admit_job(
     may_run_plain: bool,
     fit: Option<bool>,
 ) -> ApiResult<()> {
-    crate::contents::check(app, &spec.namespace, &spec.project).await?;
+    crate::contents::check(
+        app,
+        &spec.namespace,
+        &crate::contents::digests(&spec.project),
+    )
+    .await?;
     let work = AdmissionRequest {
         noun: "job",
         id: id.0,
@@ -121,6 +126,7 @@ pub(crate) async fn admit_job(
         paths: &spec.volumes,
         isolation: spec.isolation,
         instance: None,
+        volume_node: None,
         resources: spec.resources,
         may_run_plain,
     };
@@ -243,6 +249,7 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
             paths: &[],
             isolation: prism_spec::IsolationSpec::Sandbox,
             instance: None,
+            volume_node: None,
             resources: spec.resources,
             may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
         };

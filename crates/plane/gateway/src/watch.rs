@@ -107,6 +107,16 @@ pub(crate) async fn until_paced(
             change.await;
         }
     };
+    bounded(app, request, limit, ended).await
+}
+
+/// Waits for `ended` until the time limit, the server's stop or the end of the caller's token.
+pub(crate) async fn bounded(
+    app: &Arc<App>,
+    request: &ApiRequest,
+    limit: Duration,
+    ended: impl Future<Output = ()>,
+) -> ApiResult<()> {
     let token_ends = async {
         over(app.clone(), request.caller.clone()?).await;
         Some(())

@@ -368,6 +368,8 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         Op::ArchivePut, Op::ChannelOpen, Op::SnapshotDelete, Op::ChannelWrite, Op::ChannelClose,
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,
         Op::ClusterRestore, Op::WorkloadPlan, Op::WorkloadExecInput, Op::WorkloadExecResize,
+        // See workloads/stacks.rs.
+        Op::StackApply, Op::StackPlan, Op::StackDelete, Op::StackRedeploy, Op::StackPush,
         // These need a schedule or a Vault; see schedules.rs and vault_secrets.rs.
         Op::ScheduleApply, Op::SchedulePause, Op::ScheduleResume, Op::ScheduleRun, Op::ScheduleRemove, Op::SecretLink,
         // Uploads are part of a submission; the tests of projects look for the others.

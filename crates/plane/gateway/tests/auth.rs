@@ -20,6 +20,7 @@ async fn without_any_token_everything_is_refused_with_how_to_set_one() {
             .ask(Request::new(route.method.as_str(), &target(route.path)))
             .await;
         match route.access {
+            Access::Open if route.op == prism_api::Op::StackPush => drop(answer.error(401)),
             Access::Open => assert!(answer.status < 300, "{}", route.path),
             Access::Token(_) => {
                 let error = answer.error(503);

@@ -160,9 +160,10 @@ fn request(route: &Route, subject: &str) -> Request {
 }
 
 /// Secrets, volumes and webhooks have no id: a name means that of the caller's own namespace. The tests of projects try another's.
-/// The same holds for applying or planning a workload.
+/// The same holds for stacks, and for applying or planning a workload.
 fn is_about_one(route: &Route) -> bool {
     route.path_params().next().is_some()
+        && !route.path.contains("/stacks/")
         && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
         && !matches!(
             route.noun,
@@ -183,7 +184,12 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
     for route in ROUTES {
         let Access::Token(needed) = route.access else {
             let answer = w.server.ask(request(route, "x")).await;
-            assert!(answer.status < 300, "{}", route.path);
+            assert_eq!(
+                answer.status < 300,
+                route.op != Op::StackPush,
+                "{}",
+                route.path
+            );
             continue;
         };
         for role in Role::ALL {
@@ -211,6 +217,7 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                         "{cell}"
                     );
                     if answer.status == 404
+                        && !route.path.contains("/stacks/")
                         && route.reach == Reach::Namespaced
                         && !matches!(route.noun, Noun::Secrets | Noun::Webhooks | Noun::Schedules)
                     {
@@ -243,7 +250,11 @@ async fn the_served_document_says_for_every_route_and_role_who_may() {
                 .iter()
                 .position(|role| operation["x-role"] == role.as_str());
             let without = w.server.ask(request(route, "nothing-here")).await;
-            assert_eq!(without.status == 401, needed.is_some(), "{method} {path}");
+            assert_eq!(
+                without.status == 401,
+                needed.is_some() || route.op == Op::StackPush,
+                "{method} {path}"
+            );
             for (rank, role) in Role::ALL.iter().enumerate() {
                 let token = w.server.token(*role).await;
                 let is_refused = w.ask(route, "nothing-here", &token).await.status == 403;

@@ -2,6 +2,7 @@
 
 mod instances;
 mod revisions;
+mod stacks;
 mod storage;
 
 use std::sync::Arc;

@@ -4,7 +4,7 @@ mod plan;
 mod request;
 
 use prism_spec::StackEngine;
-use prism_types::TimeMs;
+use prism_types::{Labels, TimeMs};
 
 pub use plan::{ServiceAction, ServicePlan, StackPlan};
 pub use request::{GitRepository, StackBody, UploadedTree, stack_preparing};
@@ -40,6 +40,8 @@ wire! {
         pub last_error: Option<String>,
         /// Name of the token that applied this version, if known.
         pub author: Option<String>,
+        /// The labels that all services have in common.
+        pub labels: Labels,
         /// Creation time.
         pub created: TimeMs,
         /// Time of the last change.

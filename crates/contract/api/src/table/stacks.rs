@@ -3,7 +3,7 @@
 use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, json};
-use crate::row::{CURSOR, FIT, LIMIT, NAMESPACE, WITHIN, get, param, post, row};
+use crate::row::{FIT, LIST, WITHIN, get, param, post, row};
 use crate::{Page, PushReceipt, Role, StackApplied, StackBody, StackPlan, StackView, StackWebhook};
 
 const ONE: &str = "/api/v1/stacks/{name}";
@@ -11,7 +11,7 @@ const WEBHOOK: &str = "/api/v1/stacks/{name}/webhook";
 
 pub(super) const ROUTES: &[Route] = &[
     get(Op::StackList, "/api/v1/stacks", Noun::Workloads, "List stacks by namespace and name")
-    .query(&[LIMIT, CURSOR, NAMESPACE])
+    .query(LIST)
     .answers(json::<Page<StackView>>()),
     row(Method::Put, Op::StackApply, ONE, Noun::Workloads, "Create or update a stack; adding or removing services also needs the verb `create` or `delete`")
     .query(&[FIT, WITHIN])

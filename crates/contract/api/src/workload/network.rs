@@ -30,6 +30,8 @@ wire! {
         pub tls: String,
         /// The host's certificate; `null` without TLS, in plans and in webhook messages.
         pub certificate: Option<CertificateView>,
+        /// Number of HTTP and HTTPS listeners that the nodes have reported as open.
+        pub listening: u32,
         /// Up to 100 HTTP and HTTPS listeners that could not be opened.
         pub errors: Vec<ListenerError>,
     }
@@ -76,6 +78,7 @@ impl From<&RouteSpec> for RouteView {
             port: route.port,
             tls: tls.to_owned(),
             certificate: None,
+            listening: 0,
             errors: Vec::new(),
         }
     }

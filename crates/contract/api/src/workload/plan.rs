@@ -86,6 +86,8 @@ wire! {
         pub protocol: String,
         /// Whether other machines can connect, because the address is not loopback.
         pub public: bool,
+        /// Number of nodes that have reported an open listener.
+        pub listening: u32,
         /// Up to 100 nodes that cannot listen on the port.
         pub errors: Vec<ListenerError>,
     }
@@ -103,6 +105,7 @@ impl From<&PublishedPort> for PublishedPortView {
             port: port.inside,
             protocol: protocol.to_owned(),
             public: !port.outside.ip().to_canonical().is_loopback(),
+            listening: 0,
             errors: Vec::new(),
         }
     }

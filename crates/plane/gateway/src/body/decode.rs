@@ -141,6 +141,9 @@ impl BodyEncoding {
                 .into_owned()
                 .into();
         }
+        if self.route.takes_yaml() {
+            return Ok(body);
+        }
         let is_other = |media: &&Mime| {
             ["form", "yaml", "toml", "xml"]
                 .iter()

@@ -70,7 +70,13 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
     let command = Command::ApplySchedule(Box::new(NewSchedule { job, timing }));
     let reply = app.propose(request, command).await?;
     if !spec.project.trees.is_empty() {
-        crate::contents::copy_to_servers(app, &spec.namespace, &spec.project, None).await;
+        crate::contents::copy_to_servers(
+            app,
+            &spec.namespace,
+            &crate::contents::digests(&spec.project),
+            None,
+        )
+        .await;
     }
     Ok(reply)
 }

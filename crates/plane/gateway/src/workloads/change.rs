@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{Op, ROUTES, RollbackBody, ScaleBody, WorkloadState};
+use prism_api::{Op, ROUTES, RollbackBody, ScaleBody, WorkloadState, WorkloadView};
 use prism_state::{Command, RevisionRecord, State, WorkloadChange, WorkloadRecord};
 use prism_types::{Reason, WorkloadId};
 use tokio::sync::OwnedMutexGuard;
@@ -119,14 +119,29 @@ fn may_delete_volumes(request: &ApiRequest) -> bool {
     })
 }
 
-/// The leader removes the volumes once the instances have stopped.
-pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+/// The parameter `volumes`, if the caller has the right to it.
+pub(crate) fn deletes_volumes(request: &ApiRequest) -> ApiResult<bool> {
     let volumes = request.query.flag("volumes");
     if volumes && !may_delete_volumes(request) {
         let message =
             "deleting a workload's volumes requires a token with delete access to volumes";
         return Err(ApiError::new(Reason::Forbidden, message));
     }
+    Ok(volumes)
+}
+
+/// A deleted workload can be gone before the response or a webhook message is built.
+pub(crate) fn keep_last_view(app: &App, last: &mut WorkloadView) {
+    last.status = WorkloadState::Deleting;
+    (last.ready, last.up_to_date, last.instances_total) = (0, 0, 0);
+    (last.reason, last.cause, last.message) = (None, None, None);
+    last.instances = Vec::new();
+    app.removed_workloads.keep(last.id.0, last.clone());
+}
+
+/// The leader removes the volumes once the instances have stopped.
+pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
+    let volumes = deletes_volumes(request)?;
     let (id, _lock) = find_and_lock(app, request).await?;
     let mut last = app
         .control
@@ -144,12 +159,7 @@ pub(crate) async fn delete(app: &App, request: &ApiRequest) -> ApiResult<Respons
         );
         return Err(ApiError::not_found(message));
     }
-    // The workload can be gone before the response or a webhook message is built.
-    last.status = WorkloadState::Deleting;
-    (last.ready, last.up_to_date, last.instances_total) = (0, 0, 0);
-    (last.reason, last.cause, last.message) = (None, None, None);
-    last.instances = Vec::new();
-    app.removed_workloads.keep(id.0, last.clone());
+    keep_last_view(app, &mut last);
     app.propose(request, Command::DeleteWorkload { id, volumes })
         .await?;
     let last = app.control.read(|s| view(s, id)).await.unwrap_or(last);

@@ -43,7 +43,7 @@ impl SuspendedLookups {
     }
 }
 
-pub(super) async fn resolve(
+pub(crate) async fn resolve(
     app: &App,
     spec: &WorkloadSpec,
     name: &str,

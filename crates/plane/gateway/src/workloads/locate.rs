@@ -65,7 +65,10 @@ pub(crate) async fn for_exec(
         let record = s
             .instance(instance.id)
             .ok_or_else(|| removed(instance.id))?;
-        check_host_access(s, request, &record.spec)
+        let mut spec =
+            super::revisions::current_spec(s, workload).ok_or_else(|| removed(instance.id))?;
+        spec.instance = record.spec.clone();
+        check_host_access(s, request, &spec)
     };
     app.control.read(check).await?;
     if instance.status != ReplicaState::Running && !may_have_stopped {

@@ -3,18 +3,19 @@
 mod apply;
 mod change;
 mod explain;
-mod image;
+pub(crate) mod image;
 pub(crate) mod in_use;
 pub(crate) mod instances;
 pub(crate) mod locate;
 pub(crate) mod logs;
-mod plan;
+pub(crate) mod network;
+pub(crate) mod plan;
 mod preconditions;
-mod prepare;
+pub(crate) mod prepare;
 pub(crate) mod revisions;
 mod status;
 mod view;
-mod wait;
+pub(crate) mod wait;
 
 use std::sync::Arc;
 
@@ -32,11 +33,12 @@ use crate::list::{Filter, cursor, limit, page, tag};
 use crate::{answer, conditions};
 
 pub(crate) use apply::apply;
-pub(crate) use change::{change, delete};
+pub(crate) use change::{change, delete, deletes_volumes, keep_last_view};
 pub(crate) use explain::{explain, explanation, instance_explanation};
 pub(crate) use image::SuspendedLookups;
 pub(crate) use plan::plan;
-pub(crate) use view::view;
+pub(crate) use preconditions::needs_allow_plain;
+pub(crate) use view::{live_view, pinned_image, view};
 
 /// Every workload with the spec of its current revision.
 pub(crate) fn with_specs(state: &State) -> impl Iterator<Item = (&WorkloadRecord, &InstanceSpec)> {
@@ -92,7 +94,7 @@ fn removed(id: WorkloadId) -> ApiError {
     ApiError::not_found(format!("workload {id} no longer exists"))
 }
 
-fn count(length: usize) -> u32 {
+pub(crate) fn count(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }
 
@@ -111,15 +113,21 @@ fn tagged_json(body: &impl serde::Serialize, workload: &WorkloadView) -> ApiResu
 
 /// The view with the spec, if the caller may read it, and the scheduler's reason for a pending instance.
 async fn detailed_view(app: &App, request: &ApiRequest, id: WorkloadId) -> ApiResult<WorkloadView> {
-    let read = |s: &State| view(s, id).zip(revisions::current_spec(s, id));
+    let read = |s: &State| {
+        live_view(app, s, id, prism_api::INLINE_ITEMS_MAX).zip(revisions::current_spec(s, id))
+    };
     let (mut found, spec) = app.control.read(read).await.ok_or_else(|| removed(id))?;
     found.spec = may_read_spec(request).then(|| spec.to_request());
+    explain_pending(app, &mut found).await;
+    Ok(found)
+}
+
+pub(crate) async fn explain_pending(app: &App, found: &mut WorkloadView) {
     if let Some(why) = explain::add_wait_reason(app, &mut found.instances).await
         && found.status == WorkloadState::Pending
     {
         found.message = Some(why.sentence);
     }
-    Ok(found)
 }
 
 pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -140,7 +148,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
             ids.reverse();
         }
         ids.into_iter()
-            .filter_map(|id| view::view_with(s, id, 0))
+            .filter_map(|id| live_view(app, s, id, 0))
             .filter(|w| request.query.takes_state(w.status.as_str()))
             .take(limit + 1)
             .collect()

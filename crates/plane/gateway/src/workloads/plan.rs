@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{FieldChangeView, INLINE_ITEMS_MAX, PlanAction, PlannedNode, WorkloadPlan};
+use prism_api::{
+    FieldChangeView, INLINE_ITEMS_MAX, PlanAction, PlannedNode, PublishedPortView, RouteView,
+    WorkloadPlan,
+};
 use prism_controllers::RolloutPreview;
 use prism_spec::{Constraint, UpdateOrder, WorkloadSpec};
 use prism_state::{Reply, State, replicas_after_apply};
@@ -13,23 +16,16 @@ use prism_types::{InstanceId, NodeId};
 use serde_json::Value;
 
 use super::prepare::PreparedApply;
-use super::view::{node_name, pinned_image, published};
-use super::{count, preconditions, revisions};
+use super::view::{node_name, pinned_image};
+use super::{count, network, preconditions, revisions};
 use crate::admission::VolumeChange;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::{answer, submit};
 
-/// The fields of a request that belong to no revision.
-const POLICY_FIELDS: [&str; 6] = [
-    "priority",
-    "replicas",
-    "revision_id",
-    "scale",
-    "spread",
-    "update",
-];
+/// The fields of a request that belong to neither the revision nor the policy.
+const WORKLOAD_FIELDS: [&str; 2] = ["replicas", "revision_id"];
 
 pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let prepared = PreparedApply::new(app, request).await?;
@@ -55,7 +51,7 @@ pub(crate) async fn plan(app: &App, request: &ApiRequest) -> ApiResult<Response<
 }
 
 /// No node has a volume that is yet to be created, so a constraint on its future node stands in.
-fn placeable_spec(prepared: &PreparedApply) -> WorkloadSpec {
+pub(crate) fn placeable_spec(prepared: &PreparedApply) -> WorkloadSpec {
     let mut spec = prepared.spec.clone();
     if let Some(new) = prepared.volumes.iter().find(|volume| volume.is_new) {
         if spec.policy.update.stops_first(&spec.instance) {
@@ -81,7 +77,7 @@ fn placeable_spec(prepared: &PreparedApply) -> WorkloadSpec {
 }
 
 /// The controller's preview, adjusted if the request also stops or starts the workload.
-pub(super) fn rollout(
+pub(crate) fn rollout(
     state: &State,
     prepared: &PreparedApply,
     spec: &WorkloadSpec,
@@ -143,6 +139,10 @@ fn describe(
         .volumes
         .iter()
         .map(|volume| volume_step(state, volume));
+    let unchanged = old.filter(|old| old.policy.publish == spec.policy.publish);
+    let ports = unchanged.map_or(&spec.policy.publish, |old| &old.published);
+    let published: Vec<_> = ports.iter().map(PublishedPortView::from).collect();
+    let routes: Vec<_> = spec.policy.routes.iter().map(RouteView::from).collect();
     Ok(WorkloadPlan {
         name: spec.name.to_string(),
         namespace: spec.instance.namespace.to_string(),
@@ -164,7 +164,9 @@ fn describe(
         nodes_total: 0,
         unplaced: 0,
         unplaced_reason: None,
-        published: published(&spec.instance),
+        public: network::newly_public(old, &published, &routes),
+        published,
+        routes,
         warnings: prepared
             .warnings
             .iter()
@@ -174,16 +176,17 @@ fn describe(
     })
 }
 
-fn volume_step(state: &State, volume: &VolumeChange) -> String {
+pub(crate) fn volume_step(state: &State, volume: &VolumeChange) -> String {
     let (name, size, node) = (&volume.name, volume.size, node_name(state, volume.node));
     match volume.is_new {
+        true if size.0 == 0 => format!("Create volume {name} on {node}."),
         true => format!("Create volume {name} ({size}) on {node}."),
         false => format!("Grow volume {name} on {node} to {size}."),
     }
 }
 
 /// `None` for a new workload.
-fn changes(state: &State, prepared: &PreparedApply) -> Option<Vec<FieldChangeView>> {
+pub(crate) fn changes(state: &State, prepared: &PreparedApply) -> Option<Vec<FieldChangeView>> {
     let record = prepared.existing(state)?;
     let old = revisions::current_spec(state, record.id)?;
     let new = WorkloadSpec {
@@ -194,6 +197,7 @@ fn changes(state: &State, prepared: &PreparedApply) -> Option<Vec<FieldChangeVie
         .instance
         .changed_fields(&new.instance)
         .into_iter()
+        .chain(old.policy.changed_fields(&new.policy))
         .map(Into::into)
         .collect();
     let (old, new) = (old.to_request(), new.to_request());
@@ -202,7 +206,7 @@ fn changes(state: &State, prepared: &PreparedApply) -> Option<Vec<FieldChangeVie
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned)
     };
-    changes.extend(POLICY_FIELDS.map(|field| FieldChangeView {
+    changes.extend(WORKLOAD_FIELDS.map(|field| FieldChangeView {
         field: field.to_owned(),
         from: old.get(field).map(text),
         to: new.get(field).map(text),

@@ -1,8 +1,8 @@
 //! Rights and `If-Match` conditions of workload requests. Both are checked before any side effect.
 
 use prism_api::WorkloadTag;
-use prism_spec::InstanceSpec;
-use prism_state::{ExpectedVersion, State, WorkloadRecord, instance_reaches_node};
+use prism_spec::WorkloadSpec;
+use prism_state::{ExpectedVersion, State, WorkloadRecord, workload_reaches_node};
 use prism_types::{Name, Reason, Rejection};
 use tokio::sync::OwnedMutexGuard;
 
@@ -79,15 +79,19 @@ pub(super) fn command_error(request: &ApiRequest, rejection: Rejection) -> ApiEr
 pub(super) fn check_host_access(
     state: &State,
     request: &ApiRequest,
-    spec: &InstanceSpec,
+    spec: &WorkloadSpec,
 ) -> ApiResult<()> {
-    match instance_reaches_node(spec).filter(|_| !request.may_run_plain(state)) {
-        Some(why) => Err(ApiError::new(
-            Reason::Forbidden,
-            format!(
-                "{why}, which this token does not allow: use a token created with `prismctl token create --allow-plain`"
-            ),
-        )),
+    match workload_reaches_node(spec).filter(|_| !request.may_run_plain(state)) {
+        Some(why) => Err(needs_allow_plain(&why)),
         None => Ok(()),
     }
+}
+
+pub(crate) fn needs_allow_plain(why: &str) -> ApiError {
+    ApiError::new(
+        Reason::Forbidden,
+        format!(
+            "{why}, which this token does not allow: use a token created with `prismctl token create --allow-plain`"
+        ),
+    )
 }

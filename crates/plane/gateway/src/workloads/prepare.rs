@@ -1,11 +1,13 @@
 //! The steps that `apply` and `plan` share: parse a spec, check it and resolve its inputs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_spec::{ImageRef, InstanceSpec, IsolationSpec, WorkloadSpec, parse_workload_request};
+use prism_spec::{
+    Attachments, ImageRef, InstanceSpec, IsolationSpec, WorkloadSpec, parse_workload_request,
+};
 use prism_state::{Command, ExpectedVersion, Proposal, Reply, State, WorkloadRecord};
-use prism_types::{Noun, Reason, TimeMs, Verb, WorkloadId};
+use prism_types::{NodeId, Noun, Reason, TimeMs, Verb, WorkloadId};
 
 use super::{image, preconditions, revisions};
 use crate::admission::{AdmissionMode, AdmissionRequest, VolumeChange};
@@ -15,7 +17,7 @@ use crate::app::App;
 use crate::{contents, secrets, submit};
 
 /// A spec that has passed admission. Nothing has been created for it yet.
-pub(super) struct PreparedApply {
+pub(crate) struct PreparedApply {
     /// The ID to use if the workload is new.
     pub new_id: WorkloadId,
     pub spec: WorkloadSpec,
@@ -23,22 +25,45 @@ pub(super) struct PreparedApply {
     /// The version that already had the request's `revision_id`. `spec` is then that version's.
     pub skipped_at: Option<ExpectedVersion>,
     pub volumes: Vec<VolumeChange>,
+    /// The node that a stack has chosen for new volumes.
+    pub volume_node: Option<NodeId>,
     pub warnings: Vec<String>,
 }
 
 impl PreparedApply {
-    pub(super) async fn new(app: &App, request: &ApiRequest) -> ApiResult<Self> {
-        app.control.read(State::check_workload_support).await?;
+    fn unchecked(app: &App, request: &ApiRequest, spec: WorkloadSpec) -> Self {
         let (ms, entropy) = app.control.mint();
-        let spec = parse(app, request).await?;
-        let mut prepared = Self {
+        Self {
             new_id: WorkloadId::new(ms, entropy),
             spec,
             stopped: request.query.text("state").map(|state| state == "stopped"),
             skipped_at: None,
             volumes: Vec::new(),
+            volume_node: None,
             warnings: Vec::new(),
-        };
+        }
+    }
+
+    /// Admits a service of a stack. `new_secrets` has the versions that the stack is about to store.
+    pub(crate) async fn for_service(
+        app: &App,
+        request: &ApiRequest,
+        spec: WorkloadSpec,
+        new_secrets: &BTreeMap<String, TimeMs>,
+    ) -> ApiResult<Self> {
+        let mut prepared = Self::unchecked(app, request, spec);
+        prepared.stopped.get_or_insert(false);
+        app.control
+            .read(|s| prepared.check_rights(s, request))
+            .await?;
+        prepared.resolve(app, new_secrets).await?;
+        prepared.admit(app, request, AdmissionMode::DryRun).await?;
+        Ok(prepared)
+    }
+
+    pub(super) async fn new(app: &App, request: &ApiRequest) -> ApiResult<Self> {
+        app.control.read(State::check_workload_support).await?;
+        let mut prepared = Self::unchecked(app, request, parse(app, request).await?);
         let check = |s: &State| {
             prepared.authorize(s, request)?;
             prepared.skip_if_applied(s);
@@ -46,13 +71,13 @@ impl PreparedApply {
         };
         app.control.read(check).await?;
         if prepared.skipped_at.is_none() {
-            prepared.resolve(app).await?;
+            prepared.resolve(app, &BTreeMap::new()).await?;
             prepared.admit(app, request, AdmissionMode::DryRun).await?;
         }
         Ok(prepared)
     }
 
-    pub(super) fn existing<'a>(&self, state: &'a State) -> Option<&'a WorkloadRecord> {
+    pub(crate) fn existing<'a>(&self, state: &'a State) -> Option<&'a WorkloadRecord> {
         state.workload_named(&self.spec.instance.namespace, &self.spec.name)
     }
 
@@ -68,6 +93,11 @@ impl PreparedApply {
         state: &State,
         request: &ApiRequest,
     ) -> ApiResult<Option<ExpectedVersion>> {
+        self.check_rights(state, request)?;
+        preconditions::check(request, self.existing(state).filter(|old| !old.deleting))
+    }
+
+    fn check_rights(&self, state: &State, request: &ApiRequest) -> ApiResult<()> {
         let existing = self.existing(state).filter(|old| !old.deleting);
         let caller = request.caller.as_ref();
         // The route itself needs only the verb `change`.
@@ -80,9 +110,8 @@ impl PreparedApply {
             );
             return Err(ApiError::new(Reason::Forbidden, message));
         }
-        preconditions::check_host_access(state, request, &self.spec.instance)
-            .map_err(|error| error.detail("field", host_access_field(&self.spec.instance)))?;
-        preconditions::check(request, existing)
+        preconditions::check_host_access(state, request, &self.spec)
+            .map_err(|error| error.detail("field", host_access_field(&self.spec)))
     }
 
     fn skip_if_applied(&mut self, state: &State) {
@@ -125,12 +154,35 @@ impl PreparedApply {
     }
 
     /// The image comes last, so that a spec with another error pulls nothing.
-    async fn resolve(&mut self, app: &App) -> ApiResult<()> {
+    async fn resolve(
+        &mut self,
+        app: &App,
+        new_secrets: &BTreeMap<String, TimeMs>,
+    ) -> ApiResult<()> {
         let instance = &*self.spec.instance;
-        let versions = |s: &State| secrets::versions(s, &instance.namespace, &instance.attached);
-        let versions = app.control.read(versions).await?;
-        contents::check(app, &instance.namespace, &instance.project).await?;
-        let image = match instance.written_image() {
+        let mut stored = instance.attached.clone();
+        stored
+            .secrets
+            .retain(|secret| !new_secrets.contains_key(&secret.name));
+        let mut versions = app
+            .control
+            .read(|s| secrets::versions(s, &instance.namespace, &stored))
+            .await?;
+        for secret in &instance.attached.secrets {
+            versions.extend(
+                new_secrets
+                    .get(&secret.name)
+                    .map(|version| (secret.name.clone(), *version)),
+            );
+        }
+        contents::check(app, &instance.namespace, &instance.tree_digests()).await?;
+        app.control
+            .check_route_certificates(&instance.namespace, &self.spec.policy.routes)
+            .await?;
+        let image = match instance
+            .written_image()
+            .filter(|_| instance.resolved.image.is_none())
+        {
             Some(name) => Some(image::resolve(app, &self.spec, name).await?),
             None => None,
         };
@@ -160,7 +212,7 @@ impl PreparedApply {
         !is_running && self.spec.replicas != Some(0) && !self.will_be_stopped(state)
     }
 
-    pub(super) async fn admit(
+    pub(crate) async fn admit(
         &mut self,
         app: &App,
         request: &ApiRequest,
@@ -168,27 +220,51 @@ impl PreparedApply {
     ) -> ApiResult<()> {
         // Scaling down must work after the last suitable node has left.
         let fit = match app.control.read(|s| self.adds_instances(s)).await {
-            true => request.query.given("fit"),
+            // A stack is refused if no node's operator permits one of its services.
+            true => request.query.given("fit").or(self
+                .spec
+                .instance
+                .service
+                .stack
+                .as_ref()
+                .map(|_| true)),
             false => Some(false),
         };
-        let instance = &*self.spec.instance;
-        let mut attached = instance.attached.clone();
-        let work = AdmissionRequest {
-            noun: "workload",
-            id: self.new_id.0,
-            namespace: &instance.namespace,
-            // `instance` has the resolved image.
-            image: &mut ImageRef::Host,
-            attached: &mut attached,
-            paths: &[],
-            isolation: IsolationSpec::Sandbox,
-            instance: Some(instance),
-            resources: instance.resources,
-            may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
-        };
+        let (mut image, mut attached) = (ImageRef::Host, self.spec.instance.attached.clone());
+        let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
+        let work = self.admission(&mut image, &mut attached, may_run_plain);
         self.volumes = work.run(app, fit, mode).await?;
         Arc::make_mut(&mut self.spec.instance).attached = attached;
         Ok(())
+    }
+
+    /// `image` is a placeholder, because the instance has the resolved image.
+    fn admission<'a>(
+        &'a self,
+        image: &'a mut ImageRef,
+        attached: &'a mut Attachments,
+        may_run_plain: bool,
+    ) -> AdmissionRequest<'a> {
+        let instance = &*self.spec.instance;
+        AdmissionRequest {
+            noun: "workload",
+            id: self.new_id.0,
+            namespace: &instance.namespace,
+            image,
+            attached,
+            paths: &[],
+            isolation: IsolationSpec::Sandbox,
+            instance: Some(instance),
+            volume_node: self.volume_node,
+            resources: instance.resources,
+            may_run_plain,
+        }
+    }
+
+    pub(crate) fn eligible_nodes(&self, state: &State) -> ApiResult<Vec<NodeId>> {
+        let mut attached = self.spec.instance.attached.clone();
+        self.admission(&mut ImageRef::Host, &mut attached, false)
+            .nodes(state, usize::MAX)
     }
 
     pub(super) fn command(&self, expected: Option<ExpectedVersion>) -> Command {
@@ -218,9 +294,11 @@ impl PreparedApply {
     }
 }
 
-fn host_access_field(spec: &InstanceSpec) -> &'static str {
+fn host_access_field(workload: &WorkloadSpec) -> &'static str {
+    let spec = &workload.instance;
     match spec.needs_host_access() {
         Some(_) if spec.is_privileged() => "privileged",
+        Some(_) if spec.needs_privilege() && !spec.options.cap_add.is_empty() => "cap_add",
         Some(_) => "kind",
         None if !spec.attached.paths.is_empty() => "volumes",
         None if spec
@@ -231,6 +309,7 @@ fn host_access_field(spec: &InstanceSpec) -> &'static str {
         {
             "network"
         }
+        None if workload.policy.publish.is_empty() => "routes",
         None => "publish",
     }
 }

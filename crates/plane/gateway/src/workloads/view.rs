@@ -1,15 +1,17 @@
 //! Converts workload and instance records to API types.
 
 use prism_api::{
-    INLINE_ITEMS_MAX, InstanceView, LastExitView, PublishedPortView, ReplicaState,
-    RolloutFailureView, RolloutView, ScaleView, WorkloadView,
+    INLINE_ITEMS_MAX, InstanceView, LastExitView, ReplicaState, RolloutFailureView, RolloutView,
+    ScaleView, WorkloadView,
 };
 use prism_spec::{ImageRef, InstanceSpec};
 use prism_state::{NodeAffinity, RolloutFailure, State, WorkloadRecord};
+use prism_types::service_net::DOMAIN;
 use prism_types::{NodeId, Reason, RolloutPhase, WorkloadId, WorkloadReason};
 
-use super::status::{SlotInstance, summarize};
+use super::status::{SlotInstance, WorkloadSummary, summarize};
 use super::{count, wait};
+use crate::app::App;
 use crate::jobs;
 
 /// The `reason`, `cause` and `message` of a view.
@@ -24,18 +26,9 @@ pub(crate) fn view(state: &State, id: WorkloadId) -> Option<WorkloadView> {
 pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<WorkloadView> {
     let (record, spec) = (state.workload(id)?, state.workload_spec(id)?);
     let (summary, rollout) = (summarize(state, record), &record.rollout);
-    let (reason, cause, message) = match &summary.problem {
-        Some(instance) => diagnose(state, instance),
-        None if record.removal_error.is_some() => {
-            (Some(Reason::WrongState), None, record.removal_error.clone())
-        }
-        None => diagnose_rollout(state, record).unwrap_or_default(),
-    };
-    let outage = summary
-        .instances
-        .iter()
-        .find_map(|i| i.driver_outage(state));
-    let message = join_messages(message, outage);
+    let (reason, cause, message) = diagnose_workload(state, record, &summary);
+    let address = record.address.filter(|_| spec.is_service_member());
+    let member = spec.service.stack.as_ref();
     Some(WorkloadView {
         id,
         name: record.name.to_string(),
@@ -67,7 +60,14 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         ready: summary.ready,
         up_to_date: summary.up_to_date,
         resources: spec.resources,
-        published: published(spec),
+        address: address.map(|address| address.to_string()),
+        dns_name: address.map(|_| format!("{}.{}.{DOMAIN}", record.name, record.namespace)),
+        published: record.published.iter().map(Into::into).collect(),
+        routes: record.policy.routes.iter().map(Into::into).collect(),
+        asleep: state.is_asleep(record),
+        waiting: waiting(record),
+        stack: member.map(|member| member.stack.to_string()),
+        service: member.map(|member| member.service.clone()),
         stale_secrets: state.stale_secrets(id),
         labels: spec.labels.clone(),
         created: record.created,
@@ -81,6 +81,46 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
             (urgency(record, i), i.slot, i.record.id)
         }),
     })
+}
+
+fn diagnose_workload(
+    state: &State,
+    record: &WorkloadRecord,
+    summary: &WorkloadSummary<'_>,
+) -> Diagnosis {
+    let (reason, cause, message) = match &summary.problem {
+        Some(instance) => diagnose(state, instance),
+        None if record.removal_error.is_some() => {
+            (Some(Reason::WrongState), None, record.removal_error.clone())
+        }
+        None => diagnose_rollout(state, record).unwrap_or_default(),
+    };
+    let outage = summary
+        .instances
+        .iter()
+        .find_map(|i| i.driver_outage(state));
+    let message = join_messages(message, outage);
+    (reason, cause, message.or_else(|| waiting(record)))
+}
+
+fn waiting(record: &WorkloadRecord) -> Option<String> {
+    record
+        .rollout
+        .waiting
+        .clone()
+        .filter(|_| !record.stopped && !record.deleting)
+}
+
+/// Like [`view_with`], with the state of listeners and certificates.
+pub(crate) fn live_view(
+    app: &App,
+    state: &State,
+    id: WorkloadId,
+    limit: usize,
+) -> Option<WorkloadView> {
+    let mut view = view_with(state, id, limit)?;
+    super::network::add_status(&app.control, state, &mut view);
+    Some(view)
 }
 
 /// Lower values are listed first.
@@ -203,15 +243,11 @@ pub(super) fn failure_view(failure: &RolloutFailure) -> RolloutFailureView {
     }
 }
 
-pub(super) fn pinned_image(spec: &InstanceSpec) -> Option<String> {
+pub(crate) fn pinned_image(spec: &InstanceSpec) -> Option<String> {
     match spec.resolved.image.as_ref()? {
         ImageRef::Named(reference) => Some(reference.clone()),
         ImageRef::Host => None,
     }
-}
-
-pub(super) fn published(spec: &InstanceSpec) -> Vec<PublishedPortView> {
-    spec.attached.publish.iter().map(Into::into).collect()
 }
 
 /// The name of a node, or its ID if it was removed.

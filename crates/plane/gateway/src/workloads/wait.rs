@@ -35,7 +35,7 @@ pub(super) fn after_scan(
 }
 
 /// A hash of what clients watch. It has no seed and no times, so that it survives a change of leader.
-pub(super) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
+pub(crate) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
     let (mut hasher, rollout) = (DefaultHasher::new(), &workload.rollout);
     (
         workload.id,
@@ -45,7 +45,7 @@ pub(super) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
         &workload.removal_error,
     )
         .hash(&mut hasher);
-    (rollout.phase as u8, rollout.hook_done).hash(&mut hasher);
+    (rollout.phase as u8, rollout.hook_done, &rollout.waiting).hash(&mut hasher);
     for instance in listed_instances(state, workload.id) {
         let record = instance.record;
         (record.id, instance.state(), record.generation, record.node).hash(&mut hasher);
@@ -55,6 +55,36 @@ pub(super) fn change_token(state: &State, workload: &WorkloadRecord) -> String {
     format!("{:016x}", hasher.finish())
 }
 
+/// Breaks once the rollout has ended and the state has settled.
+pub(crate) fn settling(state: &State, workload: &WorkloadRecord) -> ControlFlow<(), Duration> {
+    // The rollout of a stopped workload does not advance.
+    let is_rolling = workload.rollout.is_active() && !workload.stopped;
+    if workload.removal_error.is_some() {
+        ControlFlow::Break(())
+    } else if workload.deleting || is_rolling {
+        ControlFlow::Continue(Duration::ZERO)
+    } else {
+        after_scan(
+            state,
+            workload.id,
+            summarize(state, workload).state.is_settled(),
+        )
+    }
+}
+
+pub(crate) fn requested_limit(request: &ApiRequest) -> ApiResult<Option<Duration>> {
+    match (
+        request.query.duration("wait"),
+        request.query.text("changed_since"),
+    ) {
+        (None, Some(_)) => Err(ApiError::invalid(
+            "query parameter changed_since needs wait, such as wait=30s",
+        )
+        .detail("field", "changed_since")),
+        (limit, _) => Ok(limit),
+    }
+}
+
 /// Waits as the query parameters `wait` and `changed_since` ask.
 pub(super) async fn as_requested(
     app: &Arc<App>,
@@ -62,23 +92,13 @@ pub(super) async fn as_requested(
     id: WorkloadId,
 ) -> ApiResult<()> {
     let known = request.query.text("changed_since");
-    let Some(limit) = request.query.duration("wait") else {
-        return known.map_or(Ok(()), |_| {
-            Err(
-                ApiError::invalid("query parameter changed_since needs wait, such as wait=30s")
-                    .detail("field", "changed_since"),
-            )
-        });
+    let Some(limit) = requested_limit(request)? else {
+        return Ok(());
     };
     let check = |s: &State| match (s.workload(id), known) {
         (None, _) => ControlFlow::Break(()),
         (Some(w), Some(known)) => after_scan(s, id, change_token(s, w) != known),
-        (Some(w), None) if w.removal_error.is_some() => ControlFlow::Break(()),
-        // The rollout of a stopped workload does not advance.
-        (Some(w), None) if w.deleting || w.rollout.is_active() && !w.stopped => {
-            ControlFlow::Continue(Duration::ZERO)
-        }
-        (Some(w), None) => after_scan(s, id, summarize(s, w).state.is_settled()),
+        (Some(w), None) => settling(s, w),
     };
     watch::until_paced(app, request, (id.0, limit), check).await
 }

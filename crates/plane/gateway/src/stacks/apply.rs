@@ -1,0 +1,174 @@
+//! Handlers that apply and redeploy a stack.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::{Op, ServiceAction, StackApplied, StackBody};
+use prism_state::{Command, Reply, State};
+use prism_types::Reason;
+
+use super::load::LoadedStack;
+use super::prepare::{PreparedStack, is_skipped};
+use super::request::{authorize, parse_body};
+use super::secrets::SavedRequest;
+use super::{StackKey, background, detailed_view, plan, tagged_json};
+use crate::api_error::{ApiError, ApiResult};
+use crate::api_request::ApiRequest;
+use crate::app::{App, to_the_end};
+use crate::{auth, contents, submit, workloads};
+
+pub(crate) async fn apply(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let (key, body) = (StackKey::of(app, &request).await?, parse_body(&request)?);
+    deploy(app, request, key, body).await
+}
+
+pub(crate) async fn redeploy(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let key = StackKey::of(app, &request).await?;
+    let saved = SavedRequest::read(app, &key).await?;
+    deploy(app, request, key, saved.body).await
+}
+
+pub(super) async fn deploy(
+    app: &Arc<App>,
+    request: ApiRequest,
+    key: StackKey,
+    body: StackBody,
+) -> ApiResult<Response<Body>> {
+    let version = {
+        let _lock = key.lock(app).await;
+        if let Some(applied) = already_applied(app, &request, &key, &body).await? {
+            return respond(&applied);
+        }
+        app.control.read(|s| key.version(s)).await
+    };
+    let loaded = background::load(app, &request, &key, &body).await?;
+    let app = app.clone();
+    // A client that hangs up must not leave new secrets beside the old services.
+    to_the_end(async move {
+        let _lock = key.lock(&app).await;
+        if let Some(applied) = already_applied(&app, &request, &key, &body).await? {
+            return respond(&applied);
+        }
+        // A redeploy must neither undo a later apply nor bring back a deleted stack.
+        if request.route.op != Op::StackApply
+            && (SavedRequest::read(&app, &key).await?.body != body
+                || app.control.read(|s| key.version(s)).await != version)
+        {
+            let message = format!(
+                "stack {} was updated during the redeploy; try again",
+                key.name
+            );
+            return Err(ApiError::new(Reason::Conflict, message).retryable());
+        }
+        respond(&commit(&app, &request, &key, &body, loaded).await?)
+    })
+    .await
+}
+
+/// Checks the rights, and answers a repeated idempotency key or `revision_id`.
+async fn already_applied(
+    app: &App,
+    request: &ApiRequest,
+    key: &StackKey,
+    body: &StackBody,
+) -> ApiResult<Option<StackApplied>> {
+    let now = app.control.now();
+    if let Some(caller) = &request.caller
+        && !auth::is_good(&app.control, caller).await
+    {
+        return Err(ApiError::new(
+            Reason::Unauthenticated,
+            "the token expired or was revoked during the deployment",
+        ));
+    }
+    if let Some(used) = &request.key
+        && let Some(reply) = app
+            .control
+            .read(|s| prism_state::answered(s, used, now))
+            .await?
+    {
+        return outcome(app, key, reply).await.map(Some);
+    }
+    app.control.read(|s| authorize(s, request, key)).await?;
+    let skipped = |s: &State| is_skipped(s, key, body, now).then(|| key.version(s));
+    let Some(version) = app.control.read(skipped).await else {
+        return Ok(None);
+    };
+    let applied = outcome(
+        app,
+        key,
+        Reply::StackApplied {
+            version,
+            changed: false,
+        },
+    )
+    .await?;
+    Ok(Some(StackApplied {
+        warnings: vec![plan::SKIPPED.to_owned()],
+        ..applied
+    }))
+}
+
+async fn commit(
+    app: &App,
+    request: &ApiRequest,
+    key: &StackKey,
+    body: &StackBody,
+    loaded: LoadedStack,
+) -> ApiResult<StackApplied> {
+    let mut prepared = PreparedStack::new(app, request, body, loaded).await?;
+    // Nothing would remove the volumes and secrets after a refusal.
+    let plan = app
+        .control
+        .read(|s| plan::dry_run(s, request, key, &prepared, app.control.now()))
+        .await?;
+    let trees: Vec<&str> = prepared
+        .services
+        .iter()
+        .flat_map(|(_, it)| it.spec.instance.tree_digests())
+        .collect();
+    if !trees.is_empty() {
+        contents::copy_to_servers(app, &key.namespace, &trees, None).await;
+    }
+    prepared.create_volumes(app, request).await?;
+    prepared.secrets.write(app, request, &key.namespace).await?;
+    let keep_views = |s: &State| {
+        let removed = plan
+            .services
+            .iter()
+            .filter(|it| it.action == ServiceAction::Remove);
+        let ids = removed.filter_map(|it| key.get(s)?.services.get(&it.name));
+        for mut view in ids.filter_map(|id| workloads::view(s, *id)) {
+            workloads::keep_last_view(app, &mut view);
+        }
+    };
+    app.control.read(keep_views).await;
+    let reply = app
+        .propose(request, Command::ApplyStack(Box::new(prepared.request())))
+        .await?;
+    let applied = outcome(app, key, reply).await?;
+    Ok(StackApplied {
+        services: plan.services,
+        warnings: plan.warnings,
+        ..applied
+    })
+}
+
+async fn outcome(app: &App, key: &StackKey, reply: Reply) -> ApiResult<StackApplied> {
+    let Reply::StackApplied { version, changed } = reply else {
+        return Err(submit::unexpected(&reply));
+    };
+    Ok(StackApplied {
+        created: changed && version == 1,
+        changed,
+        version,
+        services: Vec::new(),
+        warnings: Vec::new(),
+        stack: detailed_view(app, key).await?,
+    })
+}
+
+fn respond(applied: &StackApplied) -> ApiResult<Response<Body>> {
+    tagged_json(applied, applied.stack.version)
+}

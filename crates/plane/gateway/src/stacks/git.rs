@@ -1,0 +1,92 @@
+//! Checks out a stack's repository with the caller's rights.
+
+use prism_api::GitRepository;
+use prism_checkout::{CheckoutError, FailureKind, GitCheckout, GitRequest, GitUrl};
+use prism_http::Destination;
+use prism_spec::GitSource;
+use prism_types::Reason;
+
+use super::background::LoadTask;
+use crate::api_error::{ApiError, ApiResult};
+use crate::workloads::needs_allow_plain;
+
+/// Blocks. The source lacks the files and profiles, which only the loader knows.
+pub(super) fn fetch(
+    task: &LoadTask,
+    repository: &GitRepository,
+) -> ApiResult<(GitCheckout, GitSource)> {
+    let (text, in_url) = prism_checkout::split_reference(&repository.url);
+    if in_url.is_some() && repository.reference.is_some() {
+        return Err(
+            ApiError::invalid("git: the ref is given twice; remove #REF from the URL")
+                .detail("field", "git"),
+        );
+    }
+    let reference = repository
+        .reference
+        .as_deref()
+        .or(in_url)
+        .map(str::to_owned);
+    let url = match task.host_access {
+        true => GitUrl::parse(text)?,
+        false => GitUrl::parse(public_url(text)?.as_str())?,
+    };
+    task.report(format!("fetching {url}"));
+    let mut request = GitRequest::new(url, reference);
+    request.host_access = task.host_access;
+    request.limits.cancel = task.cancel.clone();
+    let checkout = prism_checkout::fetch(&request, &task.app.config.checkout_dir)?;
+    let source = GitSource {
+        url: request.url.to_string(),
+        reference: request.reference,
+        commit: checkout.commit.clone(),
+        request_secret: format!("stack.{}.git.request", task.key.name),
+        webhook_secret: format!("stack.{}.git.webhook", task.key.name),
+        ..GitSource::default()
+    };
+    Ok((checkout, source))
+}
+
+/// Returns the normalised URL, so that Git reads the same host from it as this check.
+fn public_url(text: &str) -> ApiResult<url::Url> {
+    let url = url::Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url =
+        url.ok_or_else(|| needs_allow_plain("git: the repository has no http:// or https:// URL"))?;
+    Destination::find(url.clone(), false)
+        .map_err(|why| needs_allow_plain(&format!("git: {why}")))?;
+    Ok(url)
+}
+
+impl From<CheckoutError> for ApiError {
+    fn from(error: CheckoutError) -> Self {
+        let reason = match error.kind {
+            FailureKind::Forbidden => Reason::Forbidden,
+            FailureKind::MissingProgram => Reason::Unsupported,
+            FailureKind::TimedOut => Reason::Timeout,
+            FailureKind::Cancelled => Reason::Cancelled,
+            FailureKind::Io => Reason::Internal,
+            _ => Reason::Invalid,
+        };
+        Self::new(reason, error.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn local_repositories_are_not_public() {
+        for url in [
+            "/srv/repo",
+            "file:///srv/repo",
+            "git://127.0.0.1/r",
+            "http://me:hunter2@127.0.0.1/r",
+            "http://[::1]/r",
+        ] {
+            let error = super::public_url(url).unwrap_err();
+            assert_eq!(error.status, 403, "{url}");
+            assert!(!error.rejection.message.contains("hunter2"));
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Tests the stack routes with a fake node.
+
+use std::path::Path;
+
+use super::*;
+
+const SHOP: &str = "/api/v1/stacks/shop";
+
+/// A project whose service `web` has these additional keys.
+fn compose(keys: &str) -> String {
+    format!("services:\n  web:\n    image: web\n    command: [serve]\n    {keys}\n")
+}
+
+async fn up(client: &TestClient, body: Value) -> Answer {
+    client.send(Request::put(SHOP, body.to_string())).await
+}
+
+#[tokio::test]
+async fn a_compose_file_can_be_the_body() {
+    let client = TestClient::new().await;
+    let applied = client
+        .send(Request::put(SHOP, compose("")))
+        .await
+        .ok()
+        .json();
+    assert_eq!(applied["created"], true);
+    let workload = client.json("workloads/shop-web").await;
+    assert_eq!(workload["stack"], "shop");
+    assert_eq!(workload["dns_name"], "shop-web.default.prism.internal");
+}
+
+#[tokio::test]
+async fn a_plan_lists_public_ports_and_creates_nothing() {
+    let client = TestClient::new().await;
+    let request = Request::post(
+        &format!("{SHOP}/plan"),
+        compose("ports: ['8080:80', '127.0.0.1:8081:81']"),
+    );
+    let plan = client.send(request).await.ok().json();
+    let public = plan["public"].to_string();
+    assert!(
+        public.contains("8080") && !public.contains("8081"),
+        "{public}"
+    );
+    client.get("stacks/shop").await.error(404);
+}
+
+#[tokio::test]
+async fn only_a_changed_secret_updates_its_service() {
+    let client = TestClient::new().await;
+    let text = compose("secrets: [key]\nsecrets: {key: {file: key.txt}}");
+    for (value, action) in [("a", "create"), ("a", "unchanged"), ("b", "update")] {
+        let applied = up(
+            &client,
+            json!({"compose": text, "files": {"key.txt": value}}),
+        )
+        .await;
+        assert_eq!(applied.ok().json()["services"][0]["action"], action);
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_revision_id_is_skipped() {
+    let client = TestClient::new().await;
+    for (keys, changed) in [("", true), ("environment: [A=b]", false)] {
+        let applied = up(
+            &client,
+            json!({"compose": compose(keys), "revision_id": "1"}),
+        )
+        .await;
+        assert_eq!(applied.ok().json()["changed"], changed);
+    }
+}
+
+#[tokio::test]
+async fn a_memory_quota_requires_a_limit() {
+    let client = TestClient::new().await;
+    let admin = client.server.token(Role::Admin).await;
+    let quota = Request::put("/api/v1/namespaces/default", r#"{"memory": "1Gi"}"#);
+    client.server.ask(quota.token(&admin)).await.ok();
+    up(&client, json!({"compose": compose("")}))
+        .await
+        .error(400);
+    up(&client, json!({"compose": compose("mem_limit: 64m")}))
+        .await
+        .ok();
+}
+
+#[tokio::test]
+async fn ports_and_local_repositories_need_allow_plain() {
+    let (mut client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
+    client.drop_allow_plain().await;
+    up(&client, json!({"compose": compose("ports: ['8080:80']")}))
+        .await
+        .error(403);
+    up(&client, json!({"git": {"url": repository.path()}}))
+        .await
+        .error(403);
+}
+
+fn commit(repository: &Path, keys: &str) {
+    std::fs::write(repository.join("compose.yaml"), compose(keys)).unwrap();
+    for arguments in [
+        "init -b main",
+        "add .",
+        "-c user.name=a -c user.email=a@example.com commit -m change",
+    ] {
+        let mut git = std::process::Command::new("git");
+        git.current_dir(repository)
+            .env("GIT_CONFIG_GLOBAL", "/dev/null");
+        assert!(
+            git.args(arguments.split(' '))
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+    }
+}
+
+/// Delivers a push, and returns the stack after the redeploy.
+async fn push(client: &TestClient) -> Value {
+    let hook = client.json("stacks/shop/webhook").await;
+    let request = Request::post(
+        hook["path"].as_str().unwrap(),
+        r#"{"ref": "refs/heads/main"}"#,
+    )
+    .header("x-gitlab-event", "Push Hook")
+    .header("x-gitlab-token", hook["secret"].as_str().unwrap());
+    assert_eq!(client.server.ask(request).await.status, 202);
+    client.json("stacks/shop?wait=20s").await
+}
+
+#[tokio::test]
+async fn a_push_redeploys_until_the_author_is_revoked() {
+    let (client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
+    let (id, author) = client
+        .server
+        .scoped(Role::Submitter, Scope::default())
+        .await;
+    let quick = "x-prism: {update: {min_healthy: 1ms}}";
+    commit(repository.path(), quick);
+    let body = json!({"git": {"url": repository.path()}});
+    client
+        .server
+        .ask(Request::put(SHOP, body.to_string()).token(&author))
+        .await
+        .ok();
+    commit(
+        repository.path(),
+        &format!("{quick}\n    environment: [A=b]"),
+    );
+    assert_eq!(push(&client).await["version"], 2);
+    client
+        .server
+        .control
+        .propose(prism_state::Command::RevokeToken { id }, None)
+        .await
+        .unwrap();
+    commit(repository.path(), quick);
+    let stack = push(&client).await;
+    assert_eq!(stack["version"], 2);
+    assert!(stack["last_error"].as_str().unwrap().contains("revoked"));
+}

@@ -1,12 +1,10 @@
-//! Finds and applies stacks through the API. A stack's key is in the labels of its workloads.
+//! Finds and applies stacks through the API.
 
 use axum::http::Method;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use prism_api::{
     Page, ServiceAction, StackApplied, StackPlan, StackView, WorkloadApplied, WorkloadState,
-    WorkloadView,
 };
-use prism_types::Labels;
 use serde_json::json;
 use tonic::Status;
 
@@ -30,19 +28,6 @@ impl PolledView for StackView {
     fn change_token(&self) -> &str {
         &self.change_token
     }
-}
-
-/// Returns `None` for a stack that was not applied through this service.
-pub(crate) fn stack_labels(stack: &StackView) -> Option<&Labels> {
-    let mut labels = stack
-        .services
-        .iter()
-        .map(|service| &service.workload.labels);
-    labels.find(|labels| labels.contains_key(STACK_LABEL))
-}
-
-fn has_key(stack: &StackView, key: &WorkloadKey<'_>) -> bool {
-    stack_labels(stack).is_some_and(|labels| key.matches(labels))
 }
 
 pub(crate) fn is_stopped(stack: &StackView) -> bool {
@@ -95,16 +80,11 @@ impl ApiCaller {
             ("limit", limit.as_str()),
             ("namespace", key.namespace),
         ];
-        let page: Page<WorkloadView> = self.get("/workloads", &query).await?;
+        let page: Page<StackView> = self.get("/stacks", &query).await?;
         // Without a namespace, the list covers all of them, but a lookup by name only the default.
-        let names: std::collections::BTreeSet<_> = page
-            .items
-            .into_iter()
-            .filter_map(|view| view.stack)
-            .collect();
-        for name in names {
-            if let Some(stack) = self.get_stack(&name, key.namespace).await?
-                && has_key(&stack, key)
+        for listed in page.items {
+            if let Some(stack) = self.get_stack(&listed.name, key.namespace).await?
+                && key.matches(&stack.labels)
             {
                 return Ok(Some(stack));
             }
@@ -159,7 +139,7 @@ impl ApiCaller {
             found => found,
         };
         match current {
-            Some(stack) if !has_key(&stack, key) => Err(Status::already_exists(format!(
+            Some(stack) if !key.matches(&stack.labels) => Err(Status::already_exists(format!(
                 "project_name: stack {} belongs to another id; choose another name",
                 stack.name
             ))),

@@ -12,7 +12,7 @@ use crate::proto::{
     ActualState, DesiredState, GetResourcesResponse, HealthCheckResponse, ResourceAmounts,
     ResourceUsage, RuntimeStatus, WorkloadStatus, WorkloadType,
 };
-use crate::stacks::{is_stopped, stack_labels};
+use crate::stacks::is_stopped;
 
 pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
     let replica = view
@@ -49,7 +49,7 @@ pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
 }
 
 pub(crate) fn stack_status(view: StackView) -> WorkloadStatus {
-    let id = stack_labels(&view).and_then(|labels| labels.get(ID_LABEL).cloned());
+    let id = view.labels.get(ID_LABEL).cloned();
     let desired = desired_state(is_stopped(&view));
     let service_status = |service: ServiceView| WorkloadStatus {
         id: service.name,

@@ -6,7 +6,7 @@ use prism_spec::StackEngine;
 use prism_types::{Millis, parse_duration};
 
 use super::logs::StackLogsArgs;
-use crate::listing::WatchArgs;
+use crate::listing::{ListArgs, WatchArgs};
 use crate::verb::workload::select::workload_name;
 
 /// Run Compose files as stacks of workloads.
@@ -64,13 +64,7 @@ status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
     /// Print the merged and interpolated Compose file; needs no server
     Config(ProjectArgs),
     /// List stacks
-    Ls {
-        /// Maximum number of items to show
-        #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-        limit: u32,
-        #[command(flatten)]
-        watch: WatchArgs,
-    },
+    Ls(ListArgs),
     /// Show a stack and the status of each service
     Get {
         #[command(flatten)]

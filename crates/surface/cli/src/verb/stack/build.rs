@@ -77,13 +77,7 @@ async fn build_one(
     out: &CliOutput,
 ) -> Result<BuiltImage, Failure> {
     out.note(&format!("building service {}", build.service));
-    let words = build
-        .service
-        .split(|c: char| !c.is_ascii_alphanumeric())
-        .filter(|word| !word.is_empty());
-    let repository = Vec::from_iter([stack].into_iter().chain(words))
-        .join("-")
-        .to_ascii_lowercase();
+    let repository = prism_stack::stack_name(&format!("{stack}-{}", build.service)).to_string();
     let (build, directory, out) = (build.clone(), directory.clone(), out.clone());
     blocking(move || {
         let mut progress =

@@ -49,12 +49,12 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             time_limit,
             queue,
         } => change::plan(&outer.merged(project), time_limit, queue, server()?, out).await?,
-        StackCommand::Ls { limit, watch } => {
+        StackCommand::Ls(list) => {
             if outer != ProjectArgs::default() {
                 out.note("`ls` lists all stacks; the project options do not apply");
             }
-            let ask = RawRequest::new(Op::StackList);
-            listing::show(server()?, out, ask, limit, watch, show::listing).await?;
+            let ask = list.narrow(RawRequest::new(Op::StackList));
+            listing::show(server()?, out, ask, list.limit, list.watch, show::listing).await?;
         }
         StackCommand::Get {
             stack,

@@ -159,6 +159,7 @@ const BENCHES: &[Bench] = &[
 fn main() -> ExitCode {
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_sandbox::maybe_supervise();
+    prism_daemon::maybe_service_process();
     match real_main() {
         Ok(code) => code,
         Err(e) => {

@@ -216,9 +216,9 @@ impl App {
 }
 
 /// Goes on when the client hangs up: a node finishes what it was asked, and the audit and the quota must hear of it.
-pub(crate) async fn to_the_end(
-    work: impl Future<Output = ApiResult<Response<Body>>> + Send + 'static,
-) -> ApiResult<Response<Body>> {
+pub(crate) async fn to_the_end<T: Send + 'static>(
+    work: impl Future<Output = ApiResult<T>> + Send + 'static,
+) -> ApiResult<T> {
     tokio::spawn(work).await.unwrap_or_else(|_| {
         let why = "the server aborted the request; it is not known whether it was applied";
         Err(Rejection {

@@ -16,7 +16,7 @@ wire! {
         pub files: Option<BTreeMap<String, String>>,
         /// Like `files`, with Base64 contents.
         pub files_base64: Option<BTreeMap<String, String>>,
-        /// A repository for the server to check out.
+        /// A repository for the server to check out. Needs a token with `--allow-plain`.
         pub git: Option<GitRepository>,
         /// Paths of the Compose files in merge order. Default: `compose.yaml` and its override file.
         pub compose_files: Option<Vec<String>>,
@@ -31,6 +31,8 @@ wire! {
         pub project_name: Option<String>,
         /// Default: `x-prism.engine`, or else `prism` unless a key needs Docker.
         pub engine: Option<StackEngine>,
+        /// Uses Docker unless `engine` or `x-prism.engine` is set.
+        pub prefer_docker: Option<bool>,
         /// Uploaded bind sources and configs, by path relative to the first Compose file.
         /// Without this field, they are taken from `files`.
         pub trees: Option<BTreeMap<String, UploadedTree>>,
@@ -50,8 +52,7 @@ wire! {
     #[request]
     #[derive(Default)]
     pub struct GitRepository {
-        /// URL, optionally with credentials. Local paths, SSH and private addresses need a token
-        /// with `--allow-plain`.
+        /// URL, optionally with credentials.
         pub url: String,
         /// Branch, tag or commit; also accepted as `ref`. Default: the default branch.
         #[serde(alias = "ref")]

@@ -23,6 +23,10 @@ pub struct Reference {
 }
 
 impl Reference {
+    /// Before a name in an image lookup, forbids the driver to contact a registry. The result is not
+    /// a valid reference, so a driver without support for it refuses the lookup.
+    pub const NO_PULL_PREFIX: &'static str = "local://";
+
     /// Reads a name as Docker does.
     ///
     /// # Errors

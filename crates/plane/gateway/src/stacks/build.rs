@@ -1,4 +1,5 @@
-//! Builds the images of a stack from Git on the leader's Docker engine.
+//! Builds the images of a stack from Git on the leader's Docker engine. The checkout has already
+//! required `--allow-plain`.
 
 use std::time::Duration;
 
@@ -13,17 +14,11 @@ use super::internal;
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 use crate::contents;
-use crate::workloads::needs_allow_plain;
 
 /// How long the node may take to report a loaded image.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 fn builder(task: &LoadTask) -> ApiResult<ImageBuilder> {
-    if !task.host_access {
-        return Err(needs_allow_plain(
-            "a build runs commands on the server's Docker engine",
-        ));
-    }
     let host = task.app.config.docker_host.clone();
     let host = host.ok_or_else(|| {
         ApiError::invalid(

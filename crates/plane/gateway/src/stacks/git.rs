@@ -2,7 +2,6 @@
 
 use prism_api::GitRepository;
 use prism_checkout::{CheckoutError, FailureKind, GitCheckout, GitRequest, GitUrl};
-use prism_http::Destination;
 use prism_spec::GitSource;
 use prism_types::Reason;
 
@@ -15,6 +14,13 @@ pub(super) fn fetch(
     task: &LoadTask,
     repository: &GitRepository,
 ) -> ApiResult<(GitCheckout, GitSource)> {
+    // Git follows redirects and submodules, so no check of the URL keeps it off private addresses.
+    if !task.host_access {
+        return Err(
+            needs_allow_plain("git: a checkout connects from the server's own network")
+                .detail("field", "git"),
+        );
+    }
     let (text, in_url) = prism_checkout::split_reference(&repository.url);
     if in_url.is_some() && repository.reference.is_some() {
         return Err(
@@ -27,10 +33,7 @@ pub(super) fn fetch(
         .as_deref()
         .or(in_url)
         .map(str::to_owned);
-    let url = match task.host_access {
-        true => GitUrl::parse(text)?,
-        false => GitUrl::parse(public_url(text)?.as_str())?,
-    };
+    let url = GitUrl::parse(text)?;
     task.report(format!("fetching {url}"));
     let mut request = GitRequest::new(url, reference);
     request.host_access = task.host_access;
@@ -47,18 +50,6 @@ pub(super) fn fetch(
     Ok((checkout, source))
 }
 
-/// Returns the normalised URL, so that Git reads the same host from it as this check.
-fn public_url(text: &str) -> ApiResult<url::Url> {
-    let url = url::Url::parse(text)
-        .ok()
-        .filter(|url| matches!(url.scheme(), "http" | "https"));
-    let url =
-        url.ok_or_else(|| needs_allow_plain("git: the repository has no http:// or https:// URL"))?;
-    Destination::find(url.clone(), false)
-        .map_err(|why| needs_allow_plain(&format!("git: {why}")))?;
-    Ok(url)
-}
-
 impl From<CheckoutError> for ApiError {
     fn from(error: CheckoutError) -> Self {
         let reason = match error.kind {
@@ -70,23 +61,5 @@ impl From<CheckoutError> for ApiError {
             _ => Reason::Invalid,
         };
         Self::new(reason, error.message)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn local_repositories_are_not_public() {
-        for url in [
-            "/srv/repo",
-            "file:///srv/repo",
-            "git://127.0.0.1/r",
-            "http://me:hunter2@127.0.0.1/r",
-            "http://[::1]/r",
-        ] {
-            let error = super::public_url(url).unwrap_err();
-            assert_eq!(error.status, 403, "{url}");
-            assert!(!error.rejection.message.contains("hunter2"));
-        }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prism_content::Reference;
 use prism_spec::{DockerSpec, ImageRef, StackService, WorkloadSpec};
 use prism_stack::{PullPolicy, Translation};
 use prism_state::{State, has_image};
@@ -75,6 +76,10 @@ impl ImageResolver<'_> {
             &self.task.app.control,
             spec.instance.kind.name() == DockerSpec::KIND,
         );
+        if policy == PullPolicy::Never && is_docker {
+            let name = format!("{}{name}", Reference::NO_PULL_PREFIX);
+            return self.pull(spec, &name).await;
+        }
         if policy != PullPolicy::Always {
             if let Some(image) = control.read(|s| current_image(s, spec)).await {
                 return Ok(image);
@@ -83,14 +88,11 @@ impl ImageResolver<'_> {
                 return self.pull(spec, &stored).await;
             }
         }
-        // Only a lookup tells whether a Docker engine has built an image itself.
-        if policy != PullPolicy::Never || is_docker {
-            let image = self.by_name[name]
+        if policy != PullPolicy::Never {
+            return self.by_name[name]
                 .get_or_try_init(|| self.pull(spec, name))
-                .await?;
-            if policy != PullPolicy::Never || image.local {
-                return Ok(image.clone());
-            }
+                .await
+                .cloned();
         }
         let message = format!(
             "image {name} was not built or loaded on any node; load it, or remove `pull_policy: never`"

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prism_compose::{ComposeError, ComposeProject};
-use prism_spec::StackSource;
+use prism_spec::{StackEngine, StackSource};
 use prism_stack::{KeyNote, StackPermission, TranslateOptions, Translation};
 use prism_state::State;
 use prism_types::Reason;
@@ -67,6 +67,11 @@ fn load_project(
     let checkout = fetched.as_ref().map(|(checkout, _)| checkout);
     let mut files = sources::SourceFiles::new(&task.body, checkout)?;
     let project = files.load(task)?;
+    if task.body.prefer_docker == Some(true)
+        && project.root.get_path(&["x-prism", "engine"]).is_none()
+    {
+        options.engine.get_or_insert(StackEngine::Docker);
+    }
     let inputs = prism_stack::inputs(&project);
     let contents = files.read_inputs(&task.body, &project, &inputs, &mut options)?;
     let mut warnings: Vec<String> = project.warnings.iter().map(ToString::to_string).collect();

@@ -33,7 +33,7 @@ use crate::{answer, conditions, idempotency, list, watch, workloads};
 pub(crate) use apply::{apply, redeploy};
 pub(crate) use background::BackgroundLoads;
 pub(crate) use plan::plan;
-pub(crate) use push::{PushQueue, receive_push, webhook};
+pub(crate) use push::{PushQueue, receive_push, resume_pushes, webhook};
 use request::StackKey;
 
 /// Minimum time between two checks of a long poll.

@@ -68,10 +68,14 @@ async fn read(app: &App, namespace: &Name, name: &str, label: &str) -> ApiResult
         .read(|s| s.secret(namespace, name).map(|it| it.sealed.clone()))
         .await;
     let sealed = sealed.ok_or_else(|| unreadable(name, "it was removed"))?;
-    app.control
-        .unseal(namespace, label, &sealed)
-        .await
-        .map_err(|why| unreadable(name, &why))
+    match app.control.unseal(namespace, label, &sealed).await {
+        Ok(value) => Ok(value),
+        Err(why) => {
+            // The key is on the server's node, so the error is temporary until that has connected.
+            crate::contents::own_node(app).await?;
+            Err(unreadable(name, &why))
+        }
+    }
 }
 
 fn unreadable(name: &str, why: &str) -> ApiError {

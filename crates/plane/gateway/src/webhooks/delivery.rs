@@ -30,13 +30,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How often it is stored that events were only passed over.
 const STORE_EVERY: Duration = Duration::from_secs(60);
 
-/// Delivers whenever this server leads.
+/// Whenever this server leads, resumes received pushes and delivers outgoing webhooks.
 pub(crate) async fn deliver(router: Arc<LeaderRouter>) {
     let mut seats = router.deps.seats.clone();
     loop {
         if matches!(seats.look(), prism_control::LeaderState::Here(_))
             && let Ok(RouteTarget::Here(app)) = router.place().await
         {
+            crate::stacks::resume_pushes(&app).await;
             app.stop.run_until_cancelled(supervise(&app)).await;
         }
         seats.changed().await;

@@ -194,8 +194,11 @@ fn lookup_error(
         .find(|(_, error)| error.reason != Reason::Lost)
     {
         let node = super::view::node_name(state, *id);
+        let (verb, name) = name
+            .strip_prefix(prism_content::Reference::NO_PULL_PREFIX)
+            .map_or(("pull", name), |name| ("find", name));
         let message = format!(
-            "image: cannot pull {name} on node {node}: {}; nothing was changed",
+            "image: cannot {verb} {name} on node {node}: {}; nothing was changed",
             error.message
         );
         let error = match error.retryable {

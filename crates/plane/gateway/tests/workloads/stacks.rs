@@ -87,7 +87,7 @@ async fn a_memory_quota_requires_a_limit() {
 }
 
 #[tokio::test]
-async fn ports_and_local_repositories_need_allow_plain() {
+async fn ports_and_repositories_need_allow_plain() {
     let (mut client, repository) = (TestClient::new().await, tempfile::tempdir().unwrap());
     client.drop_allow_plain().await;
     up(&client, json!({"compose": compose("ports: ['8080:80']")}))
@@ -96,6 +96,55 @@ async fn ports_and_local_repositories_need_allow_plain() {
     up(&client, json!({"git": {"url": repository.path()}}))
         .await
         .error(403);
+}
+
+#[tokio::test]
+async fn the_engine_in_the_file_overrides_a_preference_for_docker() {
+    let mut client = TestClient::new().await;
+    client.drop_allow_plain().await;
+    let body = |keys: &str| json!({"compose": compose(keys), "prefer_docker": true});
+    up(&client, body("")).await.error(403);
+    let applied = up(&client, body("\nx-prism: {engine: prism}")).await;
+    assert_eq!(applied.ok().json()["stack"]["engine"], "prism");
+}
+
+#[tokio::test]
+async fn a_restarted_server_deploys_an_unfinished_push() {
+    let (store, repository) = (Arc::new(FakeStore::default()), tempfile::tempdir().unwrap());
+    let old = with_store(config(), store.clone()).await;
+    old.connect().await;
+    old.node.data.enable();
+    let token = old.token(Role::Submitter).await;
+    commit(repository.path(), "");
+    let body = json!({"git": {"url": repository.path()}});
+    old.ask(Request::put(SHOP, body.to_string()).token(&token))
+        .await
+        .ok();
+    commit(repository.path(), "environment: [A=b]");
+    let marker = prism_state::SecretRecord {
+        namespace: "default".parse().unwrap(),
+        name: ".push.shop".to_owned(),
+        sealed: Vec::new(),
+        updated: old.control.now(),
+        vault: None,
+    };
+    old.control
+        .propose(prism_state::Command::SetSecret(marker), None)
+        .await
+        .unwrap();
+    let node = old.node.clone();
+    drop(old);
+    let mut new = with_store(config(), store).await;
+    new.node = node;
+    new.connect().await;
+    new.until(|control| async move {
+        control
+            .read(|s| s.secrets().all(|it| it.name != ".push.shop"))
+            .await
+    })
+    .await;
+    let stack = new.ask(Request::get(SHOP).token(&token)).await.ok().json();
+    assert_eq!(stack["version"], 2, "{stack}");
 }
 
 fn commit(repository: &Path, keys: &str) {

@@ -4,7 +4,6 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use prism_api::{StackBody, StackView};
 use prism_compose::normalize_project_name;
-use prism_spec::StackEngine;
 use tonic::Status;
 
 use super::{check_type, invalid, wants_stopped};
@@ -40,7 +39,7 @@ impl TranslatedStack {
             files_base64: Some([("compose.yaml".to_owned(), file)].into()),
             env: Some(compose.env.clone()),
             project_name: non_empty(normalize_project_name(project)),
-            engine: node.has_docker.then_some(StackEngine::Docker),
+            prefer_docker: Some(node.has_docker),
             revision_id: non_empty(request.revision_id.clone()),
             node: Some(node.id.to_string()),
             labels: Some(labels),

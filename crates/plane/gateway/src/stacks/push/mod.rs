@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{PREFIX, PushReceipt, StackWebhook};
 use prism_types::Reason;
-pub(crate) use queue::PushQueue;
+pub(crate) use queue::{PushQueue, resume_pushes};
 
 use super::StackKey;
 use super::secrets::{SavedRequest, webhook_secret};
@@ -47,7 +47,7 @@ pub(crate) async fn receive_push(
     )?;
     let queued = ignored.is_none();
     if queued {
-        queue::enqueue(app, key, request);
+        queue::enqueue(app, key, request).await?;
     }
     answer::json(&PushReceipt {
         queued,

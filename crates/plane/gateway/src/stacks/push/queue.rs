@@ -1,21 +1,25 @@
 //! Runs one redeploy per stack at a time. Pushes that arrive meanwhile share the next one.
+//! An empty internal secret marks each stack with an unfinished push, for the next leader.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prism_api::{Op, Route};
-use prism_state::{Command, StackRecord};
+use prism_state::{Command, SecretRecord, StackRecord, State};
+use prism_types::Reason;
+use tokio::sync::OwnedMutexGuard;
 
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
-use crate::app::App;
+use crate::app::{App, to_the_end};
 use crate::stacks::secrets::SavedRequest;
 use crate::stacks::{StackKey, apply};
 use crate::{auth, pipeline};
 
 /// Seconds before each further attempt after a temporary error. Senders do not deliver again.
 const RETRY_PAUSES: [u64; 5] = [1, 5, 15, 60, 180];
+const MARKER_PREFIX: &str = ".push.";
 
 /// The delivery that the audit event names.
 #[derive(Debug, Default)]
@@ -56,24 +60,83 @@ impl PushQueue {
     }
 }
 
-pub(super) fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest) {
+fn marker_name(key: &StackKey) -> String {
+    format!("{MARKER_PREFIX}{}", key.name)
+}
+
+/// Keeps a finishing redeploy from removing the marker of a new push.
+async fn lock_marker(app: &App, key: &StackKey) -> OwnedMutexGuard<()> {
+    app.locks
+        .turn(format!("push {} {}", key.namespace, key.name))
+        .await
+}
+
+/// Returns once the push is stored.
+pub(super) async fn enqueue(app: &Arc<App>, key: StackKey, request: &ApiRequest) -> ApiResult<()> {
     let origin = PushOrigin {
         from: request.from.clone(),
         request_id: request.request_id.clone(),
     };
-    if app.pushes.add(&key, origin) {
-        let app = app.clone();
-        tokio::spawn(async move {
-            while let Some(origin) = app.pushes.take(&key) {
-                app.stop
-                    .run_until_cancelled(deploy_with_retries(&app, &key, &origin))
-                    .await;
-            }
+    let app = app.clone();
+    to_the_end(async move {
+        let _lock = lock_marker(&app, &key).await;
+        let marker = SecretRecord {
+            namespace: key.namespace.clone(),
+            name: marker_name(&key),
+            sealed: Vec::new(),
+            updated: app.control.now(),
+            vault: None,
+        };
+        app.control
+            .propose(Command::SetSecret(marker), None)
+            .await?;
+        start(&app, key, origin);
+        Ok(())
+    })
+    .await
+}
+
+/// Deploys the pushes that an earlier leader accepted and did not finish.
+pub(crate) async fn resume_pushes(app: &Arc<App>) {
+    let marked = |s: &State| -> Vec<StackKey> {
+        let keys = s.secrets().filter_map(|secret| {
+            Some(StackKey {
+                name: secret.name.strip_prefix(MARKER_PREFIX)?.parse().ok()?,
+                namespace: secret.namespace.clone(),
+            })
         });
+        keys.collect()
+    };
+    for key in app.control.read(marked).await {
+        start(app, key, PushOrigin::default());
     }
 }
 
-async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) {
+fn start(app: &Arc<App>, key: StackKey, origin: PushOrigin) {
+    if app.pushes.add(&key, origin) {
+        let work = deploy_queued(app.clone(), key);
+        tokio::spawn(app.stop.clone().run_until_cancelled_owned(work));
+    }
+}
+
+async fn deploy_queued(app: Arc<App>, key: StackKey) {
+    let mut is_finished = false;
+    loop {
+        let lock = lock_marker(&app, &key).await;
+        let Some(origin) = app.pushes.take(&key) else {
+            if is_finished && !app.stop.is_cancelled() {
+                let remove = Command::RemoveSecret(key.namespace.clone(), marker_name(&key));
+                let _next_leader_repeats_it = app.control.propose(remove, None).await;
+            }
+            return;
+        };
+        drop(lock);
+        is_finished = deploy_with_retries(&app, &key, &origin).await;
+    }
+}
+
+/// Returns whether the push was deployed, its failure was recorded, or its stack is gone.
+async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -> bool {
     let mut pauses = RETRY_PAUSES.into_iter();
     while let Err(error) = deploy_as_author(app, key, origin).await {
         let (StackKey { namespace, name }, message) = (key.clone(), error.rejection.message);
@@ -89,14 +152,15 @@ async fn deploy_with_retries(app: &Arc<App>, key: &StackKey, origin: &PushOrigin
                 None,
             )
             .await;
-        match pauses
-            .next()
-            .filter(|_| error.rejection.retryable && recorded.is_ok())
-        {
+        if let Err(why) = recorded {
+            return why.reason == Reason::NotFound;
+        }
+        match pauses.next().filter(|_| error.rejection.retryable) {
             Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).await,
-            None => return,
+            None => break,
         }
     }
+    true
 }
 
 async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -> ApiResult<()> {

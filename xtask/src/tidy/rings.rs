@@ -43,7 +43,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-router", &["prism-sys"]),
     (
         "prism-proxy",
-        &["prism-sys", "prism-router", "prism-sandbox", "prism-tunnel"],
+        &["prism-sys", "prism-router", "prism-tunnel"],
     ),
     ("prism-acme", &["prism-control"]),
     ("prism-runtime-kit", &["prism-runtime"]),

@@ -2,20 +2,37 @@
 //! the configured servers, or to the host's resolver with its `/etc/hosts` and search domains.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use prism_types::HOST_NAMES;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
+use crate::dns_transport::{edns_record, fit_datagram, read_message, write_message};
 use crate::name_servers;
 use crate::namespace::{Addresses, V4};
 use crate::relay::Relay;
 
 const SECONDS_GOOD: u32 = 30;
-/// So many fit into the 512 bytes that every client takes.
-const ADDRESSES_MAX: usize = 8;
+/// The egress policy remembers each address of an outside name.
+const ADDRESSES_MAX: usize = 64;
+const TCP_IDLE: Duration = Duration::from_secs(10);
 
-pub(crate) async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
+pub(crate) async fn answer_udp(relay: &Relay, query: &[u8]) -> Option<Vec<u8>> {
+    fit_datagram(query, answer(relay, query).await?)
+}
+
+/// Answers queries until the client closes the connection or falls silent.
+pub(crate) async fn serve_tcp(relay: &Relay, mut client: TcpStream) {
+    while let Ok(Some(query)) = timeout(TCP_IDLE, read_message(&mut client)).await
+        && let Some(reply) = answer(relay, &query).await
+        && let Ok(Some(())) = timeout(TCP_IDLE, write_message(&mut client, &reply)).await
+    {}
+}
+
+async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     let policy = &relay.policy;
     let query = Packet::parse(bytes).ok()?;
     let question = query.questions.first()?;
@@ -23,6 +40,7 @@ pub(crate) async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut reply = Packet::new_reply(query.id());
     reply.set_flags(PacketFlag::RECURSION_DESIRED | PacketFlag::RECURSION_AVAILABLE);
     reply.questions.push(question.clone());
+    *reply.opt_mut() = query.opt().map(|_| edns_record());
     let is_plain = question.qname.get_labels().len() == name.split('.').count()
         && name
             .bytes()
@@ -40,6 +58,7 @@ pub(crate) async fn answer(relay: &Relay, bytes: &[u8]) -> Option<Vec<u8>> {
     let mut alone = Packet::new_query(query.id());
     alone.set_flags(PacketFlag::RECURSION_DESIRED);
     alone.questions.push(question.clone());
+    *alone.opt_mut() = query.opt().map(|_| edns_record());
     let alone = alone.build_bytes_vec().ok()?;
     let found = if is_host {
         Ok(vec![V4.host])

@@ -5,6 +5,7 @@
 
 mod authority;
 mod dns;
+mod dns_transport;
 mod http;
 mod inspect;
 mod name_servers;

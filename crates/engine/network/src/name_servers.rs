@@ -6,8 +6,9 @@ use std::time::Duration;
 use prism_types::service_net;
 use simple_dns::rdata::RData;
 use simple_dns::{Packet, PacketFlag, RCODE};
-use tokio::net::UdpSocket;
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 
+use crate::dns_transport::{read_message, write_message};
 use crate::namespace::SocketFactory;
 use crate::policy::Policy;
 
@@ -49,7 +50,15 @@ pub(crate) async fn ask_gateway(inside: &SocketFactory, query: &[u8]) -> Option<
     let socket = inside
         .create(|| crate::udp::connected((service_net::GATEWAY, PORT).into()))
         .await?;
-    exchange(socket, query, FAILOVER).await
+    let reply = exchange(socket, query, FAILOVER).await?;
+    let connect = async {
+        let socket = inside.create(TcpSocket::new_v4).await?;
+        socket
+            .connect((service_net::GATEWAY, PORT).into())
+            .await
+            .ok()
+    };
+    Some(complete(query, reply, connect).await)
 }
 
 /// Asks the servers in order until one has a definite answer. Returns the last reply.
@@ -64,6 +73,8 @@ pub(crate) async fn ask(servers: &[SocketAddr], query: &[u8]) -> Option<Vec<u8>>
         if let Ok(socket) = crate::udp::connected(*server)
             && let Some(reply) = exchange(socket, query, timeout).await
         {
+            let connect = async { TcpStream::connect(*server).await.ok() };
+            let reply = complete(query, reply, connect).await;
             if matches!(addresses(&reply), Ok(_) | Err(RCODE::NameError)) {
                 return Some(reply);
             }
@@ -86,14 +97,30 @@ async fn exchange(socket: std::net::UdpSocket, query: &[u8], timeout: Duration) 
     has_same_id.then_some(reply)
 }
 
+/// Repeats a query over TCP if its reply is truncated. If that fails, the truncated reply stays.
+async fn complete(
+    query: &[u8],
+    reply: Vec<u8>,
+    connect: impl Future<Output = Option<TcpStream>>,
+) -> Vec<u8> {
+    // A truncated reply may not parse, so this reads the header's TC bit.
+    if reply.get(2).is_none_or(|flags| flags & 0b10 == 0) {
+        return reply;
+    }
+    let whole = tokio::time::timeout(FAILOVER, async {
+        let mut stream = connect.await?;
+        write_message(&mut stream, query).await?;
+        read_message(&mut stream).await
+    });
+    whole.await.ok().flatten().unwrap_or(reply)
+}
+
 /// The gateway's reply for the client, if it is authoritative.
 pub(crate) fn final_answer(reply: &[u8]) -> Option<Vec<u8>> {
-    let mut packet = Packet::parse(reply)
-        .ok()
-        .filter(|packet| packet.has_flags(PacketFlag::AUTHORITATIVE_ANSWER))?;
-    // The client would retry over TCP, which the relay's resolver does not serve.
-    packet.remove_flags(PacketFlag::TRUNCATION);
-    packet.build_bytes_vec_compressed().ok()
+    Packet::parse(reply)
+        .ok()?
+        .has_flags(PacketFlag::AUTHORITATIVE_ANSWER)
+        .then(|| reply.to_vec())
 }
 
 /// The addresses in a reply, or its error code.
@@ -144,6 +171,20 @@ mod tests {
             final_answer(&reply(RCODE::NameError, PacketFlag::empty())),
             None
         );
+    }
+
+    #[tokio::test]
+    async fn a_truncated_reply_is_completed_over_tcp() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await;
+        let (mut server, _) = listener.accept().await.unwrap();
+        write_message(&mut server, b"whole").await.unwrap();
+        let truncated = reply(RCODE::NoError, PacketFlag::TRUNCATION);
+        assert_eq!(
+            complete(b"query", truncated, async { client.ok() }).await,
+            b"whole"
+        );
+        assert_eq!(read_message(&mut server).await.unwrap(), b"query");
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 
-use crate::namespace::Addresses;
+use crate::namespace::{Addresses, RESOLVER};
 use crate::packet::AddressPair;
 use crate::relay::Relay;
 
@@ -155,6 +155,17 @@ impl Flows {
     }
 }
 
+/// Releases the held SYN to the listener, and returns the accepted connection.
+async fn handshake(relay: &Relay, translated: AddressPair, first: &TcpHeader) -> Option<TcpStream> {
+    let (waiting, accepted) = oneshot::channel();
+    relay
+        .tcp
+        .borrow_mut()
+        .set(translated.0.port(), State::Accepting(waiting));
+    relay.device.send_tcp(translated, first.clone(), &[]);
+    tokio::time::timeout(HANDSHAKE, accepted).await.ok()?.ok()
+}
+
 /// The life of a connection; `None` if it never came about.
 async fn connect(
     relay: &Rc<Relay>,
@@ -162,6 +173,10 @@ async fn connect(
     translated: AddressPair,
     first: &TcpHeader,
 ) -> Option<()> {
+    if ends.1 == SocketAddr::new(RESOLVER, 53) {
+        crate::dns::serve_tcp(relay, handshake(relay, translated, first).await?).await;
+        return Some(());
+    }
     let route = relay.policy.route(ends.1)?;
     let server = match TcpStream::connect(route.to).await {
         // Some servers take `localhost` for the other loopback alone.
@@ -172,13 +187,7 @@ async fn connect(
         }
         connected => connected.ok()?,
     };
-    let (waiting, accepted) = oneshot::channel();
-    relay
-        .tcp
-        .borrow_mut()
-        .set(translated.0.port(), State::Accepting(waiting));
-    relay.device.send_tcp(translated, first.clone(), &[]);
-    let run = tokio::time::timeout(HANDSHAKE, accepted).await.ok()?.ok()?;
+    let run = handshake(relay, translated, first).await?;
     prepare([&run, &server]);
     if route.is_open
         && route

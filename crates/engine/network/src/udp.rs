@@ -47,7 +47,7 @@ impl Flows {
             while self.questions.try_join_next().is_some() {}
             if self.questions.len() < FLOWS_MAX {
                 self.questions.spawn_local(async move {
-                    if let Some(reply) = crate::dns::answer(&relay, &payload).await {
+                    if let Some(reply) = crate::dns::answer_udp(&relay, &payload).await {
                         relay.device.send_udp((to, from), &reply);
                     }
                 });

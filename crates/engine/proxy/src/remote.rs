@@ -90,10 +90,10 @@ async fn serve(proxy: Arc<ProxyState>, incoming: IncomingStream) {
 
 /// Listens for other nodes and returns the bound address.
 pub(crate) fn listen(proxy: &ProxyState, address: SocketAddr) -> io::Result<SocketAddr> {
-    let socket = match sockets::listen(address, PortProtocol::Tcp) {
+    let socket = match sockets::listen_exactly(address, PortProtocol::Tcp) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             tracing::warn!("{address} is in use, so tunnels listen on a free port");
-            sockets::listen(SocketAddr::new(address.ip(), 0), PortProtocol::Tcp)?
+            sockets::listen_exactly(SocketAddr::new(address.ip(), 0), PortProtocol::Tcp)?
         }
         socket => socket?,
     };

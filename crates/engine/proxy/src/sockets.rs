@@ -47,6 +47,11 @@ pub(crate) fn listen(address: SocketAddr, protocol: PortProtocol) -> io::Result<
     {
         return Ok(socket);
     }
+    listen_exactly(address, protocol)
+}
+
+/// As [`listen`], but `0.0.0.0` serves only IPv4.
+pub(crate) fn listen_exactly(address: SocketAddr, protocol: PortProtocol) -> io::Result<OwnedFd> {
     let socket = create(address.is_ipv6(), protocol == PortProtocol::Tcp)?;
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, false)?;

@@ -35,6 +35,8 @@ const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 212, 0, 0);
 const PREFIX_LENGTH: u8 = 14;
 /// The gateway's port for redirected TCP and UDP.
 const REDIRECT_PORT: u16 = 1;
+/// Has no listener, so the kernel refuses connections without needing the nft_reject module.
+const CLOSED_PORT: u16 = 2;
 const DNS_PORT: u16 = 53;
 
 /// A protocol that the service network carries. The discriminant is its IP protocol number.

@@ -247,6 +247,11 @@ impl Router {
         lock(&self.shortcuts).set(destination, rules)
     }
 
+    /// Sets a shortcut that makes allowed clients' TCP `connect` fail. UDP still goes to the proxy.
+    pub fn set_refusal(&self, destination: Ipv4Addr) -> io::Result<()> {
+        self.set_shortcut(destination, &ShortcutPorts::All, &[crate::GATEWAY])
+    }
+
     /// Lets a client take a shortcut. Returns false if the shortcut does not exist, or if the
     /// client is one of its backends or is not linked.
     pub fn allow_shortcut(&self, client: Ipv4Addr, destination: Ipv4Addr) -> io::Result<bool> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_router::{Router, ShortcutPorts, TransportProtocol};
-use prism_services::MemberIdentity;
+use prism_services::{EndpointState, MemberIdentity};
 use prism_spec::ServicePort;
 use prism_types::PortProtocol;
 
@@ -22,19 +22,30 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The clients of each destination. Its lock is held from reading the table until the kernel matches.
 pub(super) type ShortcutGrants = HashMap<Ipv4Addr, HashSet<Ipv4Addr>>;
 
-/// The ports and backends of a destination, unless its traffic needs the proxy.
-pub(crate) fn plan(
-    upstreams: &Upstreams,
-    destination: Ipv4Addr,
-) -> Option<(ShortcutPorts, Vec<Ipv4Addr>)> {
+pub(crate) struct ShortcutPlan {
+    ports: ShortcutPorts,
+    pub backends: Vec<Ipv4Addr>,
+    /// Without a linked backend, the router refuses connections instead of the proxy holding them.
+    pub refuses: bool,
+}
+
+/// The shortcut of a destination, unless its traffic needs the proxy.
+pub(crate) fn plan(upstreams: &Upstreams, destination: Ipv4Addr) -> Option<ShortcutPlan> {
     let table = upstreams.table();
     let (entry, origin) = service_at(&table, destination)?;
+    // Compose services wait for each other with `nc -z`, which the proxy would always accept.
+    let is_first_start = entry.spec.stack.is_some() && !upstreams.has_served(entry.id);
     let backends = match origin {
-        _ if entry.counts_requests || entry.stopped => return None,
+        _ if entry.counts_requests => return None,
         TrafficOrigin::Direct(instance) => vec![*table.endpoint(instance)?],
+        _ if entry.stopped => Vec::new(),
+        _ if is_first_start => [EndpointState::Starting, EndpointState::Ready]
+            .map(|state| upstreams.endpoints_in(entry.id, state))
+            .concat(),
         _ => upstreams.ready_endpoints(entry.id),
     };
-    if backends.is_empty()
+    let refuses = is_first_start || entry.stopped;
+    if backends.is_empty() && !refuses
         || backends
             .iter()
             .any(|backend| backend.node != upstreams.node())
@@ -48,10 +59,11 @@ pub(crate) fn plan(
     let ports = entry.open_ports().map_or(ShortcutPorts::All, |ports| {
         ShortcutPorts::Listed(ports.into_iter().map(convert).collect())
     });
-    Some((
+    Some(ShortcutPlan {
         ports,
-        backends.iter().map(|backend| backend.address).collect(),
-    ))
+        backends: backends.iter().map(|backend| backend.address).collect(),
+        refuses,
+    })
 }
 
 /// A workload's own instances get no shortcut to its address, since each may become a backend.
@@ -90,11 +102,19 @@ pub(super) async fn offer(proxy: Arc<ProxyState>, client: IpAddr, destination: I
 }
 
 fn install(proxy: &ProxyState, router: &Router, destination: Ipv4Addr) -> io::Result<bool> {
-    let Some((ports, mut backends)) = plan(&proxy.upstreams, destination) else {
+    let Some(ShortcutPlan {
+        ports,
+        mut backends,
+        refuses,
+    }) = plan(&proxy.upstreams, destination)
+    else {
         return Ok(false);
     };
     // After a reboot, the saved table lists instances that have not started.
     backends.retain(|backend| router.is_linked(*backend));
+    if refuses && backends.is_empty() {
+        return router.set_refusal(destination).map(|()| true);
+    }
     router.set_shortcut(destination, &ports, &backends)?;
     Ok(!backends.is_empty())
 }

@@ -28,23 +28,25 @@ pub(super) fn listen(proxy: &Arc<ProxyState>, router: &Arc<Router>) -> io::Resul
     };
     let mut tasks = JoinSet::new();
     tasks.spawn(
-        gate.clone()
-            .accept(sockets::register(listeners.tcp.into())?),
+        proxy.after_table(
+            gate.clone()
+                .accept(sockets::register(listeners.tcp.into())?),
+        ),
     );
-    tasks.spawn(udp::serve(
+    tasks.spawn(proxy.after_table(udp::serve(
         UdpSocket::from_std(listeners.udp)?,
         proxy.upstreams.clone(),
         proxy.limits.flows.clone(),
         gate,
-    ));
-    tasks.spawn(dns::serve_udp(
+    )));
+    tasks.spawn(proxy.after_table(dns::serve_udp(
         proxy.clone(),
         UdpSocket::from_std(listeners.dns_udp)?,
-    ));
-    tasks.spawn(dns::serve_tcp(
+    )));
+    tasks.spawn(proxy.after_table(dns::serve_tcp(
         proxy.clone(),
         sockets::register(listeners.dns_tcp.into())?,
-    ));
+    )));
     Ok(tasks)
 }
 

@@ -80,7 +80,7 @@ async fn read_requests(
                 }
                 proxy.upstreams.report_due().notify_one();
             }
-            ProxyRequest::SavedTable(_) if proxy.has_table.load(Relaxed) => {}
+            ProxyRequest::SavedTable(_) if *proxy.has_table.borrow() => {}
             ProxyRequest::Table(update) | ProxyRequest::SavedTable(update) => apply(proxy, update),
             ProxyRequest::Register { call, member } => {
                 let reply = members::register(proxy, member).await;
@@ -136,7 +136,7 @@ fn apply(proxy: &ProxyState, update: TableUpdate) {
             .iter()
             .any(|change| matches!(change, TableChange::Peer(_) | TableChange::RemovePeer(_)));
     upstreams.apply(update);
-    proxy.has_table.store(true, Relaxed);
+    proxy.has_table.send_replace(true);
     if changes_peers {
         let table = upstreams.table();
         let peers = table.peers().map(|peer| TunnelPeer {

@@ -32,7 +32,7 @@ pub(crate) struct ProxyState {
     pub limits: ProxyLimits,
     pub threads: DataThreads,
     pub settings: RwLock<ProxySettings>,
-    has_table: AtomicBool,
+    has_table: watch::Sender<bool>,
     has_credentials: AtomicBool,
     reports: watch::Sender<ProxyReport>,
     /// Each control connection holds a receiver until it has announced the shutdown.
@@ -48,7 +48,7 @@ impl ProxyState {
             limits: ProxyLimits::new(open_files),
             threads: DataThreads::new(),
             settings: RwLock::default(),
-            has_table: false.into(),
+            has_table: watch::Sender::default(),
             has_credentials: false.into(),
             reports: watch::Sender::default(),
             stopping: watch::Sender::default(),
@@ -57,6 +57,19 @@ impl ProxyState {
 
     pub(crate) fn settings(&self) -> ProxySettings {
         unpoison(self.settings.read()).clone()
+    }
+
+    /// Delays `task` until the first table. Without one, a restarted proxy would refuse the
+    /// connections and names that the router queued for it.
+    pub(crate) fn after_table<F: Future>(
+        &self,
+        task: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        let mut has_table = self.has_table.subscribe();
+        async move {
+            drop(has_table.wait_for(|has_table| *has_table).await);
+            task.await
+        }
     }
 
     /// Counts a new TCP connection against the limits.
@@ -78,13 +91,8 @@ impl ProxyState {
 
 /// Whether a node without members needs a proxy, to listen or to forward between two other nodes.
 pub(crate) fn has_duty(table: &ServiceTable, settings: &ProxySettings) -> bool {
-    // Only a running proxy has addresses. Those of servers do not count, or servers would keep each
-    // other's proxies running.
-    let forwards = table.peer(settings.node).is_some_and(|own| own.forwards)
-        && table.peers().nth(2).is_some()
-        && (table.services().next().is_some()
-            || table
-                .peers()
-                .any(|peer| !peer.forwards && !peer.addresses.is_empty()));
+    // Peers are listed only while the cluster has a workload, which a server's own table may lack.
+    let forwards =
+        table.peer(settings.node).is_some_and(|own| own.forwards) && table.peers().nth(2).is_some();
     forwards || !listeners::wanted(table, settings).is_empty()
 }

@@ -24,7 +24,9 @@ static IS_BUILT_IN: AtomicBool = AtomicBool::new(false);
 
 /// Becomes the proxy if the command line is `proxy DIR NODE`. A program that uses
 /// [`ProxyClient`](crate::ProxyClient) calls this first in `main`.
-pub fn maybe_proxy() {
+///
+/// `leave_service` moves the proxy out of the daemon's cgroup, so that systemd does not stop it.
+pub fn maybe_proxy(leave_service: fn()) {
     IS_BUILT_IN.store(true, Ordering::Relaxed);
     let mut args = std::env::args_os().skip(1);
     if args.next().is_none_or(|word| word != COMMAND) {
@@ -39,7 +41,10 @@ pub fn maybe_proxy() {
         return;
     };
     let result = match args.next() {
-        Some(word) if word == DETACHED => serve(dir, node),
+        Some(word) if word == DETACHED => {
+            leave_service();
+            serve(dir, node)
+        }
         // This process exits at once, so the proxy is not a child of the daemon.
         _ => command(&dir, node).arg(DETACHED).spawn().map(drop),
     };
@@ -96,7 +101,6 @@ fn serve(dir: PathBuf, node: NodeId) -> io::Result<()> {
     prism_sys::stdio::close_range(3, u32::MAX)?;
     prism_sys::process::reset_inherited_signals();
     prism_sys::process::heed_signals();
-    prism_sandbox::leave_service();
     let _only_for_display = rustix::thread::set_name(c"prism-proxy");
     let open_files = prism_sys::creds::raise_open_files().unwrap_or(1024);
     files::create_dir(&dir.join(files::JOIN_DIR))?;

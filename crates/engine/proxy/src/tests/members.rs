@@ -129,3 +129,34 @@ fn tickets_survive_a_restart() {
     assert_eq!(ticket("a"), ticket("a"));
     assert_ne!(ticket("a"), ticket("b"));
 }
+
+#[test]
+fn a_stack_service_refuses_at_its_first_start_and_holds_in_later_gaps() {
+    let service = |stopped| {
+        web(|web| {
+            web.stopped = stopped;
+            web.spec.stack = Some(prism_spec::StackMember {
+                stack: "shop".parse().unwrap(),
+                service: "web".into(),
+            });
+        })
+    };
+    let upstreams = upstreams([service(false)]);
+    let plan =
+        || shortcuts::plan(&upstreams, WEB_ADDRESS).map(|plan| (plan.backends.len(), plan.refuses));
+    assert_eq!(plan(), Some((0, true)));
+    // As in a table that was saved before a reboot.
+    upstreams.apply(update([ready(1)]));
+    for (state, expected) in [
+        (EndpointState::Starting, Some((1, true))),
+        (EndpointState::Ready, Some((1, false))),
+        (EndpointState::Draining, None),
+    ] {
+        upstreams.set_local(instance(1), state);
+        assert_eq!(plan(), expected, "{state:?}");
+    }
+    for stopped in [true, false] {
+        upstreams.apply(update([service(stopped)]));
+        assert_eq!(plan(), Some((0, true)));
+    }
+}

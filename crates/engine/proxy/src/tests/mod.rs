@@ -3,6 +3,7 @@
 mod balancing;
 mod control;
 mod members;
+mod process;
 mod published;
 
 use std::net::Ipv4Addr;

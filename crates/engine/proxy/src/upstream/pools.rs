@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, RwLockReadGuard};
 
 use prism_services::{EndpointState, ServiceEndpoint, ServiceTable, TableChange, TableUpdate};
-use prism_types::{InstanceId, WorkloadId};
+use prism_types::{InstanceId, NodeId, WorkloadId};
 
 use super::endpoint::LiveEndpoint;
 use super::load::ServiceActivity;
@@ -21,6 +21,9 @@ pub(super) struct EndpointPools {
 pub(super) struct ServicePool {
     pub activity: Arc<ServiceActivity>,
     pub endpoints: Vec<(ServiceEndpoint, Arc<LiveEndpoint>)>,
+    /// An instance was ready since the service last stopped. For local instances only the worker's
+    /// state counts, because the table may date from before a reboot.
+    has_served: bool,
 }
 
 /// Exists while the instance is in the table or is a member.
@@ -54,12 +57,19 @@ impl EndpointPools {
         service
     }
 
-    fn refresh_service(&mut self, table: &ServiceTable, service: WorkloadId) {
+    fn refresh_service(&mut self, table: &ServiceTable, service: WorkloadId, node: NodeId) {
         let pool = self.services.entry(service).or_default();
         let with_live = |listed: &ServiceEndpoint| {
             Some((*listed, self.endpoints.get(&listed.instance)?.live.clone()))
         };
         pool.endpoints = table.endpoints(service).filter_map(with_live).collect();
+        let is_serving = |listed: &ServiceEndpoint| {
+            self.endpoints.get(&listed.instance).is_some_and(|slot| {
+                slot.live.is(EndpointState::Ready) && (listed.node != node || slot.local.is_some())
+            })
+        };
+        pool.has_served = table.service(service).is_some_and(|entry| !entry.stopped)
+            && (pool.has_served || table.endpoints(service).any(is_serving));
         pool.activity.changed.notify_waiters();
         if table.service(service).is_none() {
             self.services.remove(&service);
@@ -94,7 +104,7 @@ impl Upstreams {
             services.extend(pools.refresh_endpoint(&table, instance));
         }
         for service in services {
-            pools.refresh_service(&table, service);
+            pools.refresh_service(&table, service, self.node());
         }
     }
 
@@ -132,9 +142,8 @@ impl Upstreams {
         let table = self.table();
         let mut pools = unpoison(self.0.pools.write());
         change(pools.endpoints.entry(instance).or_default());
-        let service = pools.refresh_endpoint(&table, instance);
-        if let Some(pool) = service.and_then(|id| pools.services.get(&id)) {
-            pool.activity.changed.notify_waiters();
+        if let Some(service) = pools.refresh_endpoint(&table, instance) {
+            pools.refresh_service(&table, service, self.node());
         }
     }
 
@@ -149,14 +158,29 @@ impl Upstreams {
         Some(EndpointHandle::new(slot.listed?, slot.live.clone()))
     }
 
+    pub(crate) fn has_served(&self, service: WorkloadId) -> bool {
+        self.pools()
+            .services
+            .get(&service)
+            .is_some_and(|pool| pool.has_served)
+    }
+
     pub(crate) fn ready_endpoints(&self, service: WorkloadId) -> Vec<ServiceEndpoint> {
+        self.endpoints_in(service, EndpointState::Ready)
+    }
+
+    pub(crate) fn endpoints_in(
+        &self,
+        service: WorkloadId,
+        state: EndpointState,
+    ) -> Vec<ServiceEndpoint> {
         let pools = self.pools();
         let all = pools
             .services
             .get(&service)
             .into_iter()
             .flat_map(|pool| &pool.endpoints);
-        all.filter(|(_, live)| live.is(EndpointState::Ready))
+        all.filter(|(_, live)| live.is(state))
             .map(|(listed, _)| *listed)
             .collect()
     }

@@ -15,7 +15,9 @@ use rule::PacketField::{
 
 use crate::TransportProtocol::{Tcp, Udp};
 use crate::netlink::NetlinkSocket;
-use crate::{DNS_PORT, GATEWAY, LOOPBACK_SOURCE, REDIRECT_PORT, ShortcutPorts, cannot};
+use crate::{
+    CLOSED_PORT, DNS_PORT, GATEWAY, LOOPBACK_SOURCE, REDIRECT_PORT, ShortcutPorts, cannot,
+};
 
 /// The most ports or grants that one commit adds or deletes.
 pub(crate) const MAX_ELEMENTS: usize = 1024;
@@ -166,6 +168,10 @@ pub(crate) fn replace_shortcut(
             .zip((1..=new.backends.len() as u32).rev())
         {
             batch.add_rule(&chain, |rule| match remaining {
+                // A refused UDP flow would stay refused for as long as its client sends.
+                _ if *backend == GATEWAY => rule
+                    .equals(Protocol, &[Tcp as u8])
+                    .dnat(GATEWAY, Some(CLOSED_PORT)),
                 1 => rule.dnat(*backend, None),
                 _ => rule
                     .equals(Counter(remaining), &[0; 4])

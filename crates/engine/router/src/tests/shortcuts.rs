@@ -153,3 +153,25 @@ fn a_shortcut_above_the_size_limit_falls_back_to_the_proxy() {
         );
     }
 }
+
+#[test]
+fn a_refusal_fails_connect_until_a_backend_listens() {
+    let (node, client) = node_with_client(&[1]);
+    let error = || {
+        connect(client.ask("tcp"), at(SERVICE, 8080))
+            .unwrap_err()
+            .kind()
+    };
+    node.router.set_refusal(SERVICE).unwrap();
+    assert_eq!(error(), std::io::ErrorKind::ConnectionRefused);
+    client
+        .udp(at(instance(0), 0))
+        .send_to(b"x", at(SERVICE, 9090))
+        .unwrap();
+    receive(&node.listeners.udp);
+    let backend = node.member(1);
+    set_backends(&node, &[1]);
+    assert_eq!(error(), std::io::ErrorKind::ConnectionRefused);
+    let listener = backend.listen(at(instance(1), 8080));
+    assert_connected(&client.connect(at(SERVICE, 8080)), &accept(&listener));
+}

@@ -55,7 +55,7 @@ impl Default for ServiceSettings {
 /// Runs a process of the service network and never returns, if a node started this program as one.
 /// A program that embeds a node must call this in `main` before it starts threads.
 pub fn maybe_service_process() {
-    prism_proxy::maybe_proxy();
+    prism_proxy::maybe_proxy(prism_sandbox::leave_service);
     prism_router::maybe_holder();
     prism_router::maybe_join_network();
     prism_driver_docker::maybe_share_sockets();

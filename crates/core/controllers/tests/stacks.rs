@@ -82,6 +82,14 @@ impl TestCluster {
         self.state.check_invariants().unwrap();
     }
 
+    fn delete_with_volumes(&mut self) {
+        self.run(Command::DeleteStack {
+            namespace: name("default"),
+            name: name("shop"),
+            volumes: true,
+        });
+    }
+
     fn plan(&self, services: Vec<StackService>) -> Result<Vec<ServiceAction>, Rejection> {
         let changes = check_stack(&self.state, &self.request(services), self.now)?;
         Ok(changes.iter().map(|change| change.action).collect())
@@ -267,4 +275,60 @@ fn a_group_with_data_stays_on_its_offline_node() {
     cluster.disconnect(0);
     cluster.settle();
     assert!(cluster.state.instances().all(|i| i.node == Some(node(0))));
+}
+
+#[test]
+fn deleting_volumes_includes_a_removed_service_that_is_still_stopping() {
+    let mut cluster = started(app_with_db("a"));
+    let request = cluster.request(vec![service("db", "a", &[])]);
+    cluster.run(Command::ApplyStack(Box::new(request)));
+    cluster.delete_with_volumes();
+    assert!(cluster.member("app").remove_volumes);
+}
+
+#[test]
+fn a_stack_releases_the_image_volumes_of_a_former_service() {
+    let mut cluster = started(app_with_db("a"));
+    cluster.up(vec![service("db", "a", &[])]);
+    cluster.settle();
+    cluster.delete_with_volumes();
+    let released = ["app", "other"].map(|owner| {
+        let volume = prism_spec::image_volume_name(&name(owner), 1, "/data");
+        cluster
+            .state
+            .stack_releases_volume(cluster.member("db"), &format!("default.{volume}"))
+    });
+    assert_eq!(released, [true, false]);
+}
+
+#[test]
+fn a_volume_that_became_external_is_not_released() {
+    for last in [Some(Bytes(0)), None] {
+        let mut cluster = TestCluster::new(&[8]);
+        for size in [Some(Bytes(0)), last] {
+            let mut db = service("db", "a", &[]);
+            Arc::make_mut(&mut db.workload.instance)
+                .attached
+                .volumes
+                .push(prism_spec::NamedVolume {
+                    name: name("data"),
+                    at: "/data".into(),
+                    read_only: None,
+                    size,
+                    keep: size.is_some(),
+                    managed: Some("default.data".into()),
+                    subpath: None,
+                    no_copy: false,
+                    sync: None,
+                });
+            cluster.run(Command::ApplyStack(Box::new(cluster.request(vec![db]))));
+        }
+        cluster.delete_with_volumes();
+        assert_eq!(
+            cluster
+                .state
+                .stack_releases_volume(cluster.member("db"), "default.data"),
+            last.is_some()
+        );
+    }
 }

@@ -57,10 +57,10 @@ pub use group::{GroupHistory, GroupMember};
 pub use instance::{
     CAPABILITIES, ContainerOptions, ContainerSpec, ContentMount, ContentSource, CustomSpec,
     DEFAULT_CAPABILITIES, DependencyCondition, DockerHostOptions, DockerSpec, FieldChange,
-    HealthCheck, HealthProbe, InstanceOrder, InstanceSpec, KindSpec, ProcessSpec, ProgramSpec,
-    ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy, ServicePort, ServiceSpec,
-    StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources, WorkloadDependency,
-    image_volume_name, is_image_volume_of,
+    FileAccess, HealthCheck, HealthProbe, HealthSchedule, InstanceOrder, InstanceSpec, KindSpec,
+    ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy,
+    ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange,
+    UnlimitedResources, WorkloadDependency, image_volume_name, is_image_volume_of,
 };
 pub use job::{
     ANYHOW, Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work,

@@ -46,6 +46,7 @@ mod schedule;
 mod secret;
 mod service_view;
 mod stack;
+mod stack_volumes;
 mod state;
 mod sweep;
 mod view;
@@ -109,6 +110,7 @@ pub use schedule::{
 pub use secret::{SecretRecord, VaultSource};
 pub use service_view::ServiceChanges;
 pub use stack::{ServiceAction, ServiceChange, StackRecord, StackRequest};
+pub use stack_volumes::StackVolumes;
 pub use state::{QueueKey, State};
 pub use sweep::Sweep;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};

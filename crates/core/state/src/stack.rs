@@ -7,7 +7,7 @@ use prism_spec::{StackEngine, StackSource, StackSpec};
 use prism_types::{Id, Name, PublishedPort, TimeMs, WorkloadId};
 use serde::{Deserialize, Serialize};
 
-use crate::{State, WorkloadRecord};
+use crate::{StackVolumes, State, WorkloadRecord};
 
 /// `stacks/NAMESPACE/NAME`: workloads that are applied and deleted together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,9 @@ pub struct StackRecord {
     pub revision_id: Option<String>,
     /// The secrets that are removed with the stack.
     pub secrets: Vec<String>,
+    /// The volumes that can be removed with the stack.
+    #[serde(default)]
+    pub volumes: StackVolumes,
     /// Raised by each apply that changes something, from 1.
     pub version: u64,
     /// The name of the token or certificate that applied this version.
@@ -92,9 +95,14 @@ impl State {
 
     /// The stack that has a workload as one of its services.
     pub fn stack_of(&self, workload: &WorkloadRecord) -> Option<&StackRecord> {
+        self.origin_stack(workload)
+            .filter(|stack| stack.services.values().any(|id| *id == workload.id))
+    }
+
+    /// The stack that a workload's spec names, even if the service has left the file.
+    pub(crate) fn origin_stack(&self, workload: &WorkloadRecord) -> Option<&StackRecord> {
         let member = self.workload_spec(workload.id)?.service.stack.as_ref()?;
         self.stack(&workload.namespace, &member.stack)
-            .filter(|stack| stack.services.values().any(|id| *id == workload.id))
     }
 
     #[inline(never)]

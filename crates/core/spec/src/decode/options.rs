@@ -59,6 +59,7 @@ pub(super) fn options(top: &Cursor<'_>, kind: &KindSpec) -> Result<ContainerOpti
         stdin_open: flag(top, "stdin_open")?,
         log_bytes: top.optional("log_bytes", size)?,
         unlimited: UnlimitedResources::default(),
+        secret_access: Default::default(),
     })
 }
 

@@ -21,6 +21,7 @@ pub(super) fn program(top: &Cursor<'_>, has_image: bool) -> Result<ProgramSpec, 
         init: top.optional("init", |c| c.truth())?,
         ignore_image_health: has_image && health::is_disabled(top),
         ignore_image_volumes: top.optional("image_volumes", |c| c.truth())? == Some(false),
+        ..ProgramSpec::default()
     };
     if top.get("command").is_some_and(|c| !c.is_list()) {
         top.refuse(

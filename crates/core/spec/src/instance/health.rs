@@ -60,6 +60,41 @@ impl HealthCheck {
     }
 }
 
+/// Replaces parts of a check's schedule. The fields are those of [`HealthCheck`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct HealthSchedule {
+    /// Replaces `interval`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub interval: Option<Millis>,
+    /// Replaces `timeout`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub timeout: Option<Millis>,
+    /// Replaces `retries`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retries: Option<u32>,
+    /// Replaces `start_period`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub start_period: Option<Millis>,
+    /// Replaces `start_interval`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub start_interval: Option<Millis>,
+}
+
+impl HealthSchedule {
+    /// Returns `check` with the fields that are set here.
+    pub fn applied_to(&self, check: HealthCheck) -> HealthCheck {
+        HealthCheck {
+            probe: check.probe,
+            interval: self.interval.unwrap_or(check.interval),
+            timeout: self.timeout.unwrap_or(check.timeout),
+            retries: self.retries.unwrap_or(check.retries),
+            start_period: self.start_period.unwrap_or(check.start_period),
+            start_interval: self.start_interval.or(check.start_interval),
+        }
+    }
+}
+
 fn default_interval() -> Millis {
     Millis(10_000)
 }

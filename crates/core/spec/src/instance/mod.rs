@@ -31,10 +31,12 @@ pub use compare::FieldChange;
 pub use container::ContainerSpec;
 pub use custom::CustomSpec;
 pub use docker::{DockerHostOptions, DockerSpec};
-pub use health::{HealthCheck, HealthProbe};
+pub use health::{HealthCheck, HealthProbe, HealthSchedule};
 pub use kind::KindSpec;
 pub use mounts::{ContentMount, ContentSource};
-pub use options::{ContainerOptions, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources};
+pub use options::{
+    ContainerOptions, FileAccess, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources,
+};
 pub use order::{InstanceOrder, ReplicaIdentity};
 pub use process::ProcessSpec;
 pub use program::ProgramSpec;

@@ -65,6 +65,7 @@ impl InstanceSpec {
     pub(crate) fn check_mount_points(&self) -> Result<(), String> {
         let paths = self.attached.paths.iter().map(|volume| &volume.at);
         let mut points = paths
+            .chain(self.anonymous_volumes())
             .chain(self.attached.volumes.iter().map(|volume| &volume.at))
             .chain(self.mounts.iter().map(|mount| &mount.at))
             .chain(self.options.tmpfs.iter().map(|mount| &mount.at));

@@ -78,11 +78,24 @@ pub struct ContainerOptions {
     /// Resources whose limit drivers do not enforce.
     #[serde(skip_serializing_if = "is_default")]
     pub unlimited: UnlimitedResources,
+    /// The mode and owner of secret files, by mount point. Only stacks set them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secret_access: BTreeMap<String, FileAccess>,
 }
 
 impl ContainerOptions {
     /// Stands for the node's address in `extra_hosts`.
     pub const HOST_GATEWAY: &str = "host-gateway";
+}
+
+/// The mode and owner of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FileAccess {
+    /// Permission bits.
+    pub mode: u32,
+    /// The user and group. `None` is the main program's user.
+    pub owner: Option<(u32, u32)>,
 }
 
 /// One entry of `tmpfs`.

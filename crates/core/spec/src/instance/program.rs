@@ -3,7 +3,7 @@
 use prism_types::{is_default, signal_number};
 use serde::{Deserialize, Serialize};
 
-use super::{HealthCheck, HealthProbe, InstanceSpec, KindSpec};
+use super::{HealthCheck, HealthProbe, HealthSchedule, InstanceSpec, KindSpec};
 use crate::TASK_DIR;
 
 const SIGTERM: i32 = 15;
@@ -55,6 +55,12 @@ pub struct ProgramSpec {
     /// Set by `image_volumes: false`.
     #[serde(skip_serializing_if = "is_default")]
     pub ignore_image_volumes: bool,
+    /// Changes the schedule of the image's `HEALTHCHECK`. Only stacks set it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub image_health: Box<HealthSchedule>,
+    /// Paths that get a volume per replica, as a `VOLUME` does. Only stacks set them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub anonymous_volumes: Vec<String>,
 }
 
 impl InstanceSpec {
@@ -146,14 +152,14 @@ impl InstanceSpec {
             return self.health.clone();
         }
         let check = self.resolved.image_config.health.as_ref()?;
-        Some(HealthCheck {
+        Some(self.program()?.image_health.applied_to(HealthCheck {
             probe: HealthProbe::Command(check.command.clone()),
             interval: check.interval,
             timeout: check.timeout,
             retries: check.retries,
             start_period: check.start_period,
             start_interval: None,
-        })
+        }))
     }
 }
 

@@ -17,7 +17,7 @@ const HASH_LEN: usize = 12;
 const PREFIX_MAX: usize = 27;
 
 impl InstanceSpec {
-    /// The image's `VOLUME` paths that need a managed volume, parents first.
+    /// The image's `VOLUME` paths that need a managed volume, and the anonymous volumes, parents first.
     pub fn image_volumes(&self) -> Vec<&str> {
         if self
             .program()
@@ -26,10 +26,19 @@ impl InstanceSpec {
             return Vec::new();
         }
         let declared = self.resolved.image_config.volumes.iter();
-        declared
+        let mut paths: Vec<&str> = declared
             .map(String::as_str)
             .filter(|path| *path != "/" && !TEMPORARY.contains(path) && !self.has_mount_over(path))
-            .collect()
+            .chain(self.anonymous_volumes().map(String::as_str))
+            .collect();
+        paths.sort_unstable();
+        paths
+    }
+
+    pub(crate) fn anonymous_volumes(&self) -> impl Iterator<Item = &String> {
+        self.program()
+            .into_iter()
+            .flat_map(|program| &program.anonymous_volumes)
     }
 
     fn has_mount_over(&self, path: &str) -> bool {
@@ -37,6 +46,7 @@ impl InstanceSpec {
             || self.attached.paths.iter().any(|v| is_within(path, &v.at))
             || self.attached.volumes.iter().any(|v| is_within(path, &v.at))
             || self.project.trees.iter().any(|t| is_within(path, &t.at))
+            || self.anonymous_volumes().any(|at| is_within(path, at))
             || self.mounts.iter().any(|m| is_within(path, &m.at))
             || self.options.tmpfs.iter().any(|m| is_within(path, &m.at))
     }

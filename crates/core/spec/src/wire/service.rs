@@ -52,6 +52,7 @@ pub(super) fn option_fields(options: &ContainerOptions) -> Map<String, Value> {
     fields["extra_hosts"] = json!(hosts);
     fields["tmpfs"] = json!(tmpfs);
     fields["unlimited"] = Value::Null;
+    fields["secret_access"] = Value::Null;
     without_nulls(fields)
 }
 
@@ -65,10 +66,19 @@ pub(crate) fn stack_fields(spec: &InstanceSpec) -> Map<String, Value> {
         "expose": said(&service.ports).filter(|_| service.all_ports),
         "unlimited": spec.options.unlimited,
         "requests": service.stack.as_ref().map(|_| spec.requests),
+        "image_health": spec.program().map(|program| &program.image_health),
+        "anonymous_volumes": spec.program().and_then(|program| said(&program.anonymous_volumes)),
         "restart.on_unhealthy": said(&spec.restart.on_unhealthy),
     }));
     if let KindSpec::Docker(docker) = &spec.kind {
         fields.insert("docker".to_owned(), json!(docker.host));
+    }
+    for (at, access) in &spec.options.secret_access {
+        let settings = json!({"mode": octal(Some(access.mode)), "owner": access.owner});
+        fields.insert(
+            format!("secrets.{at}"),
+            Value::Object(without_nulls(settings)),
+        );
     }
     for mount in &spec.mounts {
         fields.insert(format!("mounts.{}", mount.at), content_mount(mount));

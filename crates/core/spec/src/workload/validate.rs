@@ -121,6 +121,14 @@ fn check_volumes(spec: &InstanceSpec) -> Result<(), String> {
     let (by_path, by_name) = (&spec.attached.paths, &spec.attached.volumes);
     let count = by_path.len() + by_name.len() + spec.mounts.len();
     at_most(count, "mounts", limits::MOUNTS_MAX)?;
+    at_most(
+        spec.anonymous_volumes().count(),
+        "anonymous volumes",
+        limits::VOLUMES_MAX,
+    )?;
+    for at in spec.anonymous_volumes() {
+        check_mount_point(at, &spec.kind)?;
+    }
     for volume in by_path {
         check_mount_point(&volume.at, &spec.kind)?;
         let path = &volume.path;

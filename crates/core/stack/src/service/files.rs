@@ -1,14 +1,14 @@
 //! Secrets and configs.
 
 use prism_compose::clean_path;
-use prism_spec::{ContentMount, ContentSource, SecretUse, limits};
+use prism_spec::{ContentMount, ContentSource, FileAccess, SecretUse, limits};
 
 use super::ServiceReader;
 use crate::field::{KeyField, KeyResult};
 use crate::names::secret_name;
 use crate::{SecretBytes, SourceTree};
 
-/// Compose's default mode, and the mode of every mounted secret.
+/// Compose's default mode.
 const READABLE: u32 = 0o444;
 
 impl ServiceReader<'_> {
@@ -30,19 +30,23 @@ impl ServiceReader<'_> {
     }
 
     fn secret(&mut self, field: &KeyField<'_>, definition: &KeyField<'_>, at: String) -> KeyResult {
-        const REASON: &str = "every user of the service can read a secret's file";
-        for setting in ["uid", "gid", "mode"]
-            .iter()
-            .filter_map(|key| field.get(key))
-        {
-            match setting.key {
-                "mode" if setting.mode()? == READABLE => {}
-                // Compose also ignores the mode of a secret that comes from a file.
-                "mode" if definition.get("file").is_none() => self
-                    .report
-                    .refuse(&setting, format!("{REASON}; remove this key")),
-                _ => self.report.no_effect(&setting, REASON),
+        let settings = Vec::from_iter(
+            ["uid", "gid", "mode"]
+                .iter()
+                .filter_map(|key| field.get(key)),
+        );
+        if definition.get("file").is_some() {
+            for setting in &settings {
+                if setting.key != "mode" || setting.mode()? != READABLE {
+                    self.report
+                        .no_effect(setting, "Compose ignores it for a secret from a file");
+                }
             }
+        } else if !settings.is_empty() {
+            let options = &mut self.draft.instance.options;
+            options
+                .secret_access
+                .insert(at.clone(), file_access(field)?);
         }
         let name = match definition.flag("external") {
             true => self.stack.resource_name(definition),
@@ -137,6 +141,17 @@ impl ServiceReader<'_> {
             ))
         })
     }
+}
+
+fn file_access(field: &KeyField<'_>) -> KeyResult<FileAccess> {
+    let mode = field.optional("mode", KeyField::mode)?.unwrap_or(READABLE);
+    if mode > 0o777 {
+        return Err(field.need("mode")?.note("expected 0000 to 0777"));
+    }
+    let uid: Option<u32> = field.optional("uid", KeyField::count)?;
+    let gid: Option<u32> = field.optional("gid", KeyField::count)?;
+    let owner = uid.or(gid).map(|_| (uid.unwrap_or(0), gid.unwrap_or(0)));
+    Ok(FileAccess { mode, owner })
 }
 
 fn uploaded<T>(file: &KeyField<'_>, find: impl FnOnce(&str) -> Option<T>) -> KeyResult<T> {

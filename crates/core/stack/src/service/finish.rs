@@ -20,6 +20,7 @@ pub(crate) fn finish<'a>(
     report: &mut StackReport,
 ) -> TranslatedService<'a> {
     // Parents come first, and reordering the file restarts nothing.
+    draft.docker.program.anonymous_volumes.sort();
     let instance = &mut draft.instance;
     instance.attached.volumes.sort_by(|a, b| a.at.cmp(&b.at));
     instance.attached.paths.sort_by(|a, b| a.at.cmp(&b.at));
@@ -164,8 +165,10 @@ fn check_anonymous_volumes(service: &TranslatedService<'_>, report: &mut StackRe
         return;
     }
     for mount in service.field_for("volumes").items() {
-        if mount.node.str_of("type") == Some("volume") && mount.get("source").is_none() {
-            report.refuse(&mount, "replicas would share this anonymous volume; declare it as a VOLUME in the image to give each its own");
+        let at = prism_compose::clean_path(mount.node.str_of("target").unwrap_or_default());
+        let mut shared = workload.instance.attached.volumes.iter();
+        if mount.get("source").is_none() && shared.any(|v| v.at == at && v.read_only.is_none()) {
+            report.refuse(&mount, "replicas would share this anonymous volume; remove `nocopy` and `subpath` to give each its own");
         }
     }
 }

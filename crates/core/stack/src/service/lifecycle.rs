@@ -1,7 +1,9 @@
 //! Restarts, health checks and dependencies.
 
-use prism_spec::{DependencyCondition, HealthCheck, HealthProbe, RestartMode, WorkloadDependency};
-use prism_types::Millis;
+use prism_spec::{
+    DependencyCondition, HealthCheck, HealthProbe, HealthSchedule, RestartMode, WorkloadDependency,
+};
+use prism_types::{Millis, is_default};
 
 use super::ServiceReader;
 use crate::field::{KeyField, KeyResult};
@@ -75,30 +77,28 @@ impl ServiceReader<'_> {
         if table.flag("disable") || test.first().is_some_and(|kind| kind == "NONE") {
             return self.set(table, |d| d.docker.program.ignore_image_health = true);
         }
+        let schedule = health_schedule(table)?;
         let command = match test.split_first() {
             Some((kind, rest @ [_, ..])) if kind == "CMD" => rest.to_vec(),
-            Some((kind, rest @ [_, ..])) if kind == "CMD-SHELL" => [&["/bin/sh".to_owned(), "-c".to_owned()], rest].concat(),
-            Some(_) => return Err(table.need("test")?.note("expected CMD or CMD-SHELL followed by a command")),
-            None if table.settings().is_empty() => return Ok(()),
-            None => return Err(table.note("the schedule of the image's HEALTHCHECK cannot be changed alone; copy its command to `test`")),
+            Some((kind, rest @ [_, ..])) if kind == "CMD-SHELL" => {
+                [&["/bin/sh".to_owned(), "-c".to_owned()], rest].concat()
+            }
+            Some(_) => {
+                return Err(table
+                    .need("test")?
+                    .note("expected CMD or CMD-SHELL followed by a command"));
+            }
+            None => {
+                // The schedule has the same limits as that of a complete check.
+                self.set(table, |d| {
+                    d.instance.health = Some(assumed_check(&schedule))
+                })?;
+                self.draft.instance.health = None;
+                *self.draft.docker.program.image_health = schedule;
+                return Ok(());
+            }
         };
-        // Zero selects the default.
-        let period = |key| {
-            table
-                .optional(key, KeyField::duration)
-                .map(|period| period.filter(|period| period.0 > 0))
-        };
-        let check = HealthCheck {
-            probe: HealthProbe::Command(command),
-            interval: period("interval")?.unwrap_or(HEALTH_PERIOD),
-            timeout: period("timeout")?.unwrap_or(HEALTH_PERIOD),
-            retries: table
-                .optional("retries", KeyField::count)?
-                .filter(|count| *count > 0)
-                .unwrap_or(3),
-            start_period: period("start_period")?.unwrap_or(Millis(0)),
-            start_interval: period("start_interval")?,
-        };
+        let check = schedule.applied_to(default_check(command));
         self.set_value(table, Some(check), |d| &mut d.instance.health)
     }
 
@@ -140,7 +140,9 @@ impl ServiceReader<'_> {
             );
         }
         // A rollout must not fail while the health check still allows the service to start.
-        if let Some(check) = &draft.instance.health {
+        let schedule = &*draft.docker.program.image_health;
+        let tuned = (!is_default(schedule)).then(|| assumed_check(schedule));
+        if let Some(check) = draft.instance.health.as_ref().or(tuned.as_ref()) {
             let probes = check
                 .interval
                 .0
@@ -153,4 +155,35 @@ impl ServiceReader<'_> {
             update.deadline = update.deadline.max(Millis(needed));
         }
     }
+}
+
+/// Zero selects the default, as in Docker.
+fn health_schedule(table: &KeyField<'_>) -> KeyResult<HealthSchedule> {
+    let period = |key| {
+        table
+            .optional(key, KeyField::duration)
+            .map(|period| period.filter(|period| period.0 > 0))
+    };
+    Ok(HealthSchedule {
+        interval: period("interval")?,
+        timeout: period("timeout")?,
+        retries: table
+            .optional("retries", KeyField::count)?
+            .filter(|count| *count > 0),
+        start_period: period("start_period")?,
+        start_interval: period("start_interval")?,
+    })
+}
+
+fn default_check(command: Vec<String>) -> HealthCheck {
+    HealthCheck {
+        interval: HEALTH_PERIOD,
+        timeout: HEALTH_PERIOD,
+        ..HealthCheck::new(HealthProbe::Command(command))
+    }
+}
+
+/// Stands in for the image's check, which is unknown during translation.
+fn assumed_check(schedule: &HealthSchedule) -> HealthCheck {
+    schedule.applied_to(default_check(vec!["true".to_owned()]))
 }

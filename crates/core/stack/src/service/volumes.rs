@@ -108,6 +108,10 @@ impl ServiceReader<'_> {
             if definition.flag("external") {
                 (volume.size, volume.keep) = (None, false);
             }
+        } else if volume.read_only.is_none() && volume.subpath.is_none() && !volume.no_copy {
+            return self.push(field, volume.at, |d| {
+                &mut d.docker.program.anonymous_volumes
+            });
         }
         self.add_volume(field, volume, &origin)
     }

@@ -73,7 +73,8 @@ fn all_refusals_are_reported_with_their_lines() {
 #[test]
 fn unsupported_values_are_refused() {
     let keys = "restart: sometimes; ports: [1/sctp]; ports: ['1000-2000']; tmpfs: '/a:suid'; platform: windows; entrypoint: ''
-        healthcheck: {interval: 1s}; security_opt: ['seccomp:a.json']; volumes: ['/a:/a:rshared']; scale: 2, volumes: [/a]
+        healthcheck: {interval: 1ms}; security_opt: ['seccomp:a.json']; volumes: ['/a:/a:rshared']
+        scale: 2, volumes: [{type: volume, target: /a, volume: {nocopy: true}}]
         mem_limit: 8m, mem_reservation: 9m; deploy: {placement: {constraints: [node.role==manager]}}; cpus: 1e9
         deploy: {mode: global}, volumes: ['./a:/a']; deploy: {x-prism: {spread: node}}; environment: {PRISM_A: 1}
         volumes: [{type: bind, source: a, target: /a, bind: {create_host_path: false}}]; pid: host, labels: [prism.a]";
@@ -93,12 +94,15 @@ fn one_key_moves_the_whole_stack_to_docker() {
         "network_mode: host",
         "pid: host",
         "cap_add: [NET_ADMIN]",
+        "cap_add: [ALL]",
         "devices: [/dev/a]",
         "volumes: ['/var/run/docker.sock:/s']",
         "security_opt: ['label:disable']",
     ];
     let others = [
         "cap_add: [NET_RAW]",
+        "cap_add: [cap_mknod]",
+        "cap_add: [SYS_CHROOT]",
         "sysctls: [a=1]",
         "group_add: [1]",
         "volumes: [/run]",
@@ -193,4 +197,22 @@ fn similar_and_long_names_stay_distinct() {
     let all = workloads(&services.each_ref().map(String::as_str), "", &options());
     let names: std::collections::BTreeSet<_> = all.iter().map(|spec| spec.name.as_str()).collect();
     assert!(names.len() == 6 && names.contains("app-a-b"));
+}
+
+#[test]
+fn timings_without_a_test_tune_the_check_of_the_image() {
+    let spec = workload("healthcheck: {interval: 1s, start_period: 1h}");
+    assert!(spec.policy.update.deadline > Millis(3_600_000));
+    let mut instance = (*spec.instance).clone();
+    assert_eq!(instance.health_check(), None);
+    instance.resolved.image_config.health = Some(prism_types::ImageHealthCheck {
+        command: strings(&["check"]),
+        interval: Millis(9_000),
+        timeout: Millis(7_000),
+        retries: 5,
+        start_period: Millis(0),
+    });
+    let check = instance.health_check().unwrap();
+    assert_eq!(check.probe, HealthProbe::Command(strings(&["check"])));
+    assert_eq!((check.interval, check.retries), (Millis(1_000), 5));
 }

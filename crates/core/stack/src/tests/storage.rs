@@ -200,3 +200,24 @@ fn configs_come_from_text_variables_files_and_the_store() {
         (1, 1)
     );
 }
+
+#[test]
+fn each_replica_has_its_own_anonymous_volumes() {
+    let spec = workload("scale: 2, volumes: [/b, /a]").instance;
+    assert_eq!(spec.image_volumes(), ["/a", "/b"]);
+    assert!(!spec.has_shared_writable_volume());
+}
+
+#[test]
+fn an_anonymous_volume_covers_part_of_a_bind() {
+    let spec = workload("volumes: ['.:/app', /app/modules]").instance;
+    assert_eq!(spec.image_volumes(), ["/app/modules"]);
+}
+
+#[test]
+fn a_secret_from_a_variable_takes_a_mode_and_an_owner() {
+    let services = ["a: {image: x, secrets: [{source: e, mode: 0400, uid: '7'}]}"];
+    let all = workloads(&services, "secrets: {e: {environment: TOKEN}}", &options());
+    let access = all[0].instance.options.secret_access["/run/secrets/e"];
+    assert_eq!((access.mode, access.owner), (0o400, Some((7, 0))));
+}

@@ -8,7 +8,7 @@ use prism_types::{Reason, Rejection, WorkloadId};
 use crate::decide::draft::ChangeBuilder;
 use crate::decide::replica::derived_id;
 use crate::decide::workload;
-use crate::{Reply, StackRecord, StackRequest, State, Visibility};
+use crate::{Reply, StackRecord, StackRequest, StackVolumes, State, Visibility};
 
 const STACKS_MAX: usize = 10_000;
 
@@ -42,6 +42,7 @@ pub(in crate::decide) fn apply(
         source: spec.source.clone(),
         revision_id: spec.revision_id.clone(),
         secrets: secrets.into_iter().collect(),
+        volumes: StackVolumes::after_apply(state, old, spec),
         version: old.map_or(0, |old| old.version),
         author: old.and_then(|old| old.author.clone()),
         deleting: false,

@@ -33,8 +33,15 @@ pub(super) fn delete(
         };
         store_or_remove(d, record);
     }
-    for id in old.services.values() {
-        workload::begin_delete(d, *id, volumes)?;
+    // This includes services that have left the file and are still stopping.
+    let state = d.state;
+    for member in state.workloads().filter(|w| w.namespace == *namespace) {
+        if state
+            .origin_stack(member)
+            .is_some_and(|stack| stack.name == *name)
+        {
+            workload::begin_delete(d, member.id, volumes)?;
+        }
     }
     Ok(Reply::Ok)
 }

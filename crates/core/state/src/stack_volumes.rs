@@ -1,0 +1,74 @@
+//! Tracks the volumes that `stack down --volumes` removes. Revisions cannot tell: they go with
+//! their service, and do not change when a volume becomes external.
+
+use std::collections::BTreeSet;
+
+use prism_spec::{NamedVolume, StackSpec, is_image_volume_of};
+use prism_types::Name;
+use serde::{Deserialize, Serialize};
+
+use crate::{StackRecord, State, WorkloadRecord};
+
+/// The volumes of a stack, including those that have left its file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackVolumes {
+    /// The keys of its managed volumes.
+    keys: BTreeSet<String>,
+    /// Its present and former workloads, whose names identify their image volumes.
+    workloads: BTreeSet<Name>,
+}
+
+impl StackVolumes {
+    /// Adds the volumes of `spec`, and forgets those that are gone or have become external.
+    pub(crate) fn after_apply(state: &State, old: Option<&StackRecord>, spec: &StackSpec) -> Self {
+        let mut new = old.map(|old| old.volumes.clone()).unwrap_or_default();
+        let namespace = &spec.namespace;
+        let existing: BTreeSet<&str> = state
+            .nodes()
+            .flat_map(|node| node.record.offers.managed_volumes.keys())
+            .map(String::as_str)
+            .collect();
+        new.keys.retain(|key| existing.contains(key.as_str()));
+        new.workloads
+            .retain(|name| match state.workload_named(namespace, name) {
+                Some(workload) => state
+                    .origin_stack(workload)
+                    .is_some_and(|stack| stack.name == spec.name),
+                None => existing
+                    .iter()
+                    .any(|key| is_image_volume(namespace, name, key)),
+            });
+        let workloads = || spec.services.iter().map(|service| &service.workload);
+        new.workloads.extend(workloads().map(|w| w.name.clone()));
+        let mounts = || workloads().flat_map(|w| &w.instance.attached.volumes);
+        let key = |volume: &NamedVolume| NamedVolume::key(namespace, &volume.name, None);
+        new.keys.extend(mounts().map(key));
+        for external in mounts().filter(|volume| volume.size.is_none()) {
+            new.keys.remove(&key(external));
+            new.workloads
+                .retain(|name| !is_image_volume_of(name, external.name.as_str()));
+        }
+        new
+    }
+}
+
+impl State {
+    /// Whether a volume belongs to the workload's stack, and that stack is being deleted. Image
+    /// volumes count only once their own workload is gone.
+    pub fn stack_releases_volume(&self, workload: &WorkloadRecord, key: &str) -> bool {
+        let Some(stack) = self.origin_stack(workload).filter(|stack| stack.deleting) else {
+            return false;
+        };
+        stack.volumes.keys.contains(key)
+            || stack.volumes.workloads.iter().any(|name| {
+                is_image_volume(&stack.namespace, name, key)
+                    && self.workload_named(&stack.namespace, name).is_none()
+            })
+    }
+}
+
+fn is_image_volume(namespace: &Name, workload: &Name, key: &str) -> bool {
+    key.split_once('.').is_some_and(|(owner, name)| {
+        owner == namespace.as_str() && is_image_volume_of(workload, name)
+    })
+}

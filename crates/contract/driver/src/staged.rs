@@ -66,6 +66,8 @@ pub struct StagedInstance {
     pub network: Option<PathBuf>,
     /// Set if the run joins the service network.
     pub service: Option<ServiceLink>,
+    /// Whether a failure to join must fail the start, as for a workload with `publish` or `routes`.
+    pub service_required: bool,
     /// Variables for the main program.
     pub env: StagedEnv,
     /// The workload, slot and revision of a workload's instance.
@@ -87,6 +89,7 @@ impl StagedInstance {
             devices: Vec::new(),
             network: None,
             service: None,
+            service_required: false,
             env: StagedEnv::default(),
             replica: None,
             seed: Vec::new(),

@@ -21,6 +21,9 @@ pub struct ContainerSettings {
     pub read_only: bool,
     /// In-memory file systems.
     pub tmpfs: Vec<MemoryMount>,
+    /// Mount points of volumes whose source another run can replace. Their host paths must be
+    /// absolute, and are opened without following symbolic links.
+    pub subpath_mounts: Vec<PathBuf>,
     /// Size of `/dev/shm`. The default is the memory limit.
     pub shm_size: Option<Bytes>,
     /// Settings for the main program and for execs.

@@ -53,7 +53,7 @@ impl NativeHost {
         };
         let limits = enforced_limits(spec, pids, staged.logs.max_bytes);
         let scratch = self.scratch(id, spec, limits.memory);
-        let container = container_settings(&spec.options)?;
+        let container = container_settings(spec)?;
         if program.is_none() && container != ContainerSettings::default() {
             return Err(DriverError::Unsupported(
                 "container options need a main program; set `command`".to_owned(),

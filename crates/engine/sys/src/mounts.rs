@@ -114,6 +114,24 @@ pub fn clone_tree(path: &Path, deep: bool) -> io::Result<DetachedMount> {
     })
 }
 
+/// Like [`clone_tree`], for an open file or directory.
+///
+/// # Errors
+/// The kernel's.
+pub fn clone_opened(source: BorrowedFd<'_>, deep: bool) -> io::Result<DetachedMount> {
+    use rustix::mount::{OpenTreeFlags, open_tree};
+    let mut flags = OpenTreeFlags::OPEN_TREE_CLONE
+        | OpenTreeFlags::OPEN_TREE_CLOEXEC
+        | OpenTreeFlags::AT_EMPTY_PATH;
+    flags.set(OpenTreeFlags::AT_RECURSIVE, deep);
+    Ok(DetachedMount {
+        fd: open_tree(source, "", flags)?,
+        deep,
+        apart: false,
+        pending: None,
+    })
+}
+
 #[repr(C)]
 struct MountAttr {
     set: u64,

@@ -38,3 +38,4 @@ pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};
 pub use offers::OfferConfig;
 pub use session::{Worker, WorkerError};
+pub use staging::volume_setup::maybe_prepare_volume;

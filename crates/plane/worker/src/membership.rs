@@ -9,7 +9,7 @@ use prism_protocol::TableKeys;
 use prism_proxy::{MemberRegistration, ProxyClient, ProxyError};
 use prism_runtime::ServiceLink;
 use prism_services::{ServiceTable, TableUpdate};
-use prism_types::{Id, Name, NodeId};
+use prism_types::{Id, Name, NodeId, WorkloadId};
 use tokio::sync::watch;
 
 /// The delays cover a restart of the proxy.
@@ -73,10 +73,6 @@ impl ServiceMembership {
                 false => Ok(None),
             };
         };
-        let is_exposed = |id| {
-            proxy.with_table(|table| table.service(id).is_some_and(|entry| entry.is_exposed()))
-        };
-        let required = required || member.identity.workload.is_some_and(is_exposed);
         let mut delays = RETRY_DELAYS_MS.into_iter();
         loop {
             match (proxy.register(member.clone()).await, delays.next()) {
@@ -93,6 +89,13 @@ impl ServiceMembership {
                 (Err(error), _) => return Err(error.to_string()),
             }
         }
+    }
+
+    /// Whether the workload has published ports or routes.
+    pub(crate) fn is_exposed(&self, id: WorkloadId) -> bool {
+        self.proxy.as_ref().is_some_and(|proxy| {
+            proxy.with_table(|table| table.service(id).is_some_and(|entry| entry.is_exposed()))
+        })
     }
 
     pub(crate) fn leave(&self, owner: Id) {

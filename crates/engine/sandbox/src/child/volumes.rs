@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -10,6 +10,7 @@ use prism_runtime::{Launch, Volume};
 use prism_sys::mounts::{self, DetachedMount};
 use prism_sys::start_error::{StartError, StartErrorKind};
 use prism_types::MessageMarker;
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
 use super::mount_paths::{MountPaths, path_in_root};
 use super::mount_points::{make_nested_place, make_place};
@@ -38,6 +39,10 @@ pub fn open(
         .filter(|_| ctx.template.owners != OwnershipMode::Same);
     let mut sources = Vec::new();
     for volume in launch.volumes.iter().cloned() {
+        if is_subpath(launch, &volume) {
+            sources.push(open_subpath(volume, ids)?);
+            continue;
+        }
         let failed = |e| source_error(&volume.path, e);
         let found = fs::metadata(&volume.path).map_err(failed)?;
         if ctx.template.owners != OwnershipMode::Same {
@@ -63,6 +68,32 @@ pub fn open(
         }
     }
     Ok(sources)
+}
+
+fn is_subpath(launch: &Launch, volume: &Volume) -> bool {
+    launch
+        .container()
+        .is_some_and(|it| it.subpath_mounts.contains(&volume.at))
+}
+
+/// Resolves the path only once, because a run that mounts its parent can replace it with a link.
+fn open_subpath(volume: Volume, ids: Option<BorrowedFd<'_>>) -> SetupResult<Source> {
+    let failed = |e| source_error(&volume.path, e);
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    let source = openat2(
+        CWD,
+        &volume.path,
+        flags,
+        Mode::empty(),
+        ResolveFlags::NO_SYMLINKS,
+    );
+    let source = fs::File::from(source.map_err(io::Error::from).map_err(failed)?);
+    let found = source.metadata().map_err(failed)?;
+    if ids.is_some() {
+        check_owner(&volume, &found)?;
+    }
+    let tree = mounts::clone_opened(source.as_fd(), true).map_err(failed)?;
+    restricted_source(volume, &found, tree, ids)
 }
 
 /// The failure to mount the host path of a volume.
@@ -107,9 +138,19 @@ fn mounted_beneath(volume: &Volume, top: &Path, launch: &Launch) -> SetupResult<
 fn open_one_mount(volume: Volume, ids: Option<BorrowedFd<'_>>) -> SetupResult<Source> {
     let failed = |e| source_error(&volume.path, e);
     let found = fs::metadata(&volume.path).map_err(failed)?;
-    let mut tree = mounts::clone_tree(&volume.path, false).map_err(failed)?;
+    let tree = mounts::clone_tree(&volume.path, false).map_err(failed)?;
+    restricted_source(volume, &found, tree, ids)
+}
+
+fn restricted_source(
+    volume: Volume,
+    found: &fs::Metadata,
+    mut tree: DetachedMount,
+    ids: Option<BorrowedFd<'_>>,
+) -> SetupResult<Source> {
+    let failed = |e| source_error(&volume.path, e);
     if let Err(refused) = tree.restrict(volume.read_only, ids) {
-        check_unmapped(&volume, &found, &refused)?;
+        check_unmapped(&volume, found, &refused)?;
         tree.restrict(volume.read_only, None).map_err(failed)?;
     }
     Ok(Source {
@@ -205,13 +246,20 @@ pub fn show(
         ))?;
         places[index] = target;
     }
-    show_host_paths(root, sources, &places)
+    show_host_paths(launch, root, sources, &places)
 }
 
 /// Repeats the mounts at `places` wherever their host paths make them visible a second time.
-fn show_host_paths(root: &Path, sources: &[Source], places: &[PathBuf]) -> SetupResult<()> {
+fn show_host_paths(
+    launch: &Launch,
+    root: &Path,
+    sources: &[Source],
+    places: &[PathBuf],
+) -> SetupResult<()> {
     // Outer ones first: the way to an inner one would take their place.
     let mut placed: Vec<_> = sources.iter().zip(places).collect();
+    // As in Docker, a read-only subpath stays writable through a mount of its parent.
+    placed.retain(|(source, _)| !is_subpath(launch, &source.volume));
     placed.sort_by_key(|(source, _)| &source.volume.path);
     for (inner, from) in placed.iter().filter(|(source, _)| source.volume.read_only) {
         for (outer, top) in placed.iter().filter(|(source, _)| !source.volume.read_only) {

@@ -14,6 +14,8 @@ pub const CASES: &[Case] = cases![
     memory_mounts_get_their_options,
     a_file_mount_covers_a_file_of_the_image,
     mounts_nest_in_a_read_only_mount_without_changing_its_source,
+    a_subpath_behind_a_link_fails_the_start,
+    a_read_only_subpath_stays_writable_through_its_parent,
     extra_hosts_do_not_accumulate_across_restarts,
     ulimits_and_capabilities_apply_to_the_program_and_its_execs,
     an_impossible_ulimit_fails_the_start,
@@ -104,6 +106,38 @@ fn mounts_nest_in_a_read_only_mount_without_changing_its_source() {
     settings(&mut launch).tmpfs = vec![MemoryMount::new("/app/tmp")];
     assert_eq!(output(&node, launch), "own\nmounted\nmounted\n");
     assert_eq!(fs::read_dir(path).unwrap().count(), 1);
+}
+
+/// Mounts a volume at `/all`, and its `subpath` read-only at `/part`.
+fn with_subpath(node: &Node, subpath: &str, script: &str) -> Launch {
+    let root = node.dir.canonicalize().unwrap().join("volume");
+    fs::create_dir_all(root.join("real/inner")).unwrap();
+    std::os::unix::fs::symlink("real", root.join("link")).unwrap();
+    let mut launch = container(node, 0, script);
+    for (path, at, read_only) in [(root.join(subpath), "/part", true), (root, "/all", false)] {
+        launch.volumes.push(Volume {
+            path,
+            at: at.into(),
+            read_only,
+        });
+    }
+    settings(&mut launch).subpath_mounts = vec!["/part".into()];
+    launch
+}
+
+fn a_subpath_behind_a_link_fails_the_start() {
+    for subpath in ["link", "link/inner"] {
+        let node = Node::new();
+        let report = node.run(with_subpath(&node, subpath, "true"));
+        assert_eq!(report.cause, StopCause::StartFailed);
+        assert!(report.detail.contains("symbolic links"), "{report:?}");
+    }
+}
+
+fn a_read_only_subpath_stays_writable_through_its_parent() {
+    let node = Node::new();
+    let script = "echo new > /all/real/a && ! touch /part/b && cat /part/a";
+    assert_eq!(output(&node, with_subpath(&node, "real", script)), "new\n");
 }
 
 fn extra_hosts_do_not_accumulate_across_restarts() {

@@ -36,12 +36,20 @@ fn serving_proxy<'a>(shared: &'a WorkerShared, record: &SavedInstance) -> Option
         .filter(|_| has_address && record.spec.is_service_member())
 }
 
+/// Whether a member cannot run without the service network.
+pub(super) fn must_join(shared: &WorkerShared, record: &SavedInstance) -> bool {
+    record.spec.needs_service_network()
+        || record
+            .replica
+            .is_some_and(|replica| shared.membership.is_exposed(replica.workload))
+}
+
 /// Registers a member that is about to start.
 pub(super) async fn join(
     shared: &WorkerShared,
     record: &SavedInstance,
 ) -> Result<Option<ServiceLink>, String> {
-    let required = record.spec.needs_service_network();
+    let required = must_join(shared, record);
     let link = shared
         .membership
         .join(registration(shared, record), required)

@@ -47,6 +47,7 @@ pub(super) async fn run(
     if spec.is_service_member() {
         let joined = cancel.run_until_cancelled(Box::pin(members::join(&shared, &record)));
         staged.service = joined.await.ok_or_else(cancelled)??;
+        staged.service_required = members::must_join(&shared, &record);
     }
     let router_losses = shared.membership.router_losses();
     let (source, queue) = choose_queue(&shared, registered, &record);
@@ -193,10 +194,7 @@ fn stage(
         mount_points::add_missing(&shared.config, id.0, spec, &mut staged)?;
     }
     let has_image = *image != ImageRef::Host || spec.resolved.image.is_some();
-    // An image's entrypoint may switch to any user.
-    if spec.program().is_some() && (has_image || spec.user().is_some()) {
-        secrets::share_files(&shared.config, id.0).map_err(|e| format!("secrets: {e}"))?;
-    }
+    secrets::apply_access(shared, id.0, spec, has_image).map_err(|e| format!("secrets: {e}"))?;
     let gpus = shared
         .gpus
         .reserve_instance(id, spec.resources.gpu, has_image);

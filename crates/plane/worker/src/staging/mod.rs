@@ -11,6 +11,7 @@ pub(crate) mod retained;
 pub(crate) mod secrets;
 mod sync;
 mod volume_files;
+pub(crate) mod volume_setup;
 pub(crate) mod volumes;
 pub(crate) mod wants;
 

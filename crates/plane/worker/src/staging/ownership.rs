@@ -9,7 +9,7 @@ use prism_spec::InstanceSpec;
 
 use crate::session::WorkerShared;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum FileOwner {
     /// The daemon's account, which is root inside a sandbox.
     Daemon,

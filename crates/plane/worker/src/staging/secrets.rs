@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use prism_content::{entries, private_dir, replace};
 use prism_network::{Credential, Settings};
 use prism_protocol::DataRequest;
-use prism_spec::{Attachments, ContainerOptions, SecretUse};
+use prism_spec::{Attachments, ContainerOptions, InstanceSpec, SecretUse};
 use prism_types::{Env, Id, InstanceId, MessageMarker, NodeId, RunId, RunNote, RunReport};
 
 use super::StagedInputs;
+use super::ownership::FileOwner;
 use crate::Config;
 use crate::session::WorkerShared;
 
@@ -138,10 +139,14 @@ fn file_mode(at: &str, value: &[u8]) -> u32 {
         && !value.starts_with(b"{")
         || at.ends_with("pgpass")
         || at.ends_with(".netrc");
-    if !is_checked || at.starts_with("/home/") {
+    if !is_checked || at.starts_with("/home/") || owners_are_unmapped() {
         return 0o444;
     }
-    // Before Linux 6.3 a file in memory cannot be shown to root's runs as their own.
+    0o400
+}
+
+/// Before Linux 6.3 a file in memory cannot be shown to root's runs as their own.
+fn owners_are_unmapped() -> bool {
     let release = rustix::system::uname()
         .release()
         .to_string_lossy()
@@ -151,11 +156,37 @@ fn file_mode(at: &str, value: &[u8]) -> u32 {
         .map_while(|part| part.parse().ok())
         .take(2)
         .collect();
-    if rustix::process::geteuid().is_root() && version < vec![6, 3] {
-        0o444
-    } else {
-        0o400
+    rustix::process::geteuid().is_root() && version < vec![6, 3]
+}
+
+/// Sets the modes and owners of an instance's secret files.
+pub(crate) fn apply_access(
+    shared: &WorkerShared,
+    id: Id,
+    spec: &InstanceSpec,
+    has_image: bool,
+) -> io::Result<()> {
+    // An image's entrypoint may switch to any user.
+    if spec.program().is_some() && (has_image || spec.user().is_some()) {
+        share_files(&shared.config, id)?;
     }
+    for (n, secret) in spec.attached.secrets.iter().enumerate() {
+        let Some(access) = secret
+            .file
+            .as_ref()
+            .and_then(|at| spec.options.secret_access.get(at))
+        else {
+            continue;
+        };
+        let owner = match access.owner {
+            _ if spec.needs_isolation() && owners_are_unmapped() => FileOwner::Unknown,
+            Some((uid, gid)) => FileOwner::from_ids(uid, gid),
+            None => FileOwner::of_program(shared, spec),
+        };
+        let file = fs::File::open(dir(&shared.config, id).join(format!("files/{n}")))?;
+        owner.apply(&file, access.mode)?;
+    }
+    Ok(())
 }
 
 /// Lets every user inside read the secret files. On the host, their directory still guards them.

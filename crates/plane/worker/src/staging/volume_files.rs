@@ -1,6 +1,7 @@
 //! Accesses files in a volume that programs may be changing. All access is relative to descriptors
 //! and follows no symbolic links. New entries are built beside `data` and renamed into it.
 
+use std::cell::RefCell;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -100,6 +101,8 @@ pub(super) fn mount_source(root: &Path, path: &str) -> io::Result<PathBuf> {
 pub(super) struct LockedVolume {
     /// The private directory that contains `data`.
     pub(super) dir: PathBuf,
+    /// The modified files that a sync replaced, and where it saved them.
+    pub(super) replaced: RefCell<Vec<(String, String)>>,
     user: FileOwner,
     lock: File,
 }
@@ -108,7 +111,12 @@ impl LockedVolume {
     pub(super) fn open(dir: PathBuf, user: FileOwner) -> io::Result<Self> {
         let lock = File::open(&dir)?;
         lock.lock()?;
-        Ok(Self { dir, user, lock })
+        Ok(Self {
+            dir,
+            replaced: RefCell::default(),
+            user,
+            lock,
+        })
     }
 
     /// Gives an unused volume to the program's user. Some databases insist on owning theirs.

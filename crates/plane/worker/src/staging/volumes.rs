@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use prism_content::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
 use prism_runtime::RuntimeError;
-use prism_spec::{Attachments, Manifest, NamedVolume};
+use prism_spec::{Attachments, NamedVolume};
 use prism_types::{Bytes, Id};
 
 use super::StagedInputs;
 use super::ownership::FileOwner;
-use super::volume_files::{LockedVolume, mount_source};
+use super::volume_files::mount_source;
+use super::volume_setup::VolumeSetup;
 use crate::Config;
 use crate::session::WorkerShared;
 
@@ -191,24 +192,21 @@ fn populate_one(
         }
         _ => return Ok(()),
     };
-    let user = FileOwner::of_program(shared, &record.spec);
-    let locked = LockedVolume::open(dir(&shared.config, key)?, user)?;
-    if volume.read_only != Some(true) {
-        locked.claim_if_empty()?;
-    }
-    // A restart must not undo the newer tree of another instance that shares the volume.
-    if let Some(digest) = &volume.sync
-        && !(record.has_disk && locked.was_synced())
-    {
-        let scope = super::store(&shared.config).scope(record.spec.namespace.as_str())?;
-        let manifest =
-            Manifest::parse(&fs::read(scope.object(digest)?)?).map_err(io::Error::other)?;
-        locked.sync(manifest, &|sha256| fs::File::open(scope.object(sha256)?))?;
-    }
-    match volume.subpath.as_deref() {
-        None | Some("") => Ok(()),
-        Some(path) => locked.create_subpath(path),
-    }
+    let setup = VolumeSetup {
+        user: FileOwner::of_program(shared, &record.spec),
+        writable: volume.read_only != Some(true),
+        is_restart: record.has_disk,
+        namespace: record.spec.namespace.to_string(),
+        tree: volume.sync.clone(),
+        subpath: volume.subpath.clone().unwrap_or_default(),
+    };
+    // Other engines map their users differently.
+    let users = shared
+        .runtime
+        .users()
+        .filter(|_| record.spec.needs_isolation());
+    let config = &shared.config;
+    setup.run(&dir(config, key)?, &super::store(config), users.as_deref())
 }
 
 pub(super) fn stage(
@@ -236,8 +234,14 @@ pub(super) fn stage(
                     io::Error::other(format!("this node does not offer {}", volume.name))
                 })?,
         };
-        let path = mount_source(&path, volume.subpath.as_deref().unwrap_or_default())
-            .map_err(|e| io::Error::other(format!("{}: subpath {e}", volume.name)))?;
+        let subpath = volume.subpath.as_deref().unwrap_or_default();
+        let path = if volume.managed.is_some() && !subpath.is_empty() {
+            // `populate` has checked it, with access that the daemon may lack.
+            path.canonicalize()?.join(subpath)
+        } else {
+            mount_source(&path, subpath)
+                .map_err(|e| io::Error::other(format!("{}: subpath {e}", volume.name)))?
+        };
         staged.show(
             path,
             &volume.at,

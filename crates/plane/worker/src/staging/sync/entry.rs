@@ -142,6 +142,7 @@ fn set_aside(volume: &LockedVolume, path: &str, at: &EntryLocation<'_>) -> io::R
     private_dir(&dir)?;
     let saved = dir.join(sha256_of(path.as_bytes())?.0);
     renameat(&at.parent, at.name, CWD, &saved)?;
-    tracing::warn!(?path, saved = %saved.display(), "an update replaces a file that a service has modified");
+    let note = (path.to_owned(), saved.display().to_string());
+    volume.replaced.borrow_mut().push(note);
     Ok(())
 }

@@ -1,0 +1,143 @@
+//! Prepares a managed volume for one mount. On a rootless node, a child process does this in the
+//! sandboxes' user namespace, where it can change the files of their users.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use prism_content::Store;
+use prism_spec::Manifest;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use serde::{Deserialize, Serialize};
+
+use super::ownership::FileOwner;
+use super::volume_files::{LockedVolume, mount_source};
+
+const COMMAND: &str = "prepare-volume";
+
+/// Whether this program handles [`COMMAND`].
+static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct VolumeSetup {
+    pub(super) user: FileOwner,
+    pub(super) writable: bool,
+    pub(super) is_restart: bool,
+    pub(super) namespace: String,
+    /// The digest of the tree to sync.
+    pub(super) tree: Option<String>,
+    pub(super) subpath: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SetupOutcome {
+    /// See [`LockedVolume::replaced`].
+    replaced: Vec<(String, String)>,
+    result: Result<(), String>,
+}
+
+/// Prepares a volume and exits, if the command line asks for that. Call it in `main` before any
+/// thread exists.
+pub fn maybe_prepare_volume() {
+    HAS_COMMAND.store(true, Ordering::Relaxed);
+    let args = Vec::from_iter(std::env::args_os().skip(1).take(6));
+    let [command, users, dir, store, setup] = args.as_slice() else {
+        return;
+    };
+    if command != COMMAND {
+        return;
+    }
+    let outcome = File::open(users).and_then(|users| {
+        move_into_link_name_space(users.as_fd(), Some(LinkNameSpaceType::User))?;
+        let setup: VolumeSetup = serde_json::from_slice(setup.as_encoded_bytes())?;
+        setup.run_here(dir.into(), &Store(store.into()))
+    });
+    let outcome = outcome.unwrap_or_else(|e| SetupOutcome {
+        replaced: Vec::new(),
+        result: Err(e.to_string()),
+    });
+    let mut stdout = io::stdout();
+    let is_sent = serde_json::to_writer(&mut stdout, &outcome).is_ok()
+        && io::Write::flush(&mut stdout).is_ok();
+    std::process::exit(i32::from(!is_sent));
+}
+
+impl VolumeSetup {
+    /// Prepares the volume in `dir`, in the user namespace `users` if there is one.
+    pub(super) fn run(&self, dir: &Path, store: &Store, users: Option<&Path>) -> io::Result<()> {
+        let outcome = match users.filter(|_| HAS_COMMAND.load(Ordering::Relaxed)) {
+            Some(users) => self.run_in_child(dir, store, users)?,
+            None => self.run_here(dir.to_owned(), store)?,
+        };
+        for (path, saved) in outcome.replaced {
+            tracing::warn!(?path, %saved, "an update replaced a file that a service had modified");
+        }
+        outcome.result.map_err(io::Error::other)
+    }
+
+    fn run_in_child(&self, dir: &Path, store: &Store, users: &Path) -> io::Result<SetupOutcome> {
+        let output = Command::new("/proc/self/exe")
+            .arg(COMMAND)
+            .args([users, dir, store.0.as_path()])
+            .arg(serde_json::to_string(self)?)
+            // A thread of a preloaded library would prevent the change of namespace.
+            .env_remove("LD_PRELOAD")
+            .output()?;
+        serde_json::from_slice(&output.stdout)
+            .map_err(|_| io::Error::other(format!("{COMMAND} ended with {}", output.status)))
+    }
+
+    fn run_here(&self, dir: PathBuf, store: &Store) -> io::Result<SetupOutcome> {
+        let volume = LockedVolume::open(dir, self.user)?;
+        let result = self.apply(&volume, store).map_err(|e| e.to_string());
+        let replaced = volume.replaced.take();
+        Ok(SetupOutcome { replaced, result })
+    }
+
+    fn apply(&self, volume: &LockedVolume, store: &Store) -> io::Result<()> {
+        if self.writable {
+            volume.claim_if_empty()?;
+        }
+        // A restart must not undo the newer tree of another instance that shares the volume.
+        if let Some(digest) = &self.tree
+            && !(self.is_restart && volume.was_synced())
+        {
+            let scope = store.scope(&self.namespace)?;
+            let manifest =
+                Manifest::parse(&fs::read(scope.object(digest)?)?).map_err(io::Error::other)?;
+            volume.sync(manifest, &|sha256| File::open(scope.object(sha256)?))?;
+        }
+        if !self.subpath.is_empty() {
+            volume.create_subpath(&self.subpath)?;
+            mount_source(&volume.dir.join("data"), &self.subpath)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subpath_cannot_be_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("data")).unwrap();
+        std::os::unix::fs::symlink("..", dir.path().join("data/link")).unwrap();
+        for (subpath, is_ok) in [("new", true), ("link", false), ("link/data", false)] {
+            let setup = VolumeSetup {
+                user: FileOwner::Daemon,
+                writable: true,
+                is_restart: false,
+                namespace: "default".into(),
+                tree: None,
+                subpath: subpath.into(),
+            };
+            let result = setup.run(dir.path(), &Store(dir.path().into()), None);
+            assert_eq!(result.is_ok(), is_ok, "{subpath}");
+        }
+    }
+}

@@ -16,13 +16,15 @@ RUN cargo install --locked --path /prism --root /out
 FROM ${PROGRAMS} AS programs
 
 FROM ${BASE}
-RUN command -v python3 || { apt-get update && apt-get install -y --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*; }
+# Stacks need git and the certificates to fetch repositories.
+RUN { command -v python3 && command -v git && [ -e /etc/ssl/certs/ca-certificates.crt ]; } || \
+    { apt-get update && apt-get install -y --no-install-recommends ca-certificates git python3 && rm -rf /var/lib/apt/lists/*; }
 COPY --from=programs /out/bin/ /usr/bin/
 # Sandboxes need a volume because overlayfs cannot be nested. Mode 1777 lets the container run as any user.
 RUN install -d -m 1777 /var/lib/prism
 VOLUME /var/lib/prism
-# The API port and the cluster port.
-EXPOSE 8008 4200
+# The API port, the cluster port, and the port for service traffic between nodes.
+EXPOSE 8008 4200 4210
 COPY packaging/container.toml packaging/container-ipv6.toml packaging/container-entrypoint /usr/share/prism/
 # COPY keeps the checkout's permissions, which may be too strict.
 RUN chmod -R a+rX /usr/share/prism

@@ -70,7 +70,7 @@ says() {
 mkdir -p "$run/programs/out/bin" "$run/context"
 cp "$programs/prismd" "$programs/prismctl" "$run/programs/out/bin"
 tar -C "$run/programs" -c out | docker import - prism-checks:programs > /dev/null
-sed '/ AS build$/,/^RUN cargo/d' "$here/../../Dockerfile" > "$run/context/Dockerfile"
+sed '/ AS build$/,/^RUN cargo/d; /^RUN { command -v/,/apt-get/d' "$here/../../Dockerfile" > "$run/context/Dockerfile"
 cp -r "$here/../../packaging" "$run/context"
 DOCKER_BUILDKIT=0 docker build --quiet --network none --build-arg PROGRAMS=prism-checks:programs --build-arg BASE=prism-checks \
     -t prism-checks:image "$run/context" > /dev/null 2> "$run/build" || { cat "$run/build" >&2; exit 2; }

@@ -85,14 +85,14 @@ pub(crate) fn after_removal(data: &Path) {
             "work on this node is still running; stop it with: prismd end"
         ),
     }
-    if let Err(why) = prism_daemon::end_proxy(data) {
-        tracing::warn!("{why}");
-    }
 }
 
-/// Stops the node's Docker containers, which do not end with its supervisor.
+/// Stops the node's Docker containers and its proxy, which do not end with its supervisor.
 pub(crate) fn stop_containers(data: &Path) {
     if let Err(why) = prism_daemon::end_containers(data, false) {
+        tracing::warn!("{why}");
+    }
+    if let Err(why) = prism_daemon::end_proxy(data) {
         tracing::warn!("{why}");
     }
 }

@@ -257,6 +257,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.forget_workers_after = settings.forget_workers_after;
     config.sandboxes_in_memory = settings.mode == Mode::Dev;
     config.remove_gone_after = settings.remove_gone_after;
+    config.is_container_main = container_init::ends_all();
     config.runs_end_with_node = settings.mode == Mode::Dev || container_init::ends_all();
     config
 }

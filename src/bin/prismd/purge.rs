@@ -8,11 +8,12 @@ use prism_cli::dirs;
 use crate::end::{self, NotEnded};
 
 /// What a node makes in its directory, which may be a mount point with other things in it. `format` marks it, and goes last.
-const OWN: [&str; 23] = [
+const OWN: [&str; 24] = [
     "worker",
     "images",
     "supervisor",
     "proxy",
+    "proxy-in-docker",
     "proxy-port",
     "stack-sources",
     "store",

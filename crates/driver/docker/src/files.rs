@@ -12,6 +12,7 @@ use tar::EntryType;
 use crate::DockerHost;
 use crate::archive::{ArchiveBuilder, header};
 use crate::engine::EngineClient;
+use crate::subpaths::SubpathMount;
 use crate::user::FileOwner;
 
 impl DockerHost {
@@ -25,20 +26,19 @@ impl DockerHost {
         if staged.layers.is_empty() {
             return Ok(());
         }
-        let owner = self.resolve_user(engine, container, spec.user()).await?;
         let layers = staged.layers.clone();
         let mounts: Vec<PathBuf> = staged
             .volumes
             .iter()
             .map(|volume| volume.at.clone())
             .collect();
-        let archive = self.build_archive(move |builder| {
+        self.copy_files(engine, container, spec, staged, move |builder, owner| {
             layers
                 .iter()
                 .rev()
                 .try_for_each(|layer| append_layer(builder, layer, &mounts, owner))
-        });
-        engine.upload(container, "/", archive.await?).await
+        })
+        .await
     }
 
     pub(crate) async fn copy_secrets(
@@ -46,18 +46,50 @@ impl DockerHost {
         engine: &EngineClient,
         container: &str,
         spec: &InstanceSpec,
+        staged: &StagedInstance,
         copied: Vec<Volume>,
     ) -> DriverResult<()> {
         if copied.is_empty() {
             return Ok(());
         }
-        let owner = self.resolve_user(engine, container, spec.user()).await?;
-        let archive = self.build_archive(move |builder| {
-            copied
-                .iter()
-                .try_for_each(|secret| append(builder, &secret.path, &secret.at, owner))
+        let access = spec.options.secret_access.clone();
+        self.copy_files(engine, container, spec, staged, move |builder, owner| {
+            copied.iter().try_for_each(|secret| {
+                let access = secret.at.to_str().and_then(|at| access.get(at));
+                let owner = access
+                    .and_then(|access| access.owner)
+                    .map_or(owner, |(uid, gid)| FileOwner { uid, gid });
+                append(
+                    builder,
+                    &secret.path,
+                    &secret.at,
+                    owner,
+                    access.map(|access| access.mode),
+                )
+            })
+        })
+        .await
+    }
+
+    async fn copy_files(
+        &self,
+        engine: &EngineClient,
+        container: &str,
+        spec: &InstanceSpec,
+        staged: &StagedInstance,
+        fill: impl FnOnce(&mut ArchiveBuilder, FileOwner) -> io::Result<()> + Send + 'static,
+    ) -> DriverResult<()> {
+        let copy = Box::pin(async {
+            let owner = self.resolve_user(engine, container, spec.user()).await?;
+            let archive = self.build_archive(move |builder| fill(builder, owner));
+            engine.upload(container, "/", archive.await?).await
         });
-        engine.upload(container, "/", archive.await?).await
+        let subpaths = SubpathMount::list(spec, staged);
+        // A long copy must not delay the starts of other containers.
+        if subpaths.is_empty() {
+            return copy.await;
+        }
+        self.with_fixed_subpaths(engine, &subpaths, copy).await?
     }
 }
 
@@ -80,7 +112,7 @@ fn append_layer(
             {
                 continue;
             }
-            append(builder, &entry.path(), &at, owner)?;
+            append(builder, &entry.path(), &at, owner, None)?;
             if is_dir {
                 pending.push((entry.path(), at));
             }
@@ -94,12 +126,13 @@ fn append(
     source: &Path,
     at: &Path,
     owner: FileOwner,
+    mode: Option<u32>,
 ) -> io::Result<()> {
     let (meta, name) = (
         fs::symlink_metadata(source)?,
         at.strip_prefix("/").unwrap_or(at),
     );
-    let mut header = header(EntryType::Regular, owner, meta.mode());
+    let mut header = header(EntryType::Regular, owner, mode.unwrap_or(meta.mode()));
     header.set_mtime(u64::try_from(meta.mtime()).unwrap_or(0));
     if meta.is_dir() {
         header.set_entry_type(EntryType::Directory);

@@ -22,6 +22,7 @@ mod prepare;
 mod record;
 mod runs;
 mod seed;
+mod subpaths;
 mod translate;
 mod user;
 mod volume_removal;
@@ -108,6 +109,7 @@ impl DockerDriver {
             execs: Mutex::default(),
             image_ids: Mutex::default(),
             seeding: Default::default(),
+            pausing: Default::default(),
             shared: Default::default(),
             sink: Mutex::default(),
             runtime: OnceLock::new(),
@@ -143,6 +145,8 @@ struct DockerHost {
     image_ids: Mutex<Option<images::ImageListing>>,
     /// Held while a volume is seeded, because replicas may share it.
     seeding: tokio::sync::Mutex<()>,
+    /// Exclusive while containers are paused for a subpath mount. Shared to start or resume one.
+    pausing: tokio::sync::RwLock<()>,
     shared: tokio::sync::Mutex<network::SharedResources>,
     sink: Mutex<Option<EventSink>>,
     /// Runs the requests of the blocking exec facet.

@@ -96,12 +96,8 @@ impl DockerHost {
                 instance.save_or_warn(record).await;
             }
             if state.paused == Some(true) {
-                self.report_drift(
-                    instance.id,
-                    DriftKind::WrongState,
-                    "the container was paused outside Prism",
-                );
-                request(engine.api.unpause_container(&record.container)).await?;
+                self.resume_after_drift(&engine, instance.id, &record.container)
+                    .await?;
             }
             if run.kill_at.is_some_and(|deadline| deadline <= now()) {
                 engine.signal(&record.container, SIGKILL).await?;

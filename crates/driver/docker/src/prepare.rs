@@ -15,6 +15,7 @@ use crate::logs::CURSOR_FILE;
 use crate::mounts::MountPlan;
 use crate::network::NetworkRequest;
 use crate::record::ContainerRecord;
+use crate::subpaths::SubpathMount;
 use crate::{DockerConfig, DockerHost, blocking, ignore_missing, translate};
 
 impl DockerHost {
@@ -76,8 +77,14 @@ impl DockerHost {
             // Set last, so that a container with only some of its files is never reused.
             record.settings = settings;
         }
-        self.copy_secrets(&engine, &record.container, spec, plan.copied_secrets)
-            .await?;
+        self.copy_secrets(
+            &engine,
+            &record.container,
+            spec,
+            staged,
+            plan.copied_secrets,
+        )
+        .await?;
         record.network = network;
         mark_prepared(&mut record, spec, staged);
         Ok(())
@@ -123,5 +130,6 @@ fn mark_prepared(record: &mut ContainerRecord, spec: &InstanceSpec, staged: &Sta
     };
     record.log_dir = Some(staged.logs.dir.clone());
     record.log_bytes = staged.logs.max_bytes;
+    record.subpaths = SubpathMount::list(spec, staged);
     record.is_prepared = true;
 }

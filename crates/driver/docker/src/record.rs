@@ -11,6 +11,7 @@ use tokio::task::AbortHandle;
 
 use crate::access::RunningContainer;
 use crate::network::JoinedNetwork;
+use crate::subpaths::SubpathMount;
 use crate::{DockerHost, blocking, lock};
 
 const RECORD_FILE: &str = "record.json";
@@ -43,6 +44,8 @@ pub(crate) struct ContainerRecord {
     pub run: Option<SavedRun>,
     #[serde(skip)]
     pub is_prepared: bool,
+    #[serde(skip)]
+    pub subpaths: Vec<SubpathMount>,
     #[serde(skip)]
     pub log_task: Option<AbortHandle>,
 }

@@ -35,12 +35,18 @@ impl DockerHost {
         record.is_network_checked = false;
         let mut started = instance.save(&record).await;
         if started.is_ok() {
-            started = match request(engine.api.start_container(&record.container, None)).await {
+            let start =
+                async { request(engine.api.start_container(&record.container, None)).await };
+            started = match self
+                .with_fixed_subpaths(&engine, &record.subpaths, start)
+                .await
+            {
                 // Without an answer, a later inspection finds out whether the container started.
-                Ok(_) | Err(DriverError::Unavailable(_)) => Ok(()),
-                Err(e) => Err(DriverError::Invalid(format!(
+                Ok(Ok(_) | Err(DriverError::Unavailable(_))) => Ok(()),
+                Ok(Err(e)) => Err(DriverError::Invalid(format!(
                     "Docker cannot start the container: {e}"
                 ))),
+                Err(e) => Err(e),
             };
         }
         if started.is_ok() {
@@ -78,6 +84,8 @@ impl DockerHost {
             run.stop_cause.get_or_insert(cause);
             record.run = Some(run.clone());
             instance.save_or_warn(record).await;
+            // The stop signal resumes a paused container.
+            let _shared = self.pausing.read().await;
             engine.signal(&record.container, record.stop_signal).await?;
         }
         let deadline = now().after(grace);

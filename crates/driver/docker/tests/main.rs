@@ -8,3 +8,4 @@ mod drift;
 mod fixture;
 mod images;
 mod network;
+mod subpaths;

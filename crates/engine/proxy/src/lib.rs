@@ -26,7 +26,7 @@ use std::sync::{LockResult, PoisonError};
 
 pub use client::{ProxyClient, shutdown, shutdown_blocking};
 pub use prism_tunnel::TunnelCredentials;
-pub use process::maybe_proxy;
+pub use process::{ProxyLauncher, maybe_proxy};
 pub use protocol::{MemberRegistration, ProxyError, ProxySettings};
 
 /// Ignores lock poisoning, so that a panic in one connection does not stop the others.

@@ -12,7 +12,7 @@ use prism_types::{GRACE, Millis, NodeId};
 
 use crate::{NodeConfig, NodeError, identity};
 
-const DOCKER_DIR: &str = "worker/docker";
+pub(crate) const DOCKER_DIR: &str = "worker/docker";
 /// Records the engine for `prismd end`, which runs without the node's settings.
 const DOCKER_HOST_FILE: &str = "worker/docker-host";
 const END_TIMEOUT: Duration = Duration::from_secs(120);

@@ -4,24 +4,20 @@ use prism_e2e::Place;
 
 use super::{bash_beside, engine_with_registry};
 
-fn run_image(options: &str, publish: &str) {
-    let lines = format!(
-        "options=({options}) publish={publish}\n{}",
-        include_str!("packaging.sh")
-    );
+fn run_image(options: &str) {
+    let lines = format!("options=({options})\n{}", include_str!("packaging.sh"));
     bash_beside(&engine_with_registry(), &Place::new(), &lines);
 }
 
 #[test]
 fn the_image_runs_workloads_through_the_hosts_socket() {
-    run_image("-v prism:/var/lib/prism", "");
+    run_image("-v prism:/var/lib/prism");
 }
 
-/// Imitates the pod of `packaging/kubernetes-docker.yaml`: the node's network, unconfined profiles, and data at its node path.
+/// Imitates the pod of `packaging/kubernetes-docker.yaml`: the node's network, and data at its node path.
 #[test]
 fn the_image_runs_workloads_with_the_settings_of_the_daemon_set() {
     run_image(
-        "--network host -e KUBERNETES_SERVICE_HOST=127.0.0.1 -v $PWD/pod:$PWD/pod -e PRISM_DATA_DIR=$PWD/pod/data
---security-opt seccomp=unconfined --security-opt apparmor=unconfined", "8080:80",
+        "--network host -e KUBERNETES_SERVICE_HOST=127.0.0.1 -v $PWD/pod:$PWD/pod -e PRISM_DATA_DIR=$PWD/pod/data",
     );
 }

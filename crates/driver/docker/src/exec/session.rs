@@ -40,6 +40,21 @@ impl Stream for ExecOutput {
 }
 
 impl DockerHost {
+    async fn create_exec(
+        &self,
+        engine: &EngineClient,
+        container: &str,
+        config: ExecConfig,
+    ) -> DriverResult<String> {
+        let mut created = request(engine.api.create_exec(container, config.clone())).await;
+        if matches!(created, Err(DriverError::Busy(_))) {
+            // The container may be paused for a subpath mount.
+            let _resumed = self.pausing.read().await;
+            created = request(engine.api.create_exec(container, config)).await;
+        }
+        Ok(created?.id)
+    }
+
     pub(super) async fn start_exec(
         self: Arc<Self>,
         id: InstanceId,
@@ -53,9 +68,7 @@ impl DockerHost {
         );
         let has_input = config.attach_stdin == Some(true);
         config.env.get_or_insert_default().push(marker.clone());
-        let engine_id = request(engine.api.create_exec(&container, config))
-            .await?
-            .id;
+        let engine_id = self.create_exec(&engine, &container, config).await?;
         let (output, input) = attach(&engine, &engine_id, command.tty.is_some()).await?;
         let target = ExecTarget {
             container,

@@ -25,12 +25,21 @@ const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 
 impl DockerHost {
     pub(crate) async fn resolve_image(&self, name: &str) -> DriverResult<ResolvedImage> {
+        let (name, may_pull) = name
+            .strip_prefix(Reference::NO_PULL_PREFIX)
+            .map_or((name, true), |rest| (rest, false));
         let (engine, mut image) = (self.engine().await?, parse(name)?);
         let present = match &image.digest {
             Some(hex) => engine.image(&format!("sha256:{hex}")).await?,
             None => engine.image(&image.name()).await?,
         };
         let local = match present {
+            None if !may_pull => {
+                return Err(DriverError::NotFound(format!(
+                    "the Docker engine does not have {name}; load it, or remove `pull_policy: never`"
+                )));
+            }
+            present if !may_pull => present,
             Some(found) if image.digest.is_some() || !is_from_registry(&found, &image) => {
                 Some(found)
             }
@@ -51,7 +60,8 @@ impl DockerHost {
         let (hex, is_local, found) = match local {
             Some(found) => {
                 // In the containerd image store, a registry digest is also the image's ID.
-                let is_pulled = image.digest.is_some()
+                let is_pulled = may_pull
+                    && image.digest.is_some()
                     && may_be_built_here(&found)
                     && is_from_registry(&found, &image);
                 (

@@ -107,7 +107,11 @@ impl DockerHost {
         let removal = async {
             let (engine, name) = (self.engine().await?, self.shared_name());
             optional(request(engine.api.remove_network(&name)).await)?;
-            engine.remove_image(&name).await
+            match engine.remove_image(&name).await {
+                // The proxy's container uses it.
+                Err(DriverError::Busy(_)) => Ok(()),
+                other => other,
+            }
         };
         if let Err(e) = removal.await {
             tracing::warn!(name = %self.shared_name(), error = %e, "could not remove the node's Docker network and image");

@@ -105,7 +105,7 @@ impl DockerHost {
     }
 }
 
-fn host_config(mounts: Vec<Mount>) -> HostConfig {
+pub(super) fn host_config(mounts: Vec<Mount>) -> HostConfig {
     HostConfig {
         mounts: Some(mounts),
         readonly_rootfs: Some(true),

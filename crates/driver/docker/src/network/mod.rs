@@ -8,6 +8,7 @@
 mod bridge;
 mod container;
 mod program;
+mod proxy;
 mod repair;
 mod resolver;
 mod sockets;
@@ -88,7 +89,11 @@ impl DockerHost {
                 }
                 Err(e @ DriverError::Unavailable(_)) => return Err(e),
                 // An earlier join shows that the failure is temporary.
-                Err(e) if run.spec.needs_service_network() || run.previous.is_some() => {
+                Err(e)
+                    if run.spec.needs_service_network()
+                        || run.staged.service_required
+                        || run.previous.is_some() =>
+                {
                     return Err(DriverError::Invalid(format!(
                         "cannot join the service network: {e}"
                     )));

@@ -13,8 +13,8 @@ use crate::engine::EngineClient;
 use crate::{DockerHost, blocking};
 
 pub(super) const MOUNT_POINT: &str = "/prism";
-const EXECUTABLE: &str = "network";
-const LOADER: &str = "ld.so";
+pub(super) const EXECUTABLE: &str = "network";
+pub(super) const LOADER: &str = "ld.so";
 /// The start of a 64-bit little-endian ELF file.
 const ELF_MAGIC: [u8; 6] = *b"\x7fELF\x02\x01";
 const PT_INTERP: u32 = 3;
@@ -25,13 +25,20 @@ impl DockerHost {
         self.config.state_dir.join("program")
     }
 
-    /// Provides the image and the files, and returns the command that runs the executable.
-    pub(super) async fn stage_program(&self, engine: &EngineClient) -> DriverResult<Vec<String>> {
-        let mut shared = self.shared.lock().await;
-        let (image, dir) = (self.shared_name(), self.program_dir());
+    /// Creates the empty image if it is missing, and returns its name.
+    pub(super) async fn empty_image(&self, engine: &EngineClient) -> DriverResult<String> {
+        let image = self.shared_name();
         if engine.image(&image).await?.is_none() {
             engine.import_empty_image(&image).await?;
         }
+        Ok(image)
+    }
+
+    /// Provides the image and the files, and returns the command that runs the executable.
+    pub(super) async fn stage_program(&self, engine: &EngineClient) -> DriverResult<Vec<String>> {
+        let mut shared = self.shared.lock().await;
+        self.empty_image(engine).await?;
+        let dir = self.program_dir();
         if let Some(command) = &shared.command
             && dir.join(EXECUTABLE).exists()
         {
@@ -46,7 +53,7 @@ impl DockerHost {
     }
 }
 
-fn stage(executable: &Path, dir: &Path) -> io::Result<Vec<String>> {
+pub(super) fn stage(executable: &Path, dir: &Path) -> io::Result<Vec<String>> {
     prism_content::private_dir(dir)?;
     copy_if_changed(executable, &dir.join(EXECUTABLE))?;
     let program = format!("{MOUNT_POINT}/{EXECUTABLE}");
@@ -81,7 +88,7 @@ fn library(line: &str) -> Option<(&str, &str)> {
 }
 
 /// The dynamic loader of an executable, or `None` if it is statically linked.
-fn interpreter(file: &File) -> io::Result<Option<PathBuf>> {
+pub(super) fn interpreter(file: &File) -> io::Result<Option<PathBuf>> {
     if read_at::<6>(file, 0)? != ELF_MAGIC {
         return Err(io::Error::other(
             "the executable is not a 64-bit little-endian ELF file",

@@ -12,7 +12,7 @@ use super::NetworkRequest;
 use crate::engine::EngineClient;
 use crate::{DockerHost, blocking};
 
-const RESOLV_CONF: &str = "/etc/resolv.conf";
+pub(super) const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 impl DockerHost {
     /// Adds the file to `mounts`, unless the spec mounts its own.

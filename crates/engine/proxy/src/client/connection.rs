@@ -92,9 +92,13 @@ async fn connect(client: &SharedClient) -> Result<Option<UnixStream>, ProxyError
         ));
     }
     let (dir, node) = (client.dir.clone(), client.state().settings.node);
-    let started = blocking(move || process::start(&dir, node)).await;
-    started
-        .and_then(|()| dial())
+    let socket = match &client.launcher {
+        Some(launcher) => process::launch(launcher, &dir, node, dial).await,
+        None => blocking(move || process::start(&dir, node))
+            .await
+            .and_then(|()| dial()),
+    };
+    socket
         .map(Some)
         .map_err(|error| ProxyError::Unavailable(error.to_string()))
 }

@@ -17,7 +17,9 @@ use tokio::task::JoinSet;
 
 use crate::protocol::{CallReply, ProxyRequest, frame};
 use crate::upstream::REQUEST_DRAIN;
-use crate::{MemberRegistration, ProxyError, ProxySettings, blocking, files, unpoison};
+use crate::{
+    MemberRegistration, ProxyError, ProxyLauncher, ProxySettings, blocking, files, unpoison,
+};
 use state::ClientState;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +34,7 @@ pub struct ProxyClient {
 
 struct SharedClient {
     dir: PathBuf,
+    launcher: Option<ProxyLauncher>,
     state: Mutex<ClientState>,
     changed: Notify,
     table_changed: Notify,
@@ -56,6 +59,15 @@ impl std::fmt::Debug for ProxyClient {
 impl ProxyClient {
     /// Loads the table that is saved in `dir`. Must be called inside a tokio runtime.
     pub fn new(dir: impl Into<PathBuf>, settings: ProxySettings) -> Self {
+        Self::with_launcher(dir, settings, None)
+    }
+
+    /// As [`Self::new`]. If there is a `launcher`, it starts the proxy.
+    pub fn with_launcher(
+        dir: impl Into<PathBuf>,
+        settings: ProxySettings,
+        launcher: Option<ProxyLauncher>,
+    ) -> Self {
         let dir = dir.into();
         let dir = std::path::absolute(&dir).unwrap_or(dir);
         let mut state = ClientState {
@@ -67,6 +79,7 @@ impl ProxyClient {
             .apply(files::load(&dir.join(files::TABLE)).unwrap_or_default());
         let shared = Arc::new(SharedClient {
             dir,
+            launcher,
             state: Mutex::new(state),
             changed: Notify::new(),
             table_changed: Notify::new(),

@@ -122,7 +122,8 @@ fn configure(proxy: &ProxyState, settings: ProxySettings) {
     if settings.node != proxy.upstreams.node() || moves_tunnel {
         // The router stays, and the daemon starts a proxy that adopts it.
         tracing::info!("restarting, because the node's ID or tunnel address changed");
-        std::process::exit(0);
+        // Status 1 also ends a foreground parent, which knows only the old ID.
+        std::process::exit((settings.node != proxy.upstreams.node()).into());
     }
     *current = settings;
     proxy.upstreams.report_due().notify_one();

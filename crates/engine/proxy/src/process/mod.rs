@@ -2,6 +2,7 @@
 //! on [`DataThreads`].
 
 pub(crate) mod control;
+mod launcher;
 mod log;
 mod startup;
 mod upkeep;
@@ -21,6 +22,8 @@ use crate::members::MemberNetwork;
 use crate::threads::DataThreads;
 use crate::upstream::Upstreams;
 use crate::{ProxySettings, listeners, unpoison};
+pub use launcher::ProxyLauncher;
+pub(crate) use launcher::launch;
 pub use startup::maybe_proxy;
 pub(crate) use startup::{is_built_in, start};
 

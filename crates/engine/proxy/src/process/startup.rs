@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use prism_router::join;
 use prism_types::NodeId;
 
-use super::{ProxyState, control, log, upkeep};
+use super::{ProxyState, control, launcher, log, upkeep};
 use crate::{files, members, remote};
 
-const COMMAND: &str = "proxy";
-const DETACHED: &str = "--detached";
+pub(super) const COMMAND: &str = "proxy";
+pub(super) const DETACHED: &str = "--detached";
 const READY: &str = "ok";
 /// The time that an exiting proxy has to release the directory.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
@@ -45,6 +45,7 @@ pub fn maybe_proxy(leave_service: fn()) {
             leave_service();
             serve(dir, node)
         }
+        Some(word) if word == launcher::FOREGROUND => launcher::run_in_foreground(&dir, node),
         // This process exits at once, so the proxy is not a child of the daemon.
         _ => command(&dir, node).arg(DETACHED).spawn().map(drop),
     };
@@ -59,7 +60,7 @@ pub(crate) fn is_built_in() -> bool {
     IS_BUILT_IN.load(Ordering::Relaxed)
 }
 
-fn command(dir: &Path, node: NodeId) -> Command {
+pub(super) fn command(dir: &Path, node: NodeId) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("prism-proxy")

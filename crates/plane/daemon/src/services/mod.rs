@@ -1,5 +1,6 @@
 //! Connects a node to its service proxy, and a server to ACME.
 
+mod container;
 mod credentials;
 mod tunnel;
 
@@ -81,9 +82,10 @@ pub(crate) async fn proxy_client(
         advertise: advertise.unwrap_or_default(),
         trusted_proxies: services.trusted_proxies.clone(),
     };
-    Ok(Some(ProxyClient::new(
+    Ok(Some(ProxyClient::with_launcher(
         config.data_dir.join(PROXY_DIR),
         settings,
+        container::launcher(config, node)?,
     )))
 }
 
@@ -117,8 +119,11 @@ pub fn end_proxy(data: &Path) -> Result<(), String> {
     })
 }
 
-/// As [`end_proxy`], but logs a failure.
+/// As [`end_proxy`], but logs a failure, and leaves a proxy that has its own container running.
 pub(crate) async fn stop_proxy(data: &Path) {
+    if container::has_own_container(data) {
+        return;
+    }
     let data = data.to_owned();
     if let Ok(Err(why)) = tokio::task::spawn_blocking(move || end_proxy(&data)).await {
         tracing::warn!("{why}");

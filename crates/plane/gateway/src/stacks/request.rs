@@ -19,7 +19,10 @@ pub(super) struct StackKey {
 
 impl StackKey {
     pub(super) async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
-        let name = request.param("name")?.parse::<Name>();
+        let name = match project_in_path(request) {
+            Some(project) => Ok(prism_stack::stack_name(project)),
+            None => request.param("name")?.parse::<Name>(),
+        };
         let name = name.map_err(|why| ApiError::invalid(format!("invalid stack name: {why}")))?;
         Ok(Self {
             namespace: app.namespace(request).await?,
@@ -58,7 +61,23 @@ impl StackKey {
     }
 }
 
+/// The path's name, if it is valid only as a Compose project's, such as `my_app`.
+fn project_in_path(request: &ApiRequest) -> Option<&str> {
+    let name = request.param("name").ok()?;
+    (name.parse::<Name>().is_err() && prism_compose::normalize_project_name(name) == name)
+        .then_some(name)
+}
+
 pub(super) fn parse_body(request: &ApiRequest) -> ApiResult<StackBody> {
+    let mut body = decode_body(request)?;
+    // Volumes are named after the project, so this must match the name that `prismctl` sends.
+    if body.project_name.is_none() {
+        body.project_name = project_in_path(request).map(str::to_owned);
+    }
+    Ok(body)
+}
+
+fn decode_body(request: &ApiRequest) -> ApiResult<StackBody> {
     let media = request
         .header("content-type")
         .unwrap_or_default()

@@ -147,6 +147,22 @@ async fn a_restarted_server_deploys_an_unfinished_push() {
     assert_eq!(stack["version"], 2, "{stack}");
 }
 
+#[tokio::test]
+async fn a_compose_project_name_in_the_path_selects_the_same_stack_as_the_cli() {
+    let client = TestClient::new().await;
+    let text = compose("environment: ['P=${COMPOSE_PROJECT_NAME}']");
+    let path = format!("/api/v1/stacks/{}", prism_stack::stack_name("my_app"));
+    let body = json!({"compose": text, "project_name": "my_app"});
+    client
+        .send(Request::put(&path, body.to_string()))
+        .await
+        .ok();
+    let again = client
+        .send(Request::put("/api/v1/stacks/my_app", text))
+        .await;
+    assert_eq!(again.ok().json()["changed"], false);
+}
+
 fn commit(repository: &Path, keys: &str) {
     std::fs::write(repository.join("compose.yaml"), compose(keys)).unwrap();
     for arguments in [

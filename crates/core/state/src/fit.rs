@@ -96,7 +96,17 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
             format!("does not allow privileged containers, which {setting} needs"),
         ));
     }
-    // Nodes copy Prism's own images from each other, but not those of a Docker engine.
+    // Nodes copy pulled images from each other, but not loaded ones or those of a Docker engine.
+    if spec.resolved.local_image
+        && let ImageRef::Named(pinned) = spec.image()
+        && let Some((name, _)) = pinned.split_once('@')
+        && !has_image(&node.facts.images, name)
+        && !has_image(&node.facts.images, pinned)
+    {
+        let message =
+            format!("lacks the loaded image {name} (load it there, or push it to a registry)");
+        return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
+    }
     if kind == DockerSpec::KIND
         && spec.resolved.local_image
         && let Some(id) = spec.resolved.image.as_ref().and_then(ImageRef::digest)

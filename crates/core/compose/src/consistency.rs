@@ -1,6 +1,6 @@
 //! Checks that involve more than one key.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::defaults::RESOURCE_SECTIONS;
 use crate::error::Result;
@@ -9,8 +9,8 @@ use crate::{ComposeNode, ErrorKind, NodeMap};
 /// Checks the enabled services, then removes the resources that none of them uses.
 pub(crate) fn check(root: &mut ComposeNode, disabled: &NodeMap) -> Result<()> {
     check_resources(root)?;
-    let mut used = HashSet::new();
-    let mut containers = HashMap::new();
+    let mut used = BTreeSet::new();
+    let mut containers = BTreeMap::new();
     for (name, service) in root.entries_of("services") {
         check_service(name, service)?;
         if let Some(container) = service.get("container_name")
@@ -192,7 +192,7 @@ fn check_service(name: &str, service: &ComposeNode) -> Result<()> {
 }
 
 fn check_mounts(name: &str, service: &ComposeNode) -> Result<()> {
-    let tmpfs: HashSet<_> = service
+    let tmpfs: BTreeSet<_> = service
         .items_of("tmpfs")
         .iter()
         .filter_map(|item| item.text().split(':').next())
@@ -217,7 +217,7 @@ fn check_mounts(name: &str, service: &ComposeNode) -> Result<()> {
 
 /// Searches depth-first without recursion, because a chain can be as long as the file allows.
 fn check_cycles(services: &ComposeNode) -> Result<()> {
-    let mut finished = HashMap::new();
+    let mut finished = BTreeMap::new();
     for (start, service) in services.entries() {
         finished.entry(start).or_insert(false);
         let mut path = vec![(start, service.entries_of("depends_on"))];

@@ -48,7 +48,7 @@ impl ProjectLoader<'_> {
         if !given.is_empty() {
             return given.to_vec();
         }
-        let mut seen = std::collections::HashSet::new();
+        let mut seen = std::collections::BTreeSet::new();
         let items = self
             .setting(env, name)
             .unwrap_or_default()

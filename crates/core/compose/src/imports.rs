@@ -1,6 +1,6 @@
 //! `include` and `extends`.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::budget::{NODE_BYTES, check_depth};
@@ -14,7 +14,7 @@ use crate::{ComposeNode, ErrorKind, SourceLocation, WarningKind, paths};
 struct ExtendsWalk {
     /// The services being resolved, as `FILE:SERVICE`.
     chain: Vec<String>,
-    files: HashMap<String, Rc<ComposeNode>>,
+    files: BTreeMap<String, Rc<ComposeNode>>,
 }
 
 fn check_chain(chain: &[String], next: &String, key: &str, at: &SourceLocation) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The order of the loading steps, and file access.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::budget::{LoadState, MAX_FILES, NODE_BYTES, check_length};
@@ -20,7 +20,7 @@ pub fn load(
 ) -> std::result::Result<ComposeProject, ComposeError> {
     let mut loader = ProjectLoader {
         files,
-        cache: HashMap::new(),
+        cache: BTreeMap::new(),
         state: LoadState::default(),
         directory: ".".to_owned(),
         including: Vec::new(),
@@ -63,7 +63,7 @@ pub fn load(
 }
 
 fn take_disabled(root: &mut ComposeNode, profiles: &[String]) -> NodeMap {
-    let profiles: std::collections::HashSet<_> = profiles.iter().map(String::as_str).collect();
+    let profiles: std::collections::BTreeSet<_> = profiles.iter().map(String::as_str).collect();
     let services = root.section("services").make_map();
     let (enabled, disabled) = std::mem::take(services)
         .into_iter()
@@ -79,7 +79,7 @@ fn take_disabled(root: &mut ComposeNode, profiles: &[String]) -> NodeMap {
 
 pub(crate) struct ProjectLoader<'a> {
     files: &'a mut dyn ProjectFiles,
-    cache: HashMap<String, Option<Rc<str>>>,
+    cache: BTreeMap<String, Option<Rc<str>>>,
     pub state: LoadState,
     /// The project directory, relative to the working directory.
     pub directory: String,

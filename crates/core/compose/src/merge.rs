@@ -75,7 +75,7 @@ fn apply_special_rule(
         // The later `ipam.config` decides which pools exist; each inherits from the same subnet.
         "config" if !later.items().is_empty() => {
             let earlier = std::mem::take(base);
-            let pools: std::collections::HashMap<_, _> = earlier
+            let pools: std::collections::BTreeMap<_, _> = earlier
                 .items()
                 .iter()
                 .map(|pool| (pool.str_of("subnet"), pool))

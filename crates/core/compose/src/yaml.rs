@@ -3,7 +3,7 @@
 mod indent;
 mod scalar;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use granit_parser::{Event, Options, Parser, ScalarStyle, StrInput};
 
@@ -21,7 +21,7 @@ pub(crate) fn parse(file: &str, text: &str, state: &mut LoadState) -> Result<Vec
     let mut builder = TreeBuilder {
         parser: Parser::new_from_str_with_options(text, options),
         file: SourceLocation::whole_file(file),
-        anchors: HashMap::new(),
+        anchors: BTreeMap::new(),
         state,
     };
     let mut documents = Vec::new();
@@ -42,7 +42,7 @@ pub(crate) fn parse(file: &str, text: &str, state: &mut LoadState) -> Result<Vec
 struct TreeBuilder<'a> {
     parser: Parser<'a, StrInput<'a>>,
     file: SourceLocation,
-    anchors: HashMap<usize, ComposeNode>,
+    anchors: BTreeMap<usize, ComposeNode>,
     state: &'a mut LoadState,
 }
 

@@ -130,14 +130,14 @@ fn removal_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
     let Some(workload) = state.workload(id).filter(|w| w.remove_volumes) else {
         return Vec::new();
     };
-    // A stack's external volumes are never removed.
+    // A stack's record lists its volumes, which leaves out external ones.
     let is_standalone = state
         .revisions_of(id)
         .all(|r| r.spec.service.stack.is_none());
     let mounted: BTreeSet<&str> = state
         .revisions_of(id)
         .flat_map(|revision| &revision.spec.attached.volumes)
-        .filter(|volume| volume.size.is_some() || (is_standalone && volume.read_only != Some(true)))
+        .filter(|volume| is_standalone && (volume.size.is_some() || volume.read_only != Some(true)))
         .filter_map(|volume| volume.managed.as_deref())
         .filter(|key| !state.workloads().any(|w| owns_image_volume(w, key)))
         .collect();
@@ -145,7 +145,10 @@ fn removal_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
     let mut calls = Vec::new();
     for node in state.nodes().map(|node| node.record()) {
         for key in node.offers.managed_volumes.keys().map(String::as_str) {
-            if (mounted.contains(key) || owns_image_volume(workload, key)) && !shared.contains(key)
+            if (mounted.contains(key)
+                || owns_image_volume(workload, key)
+                || state.stack_releases_volume(workload, key))
+                && !shared.contains(key)
             {
                 calls.push((node.id, DataCall::RemoveVolume(key.to_owned())));
             }

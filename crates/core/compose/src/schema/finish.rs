@@ -1,6 +1,6 @@
 //! The schema's rules for a merged project: required keys, duplicates and omitted zero values.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use super::ValueShape::{self, *};
 use super::{PROJECT, child_path};
@@ -65,7 +65,7 @@ fn deduplicate(
     path: &str,
     state: &mut LoadState,
 ) {
-    let mut positions = HashMap::new();
+    let mut positions = BTreeMap::new();
     for item in std::mem::take(items) {
         let position = *positions.entry(identity(&item)).or_insert(items.len());
         let Some(earlier) = items.get_mut(position) else {

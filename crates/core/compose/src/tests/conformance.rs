@@ -1,5 +1,7 @@
 //! Comparisons with the output of Docker Compose 5.5.1.
 
+#![expect(clippy::disallowed_methods, reason = "the test reads sample files")]
+
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;

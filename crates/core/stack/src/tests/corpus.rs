@@ -1,5 +1,7 @@
 //! Real projects, if their directory is beside the repository.
 
+#![expect(clippy::disallowed_methods, reason = "the test reads sample files")]
+
 use std::path::{Path, PathBuf};
 
 use prism_compose::ProjectFiles;

@@ -60,6 +60,7 @@ pub fn maybe_service_process() {
     prism_router::maybe_holder();
     prism_router::maybe_join_network();
     prism_driver_docker::maybe_share_sockets();
+    prism_worker::maybe_prepare_volume();
 }
 
 /// Creates the proxy's client. The node of a local run has none.

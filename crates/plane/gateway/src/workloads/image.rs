@@ -65,8 +65,8 @@ pub(crate) async fn resolve(
         };
         match answer {
             Ok(DataAnswer::Resolved(image)) => {
-                if image.local && kind == DockerSpec::KIND {
-                    await_offer(app, node.id, &image.reference).await;
+                if image.local {
+                    await_offer(app, node.id, kind, &image.reference).await;
                 }
                 return Ok(*image);
             }
@@ -167,13 +167,18 @@ fn rank(state: &State, node: &NodeRecord, spec: &WorkloadSpec, name: &str) -> [b
     ]
 }
 
-/// Waits until the node has reported a newly built image. Until then, admission finds no node for it.
-async fn await_offer(app: &App, node: NodeId, reference: &str) {
+/// Waits until the node has reported a newly built or loaded image. Until then, admission finds no node for it.
+async fn await_offer(app: &App, node: NodeId, kind: &str, reference: &str) {
     let id = reference.rsplit(':').next().unwrap_or_default();
     let is_offered = |s: &State| {
-        let driver = s
-            .node(node)
-            .and_then(|node| node.record().offers.drivers.get(DockerSpec::KIND));
+        let Some(node) = s.node(node).map(Node::record) else {
+            return true;
+        };
+        if kind != DockerSpec::KIND {
+            let name = reference.split('@').next().unwrap_or_default();
+            return has_image(&node.facts.images, name) || has_image(&node.facts.images, reference);
+        }
+        let driver = node.offers.drivers.get(DockerSpec::KIND);
         driver.is_none_or(|driver| driver.local_images.contains(id))
     };
     let mut commits = app.control.changed();

@@ -66,6 +66,9 @@ impl ProjectLoader<'_> {
         let clean =
             |files: Vec<String>| Vec::from_iter(files.iter().map(|file| paths::join(".", file)));
         let mut env = options.env.clone();
+        if let Some(text) = &options.dotenv_overlay {
+            self.read_overlay(text, &mut env)?;
+        }
         let env_files =
             clean(self.list_setting(&options.env_files, &env, "COMPOSE_ENV_FILES", ","));
         let disabled = self.setting(&env, "COMPOSE_DISABLE_ENV_FILE");

@@ -15,6 +15,41 @@ impl ProjectLoader<'_> {
         Ok(())
     }
 
+    /// Keeps the entries of the `.env` overlay, and adds those that `env` lacks.
+    pub fn read_overlay(&mut self, text: &str, env: &mut VariableMap) -> Result<()> {
+        let (path, mut entries) = (".env", NodeMap::new());
+        let text = &crate::decode_text(path, text.as_bytes())?;
+        let file = EnvFile {
+            path,
+            text,
+            raw: false,
+        };
+        file.parse(
+            &|name| env.get(name).map(String::as_str),
+            &mut entries,
+            &mut self.state,
+        )?;
+        for (name, value) in &entries {
+            env.entry(name.clone())
+                .or_insert_with(|| value.text().to_owned());
+        }
+        self.overlay = Some(ComposeNode::new(
+            entries.into(),
+            SourceLocation::whole_file(path),
+        ));
+        Ok(())
+    }
+
+    /// Returns the overlay if `path` is the `.env` of the working or project directory.
+    fn overlay_for(&mut self, path: &str, at: &SourceLocation) -> Result<Option<NodeMap>> {
+        let is_dotenv = path == ".env" || path == self.locate(".env");
+        let Some(overlay) = self.overlay.as_ref().filter(|_| is_dotenv) else {
+            return Ok(None);
+        };
+        let mut copy = self.state.copy(overlay, at)?;
+        Ok(Some(std::mem::take(copy.make_map())))
+    }
+
     /// Adds the variables that `env` lacks. Later files override earlier ones.
     pub fn read_variables(
         &mut self,
@@ -102,18 +137,18 @@ impl ProjectLoader<'_> {
             };
             for file in service.items_of(source) {
                 let path = &self.locate(file.get("path").unwrap_or(file).text());
-                if file.bool_of("required") == Some(false)
-                    && self.read_optional(path, &file.location)?.is_none()
-                {
-                    continue;
+                let overlay = self.overlay_for(path, &file.location)?;
+                let is_required = overlay.is_none() && file.bool_of("required") != Some(false);
+                if is_required || self.read_optional(path, &file.location)?.is_some() {
+                    let text = &self.read(path, &file.location)?;
+                    EnvFile {
+                        path,
+                        text,
+                        raw: file.has("format"),
+                    }
+                    .parse(&lookup, &mut entries, &mut self.state)?;
                 }
-                let text = &self.read(path, &file.location)?;
-                EnvFile {
-                    path,
-                    text,
-                    raw: file.has("format"),
-                }
-                .parse(&lookup, &mut entries, &mut self.state)?;
+                entries.extend(overlay.unwrap_or_default());
             }
             for (name, value) in entries {
                 if let Some(at) = self.state.unset.remove(&name) {

@@ -25,6 +25,7 @@ pub fn load(
         directory: ".".to_owned(),
         including: Vec::new(),
         environment: VariableMap::new(),
+        overlay: None,
     };
     let (files, mut env) = loader.discover(options)?;
     let documents = loader.documents(&files, &SourceLocation::default())?;
@@ -87,6 +88,8 @@ pub(crate) struct ProjectLoader<'a> {
     pub including: Vec<String>,
     /// The values of secrets and configs that come from variables.
     pub environment: VariableMap,
+    /// The entries of [`LoadOptions::dotenv_overlay`].
+    pub overlay: Option<ComposeNode>,
 }
 
 /// The context in which a file's paths and variables are resolved.

@@ -19,6 +19,9 @@ pub struct LoadOptions {
     pub env: BTreeMap<String, String>,
     /// Files to read instead of `.env` (`--env-file`).
     pub env_files: Vec<String>,
+    /// The text of an env file whose entries override those of `.env`, which then need not exist.
+    /// Unlike `env`, they also reach services that list `.env` under `env_file`.
+    pub dotenv_overlay: Option<String>,
 }
 
 /// A loaded, merged and validated project.

@@ -2,6 +2,7 @@
 
 mod indent;
 mod scalar;
+mod spaces;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,10 @@ use crate::{ComposeNode, ErrorKind, NodeMap, NodeValue, SourceLocation, WarningK
 
 /// Returns the documents of a file, without empty ones.
 pub(crate) fn parse(file: &str, text: &str, state: &mut LoadState) -> Result<Vec<ComposeNode>> {
+    documents(file, text, state).map_err(|error| spaces::add_hint(error, text))
+}
+
+fn documents(file: &str, text: &str, state: &mut LoadState) -> Result<Vec<ComposeNode>> {
     let mut options = Options::default();
     options.emit_comments = false;
     let indented = indent::indent_quoted_lines(file, text, &options, state)?;

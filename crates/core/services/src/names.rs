@@ -61,8 +61,10 @@ impl ServiceTable {
         } else {
             let (name, slot) = name.rsplit_once('-')?;
             let slot = slot.parse::<u32>().ok().filter(|n| n.to_string() == slot)?;
-            let service = find(name)?.id;
-            (service, vec![self.slot_address(member, service, slot)?])
+            let entry = find(name)?;
+            // Compose numbers a service's containers from 1.
+            let slot = slot.checked_sub(u32::from(entry.spec.stack.is_some()))?;
+            (entry.id, vec![self.slot_address(member, entry.id, slot)?])
         };
         Some(ResolvedName { service, addresses })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
@@ -18,6 +18,8 @@ use crate::process::ProxyState;
 use crate::threads::MAX_THREADS;
 use crate::upstream::{ClientAddresses, ServiceTarget, TrafficOrigin};
 use crate::{ProxySettings, sockets, tcp, udp};
+
+const UNLINKED: &str = "the instance on this node is not on the service network; restart the workload to see the cause";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ListenerRole {
@@ -131,10 +133,26 @@ impl HostListeners {
             address: key.address,
             protocol: key.protocol,
             route: is_route(&key),
-            error: errors.get(&key).cloned(),
+            error: errors
+                .get(&key)
+                .cloned()
+                .or_else(|| has_unlinked_instance(proxy, service).then(|| UNLINKED.to_owned())),
         };
         wanted.into_iter().map(status).collect()
     }
+}
+
+/// An instance that needed no network may run without one, and adding a port does not restart it.
+fn has_unlinked_instance(proxy: &ProxyState, service: WorkloadId) -> bool {
+    let (node, router) = (proxy.upstreams.node(), proxy.upstreams.router());
+    let is_linked = |address: Ipv4Addr| {
+        (cfg!(test) && address.is_loopback())
+            || router.as_ref().is_some_and(|it| it.is_linked(address))
+    };
+    let ready = proxy.upstreams.ready_endpoints(service);
+    ready
+        .iter()
+        .any(|it| it.node == node && !is_linked(it.address))
 }
 
 fn open(proxy: &Arc<ProxyState>, key: ListenerKey) -> io::Result<JoinHandle<()>> {

@@ -193,3 +193,31 @@ fn damaged_files_never_panic() {
         }
     }
 }
+
+#[test]
+fn a_no_break_space_is_named_only_where_it_breaks_the_file() {
+    let error = load_text(&format!("name:\u{a0}v\n{}", service(""))).unwrap_err();
+    assert!(
+        error.message.contains("line 1 has a no-break space"),
+        "{error}"
+    );
+    load_text(&service("user: 'a:\u{a0}b'")).unwrap();
+}
+
+#[test]
+fn an_overlay_reaches_services_that_read_dotenv() {
+    let mut options = options();
+    options.dotenv_overlay = Some("PW=real".into());
+    for (rest, expected) in [
+        (".env", serde_json::json!({"PW": "real"})),
+        (
+            "./.env\n#> .env\nPW=old\nURL=x$PW",
+            serde_json::json!({"PW": "real", "URL": "xreal"}),
+        ),
+        ("other\n#> other\nPW=own", serde_json::json!({"PW": "own"})),
+    ] {
+        let mut files = bundle(&service(&format!("env_file: {rest}")));
+        let project = load(&options, &mut files).unwrap().to_json();
+        assert_eq!(project["services"]["a"]["environment"], expected);
+    }
+}

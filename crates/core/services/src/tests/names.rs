@@ -136,3 +136,15 @@ fn the_nodes_name_is_left_to_the_relay() {
     assert!(is_internal_name("a.b.Prism.internal."));
     assert!(!is_internal_name("host.prism.internal") && !is_internal_name("xprism.internal"));
 }
+
+#[test]
+fn the_instances_of_a_stack_count_from_one() {
+    let db = in_stack(1, "a", "db", "n");
+    let (mut table, own) = (table_of(&[&db]), member(&db));
+    table.apply_change(endpoint(10, &db, 0, Ready));
+    for name in ["db-1", "a-db-1", "a-db-1.default.prism.internal"] {
+        assert_eq!(lookup(&table, &own, name), [10]);
+    }
+    assert_eq!(table.resolve(&own, "db-0"), None);
+    assert_eq!(table.resolve(&own, "db-2"), None);
+}

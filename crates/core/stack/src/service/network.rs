@@ -49,7 +49,17 @@ impl ServiceReader<'_> {
     fn join(&mut self, field: &KeyField<'_>, network: &str, is_internal: bool) -> KeyResult {
         let service = &mut self.draft.instance.service;
         service.all_ports = true;
-        service.networks.entry(network.to_owned()).or_default();
+        let aliases = service.networks.entry(network.to_owned()).or_default();
+        // `PROJECT-SERVICE-N` must also resolve when the workload's name has a hash.
+        let alias =
+            format!("{}-{}", self.stack.project.name, self.service.key).to_ascii_lowercase();
+        if alias != self.draft.name.as_str()
+            && alias.len() <= prism_spec::limits::HOST_NAME_MAX
+            && is_host_name(&alias)
+            && let Err(index) = aliases.binary_search(&alias)
+        {
+            aliases.insert(index, alias);
+        }
         if !is_host_name(self.service.key) {
             self.report.warn(
                 self.service,

@@ -100,3 +100,12 @@ fn two_services_cannot_publish_one_port() {
         ["3 services.b.ports"]
     );
 }
+
+#[test]
+fn a_workload_with_a_hashed_name_keeps_its_compose_name_as_an_alias() {
+    let specs = workloads(&["My_db: {image: x}"], "", &options());
+    assert_eq!(
+        specs[0].instance.service.networks["app_default"],
+        ["app-my_db"]
+    );
+}

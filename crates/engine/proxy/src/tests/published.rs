@@ -189,3 +189,36 @@ async fn a_busy_port_is_reported_and_served_once_it_is_free() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn a_ready_local_instance_without_a_link_is_reported() {
+    let port = PublishedPort {
+        outside: (Ipv4Addr::LOCALHOST, 0).into(),
+        inside: 80,
+        protocol: PortProtocol::Tcp,
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let proxy = ProxyState::new(dir.path().into(), NodeId::default(), 1024).unwrap();
+    proxy.settings.write().unwrap().ingress = true;
+    let mut listeners = HostListeners::default();
+    for (node, state, is_reported) in [
+        (NodeId::default(), EndpointState::Starting, false),
+        (NodeId::default(), EndpointState::Ready, true),
+        (NodeId(Id(2)), EndpointState::Ready, false),
+    ] {
+        let listed = ServiceEndpoint {
+            node,
+            state,
+            address: Ipv4Addr::new(10, 213, 0, 1),
+            ..endpoint(1)
+        };
+        proxy.upstreams.apply(update([
+            web(|web| web.publish = vec![port]),
+            TableChange::Endpoint(listed),
+        ]));
+        assert_eq!(
+            listeners.reconcile(&proxy).await[0].error.is_some(),
+            is_reported
+        );
+    }
+}

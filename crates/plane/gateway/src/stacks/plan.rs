@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{PlanAction, ServiceAction, ServicePlan, StackPlan};
-use prism_spec::{StackEngine, StackSource};
-use prism_state::{ServiceChange, State, check_stack};
-use prism_types::{TimeMs, Verb};
+use prism_spec::{RouteSpec, StackEngine, StackSource};
+use prism_state::{ServiceChange, State, WorkloadRecord, check_stack};
+use prism_types::{PublishedPort, TimeMs, Verb};
 
 use super::prepare::{PreparedStack, is_skipped};
 use super::request::{authorize, etag, parse_body, require_verb};
@@ -88,7 +88,13 @@ pub(super) fn dry_run(
     if let StackSource::Git(git) = &header.source {
         plan.commit = Some(git.commit.clone());
     }
-    for change in check_stack(state, &prepared.request(), now)? {
+    let changes = check_stack(state, &prepared.request(), now)?;
+    let former: Vec<_> = changes
+        .iter()
+        .filter_map(|it| state.workload_named(&key.namespace, &it.workload))
+        .filter(|old| !old.stopped && !old.deleting)
+        .collect();
+    for change in changes {
         if change.action == prism_state::ServiceAction::Remove {
             require_verb(
                 request,
@@ -96,7 +102,7 @@ pub(super) fn dry_run(
                 &format!("removing service {}", change.service),
             )?;
         }
-        add_service(state, prepared, change, &mut plan);
+        add_service(state, prepared, &former, change, &mut plan);
     }
     let volumes = prepared.services.iter().flat_map(|(_, it)| &it.volumes);
     plan.steps.extend(BTreeSet::from_iter(
@@ -128,7 +134,14 @@ pub(super) fn dry_run(
     Ok(plan)
 }
 
-fn add_service(state: &State, stack: &PreparedStack, change: ServiceChange, plan: &mut StackPlan) {
+/// `former` has the stack's workloads that serve before the apply.
+fn add_service(
+    state: &State,
+    stack: &PreparedStack,
+    former: &[&WorkloadRecord],
+    change: ServiceChange,
+    plan: &mut StackPlan,
+) {
     let mut service = ServicePlan {
         name: change.service,
         workload: change.workload.to_string(),
@@ -157,18 +170,60 @@ fn add_service(state: &State, stack: &PreparedStack, change: ServiceChange, plan
         service.replicas = preview.replicas;
         service.pinned_image = pinned_image(&prepared.spec.instance);
         service.routes = prepared.spec.policy.routes.iter().map(Into::into).collect();
-        let public = network::newly_public(
+        let mut public = network::newly_public(
             prepared.existing(state),
             &service.published,
             &service.routes,
         );
+        let mut handover = None;
+        let mut added = change.publish.clone();
+        if let Some(own) = prepared.existing(state) {
+            added.retain(|port| {
+                !own.published
+                    .iter()
+                    .chain(&own.policy.publish)
+                    .any(|it| it == port)
+            });
+        }
+        for &old in former.iter().filter(|old| old.name != change.workload) {
+            let unserved = network::newly_public(Some(old), &service.published, &service.routes);
+            public.retain(|it| unserved.contains(it));
+            handover = handover.or_else(|| handover_gap(old, &added, &prepared.spec.policy.routes));
+        }
         plan.public.extend(public.into_iter().map(named));
         if service.action != ServiceAction::Unchanged {
             service.changes = changes(state, prepared).unwrap_or_default();
-            (service.steps, service.gap) = (preview.steps, preview.gap);
+            (service.steps, service.gap) = (preview.steps, preview.gap.or(handover));
             plan.warnings
                 .extend(preview.warnings.into_iter().map(named));
         }
     }
     plan.services.push(service);
+}
+
+/// A port or route leaves `old` at the apply, whether or not its new service is ready.
+fn handover_gap(
+    old: &WorkloadRecord,
+    ports: &[PublishedPort],
+    routes: &[RouteSpec],
+) -> Option<String> {
+    let listener = |port: &PublishedPort| (port.outside.port(), port.protocol);
+    let takes_port = old.published.iter().chain(&old.policy.publish).any(|was| {
+        ports.iter().any(|new| {
+            let (from, to) = (was.outside.ip(), new.outside.ip());
+            listener(was) == listener(new)
+                && (from == to || from.is_unspecified() || to.is_unspecified())
+        })
+    });
+    let takes_route = old.policy.routes.iter().any(|was| {
+        routes
+            .iter()
+            .any(|new| was.host == new.host && was.path == new.path)
+    });
+    (takes_port || takes_route).then(|| {
+        format!(
+            "Ports or routes move from {}, and are not served until this service is ready.",
+            old.name
+        )
+    })
 }

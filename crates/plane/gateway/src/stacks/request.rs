@@ -101,12 +101,9 @@ fn decode_body(request: &ApiRequest) -> ApiResult<StackBody> {
 }
 
 fn body_problem(body: &StackBody) -> Option<(&'static str, &'static str)> {
-    let has_files = body.compose.is_some()
-        || body
-            .files
-            .iter()
-            .chain(&body.files_base64)
-            .any(|files| !files.is_empty());
+    let files = body.files.iter().chain(&body.files_base64).flatten();
+    let overlays = usize::from(super::sources::dotenv_overlay(body).is_some());
+    let has_files = body.compose.is_some() || files.count() > overlays;
     let trees = || body.trees.iter().flat_map(|trees| trees.values());
     let secret = body
         .git
@@ -118,7 +115,7 @@ fn body_problem(body: &StackBody) -> Option<(&'static str, &'static str)> {
         if body.git.is_some() && (has_files || trees().next().is_some()) {
             (
                 "git",
-                "cannot be combined with `compose`, `files` or `trees`; pass variables in `env`",
+                "cannot be combined with `compose`, `trees` or any file except `.env` in `files`",
             )
         } else if body.git.is_none() && !has_files {
             (

@@ -66,6 +66,7 @@ impl SourceFiles {
             profiles: body.profiles.clone().unwrap_or_default(),
             env: body.env.clone().unwrap_or_default(),
             env_files: body.env_files.clone().unwrap_or_default(),
+            dotenv_overlay: dotenv_overlay(body).cloned(),
         };
         Ok(match self {
             Self::Request(files) => prism_compose::load(&options, files)?,
@@ -135,6 +136,11 @@ impl SourceFiles {
             }
         }
     }
+}
+
+/// The `.env` that a request lays over its repository's.
+pub(super) fn dotenv_overlay(body: &StackBody) -> Option<&String> {
+    body.git.as_ref().and(body.files.as_ref())?.get(".env")
 }
 
 fn join(directory: &str, path: &str) -> String {

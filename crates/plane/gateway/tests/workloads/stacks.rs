@@ -227,3 +227,16 @@ async fn a_push_redeploys_until_the_author_is_revoked() {
     assert_eq!(stack["version"], 2);
     assert!(stack["last_error"].as_str().unwrap().contains("revoked"));
 }
+
+#[tokio::test]
+async fn the_plan_of_a_renamed_service_has_a_gap_and_no_new_public_port() {
+    let client = TestClient::new().await;
+    let text = compose("ports: ['8080:80']");
+    up(&client, json!({"compose": text})).await.ok();
+    let request = Request::post(&format!("{SHOP}/plan"), text.replace("web:", "site:"));
+    let plan = client.send(request).await.ok().json();
+    assert!(!plan["public"].to_string().contains("8080"), "{plan}");
+    let mut services = plan["services"].as_array().unwrap().iter();
+    let site = services.find(|it| it["name"] == "site").unwrap();
+    assert!(site["gap"].as_str().unwrap().contains("shop-web"));
+}

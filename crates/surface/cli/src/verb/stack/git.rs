@@ -44,7 +44,7 @@ impl GitProject {
             .partition(|file| Path::new(file).exists());
         let supplied = read_env_files(&local, &options.env)?;
         options.env_files = tracked;
-        options.env = supplied.clone().into_iter().chain(options.env).collect();
+        options.dotenv_overlay = (!local.is_empty()).then(|| env_file_text(&supplied));
         Ok(Self {
             repository,
             url,
@@ -85,18 +85,34 @@ impl GitProject {
                 ));
             }
         };
-        self.supplied.extend(used);
+        self.supplied.extend(used.clone());
         if !self.supplied.is_empty() {
             let names: Vec<_> = self.supplied.keys().map(String::as_str).collect();
             out.note(&format!("sending the variables {}", names.join(", ")));
         }
-        self.options.env = self.supplied;
+        self.options.env = used;
+        let overlay = self.options.dotenv_overlay.take();
         let body = StackBody {
             git: Some(self.repository),
+            files: overlay.map(|text| BTreeMap::from([(".env".to_owned(), text)])),
             ..loader_fields(&name, &self.options)
         };
         Ok((name, body))
     }
+}
+
+/// Writes an env file that parses to exactly these values.
+pub(super) fn env_file_text(variables: &Variables) -> String {
+    let mut text = String::new();
+    for (name, value) in variables {
+        let value = value
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('\r', "\\r")
+            .replace('$', "$$");
+        text += &format!("{name}=\"{value}\"\n");
+    }
+    text
 }
 
 /// Parses env files by Compose's rules, as the `env_file` of a one-service project.

@@ -140,6 +140,7 @@ pub(super) fn load_options(args: &ProjectArgs) -> LoadOptions {
         profiles: args.profiles.clone(),
         env: variables.collect(),
         env_files: args.env_files.clone(),
+        dotenv_overlay: None,
     }
 }
 

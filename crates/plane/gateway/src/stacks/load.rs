@@ -130,7 +130,7 @@ fn translate(
     if !task.host_access && !needs.is_empty() {
         let mut error = refusal(Reason::Forbidden, &needs);
         error.rejection.message +=
-            "\nThis needs a token created with `prismctl token create --allow-plain`.";
+            "; this needs a token created with `prismctl token create --allow-plain`";
         return Err(error);
     }
     translation
@@ -148,7 +148,7 @@ fn translate(
     Ok(translation)
 }
 
-/// An error with one line and one entry in `details.problems` for each note.
+/// An error that lists the notes in its one-line message and in `details.problems`.
 fn refusal(reason: Reason, notes: &[KeyNote]) -> ApiError {
     let shown = || notes.iter().take(PROBLEMS_SHOWN);
     let mut lines: Vec<String> = shown().map(ToString::to_string).collect();
@@ -156,7 +156,7 @@ fn refusal(reason: Reason, notes: &[KeyNote]) -> ApiError {
         lines.push(format!("and {} more", notes.len() - PROBLEMS_SHOWN));
     }
     let problems = shown().map(|it| json!({"file": &*it.location.file, "line": it.location.line, "key": it.key, "message": it.message}));
-    ApiError::new(reason, lines.join("\n")).detail("problems", Value::from_iter(problems))
+    ApiError::new(reason, lines.join(" | ")).detail("problems", Value::from_iter(problems))
 }
 
 impl From<ComposeError> for ApiError {

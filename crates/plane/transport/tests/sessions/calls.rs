@@ -7,8 +7,9 @@ use bytes::Bytes as Blob;
 use prism_protocol::*;
 use prism_transport::PROTOCOL_VERSIONS;
 use prism_types::*;
+use tokio::io::AsyncWriteExt;
 
-use super::kit::{both, both_at, next_frame, raw_worker, sandbox, soon, started};
+use super::kit::{both, both_at, frame, next_frame, raw_worker, sandbox, soon, started};
 
 #[tokio::test]
 async fn every_call_and_every_answer_crosses() {
@@ -167,6 +168,7 @@ async fn calls_that_are_given_up_are_given_up_there_too() {
 async fn a_cancel_never_comes_before_its_call() {
     const CALL: u8 = 2;
     const CANCEL: u8 = 4;
+    const PING: u8 = 5;
     // Hardly anything is written while nothing is read, so calls wait, whole and in part.
     let (link, mut there, _carried) = raw_worker(64).await;
     let long = |n: usize| {
@@ -195,6 +197,8 @@ async fn a_cancel_never_comes_before_its_call() {
     }
     // Those that were not given up all arrive.
     while whole.len() - cancelled.len() < 100 {
+        // On a slow host, the link would otherwise time out.
+        there.write_all(&frame(PING, 1, 0, &[])).await.unwrap();
         match next_frame(&mut there).await {
             (CALL, true, number, _) => {
                 assert!(

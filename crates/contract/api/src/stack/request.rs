@@ -12,7 +12,7 @@ wire! {
     pub struct StackBody {
         /// Text of the Compose file, which is read as `compose.yaml`.
         pub compose: Option<String>,
-        /// Text files by path: Compose files, env files and the files of secrets.
+        /// Text files by path: Compose files, env files and the files of secrets. With `git`, only `.env`.
         pub files: Option<BTreeMap<String, String>>,
         /// Like `files`, with Base64 contents.
         pub files_base64: Option<BTreeMap<String, String>>,

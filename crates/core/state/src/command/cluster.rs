@@ -6,7 +6,7 @@ use prism_types::{Labels, Name, NodeId, NodeOffers, Resources, TokenId};
 
 use crate::{MemberRole, NodeFacts};
 
-/// What the other servers see of one.
+/// A server as the other servers see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ServerSeen {
     /// It did not answer, and may yet.
@@ -28,7 +28,7 @@ pub struct Join {
     pub hash: [u8; 32],
     /// The node.
     pub node: NodeId,
-    /// What it wants to be.
+    /// The requested role.
     pub role: MemberRole,
     /// Its name.
     pub name: Name,
@@ -53,10 +53,10 @@ pub struct Registration {
     pub labels: Labels,
     /// GPUs, volumes, devices and instance kinds.
     pub offers: NodeOffers,
-    /// What it offers in all.
+    /// The total capacity.
     pub capacity: Resources,
     /// Whether it runs tasks that ask for no isolation.
     pub allow_plain: bool,
-    /// What it says of itself.
+    /// The facts that the node reports.
     pub facts: NodeFacts,
 }

@@ -14,10 +14,10 @@ pub const STDERR_TAIL_MAX: usize = 2 << 10;
 /// Longest kept metric line in bytes.
 pub const METRIC_LINE_MAX: usize = prism_spec::METRIC_LINE_MAX;
 
-/// What the leader knows of an [`crate::Command::Expire`], and the state does not.
+/// Inputs to [`crate::Command::Expire`] that only the leader knows.
 #[derive(Clone, Debug)]
 pub struct Expiry {
-    /// What all namespaces together may keep of finished jobs.
+    /// The budget for finished jobs across all namespaces.
     pub room: prism_types::Bytes,
     /// Jobs that somebody reads or follows.
     pub in_use: std::collections::BTreeSet<JobId>,
@@ -30,7 +30,7 @@ pub struct Expiry {
 pub struct Submission {
     /// Its id.
     pub id: JobId,
-    /// What is asked for.
+    /// The requested spec.
     pub spec: Arc<JobSpec>,
     /// Contents of its files by SHA-256 (64 hexadecimal digits). Those that the cluster has may be left out.
     pub blobs: Vec<(String, Arc<[u8]>)>,
@@ -38,7 +38,7 @@ pub struct Submission {
     pub seed: u64,
 }
 
-/// What an extension does with the beams that did not complete.
+/// How an extension treats the beams that did not complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncompleteBeams {
     /// Whether those that failed run again.

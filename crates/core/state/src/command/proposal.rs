@@ -16,7 +16,7 @@ pub struct IdempotencyKey {
 /// A command with the idempotency key it came with.
 #[derive(Clone, Debug)]
 pub struct Proposal {
-    /// What is asked.
+    /// The command to apply.
     pub command: Command,
     /// The key, if the caller gave one.
     pub key: Option<IdempotencyKey>,

@@ -91,6 +91,7 @@ pub(crate) struct WorkerShared {
     pub(crate) drivers: DriverSet,
     pub(crate) membership: Arc<ServiceMembership>,
     pub(crate) gpus: staging::gpus::Gpus,
+    pub(crate) subpaths: staging::subpath_guard::SubpathGuard,
     pub(crate) pulls: staging::images::Pulls,
     pub(crate) lookups: service::ImageLookups,
     pub(crate) wants: staging::wants::DataRequester,
@@ -263,6 +264,7 @@ impl Worker {
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
             membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
+            subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
             wants,
@@ -348,6 +350,10 @@ impl Worker {
         };
         staging::secrets::keep_only(shared.config.node, is_held);
         services::retain_members(shared, observed);
+        // An instance can restart before the first greeting, and must see the tasks that write its volumes.
+        let running = observed.iter().filter(|o| o.exited.is_none());
+        *shared.live.lock().expect("no holder of this lock panics") =
+            running.filter_map(|o| o.id.as_task()).collect();
         let store = staging::store(&shared.config);
         let _next_time = store
             .0

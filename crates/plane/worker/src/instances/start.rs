@@ -43,6 +43,12 @@ pub(super) async fn run(
     if spec.fetch_only {
         return Ok(());
     }
+    let mut _volume_locks = Vec::new();
+    if !spec.attached.volumes.is_empty() || !spec.is_sandbox() {
+        let admit = Box::pin(staging::subpath_guard::admit_instance(&shared, &record));
+        let admitted = cancel.run_until_cancelled(admit).await;
+        _volume_locks = admitted.ok_or_else(cancelled)??;
+    }
     let mut staged = without_attachments(&shared, &request);
     if spec.is_service_member() {
         let joined = cancel.run_until_cancelled(Box::pin(members::join(&shared, &record)));

@@ -9,6 +9,7 @@ mod ownership;
 pub(crate) mod resolver;
 pub(crate) mod retained;
 pub(crate) mod secrets;
+pub(crate) mod subpath_guard;
 mod sync;
 mod volume_files;
 pub(crate) mod volume_setup;
@@ -130,6 +131,7 @@ pub(crate) fn stage_job(
         (&spec.image, &*spec.attached, &options),
     );
     fetch_image(shared, job.0, &spec.image)?;
+    subpath_guard::admit_job(shared, job, &spec.attached).map_err(of("volumes"))?;
     stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
     if service.is_some() {
@@ -179,6 +181,7 @@ pub(crate) fn hold(
 /// Nothing of a job runs here any more.
 pub(crate) fn release(shared: &WorkerShared, job: JobId) {
     let config = &shared.config;
+    shared.subpaths.release_job(job);
     shared.membership.leave(job.0);
     secrets::remove(config, job.0);
     let _mostly_none = std::fs::remove_file(kept(config, job.0).join("image"));

@@ -1,0 +1,195 @@
+//! Docker mounts a subpath by name, so a writer of the volume could swap in a link to a host path.
+//! The driver pauses its own containers. This module keeps other writers out during the start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use std::{fs, io};
+
+use prism_lifecycle::SavedInstance;
+use prism_spec::{Attachments, DockerSpec, NamedVolume};
+use prism_types::JobId;
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+
+use super::volume_files::if_present;
+use crate::session::WorkerShared;
+
+/// Lists a job's writable volumes in `kept/ID`, because its tasks can outlive the daemon.
+const WRITTEN_FILE: &str = "written-volumes";
+/// Gives the old instances of a stack that changes its engine time to stop.
+const WAIT_SECONDS: u32 = 60;
+
+type VolumeKeys = BTreeSet<String>;
+
+/// A writer becomes visible to [`find_writer`], then passes through the locks of its volumes.
+#[derive(Default)]
+pub(crate) struct SubpathGuard {
+    locks: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
+    staged_jobs: Mutex<BTreeSet<JobId>>,
+}
+
+impl SubpathGuard {
+    /// Locks in key order, which prevents deadlocks.
+    async fn lock(&self, keys: &VolumeKeys) -> Vec<OwnedMutexGuard<()>> {
+        let mut held = Vec::new();
+        for key in keys {
+            held.push(self.volume_lock(key).lock_owned().await);
+        }
+        held
+    }
+
+    fn volume_lock(&self, key: &str) -> Arc<AsyncMutex<()>> {
+        let mut locks = locked(&self.locks);
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(key).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(key.to_owned(), Arc::downgrade(&lock));
+        lock
+    }
+
+    pub(super) fn release_job(&self, job: JobId) {
+        locked(&self.staged_jobs).remove(&job);
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn keys(attached: &Attachments, pick: impl Fn(&NamedVolume) -> bool) -> VolumeKeys {
+    let picked = attached.volumes.iter().filter(|volume| pick(volume));
+    picked.filter_map(|volume| volume.managed.clone()).collect()
+}
+
+fn is_docker(record: &SavedInstance) -> bool {
+    record.spec.kind.name() == DockerSpec::KIND
+}
+
+fn written_outside_docker(record: &SavedInstance) -> VolumeKeys {
+    if is_docker(record) || record.spec.fetch_only {
+        return VolumeKeys::new();
+    }
+    record
+        .managed_volumes()
+        .into_iter()
+        .map(|(_, key)| key)
+        .collect()
+}
+
+/// Registers a job as a writer, and blocks while Docker mounts a subpath of its volumes.
+pub(super) fn admit_job(
+    shared: &WorkerShared,
+    job: JobId,
+    attached: &Attachments,
+) -> io::Result<()> {
+    let written = keys(attached, |volume| volume.read_only != Some(true));
+    if written.is_empty() {
+        return Ok(());
+    }
+    let dir = super::kept(&shared.config, job.0);
+    prism_content::private_dir(&dir)?;
+    prism_content::replace(&dir.join(WRITTEN_FILE), &serde_json::to_vec(&written)?)?;
+    locked(&shared.subpaths.staged_jobs).insert(job);
+    for key in &written {
+        drop(shared.subpaths.volume_lock(key).blocking_lock_owned());
+    }
+    Ok(())
+}
+
+/// Waits until the instance may start. Hold the result until the driver has started it.
+pub(crate) async fn admit_instance(
+    shared: &WorkerShared,
+    record: &SavedInstance,
+) -> Result<Vec<OwnedMutexGuard<()>>, String> {
+    drop(shared.subpaths.lock(&written_outside_docker(record)).await);
+    let attached = &record.spec.attached;
+    let mounted = keys(attached, |volume| {
+        is_docker(record) && volume.subpath.as_ref().is_some_and(|path| !path.is_empty())
+    });
+    // A sync can create links, even for a read-only mount.
+    let exclusive = &mounted | &keys(attached, |volume| volume.sync.is_some());
+    let mut waited = 0;
+    loop {
+        let held = shared.subpaths.lock(&exclusive).await;
+        let found = find_writer(shared, &mounted).map_err(|e| format!("volumes: {e}"))?;
+        let Some(writer) = found else {
+            return Ok(held);
+        };
+        drop(held);
+        if waited == WAIT_SECONDS {
+            return Err(format!(
+                "volumes: Docker cannot mount a subpath while {writer} can write to the volume; stop it or make its mount read-only"
+            ));
+        }
+        waited += 1;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Names work outside Docker that can write to one of `mounted`.
+fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option<String>> {
+    if mounted.is_empty() {
+        return Ok(None);
+    }
+    let mut jobs = locked(&shared.subpaths.staged_jobs).clone();
+    jobs.extend(locked(&shared.live).iter().map(|task| task.job));
+    for job in jobs {
+        let path = super::kept(&shared.config, job.0).join(WRITTEN_FILE);
+        if let Some(bytes) = if_present(fs::read(path))?
+            && !serde_json::from_slice::<VolumeKeys>(&bytes)?.is_disjoint(mounted)
+        {
+            return Ok(Some(format!("job {}", job.0)));
+        }
+    }
+    Ok(shared
+        .table
+        .select(|record| writer_name(record, mounted))
+        .pop())
+}
+
+fn writer_name(record: &SavedInstance, mounted: &VolumeKeys) -> Option<String> {
+    let writes = record.is_active() && !written_outside_docker(record).is_disjoint(mounted);
+    writes.then(|| match &record.spec.name {
+        Some(name) if !record.spec.is_sandbox() => format!("workload {name}"),
+        _ => format!("sandbox {}", record.id),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn only_a_writable_mount_of_the_same_volume_blocks_docker() {
+        let spec = prism_spec::parse_sandbox_wire(b"{}").unwrap();
+        let mounted = VolumeKeys::from(["n.a".to_owned()]);
+        for (key, read_only, blocks) in [
+            ("n.a", false, true),
+            ("n.a", true, false),
+            ("n.b", false, false),
+        ] {
+            let mut record = SavedInstance::from_legacy(prism_types::InstanceId::new(1, 1), &spec);
+            let volume = serde_json::json!({"name": "v", "at": "/v", "managed": key, "read_only": read_only});
+            Arc::make_mut(&mut record.spec)
+                .attached
+                .volumes
+                .push(serde_json::from_value(volume).unwrap());
+            assert_eq!(writer_name(&record, &mounted).is_some(), blocks);
+        }
+    }
+
+    #[test]
+    fn a_start_holds_back_only_its_own_volumes() {
+        let guard = SubpathGuard::default();
+        let lock = |key: &str| {
+            guard
+                .lock(&VolumeKeys::from([key.to_owned()]))
+                .now_or_never()
+        };
+        let held = lock("n.a");
+        assert!(lock("n.a").is_none() && lock("n.b").is_some());
+        drop(held);
+        assert!(lock("n.a").is_some());
+    }
+}

@@ -6,8 +6,9 @@ fetch() { curl -fsS --max-time 60 "$@"; }
 power_off() { halt "$1"; prismd end --data-dir="$1/data"; }
 
 # workload NAME FIELDS [FLAGS]
+# Without cgroups, the memory limit also counts the stacks of the server's threads.
 workload() {
-    echo "--- {workload: $1, python: none, files: [server.py, client.py], resources: {memory: 64Mi}, grace: 1s,
+    echo "--- {workload: $1, python: none, files: [server.py, client.py], resources: {memory: 512Mi}, grace: 1s,
         update: {min_healthy: 100ms}, $2}" | wl apply - "${@:3}"
 }
 # web VERSION FIELDS [FLAGS]. $startup is an optional command to run first.

@@ -77,7 +77,10 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
 }
 
 fn rust(text: &TextFile, problems: &mut Vec<String>) {
-    if text.path.starts_with("crates/core/") && text.path.contains("/src/") {
+    if text.path.starts_with("crates/core/")
+        && text.path.contains("/src/")
+        && !text.path.contains("/tests/")
+    {
         lines_with(
             text,
             IMPURE,

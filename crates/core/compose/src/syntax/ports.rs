@@ -1,6 +1,6 @@
 //! The `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]` form of `ports`.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use crate::budget::{LoadState, MAP_BYTES};

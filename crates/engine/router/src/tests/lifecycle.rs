@@ -3,7 +3,6 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
 
 use super::fixture::*;
 use crate::GATEWAY;
@@ -119,20 +118,18 @@ fn the_network_container_reports_a_failed_join() {
     );
 }
 
+/// The kernel's neighbour table holds 1,024 entries by default.
 #[test]
-#[ignore = "creates 10,000 network namespaces"]
-fn ten_thousand_members_join_and_lose_no_first_packet() {
+fn more_members_than_neighbour_entries_lose_no_first_packet() {
     prism_sys::creds::raise_open_files().unwrap();
     let (node, member) = (TestNode::start(), TestMember::start());
-    let (mut namespaces, mut times) = (Vec::new(), Vec::<Duration>::new());
-    for number in 1..=10_000 {
+    let mut namespaces = Vec::new();
+    for number in 1..=1_100 {
         let (namespace, route) = (member.ask("unshare"), member.ask("route"));
         let socket = std::net::UdpSocket::from(member.ask("udp"));
-        let start = Instant::now();
         node.router
             .link_member(instance(number), namespace.as_fd(), route.as_fd())
             .unwrap();
-        times.push(start.elapsed());
         socket.send_to(b"ping", at(SERVICE, 80)).unwrap();
         node.listeners
             .udp
@@ -140,11 +137,6 @@ fn ten_thousand_members_join_and_lose_no_first_packet() {
             .unwrap();
         receive(&socket);
         namespaces.push(namespace);
-        if times.len() == 1000 {
-            times.sort_unstable();
-            println!("{number} members: median join {:?}", times[500]);
-            times.clear();
-        }
     }
     assert_eq!(node.router.linked().unwrap().len(), namespaces.len());
 }

@@ -45,7 +45,7 @@ fn a_generated_rust_client_works() {
 fn the_examples_of_requests_are_taken() {
     // There is no such archive, no registry and no Vault.
     without_network(
-        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "ImageLoad SecretLink ImagePull""#,
+        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull""#,
     );
 }
 

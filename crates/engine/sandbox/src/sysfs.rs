@@ -18,8 +18,16 @@ const OF_EACH: &[&str] = &[
 
 /// Fills it in a root; a host without something gives a sandbox without it.
 pub fn fill(root: &Path) {
-    // Without it UCX, which MPI uses, prints an error into every run's output.
-    for dir in ["sys/class", "sys/class/net", "sys/class/net/lo"].map(|dir| root.join(dir)) {
+    // Without `lo`, UCX, which MPI uses, prints an error into every run's output. `module` is a
+    // mount point for work with a GPU.
+    for dir in [
+        "sys/class",
+        "sys/class/net",
+        "sys/class/net/lo",
+        "sys/module",
+    ]
+    .map(|dir| root.join(dir))
+    {
         let _ = fs::create_dir(&dir)
             .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(0o755)));
     }

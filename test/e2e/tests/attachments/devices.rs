@@ -1,6 +1,6 @@
 //! Tests access to GPUs and other devices, using mock device files that read as zeros.
 
-use super::on_machine;
+use super::{AS_ACCOUNT, on_machine, on_machine_as};
 
 const NVIDIA: &str =
     "for name in nvidia{0,1,ctl,-uvm} ttyUSB0; do mknod -m 666 /dev/$name c 1 5; done";
@@ -57,5 +57,31 @@ fn a_run_without_the_server_waits_for_its_gpus_also_while_it_is_stopped() {
 prismctl run --local --name own --gpu 1 -- true 2> said & own=$!
 soon grep 'another `prismctl run` or prismd' said
 server; sb rm box; wait $own"#,
+    );
+}
+
+#[test]
+fn only_work_with_an_nvidia_gpu_sees_the_drivers_modules() {
+    let modules = "mount -t tmpfs -o mode=755 none /sys/module
+for name in nvidia nvidia_uvm other; do mkdir /sys/module/$name; echo live > $_/initstate; done";
+    on_machine(
+        &format!("{NVIDIA}\n{modules}"),
+        r#"same "$(prismctl run --gpu 1 -- 'cd /sys/module; echo * $(cat */initstate)')" 'nvidia nvidia_uvm live live'
+fails Read-only prismctl run --gpu 1 -- mkdir /sys/module/new
+ends 1 prismctl run -- test -e /sys/module/nvidia"#,
+    );
+}
+
+#[test]
+fn exec_keeps_the_group_that_may_open_the_gpu() {
+    // The kernel lets an account drop its groups only if it has subordinate IDs.
+    let restricted = "chgrp 4242 /dev/kfd /dev/dri/*; chmod 660 /dev/kfd /dev/dri/*
+echo prism-test:300000:65536 > ranges; for file in /etc/sub{u,g}id; do mount --bind ranges $file; done";
+    on_machine_as(
+        &AS_ACCOUNT.replace("--clear-groups", "--groups 4242"),
+        &format!("{AMD}\n{restricted}"),
+        r#"server; sb create --name box --gpu 1
+same "$(inside 'cat /proc/self/setgroups')" allow
+same "$(inside 'head -qc1 /dev/kfd /dev/dri/* | wc -c')" 2"#,
     );
 }

@@ -9,6 +9,7 @@ use prism_runtime::Launch;
 use prism_sys::mounts::{self, DetachedMount};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
+use super::driver_modules::{DriverModules, uses_nvidia};
 use super::{SetupResult, StepContext};
 
 /// Those of a launch, taken while the host's tree is still there.
@@ -16,6 +17,7 @@ pub struct Devices {
     files: Vec<(PathBuf, Metadata, DetachedMount)>,
     /// The host's `/sys`, read-only: ROCm finds its GPUs there.
     pub sys: Option<DetachedMount>,
+    pub modules: Option<DriverModules>,
 }
 
 fn open_one(path: &Path) -> io::Result<(PathBuf, Metadata, DetachedMount)> {
@@ -45,6 +47,7 @@ pub fn open(launch: &Launch) -> SetupResult<Devices> {
     Ok(Devices {
         files: files.collect::<SetupResult<_>>()?,
         sys: is_amd.then(sys).transpose().step("mount /sys")?,
+        modules: uses_nvidia(launch).then(DriverModules::read),
     })
 }
 

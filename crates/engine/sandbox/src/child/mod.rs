@@ -4,6 +4,7 @@
 
 mod capabilities;
 mod devices;
+mod driver_modules;
 mod harden;
 mod hosts;
 mod mount_paths;
@@ -303,7 +304,6 @@ fn move_in(
     files: &[InlineFile],
 ) -> SetupResult<ProcessLimits> {
     root::change()?;
-    let has_volumes = !launch.volumes.is_empty() || !launch.devices.is_empty();
     let mut each = ProcessLimits::of(&launch.limits).with_files_of(disk_of(launch));
     if let Some(container) = launch.container() {
         each = ulimits::prepare(&container.process.ulimits, each, ctx.grouped)?;
@@ -311,13 +311,19 @@ fn move_in(
     each.set(ctx.grouped)?;
     let user = place.user.as_ref().ok_or("no user namespace")?;
     process::join(ctx.proof, user.as_fd(), libc::CLONE_NEWUSER).step("join the user namespace")?;
-    creds::become_root_inside(ctx.user.is_some() && has_volumes)
+    creds::become_root_inside(ctx.user.is_some() && uses_host_files(launch))
         .step("become root in the sandbox")?;
     root::finish(launch);
     program::enter(launch.program.as_ref(), files)?;
     process::die_with_parent();
     process::set_dumpable(false);
     Ok(each)
+}
+
+/// Whether a launch has volumes or devices. An ordinary account's processes then keep its groups,
+/// because those files may be open only to a group such as `render`.
+pub fn uses_host_files(launch: &Launch) -> bool {
+    !launch.volumes.is_empty() || !launch.devices.is_empty()
 }
 
 /// The mask for a task's new files.
@@ -553,6 +559,8 @@ pub struct ExecTarget {
     pub limits: ProcessLimits,
     /// Set if it was launched with [`prism_runtime::WorkloadOptions`].
     pub workload: Option<Box<ProcessSettings>>,
+    /// See [`uses_host_files`].
+    pub uses_host_files: bool,
 }
 
 /// Starts a program in a sandbox, as a child of the supervisor, and ends.
@@ -583,7 +591,8 @@ pub fn enter_sandbox(
         None => inside.limits,
     };
     join_sandbox(ctx, inside.init)?;
-    creds::become_root_inside(false).step("become root in the sandbox")?;
+    creds::become_root_inside(ctx.user.is_some() && inside.uses_host_files)
+        .step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
     let (user, program) = &user::of(program, inside.workload.is_some())?;
     program::enter(Some(program), &[])?;

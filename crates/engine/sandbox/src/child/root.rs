@@ -115,17 +115,8 @@ pub fn build(
             real_directory(dir)?;
             relocate(&format!("../{dir}"), &format!("{MERGED}/{dir}"))?;
         }
-    } else if real_directory("sys").is_ok() {
-        let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
-        tree.restrict(true, None)
-            .and_then(|()| tree.attach(&Path::new(MERGED).join("sys")))
-            .step("mount /sys")?;
     }
-    if let Some(sys) = &sources.devices.sys {
-        real_directory("sys")?;
-        sys.attach(&Path::new(MERGED).join("sys"))
-            .step("mount /sys")?;
-    }
+    sys_dir(launch, sources)?;
     proc_dir(ctx, launch)?;
     dev(launch)?;
     shared_memory(place, launch)?;
@@ -160,6 +151,28 @@ pub fn build(
     }
     user_files.volumes = seeder.unowned;
     Ok(user_files)
+}
+
+/// Mounts the skeleton's `/sys` into an image, and adds what a GPU's driver reads there.
+fn sys_dir(launch: &Launch, sources: &RootMounts) -> SetupResult<()> {
+    if launch.image != Image::Host && real_directory("sys").is_ok() {
+        let mut tree = mounts::clone_tree(Path::new("/skel/sys"), false).step("open /sys")?;
+        tree.restrict(true, None)
+            .and_then(|()| tree.attach(&Path::new(MERGED).join("sys")))
+            .step("mount /sys")?;
+    }
+    if let Some(sys) = &sources.devices.sys {
+        real_directory("sys")?;
+        sys.attach(&Path::new(MERGED).join("sys"))
+            .step("mount /sys")?;
+    } else if let Some(modules) = &sources.devices.modules
+        && real_directory("sys/module").is_ok()
+    {
+        modules
+            .mount(&Path::new(MERGED).join("sys/module"))
+            .step("mount /sys/module")?;
+    }
+    Ok(())
 }
 
 /// Creates the working directory first, since that is impossible afterwards.
@@ -363,11 +376,7 @@ fn proc_dir(ctx: &Context<'_>, launch: &Launch) -> SetupResult<()> {
     let at = Path::new(MERGED).join("proc");
     let flags = NO_POWERS | libc::MS_NOEXEC | libc::MS_RDONLY;
     // CUDA names its threads through their files, and does not start if it cannot.
-    if launch
-        .devices
-        .iter()
-        .any(|file| file == Path::new("/dev/nvidiactl"))
-    {
+    if super::driver_modules::uses_nvidia(launch) {
         devices::mount_proc(&at, flags).step("mount /proc")?;
     } else if mounts::mount("proc", &at, "proc", flags & !libc::MS_RDONLY, "").is_ok() {
         super::network::allow_low_ports(&at);

@@ -92,6 +92,7 @@ impl Supervisor {
             init: sandbox.pid,
             limits: super::write_blocking::limits_in(sandbox),
             workload: sandbox.process_settings.clone(),
+            uses_host_files: sandbox.uses_host_files,
         };
         let driver = self.driver.as_deref();
         let open = sandbox.slot.as_ref().and_then(|slot| slot.group.as_ref());

@@ -210,6 +210,7 @@ impl Supervisor {
             run.scratch = Some(dir.clone());
         }
         run.apart = apart;
+        run.uses_host_files = child::uses_host_files(launch);
         run.stop_signal = launch.workload.as_ref().map(|options| options.stop_signal);
         run.process_settings = launch.container().map(|it| Box::new(it.process.clone()));
         if launch.lanes > 0 && run.kind == RunKind::Task {
@@ -483,6 +484,7 @@ pub(super) fn fresh(
         inner: Vec::new(),
         stop_signal: None,
         process_settings: None,
+        uses_host_files: false,
         inner_cpu_us: 0,
         inner_peak: 0,
         account: None,

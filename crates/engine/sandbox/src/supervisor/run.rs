@@ -109,6 +109,8 @@ pub struct Run {
     pub stop_signal: Option<i32>,
     /// A workload's settings, for its execs.
     pub process_settings: Option<Box<prism_runtime::ProcessSettings>>,
+    /// Whether it has volumes or devices, for its execs.
+    pub uses_host_files: bool,
     /// Processor time of programs that were started in it and are over.
     pub inner_cpu_us: u64,
     /// Largest resident size of them.

@@ -155,7 +155,7 @@ except OSError:
 must(os.pread(fd, 4096, 0) == before, 'the file changed')
 
 #: sys-empty | /sys of the host
-for at, only in (('/sys', 'devices class'), ('/sys/class', 'net'), ('/sys/class/net', 'lo'), ('/sys/class/net/lo', ''), ('/sys/devices', 'system'), ('/sys/devices/system', 'cpu')):
+for at, only in (('/sys', 'devices class module'), ('/sys/module', ''), ('/sys/class', 'net'), ('/sys/class/net', 'lo'), ('/sys/class/net/lo', ''), ('/sys/devices', 'system'), ('/sys/devices/system', 'cpu')):
     must(set(os.listdir(at) if os.path.isdir(at) else []) <= set(only.split()), at)
 
 #: sys-mount | mounting /sys anew | root

@@ -317,7 +317,10 @@ ulimit -c; cat /proc/self/uid_map | wc -l; ls /sys";
     let report = node.run(node.task("tools", Sandboxed, script));
     let err = String::from_utf8_lossy(&node.output("tools", "stderr")).into_owned();
     assert_eq!(report.exit, ExitStatus::Code(0), "{report:?} {err}");
-    assert_eq!(node.stdout("tools"), "4950\n4\n0\n1\nclass\ndevices\n");
+    assert_eq!(
+        node.stdout("tools"),
+        "4950\n4\n0\n1\nclass\ndevices\nmodule\n"
+    );
 }
 
 pub fn the_host_is_described() {

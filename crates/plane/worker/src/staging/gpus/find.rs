@@ -106,19 +106,3 @@ pub(crate) fn find() -> Vec<Gpu> {
     };
     all.into_iter().enumerate().filter_map(gpu).collect()
 }
-
-/// The libraries of NVIDIA's driver, by name. They have to be of the kernel module's version, so no image has them.
-pub(super) fn driver_libraries() -> std::collections::BTreeMap<String, PathBuf> {
-    const WANTED: &str = "cuda cudadebugger nvcuvid nvidia-allocator nvidia-encode nvidia-gpucomp nvidia-ml nvidia-nvvm nvidia-opencl nvidia-ptxjitcompiler";
-    let of_debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
-    let all = ["/usr/lib", "/usr/lib64", &of_debian]
-        .into_iter()
-        .flat_map(|dir| entries(Path::new(dir)));
-    all.filter(|(name, path)| {
-        WANTED
-            .split(' ')
-            .any(|wanted| name.starts_with(&format!("lib{wanted}.so")))
-            && path.is_file()
-    })
-    .collect()
-}

@@ -1,6 +1,8 @@
 //! Assigns specific GPUs to runs; the leader only counts them. Reservations are in-memory files, so
 //! they survive daemon restarts and are shared by all of a user's nodes, including `prismctl run`.
 
+mod cdi;
+mod driver_files;
 mod find;
 
 use std::fs::{self, File};
@@ -243,15 +245,8 @@ impl Gpus {
                 .map(Path::to_path_buf),
         );
         if is_nvidia && has_image {
-            for (name, path) in find::driver_libraries() {
-                staged.show(path, format!("{DRIVER}/lib64/{name}"), true);
-            }
-            if Path::new("/usr/bin/nvidia-smi").exists() {
-                staged.show(
-                    "/usr/bin/nvidia-smi",
-                    format!("{DRIVER}/bin/nvidia-smi"),
-                    true,
-                );
+            for (at, path) in driver_files::find(Path::new("/")) {
+                staged.show(path, at, true);
             }
         }
         Ok(Some(staged))

@@ -9,9 +9,10 @@ use prism_types::{Bytes, Name};
 
 use crate::help;
 
-pub(crate) const FILE_KEYS: [&str; 6] = [
+pub(crate) const FILE_KEYS: [&str; 7] = [
     "volume",
     "device",
+    "egress_proxy",
     "registries",
     "registry_mirror",
     "image_cache",
@@ -42,6 +43,10 @@ pub(crate) struct OfferArgs {
     )]
     #[arg(help_heading = help::TASKS)]
     device: Vec<String>,
+    /// Send the internet traffic of sandboxed work through this HTTP proxy; `env` uses HTTPS_PROXY and HTTP_PROXY [default: none]
+    #[arg(long, global = true, env = "PRISM_EGRESS_PROXY", value_name = "URL")]
+    #[arg(hide_env_values = true, help_heading = help::TASKS)]
+    egress_proxy: Option<String>,
     /// Copy task outputs to s3://BUCKET/PREFIX or https://HOST/BUCKET/PREFIX, using the standard AWS_* environment variables
     #[arg(long, global = true, env = "PRISM_BUCKET", value_name = "URL")]
     #[arg(help_heading = help::TASKS)]
@@ -94,7 +99,9 @@ fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileT
 
 pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, String> {
     let or = |given: Vec<String>, of_file| if given.is_empty() { of_file } else { given };
-    let mut offers = OfferConfig::default();
+    let mut offers = OfferConfig::default()
+        .with_egress_proxy(&args.egress_proxy.or(file.egress_proxy).unwrap_or_default())
+        .map_err(|why| format!("--egress-proxy: {why}"))?;
     for text in or(args.volume, file.volume) {
         let (name, path, _) = named(
             "--volume",

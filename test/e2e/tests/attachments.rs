@@ -2,6 +2,7 @@
 //! namespaces.
 
 mod devices;
+mod egress_proxy;
 mod network;
 mod workloads;
 

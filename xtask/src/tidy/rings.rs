@@ -56,7 +56,10 @@ const WITHIN: &[(&str, &[&str])] = &[
         &["prism-sys", "prism-faults", "prism-image", "prism-router"],
     ),
     ("prism-content", &["prism-http", "prism-image"]),
-    ("prism-network", &["prism-sys", "prism-router"]),
+    (
+        "prism-network",
+        &["prism-http", "prism-sys", "prism-router"],
+    ),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),
     ("prism-grpc", &["prism-gateway"]),

@@ -3,7 +3,9 @@
 
 #![forbid(unsafe_code)]
 
+mod no_proxy;
 mod post;
+mod proxy;
 mod status;
 
 use std::io::{self, Read};
@@ -15,7 +17,9 @@ use base64::Engine;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body};
 
+pub use no_proxy::NoProxy;
 pub use post::{Destination, PostResponse};
+pub use proxy::{ProxyEndpoint, ProxyVariables};
 pub use status::error_status;
 
 /// An answer whose body is yet to be read.
@@ -75,9 +79,8 @@ fn settings(
             Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
         );
     let (short, long) = (Some(Duration::from_secs(8)), Some(Duration::from_secs(60)));
-    Agent::config_builder()
+    proxy::config_for(server)
         .tls_config(tls.build())
-        .proxy(ureq::Proxy::try_from_env().filter(|_| !is_loopback(server)))
         .user_agent(concat!("prism/", env!("CARGO_PKG_VERSION")))
         .http_status_as_error(false)
         .max_redirects(0)

@@ -63,7 +63,7 @@ impl Destination {
         let config = crate::settings(&self.url, Vec::new())
             .timeout_global(Some(TIMEOUT))
             .build();
-        let agent = match config.proxy().is_some_and(|proxy| !proxy.is_no_proxy(&uri)) {
+        let agent = match config.proxy().is_some() {
             true => config.into(),
             false => ureq::Agent::with_parts(config, DefaultConnector::default(), self),
         };

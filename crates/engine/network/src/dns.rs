@@ -18,6 +18,8 @@ use crate::relay::Relay;
 const SECONDS_GOOD: u32 = 30;
 /// The egress policy remembers each address of an outside name.
 const ADDRESSES_MAX: usize = 64;
+/// Behind a proxy, queries for public names may get no answer.
+const PROXIED_LOOKUP: Duration = Duration::from_secs(2);
 const TCP_IDLE: Duration = Duration::from_secs(10);
 
 pub(crate) async fn answer_udp(relay: &Relay, query: &[u8]) -> Option<Vec<u8>> {
@@ -99,14 +101,15 @@ fn looks_like_service(name: &str) -> bool {
         || name.ends_with(prism_types::service_net::DOMAIN)
 }
 
+fn for_run(address: IpAddr) -> IpAddr {
+    if address.is_loopback() {
+        Addresses::like(address).host
+    } else {
+        address
+    }
+}
+
 async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>, RCODE> {
-    let for_run = |address: IpAddr| {
-        if address.is_loopback() {
-            Addresses::like(address).host
-        } else {
-            address
-        }
-    };
     // A server that the spec chose must not decide where a credential goes.
     let credentials = &relay.policy.settings.credentials;
     if !relay.name_servers.is_empty() && !credentials.iter().any(|it| it.host.has_name(name)) {
@@ -117,6 +120,16 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
             .map(|found| for_run(found.to_canonical()))
             .collect());
     }
+    if !relay.policy.may_proxy(name) {
+        return look_up_on_host(name).await;
+    }
+    let found = timeout(PROXIED_LOOKUP, look_up_on_host(name)).await;
+    let found = found.ok().and_then(Result::ok).unwrap_or_default();
+    let placeholder = relay.policy.placeholder(name, &found);
+    Ok(placeholder.map_or(found, |address| vec![address]))
+}
+
+async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
     match tokio::net::lookup_host((name, 0)).await {
         Ok(found) => Ok(found
             .map(|found| for_run(found.ip().to_canonical()))

@@ -58,7 +58,10 @@ fn admit(
         let (name, value) = credential.header.split_once(": ")?;
         headers.insert(HeaderName::try_from(name).ok()?, value.try_into().ok()?);
     }
-    Some(())
+    match &route.proxy {
+        Some(proxy) if proxy.forwards_requests() => proxy.rewrite(request),
+        _ => Some(()),
+    }
 }
 
 pub(crate) async fn carry(

@@ -6,16 +6,19 @@
 mod authority;
 mod dns;
 mod dns_transport;
+mod egress_proxy;
 mod http;
 mod inspect;
 mod name_servers;
 mod namespace;
 mod packet;
+mod placeholders;
 mod policy;
 mod relay;
 mod settings;
 mod tcp;
 mod udp;
 
+pub use egress_proxy::EgressProxy;
 pub use relay::maybe_relay;
 pub use settings::{Credential, GuestFiles, Settings, take_refusals};

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 
 use prism_types::{Destination, EgressRule, is_private};
 
+use crate::egress_proxy::ProxyHop;
 use crate::namespace::{V4, V6};
+use crate::placeholders::{Placeholders, ProxiedHost, is_public_name};
 use crate::{Credential, Settings};
 
 const ADDRESSES_MAX: usize = 16_384;
@@ -18,6 +20,7 @@ pub(crate) struct Policy {
     pub settings: Settings,
     /// The names of the rules that the run has looked up, by the addresses that it was told.
     resolved: RefCell<HashMap<IpAddr, Vec<String>>>,
+    placeholders: RefCell<Placeholders>,
     refused: RefCell<BTreeSet<String>>,
     refusals_file: PathBuf,
 }
@@ -31,6 +34,10 @@ pub(crate) struct Route {
     pub is_open: bool,
     /// The names of the rules that lead there.
     pub names: Vec<String>,
+    /// The proxy that carries TCP.
+    pub proxy: Option<ProxyHop>,
+    /// Whether `to` is a placeholder, because only the proxy can resolve the host.
+    pub needs_proxy: bool,
 }
 
 /// Whether an address is this machine's, or with IPv6 a neighbour's: a home or office network has public addresses there.
@@ -51,11 +58,16 @@ fn is_local(address: IpAddr) -> bool {
         || source().is_some_and(|source| source.ip() == address)
 }
 
+fn is_public(address: IpAddr) -> bool {
+    !is_private(address) && !is_local(address)
+}
+
 impl Policy {
     pub(crate) fn new(settings: Settings, refusals_file: PathBuf) -> Self {
         Self {
             settings,
             resolved: RefCell::default(),
+            placeholders: RefCell::default(),
             refused: RefCell::default(),
             refusals_file,
         }
@@ -77,7 +89,12 @@ impl Policy {
     }
 
     pub(crate) fn note_resolved(&self, name: &str, address: IpAddr) {
-        if !self.rules().any(|rule| rule.has_name(name)) {
+        let bypasses_proxy = self
+            .settings
+            .proxy
+            .as_ref()
+            .is_some_and(|proxy| proxy.excludes(name));
+        if !bypasses_proxy && !self.rules().any(|rule| rule.has_name(name)) {
             return;
         }
         let mut resolved = self.resolved.borrow_mut();
@@ -90,8 +107,74 @@ impl Policy {
         names.truncate(NAMES_EACH_MAX);
     }
 
+    /// Whether connections to a name may go through the egress proxy.
+    pub(crate) fn may_proxy(&self, name: &str) -> bool {
+        self.settings
+            .proxy
+            .as_ref()
+            .is_some_and(|proxy| is_public_name(name) && !proxy.excludes(name))
+    }
+
+    /// Assigns a placeholder, unless the node resolved the name to a private address.
+    pub(crate) fn placeholder(&self, name: &str, found: &[IpAddr]) -> Option<IpAddr> {
+        found.iter().copied().all(is_public).then(|| {
+            self.placeholders.borrow_mut().assign(ProxiedHost {
+                name: name.to_owned(),
+                address: found.first().copied(),
+            })
+        })
+    }
+
+    fn proxy_for(&self, to: SocketAddr) -> Option<ProxyHop> {
+        let proxy = self
+            .settings
+            .proxy
+            .as_ref()
+            .filter(|_| is_public(to.ip()))?;
+        let resolved = self.resolved.borrow();
+        if resolved
+            .get(&to.ip())
+            .into_iter()
+            .flatten()
+            .any(|name| proxy.excludes(name))
+        {
+            return None;
+        }
+        match to.ip() {
+            IpAddr::V4(address) => proxy.hop(&address.to_string(), to.port()),
+            IpAddr::V6(address) => proxy.hop(&format!("[{address}]"), to.port()),
+        }
+    }
+
+    fn route_by_name(&self, host: ProxiedHost, asked: SocketAddr) -> Option<Route> {
+        let (name, port) = (host.name, asked.port());
+        let mut rules = self.rules().filter(|rule| rule.has_port(port));
+        let is_open = rules.clone().any(|rule| rule.to == Destination::Internet);
+        if !is_open && !rules.any(|rule| rule.has_name(&name)) {
+            self.note_refused(format!("{name}:{port}"));
+            return None;
+        }
+        let proxy = self.settings.proxy.as_ref()?.hop(&name, port);
+        if proxy.is_none() && host.address.is_none() {
+            self.note_refused(format!(
+                "{name}:{port} (the node cannot resolve it and has no proxy for this port)"
+            ));
+            return None;
+        }
+        Some(Route {
+            to: SocketAddr::new(host.address.unwrap_or(asked.ip()), port),
+            is_open,
+            names: vec![name],
+            proxy,
+            needs_proxy: host.address.is_none(),
+        })
+    }
+
     /// The way to where the run wants to go, if it may.
     pub(crate) fn route(&self, asked: SocketAddr) -> Option<Route> {
+        if let Some(host) = self.placeholders.borrow().get(asked.ip()) {
+            return self.route_by_name(host, asked);
+        }
         let address = match asked.ip().to_canonical() {
             address if address == V4.host => Ipv4Addr::LOCALHOST.into(),
             address if address == V6.host => Ipv6Addr::LOCALHOST.into(),
@@ -115,12 +198,18 @@ impl Policy {
         let is_open = is_listed || rules.clone().any(|rule| rule.to == Destination::Internet);
         if !is_open && names.is_empty() {
             self.note_refused(format!("{known_as}{to}"));
-        } else if !is_listed && (is_private(address) || is_local(address)) {
+        } else if !is_listed && !is_public(address) {
             self.note_refused(format!(
                 "{known_as}{to} (a private or local address must be listed explicitly)"
             ));
         } else {
-            return Some(Route { to, is_open, names });
+            return Some(Route {
+                to,
+                is_open,
+                names,
+                proxy: self.proxy_for(to),
+                needs_proxy: false,
+            });
         }
         None
     }

@@ -29,6 +29,9 @@ pub struct Settings {
     /// Name servers to use instead of the host's resolver. The rules must allow their port 53.
     #[serde(default)]
     pub dns: Vec<IpAddr>,
+    /// Carries the allowed TCP connections to public hosts.
+    #[serde(default)]
+    pub proxy: Option<crate::EgressProxy>,
 }
 
 /// A header for the requests to one host.

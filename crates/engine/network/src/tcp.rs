@@ -12,8 +12,10 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 
+use crate::egress_proxy::ProxyHop;
 use crate::namespace::{Addresses, RESOLVER};
 use crate::packet::AddressPair;
+use crate::policy::Route;
 use crate::relay::Relay;
 
 /// The ports of translated connections are taken in turn. One that is over keeps its own until then, for its last segments.
@@ -166,6 +168,25 @@ async fn handshake(relay: &Relay, translated: AddressPair, first: &TcpHeader) ->
     tokio::time::timeout(HANDSHAKE, accepted).await.ok()?.ok()
 }
 
+async fn dial(relay: &Relay, route: &Route) -> Option<TcpStream> {
+    if let Some(proxy) = &route.proxy {
+        return proxy
+            .connect()
+            .await
+            .map_err(|why| relay.policy.note_refused(why))
+            .ok();
+    }
+    match TcpStream::connect(route.to).await {
+        // Some servers take `localhost` for the other loopback alone.
+        Err(_) if route.to.ip() == std::net::Ipv4Addr::LOCALHOST => {
+            TcpStream::connect((std::net::Ipv6Addr::LOCALHOST, route.to.port()))
+                .await
+                .ok()
+        }
+        connected => connected.ok(),
+    }
+}
+
 /// The life of a connection; `None` if it never came about.
 async fn connect(
     relay: &Rc<Relay>,
@@ -178,18 +199,22 @@ async fn connect(
         return Some(());
     }
     let route = relay.policy.route(ends.1)?;
-    let server = match TcpStream::connect(route.to).await {
-        // Some servers take `localhost` for the other loopback alone.
-        Err(_) if route.to.ip() == std::net::Ipv4Addr::LOCALHOST => {
-            TcpStream::connect((std::net::Ipv6Addr::LOCALHOST, route.to.port()))
-                .await
-                .ok()?
-        }
-        connected => connected.ok()?,
-    };
+    let server = dial(relay, &route).await?;
     let run = handshake(relay, translated, first).await?;
     prepare([&run, &server]);
-    if route.is_open
+    if route
+        .proxy
+        .as_ref()
+        .is_some_and(ProxyHop::forwards_requests)
+    {
+        let _both_ends_see_it_closed = crate::http::carry(
+            &relay.policy,
+            (&route, None),
+            Box::new(run),
+            Box::new(server),
+        )
+        .await;
+    } else if route.is_open
         && route
             .names
             .iter()

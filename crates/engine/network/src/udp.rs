@@ -56,7 +56,11 @@ impl Flows {
         }
         if self.open.get(&ends).is_none_or(mpsc::Sender::is_closed) {
             // Not by name: nothing in a datagram says which host at that address it is for.
-            let Some(route) = relay.policy.route(to).filter(|route| route.is_open) else {
+            let Some(route) = relay
+                .policy
+                .route(to)
+                .filter(|route| route.is_open && !route.needs_proxy)
+            else {
                 return;
             };
             self.open.retain(|_, flow| !flow.is_closed());

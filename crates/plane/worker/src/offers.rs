@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::PoisonError;
 
 use prism_content::{Bucket, Registries};
+use prism_network::EgressProxy;
 use prism_types::{BucketState, Bytes, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer};
 
 use crate::session::WorkerShared;
@@ -17,6 +18,8 @@ pub struct OfferConfig {
     pub volumes: BTreeMap<Name, (PathBuf, bool)>,
     /// Device files.
     pub devices: BTreeMap<Name, Vec<PathBuf>>,
+    /// The proxy for the traffic of sandboxed work.
+    pub egress_proxy: Option<EgressProxy>,
     /// Where images come from.
     pub registries: Registries,
     /// What pulled images may take, packed.
@@ -25,11 +28,23 @@ pub struct OfferConfig {
     pub bucket: Option<Bucket>,
 }
 
+impl OfferConfig {
+    /// Applies the `egress_proxy` setting.
+    ///
+    /// # Errors
+    /// If it names no usable proxy.
+    pub fn with_egress_proxy(mut self, setting: &str) -> Result<Self, String> {
+        self.egress_proxy = EgressProxy::from_setting(setting)?;
+        Ok(self)
+    }
+}
+
 impl Default for OfferConfig {
     fn default() -> Self {
         Self {
             volumes: BTreeMap::new(),
             devices: BTreeMap::new(),
+            egress_proxy: None,
             registries: Registries::default(),
             image_cache: Bytes(10 << 30),
             bucket: None,

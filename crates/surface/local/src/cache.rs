@@ -26,7 +26,9 @@ pub(crate) fn offers() -> Result<prism_daemon::OfferConfig, LocalError> {
         )
     };
     let (usual, registries) = (
-        prism_daemon::OfferConfig::default(),
+        prism_daemon::OfferConfig::default()
+            .with_egress_proxy(&std::env::var("PRISM_EGRESS_PROXY").unwrap_or_default())
+            .map_err(|why| LocalError::usage(format!("PRISM_EGRESS_PROXY: {why}")))?,
         Registries::new(&list("PRISM_REGISTRIES"), &list("PRISM_REGISTRY_MIRROR"))
             .map_err(LocalError::usage)?,
     );

@@ -1,6 +1,6 @@
 //! Tests sandbox network access against a web server, a malicious DNS server and a mock metadata service.
 
-fn in_world(lines: &str) {
+pub(super) fn in_world(lines: &str) {
     super::on_machine(include_str!("world.sh"), lines);
 }
 

@@ -1,5 +1,6 @@
-"""All that is out there, in a network namespace: web servers, an echo by UDP, and a name server that lies."""
+"""All that is out there, in a network namespace: web servers, a proxy, an echo by UDP, and a name server that lies."""
 import ipaddress
+import select
 import socket
 import ssl
 import struct
@@ -25,12 +26,40 @@ class Web(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
 
+class Proxy(BaseHTTPRequestHandler):
+    """Needs the login me:word, and leads to the web server under any name."""
+
+    def log_message(self, *_):
+        pass
+
+    def admit(self):
+        print(self.command, self.path, file=open("proxied", "a"))
+        admitted = self.headers["Proxy-Authorization"] == "Basic bWU6d29yZA=="
+        self.send_response(200 if admitted else 407)
+        self.end_headers()
+        return admitted
+
+    def do_GET(self):
+        if self.admit():
+            self.wfile.write(b"forwarded")
+
+    def do_CONNECT(self):
+        if not self.admit():
+            return
+        with socket.create_connection(("127.0.0.1", 443)) as server:
+            other = {server: self.connection, self.connection: server}
+            while (ready := select.select(list(other), [], [], 60)[0]) and (data := ready[0].recv(65536)):
+                other[ready[0]].sendall(data)
+
+
 def resolve(query):
     end, labels = 12, []
     while query[end]:
         labels.append(query[end + 1 : end + 1 + query[end]].decode())
         end += 1 + query[end]
     print(".".join(labels), file=open("resolved", "a"))
+    if labels[0] == "unresolved":
+        return query[:2] + struct.pack(">5H", 0x8183, 1, 0, 0, 0) + query[12 : end + 5]
     address = ipaddress.ip_address(NAMES.get(".".join(labels), "11.0.0.3")).packed
     kind = 1 if len(address) == 4 else 28
     answers = int(query[end + 2] == kind)
@@ -49,8 +78,8 @@ for port, answer in [(53, resolve), (7, bytes)]:
     sock.bind(("11.0.0.2", port))
     threading.Thread(target=datagrams, args=(sock, answer)).start()
 ThreadingHTTPServer.address_family = socket.AF_INET6
-for port in [443, 81, 80]:
-    server = ThreadingHTTPServer(("::", port), Web)
+for port in [3128, 443, 81, 80]:
+    server = ThreadingHTTPServer(("::", port), Proxy if port == 3128 else Web)
     if port == 443:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain("web.pem", "web.key")

@@ -212,6 +212,7 @@ pub(super) fn stage(
         publish: attached.publish.clone(),
         credentials: Vec::new(),
         dns: options.dns.clone(),
+        proxy: config.offers.egress_proxy.clone(),
     };
     for (n, secret) in attached.secrets.iter().enumerate() {
         SecretUse::check_name(&secret.name).map_err(io::Error::other)?;

@@ -2,6 +2,7 @@
 //! namespaces.
 
 mod devices;
+mod dns;
 mod egress_proxy;
 mod network;
 mod workloads;

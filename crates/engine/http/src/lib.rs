@@ -6,20 +6,25 @@
 mod no_proxy;
 mod post;
 mod proxy;
+mod retry;
 mod status;
+mod tls;
+mod verifier;
 
 use std::io::{self, Read};
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use base64::Engine;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::unversioned::resolver::DefaultResolver;
 use ureq::{Agent, Body};
 
 pub use no_proxy::NoProxy;
 pub use post::{Destination, PostResponse};
 pub use proxy::{ProxyEndpoint, ProxyVariables};
+pub use retry::{Retry, retrying};
 pub use status::error_status;
 
 /// An answer whose body is yet to be read.
@@ -65,7 +70,7 @@ pub fn is_loopback(url: &url::Url) -> bool {
 
 /// A client for a server, which trusts these roots too. It follows no redirect by itself.
 pub fn agent(server: &url::Url, roots: Vec<Certificate<'static>>) -> Agent {
-    settings(server, roots).build().into()
+    tls::agent(settings(server, roots).build(), DefaultResolver::default())
 }
 
 fn settings(
@@ -73,11 +78,7 @@ fn settings(
     mut roots: Vec<Certificate<'static>>,
 ) -> ureq::config::ConfigBuilder<ureq::typestate::AgentScope> {
     roots.extend(ROOTS.iter().cloned());
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::new_with_certs(&roots))
-        .unversioned_rustls_crypto_provider(
-            Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
-        );
+    let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&roots));
     let (short, long) = (Some(Duration::from_secs(8)), Some(Duration::from_secs(60)));
     proxy::config_for(server)
         .tls_config(tls.build())
@@ -122,6 +123,8 @@ pub fn success(response: Response) -> io::Result<Response> {
         408 | 429 | 500.. => io::ErrorKind::Other,
         _ => io::ErrorKind::InvalidData,
     };
+    let retry_after = header(&response, "retry-after")
+        .and_then(|value| retry::parse_delay(value, std::time::SystemTime::now()));
     let text = String::from_utf8(body(response, 64 << 10).unwrap_or_default()).unwrap_or_default();
     let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let said = json["errors"][0]["message"]
@@ -138,25 +141,7 @@ pub fn success(response: Response) -> io::Result<Response> {
         status::StatusError {
             status,
             detail: said,
+            retry_after,
         },
     ))
-}
-
-/// Tries four times what may go well the next time.
-pub fn retrying<T>(mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    use io::ErrorKind::{ConnectionRefused, InvalidData, NotFound, PermissionDenied, StorageFull};
-    for pause in [100, 500, 2_000] {
-        match attempt() {
-            Err(e)
-                if !matches!(
-                    e.kind(),
-                    NotFound | PermissionDenied | InvalidData | StorageFull | ConnectionRefused
-                ) =>
-            {
-                std::thread::sleep(Duration::from_millis(pause))
-            }
-            done => return done,
-        }
-    }
-    attempt()
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::NextTimeout;
 use url::Url;
 
 /// From the connection to the head of the answer.
@@ -64,8 +64,8 @@ impl Destination {
             .timeout_global(Some(TIMEOUT))
             .build();
         let agent = match config.proxy().is_some() {
-            true => config.into(),
-            false => ureq::Agent::with_parts(config, DefaultConnector::default(), self),
+            true => crate::tls::agent(config, DefaultResolver::default()),
+            false => crate::tls::agent(config, self),
         };
         let request = headers
             .iter()

@@ -12,6 +12,7 @@ mod several;
 mod side_by_side;
 mod submit;
 mod tasks;
+mod unwritten;
 mod words;
 
 use std::io::Read;

@@ -1,8 +1,9 @@
-//! Stops a `--follow` command as soon as its output pipe closes, instead of at its next write.
+//! Detects a closed output pipe, so that `--follow` stops at once and `run` keeps an unread result.
 
 use std::io;
+use std::sync::OnceLock;
 
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::cli::Command;
 use crate::exit::Failure;
@@ -10,6 +11,30 @@ use crate::verb::job::JobCommand;
 use crate::verb::sandbox::SandboxCommand;
 use crate::verb::sweep::SweepCommand;
 use crate::verb::workload::WorkloadCommand;
+
+static CLOSED_AT_FIRST_WRITE: OnceLock<bool> = OnceLock::new();
+
+/// Records whether standard output has a reader when the first bytes are written.
+pub fn before_write() {
+    CLOSED_AT_FIRST_WRITE.get_or_init(|| {
+        let stdout = io::stdout();
+        let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
+        let at_once = Timespec {
+            tv_sec: 0,
+            tv_nsec: 0,
+        };
+        let polled = rustix::io::retry_on_intr(|| poll(&mut watched, Some(&at_once)));
+        polled.is_ok()
+            && watched[0]
+                .revents()
+                .intersects(PollFlags::ERR | PollFlags::HUP)
+    });
+}
+
+/// Whether the reader exited before any output. One that stops partway, such as `head`, has what it wanted.
+pub fn lost_all_output() -> bool {
+    CLOSED_AT_FIRST_WRITE.get() == Some(&true)
+}
 
 /// Whether it does nothing but print what comes.
 pub fn follows(command: &Command) -> bool {

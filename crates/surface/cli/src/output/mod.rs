@@ -58,6 +58,9 @@ pub struct CliOutput {
 }
 
 fn write_out(bytes: &[u8]) -> Result<(), Failure> {
+    if !bytes.is_empty() {
+        crate::broken_pipe::before_write();
+    }
     let mut stdout = crate::stdio::stdout();
     stdout.write_all(bytes)?;
     Ok(stdout.flush()?)

@@ -271,7 +271,12 @@ pub async fn of_run(
     id: &str,
     exit: Exit,
     out: &CliOutput,
-) -> Exit {
+) -> CliResult {
+    let incomplete = if exit == Exit::Ok {
+        Exit::Partial
+    } else {
+        exit
+    };
     let (dir, best) = (
         format!("prism-outputs/{}-{id}", spec.name),
         spec.sweep().is_some_and(|sweep| sweep.objective.is_some()),
@@ -298,6 +303,9 @@ pub async fn of_run(
         if let Err(e) = run(&own, server, out).await
             && e.reason() != Some(prism_types::Reason::NotFound)
         {
+            if e.reason().is_none() {
+                return Err(e.with_exit(incomplete));
+            }
             out.note(e.message());
         }
     }
@@ -313,13 +321,11 @@ pub async fn of_run(
     )
     .await
     {
-        Ok(Exit::Ok) => return exit,
+        Ok(Exit::Ok) => return Ok(exit),
         Ok(_) => {}
+        // The server did not refuse, so repeating the run can still fetch the files.
+        Err(e) if e.reason().is_none() => return Err(e.with_exit(incomplete)),
         Err(e) => out.note(e.message()),
     }
-    if exit == Exit::Ok {
-        Exit::Partial
-    } else {
-        exit
-    }
+    Ok(incomplete)
 }

@@ -243,14 +243,21 @@ async fn on_server(
         over = interruptible(drive.until_over(&id, &mut rest)) => over,
         never = note_never(&drive, &id, home) => match never {},
     };
-    if over.as_ref().is_err_and(Failure::is_quiet) {
+    if over
+        .as_ref()
+        .is_err_and(|e| e.is_quiet() && !result::note_if_unread(e.exit(), out))
+    {
         home.unwatch(&id);
     }
     match over.map_err(job::end_unknown)? {
         Some(had_all) => {
             superseded::keep_of_server(server.client(), &submission.spec, &id).await;
             let shown = result::show(server, (submission, &origin), &id, out).await;
-            home.unwatch(&id);
+            match &shown {
+                Ok(exit) if !result::note_if_unread(*exit, out) => home.unwatch(&id),
+                // Reading the results may have cleared the mark.
+                _ => home.watch(&id),
+            }
             shown.map(|exit| unless_lost(exit, had_all))
         }
         None => {
@@ -437,7 +444,9 @@ fn over(
             if in_order && let Some(stays) = prism_daemon::remove_scratch(&home.data()) {
                 out.note(&stays);
             }
-            home.mark_finished()?;
+            if !result::note_if_unread(exit, out) {
+                home.mark_finished()?;
+            }
             drop(claim);
             home.prune();
             Ok(exit)
@@ -447,9 +456,10 @@ fn over(
             Ok(Exit::Interrupted)
         }
         Err(e) => {
-            // Whoever read the result has seen enough of it.
             if e.is_quiet() {
-                home.mark_finished()?;
+                if !result::note_if_unread(e.exit(), out) {
+                    home.mark_finished()?;
+                }
             } else if home.job().is_none() && e.reason() == Some(prism_types::Reason::Invalid) {
                 // It was refused, so nothing is to go on here.
                 home.mark_finished()?;

@@ -120,6 +120,9 @@ pub async fn until_over(
         followed => followed?.0,
     };
     if let Some(mut kept) = kept {
+        if kept.stream_position()? > 0 {
+            crate::broken_pipe::before_write();
+        }
         kept.rewind()?;
         let copy = move || std::io::copy(&mut kept, &mut crate::stdio::stdout());
         match tokio::task::spawn_blocking(copy)

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::passthrough;
 use crate::dirs;
 use crate::environment::note_missing;
-use crate::exit::{CliResult, Failure};
+use crate::exit::{CliResult, Exit, Failure};
 use crate::missing_files::Origin;
 use crate::output::{CliOutput, Format, doc, human};
 use crate::server::{Server, typed};
@@ -33,9 +33,21 @@ pub async fn show(
 ) -> CliResult {
     let exit = print(server, sent, id, out).await?;
     match sent.0.spec.has_outputs() {
-        true => Ok(job::files::of_run(server, &sent.0.spec, id, exit, out).await),
+        true => job::files::of_run(server, &sent.0.spec, id, exit, out).await,
         false => Ok(exit),
     }
+}
+
+/// Whether a closed pipe lost the result of a run that ended with `exit`. Warns if so.
+pub fn note_if_unread(exit: Exit, out: &CliOutput) -> bool {
+    let is_unread =
+        matches!(exit, Exit::Ok | Exit::Partial) && crate::broken_pipe::lost_all_output();
+    if is_unread {
+        out.note(
+            "the output pipe is closed; the result is saved, so repeat the command to print it",
+        );
+    }
+    is_unread
 }
 
 async fn print(

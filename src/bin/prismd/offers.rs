@@ -3,13 +3,13 @@
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
-use prism_content::{Bucket, Registries};
+use prism_content::{Bucket, BucketOptions, Registries};
 use prism_daemon::OfferConfig;
 use prism_types::{Bytes, Name};
 
 use crate::help;
 
-pub(crate) const FILE_KEYS: [&str; 7] = [
+pub(crate) const FILE_KEYS: [&str; 10] = [
     "volume",
     "device",
     "egress_proxy",
@@ -17,6 +17,9 @@ pub(crate) const FILE_KEYS: [&str; 7] = [
     "registry_mirror",
     "image_cache",
     "bucket",
+    "bucket_addressing",
+    "bucket_profile",
+    "bucket_credentials_url",
 ];
 
 // As flags, and as keys of the file.
@@ -47,10 +50,32 @@ pub(crate) struct OfferArgs {
     #[arg(long, global = true, env = "PRISM_EGRESS_PROXY", value_name = "URL")]
     #[arg(hide_env_values = true, help_heading = help::TASKS)]
     egress_proxy: Option<String>,
-    /// Copy task outputs to s3://BUCKET/PREFIX or https://HOST/BUCKET/PREFIX, using the standard AWS_* environment variables
+    /// Keep task outputs, snapshots and job inputs in s3://BUCKET/PREFIX or https://HOST/BUCKET/PREFIX, using the standard AWS_* environment variables
     #[arg(long, global = true, env = "PRISM_BUCKET", value_name = "URL")]
     #[arg(help_heading = help::TASKS)]
     bucket: Option<String>,
+    /// Address the bucket as HOST/BUCKET (path) or BUCKET.HOST (virtual) [default: path]
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_BUCKET_ADDRESSING",
+        value_name = "STYLE"
+    )]
+    #[arg(help_heading = help::TASKS)]
+    bucket_addressing: Option<String>,
+    /// Read the bucket's credentials, region and endpoint from this AWS profile
+    #[arg(long, global = true, env = "PRISM_BUCKET_PROFILE", value_name = "NAME")]
+    #[arg(help_heading = help::TASKS)]
+    bucket_profile: Option<String>,
+    /// Get and renew the bucket's credentials at this endpoint; without it, no metadata service is contacted
+    #[arg(
+        long,
+        global = true,
+        env = "PRISM_BUCKET_CREDENTIALS_URL",
+        value_name = "URL"
+    )]
+    #[arg(help_heading = help::TASKS)]
+    bucket_credentials_url: Option<String>,
     /// Pull images only from these comma-separated registries and from mirrors [default: any registry]
     #[arg(
         long,
@@ -135,10 +160,15 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, Stri
         .image_cache
         .or(file.image_cache)
         .unwrap_or(offers.image_cache);
+    let options = BucketOptions {
+        addressing: args.bucket_addressing.or(file.bucket_addressing),
+        profile: args.bucket_profile.or(file.bucket_profile),
+        credentials_url: args.bucket_credentials_url.or(file.bucket_credentials_url),
+    };
     offers.bucket = args
         .bucket
         .or(file.bucket)
-        .map(|url| Bucket::new(&url))
+        .map(|url| Bucket::new(&url, &options))
         .transpose()
         .map_err(|why| format!("--bucket: {why}"))?;
     Ok(offers)

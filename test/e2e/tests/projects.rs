@@ -1,5 +1,6 @@
 //! Tests that a project runs unmodified with its environment, data, images and secrets, and that its output files are returned.
 
+mod bucket;
 mod choosing;
 mod folders;
 mod images;

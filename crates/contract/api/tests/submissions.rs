@@ -28,7 +28,7 @@ fn common() -> Value {
         "retries": 2, "backoff": {"initial": "1s", "factor": 2.0, "max": "10s", "jitter": 0.1},
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
         "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "services": ["web"], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
+        "services": ["web"], "inputs": ["a.csv"], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
         "constraints": {"disk": "ssd", "zone": ["a", "b"], "rack": {"not": "r1"}}, "preempt": true,
     })
 }

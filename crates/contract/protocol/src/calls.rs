@@ -3,7 +3,7 @@
 
 use bytes::Bytes as Blob;
 use prism_spec::ImageRef;
-use prism_types::{Endpoint, InstanceId, Millis, Name};
+use prism_types::{Endpoint, Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotInfo;
@@ -50,6 +50,10 @@ pub enum SnapshotCall {
     Remove(String),
     /// Lists snapshots not created or used within this time. Since protocol version 8.
     Unused(Millis),
+    /// Keeps snapshots in the node's bucket, under this cluster ID. Since protocol version 10.
+    EnableBucket(Id),
+    /// Lists the snapshots in the bucket, or those unused for this time. Since protocol version 10.
+    ListBucket(Option<Millis>),
 }
 
 /// A snapshot and the metadata that outlives its sandbox.

@@ -182,6 +182,14 @@ impl<'a> PlacementNeeds<'a> {
                 "runs an older version that does not support `constraints`, `preempt` or `services`",
             ));
         }
+        let has_inputs = self
+            .job
+            .is_some_and(|job| !job.spec().attached.inputs.is_empty());
+        if has_inputs && view.is_some_and(|view| !view.current) {
+            return Some(NodeMisfit::other(
+                "runs an older version that does not support `inputs`",
+            ));
+        }
         if self.is_workload
             && let Some(why) = view.and_then(|view| view.utilization.misfit())
         {

@@ -3,7 +3,7 @@
 use prism_types::{Bytes, EgressRule, Id, Name, PublishedPort, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::{ImageRef, PlacementRules, VolumeSpec};
+use crate::{BucketInput, ImageRef, PlacementRules, VolumeSpec};
 
 /// All of that. A field that a node does not know is refused: it would be ignored in silence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,9 @@ pub struct Attachments {
     /// Workloads that it may reach: `NAME`, `NAME.NAMESPACE`, or `*` for its own namespace.
     #[serde(skip_serializing_if = "is_default")]
     pub services: Vec<String>,
+    /// Objects that a job reads from the bucket.
+    #[serde(skip_serializing_if = "is_default")]
+    pub inputs: Vec<BucketInput>,
 }
 
 impl Attachments {
@@ -47,6 +50,7 @@ impl Attachments {
             devices,
             placement: _,
             services,
+            inputs,
         } = self;
         !(network.is_empty()
             && publish.is_empty()
@@ -54,6 +58,7 @@ impl Attachments {
             && volumes.is_empty()
             && paths.is_empty()
             && devices.is_empty()
+            && inputs.is_empty()
             && services.is_empty())
     }
 

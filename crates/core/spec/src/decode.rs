@@ -5,6 +5,7 @@ mod common;
 mod exposure;
 mod files;
 mod health;
+mod inputs;
 mod job;
 mod kind;
 mod options;

@@ -260,6 +260,7 @@ impl JobSpec {
     /// Whether tasks find something at that path of their working directory from the start: of what is sent, or of a volume.
     pub fn brings(&self, path: &str) -> bool {
         let shown = self.volume_places();
+        let shown = shown.chain(self.attached.inputs.iter().map(|input| &*input.at));
         let shown = shown.filter_map(|at| at.strip_prefix(crate::TASK_DIR)?.strip_prefix('/'));
         let mut all = self.files.iter().map(|f| f.path.as_str()).chain(shown);
         all.any(|own| {

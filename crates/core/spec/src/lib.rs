@@ -6,6 +6,7 @@
 mod attachments;
 mod beam;
 mod best;
+mod bucket_input;
 mod contents;
 mod cursor;
 mod decode;
@@ -46,6 +47,7 @@ mod workload;
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
 pub use best::BestRef;
+pub use bucket_input::{BucketInput, is_object_key};
 pub use contents::items_of;
 pub use document::{Document, locate_field, parse_file};
 pub use draft::{RequiredFile, Submission, UnresolvedJob};

@@ -271,6 +271,7 @@ pub(crate) fn attachments(
         ("secrets", json!(written.secrets)),
         ("devices", json!(written.devices)),
         ("services", json!(written.services)),
+        ("inputs", json!(written.inputs)),
     ];
     let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
     body.extend(fields.map(|(name, list)| (name.to_owned(), list)));

@@ -153,6 +153,11 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
     if !attached.paths.is_empty() && !node.allow_plain {
         return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }
+    if !attached.inputs.is_empty() && node.offers.bucket.is_none() {
+        return Some(NodeMisfit::other(
+            "has no bucket to read `inputs` from (prismd --bucket)",
+        ));
+    }
     for volume in &attached.volumes {
         let name = &volume.name;
         let access = match &volume.managed {

@@ -61,6 +61,7 @@ pub(crate) struct TaskShape {
     constraints: Vec<prism_spec::Constraint>,
     preempt: bool,
     uses_services: bool,
+    uses_bucket: bool,
     /// One whose last task needs another amount, or that names volumes, ports or devices, is like no other.
     alone: Option<JobId>,
 }
@@ -78,6 +79,7 @@ impl TaskShape {
             is_staged: spec.needs_staging(),
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
+            uses_bucket: !spec.attached.inputs.is_empty(),
             uses_services: !spec.attached.services.is_empty(),
             alone: (spec.aggregate_resources.is_some()
                 || !spec.attached.volumes.is_empty()

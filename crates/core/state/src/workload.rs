@@ -109,6 +109,9 @@ impl State {
 
     /// Older servers cannot read a spec with placement rules or service grants.
     pub(crate) fn check_placement_support(&self, attached: &Attachments) -> Result<(), Rejection> {
+        if !attached.inputs.is_empty() {
+            self.require_named_format("`inputs`")?;
+        }
         if !attached.services.is_empty() {
             self.require_named_format("`services`")?;
         }

@@ -1,6 +1,8 @@
 //! Queries nodes for their snapshots, which the cluster state does not record. Used for listings,
 //! retention and quotas.
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,8 @@ pub struct LocatedSnapshot {
     pub on: NodeId,
     /// The way to that.
     pub node: Arc<dyn NodeRpc>,
+    /// Whether the node found the snapshot in the bucket, not on its own disk.
+    pub from_bucket: bool,
 }
 
 impl std::fmt::Debug for LocatedSnapshot {
@@ -74,34 +78,6 @@ impl Control {
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-    }
-
-    /// All snapshots, or those that were `unused` for so long; and how many nodes did not say.
-    pub async fn snapshots(&self, unused: Option<Millis>) -> (Vec<LocatedSnapshot>, usize) {
-        let ids = |s: &State| -> Vec<NodeId> { s.nodes().map(|n| n.record().id).collect() };
-        let of = |on: NodeId| async move {
-            let node = self.connected(on).await?;
-            let all = match unused {
-                Some(age) => node.snapshot_call(SnapshotCall::Unused(age)).await,
-                None => snapshots_of(&*node).await,
-            };
-            let located = move |snapshot| LocatedSnapshot {
-                snapshot,
-                on,
-                node: node.clone(),
-            };
-            Some(all.ok()?.into_iter().map(located).collect::<Vec<_>>())
-        };
-        let asked = self.read(ids).await.into_iter();
-        let asked = asked.map(|id| tokio::time::timeout(NODE_WAIT, of(id)));
-        let (mut found, mut silent) = (Vec::new(), 0);
-        for told in futures::future::join_all(asked).await {
-            match told {
-                Ok(Some(some)) => found.extend(some),
-                _ => silent += 1,
-            }
-        }
-        (found, silent)
     }
 
     /// Tells the state what the snapshots take of those namespaces whose quota limits the disk.

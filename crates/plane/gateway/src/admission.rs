@@ -115,6 +115,7 @@ impl AdmissionRequest<'_> {
             !self.resources.gpu.is_none()
                 || !self.attached.volumes.is_empty()
                 || !self.attached.devices.is_empty()
+                || !self.attached.inputs.is_empty()
                 || !self.attached.placement.constraints.is_empty(),
         );
         let mut changes = Vec::new();

@@ -62,7 +62,9 @@ pub(crate) fn of(state: &State, is_on_network: bool, now: TimeMs) -> Vec<String>
     )
     .filter(|_| nodes().any(|n| n.offers.bucket.is_some()));
     let unsent = unsent.map(|names| {
-        format!("nodes without --bucket, or with outputs not yet uploaded to it: {names}")
+        format!(
+            "nodes without --bucket, or with outputs or snapshots not yet uploaded to it: {names}"
+        )
     });
     let all = [
         unsent, plain, endless, everywhere, unlimited, open, upgraded,

@@ -1,5 +1,5 @@
-//! Snapshot handlers. A snapshot is stored on the node that took it and belongs to its sandbox's
-//! namespace.
+//! Snapshot handlers. A snapshot is stored on the node that took it and in that node's bucket, and
+//! belongs to its sandbox's namespace.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ struct FoundSnapshot {
     node: (NodeId, Arc<dyn NodeRpc>),
 }
 
-fn view(state: &State, node: NodeId, snapshot: Snapshot) -> SnapshotView {
+fn view(state: &State, node: Option<NodeId>, snapshot: Snapshot) -> SnapshotView {
     let namespace = snapshot_namespace(state, &snapshot).map(|n| n.name.to_string());
     let Snapshot { info, origin } = snapshot;
     SnapshotView {
@@ -41,7 +41,9 @@ fn view(state: &State, node: NodeId, snapshot: Snapshot) -> SnapshotView {
             .and_then(|origin| origin.name)
             .map(|name| name.to_string()),
         namespace,
-        node: state.node(node).map(|n| n.record().name.to_string()),
+        node: node
+            .and_then(|id| state.node(id))
+            .map(|n| n.record().name.to_string()),
     }
 }
 
@@ -53,10 +55,14 @@ async fn seen(app: &App, request: &ApiRequest) -> (Vec<FoundSnapshot>, usize) {
             let namespace = snapshot_namespace(state, &at.snapshot);
             visibility.only.is_none() || namespace.is_some_and(|n| visibility.sees(&n.name))
         };
-        let found = |LocatedSnapshot { snapshot, on, node }| FoundSnapshot {
-            image: snapshot.origin.as_ref().map(|origin| origin.image.clone()),
-            view: view(state, on, snapshot),
-            node: (on, node),
+        let found = |at: LocatedSnapshot| FoundSnapshot {
+            image: at
+                .snapshot
+                .origin
+                .as_ref()
+                .map(|origin| origin.image.clone()),
+            view: view(state, (!at.from_bucket).then_some(at.on), at.snapshot),
+            node: (at.on, at.node),
         };
         all.into_iter().filter(sees).map(found).collect()
     };
@@ -111,7 +117,7 @@ async fn find(
         (None, _) if silent > 0 && silent <= offline => ApiError::not_found(format!("no online node has a snapshot {shown:?}; it may be on a node that is offline, see prismctl node ls")).retryable(),
         (None, _) if silent > 0 => ApiError::new(
             Reason::Lost,
-            format!("snapshot {shown:?} was not found, and {silent} nodes that may have it did not respond; nothing was changed, try again when they reconnect: prismctl node ls"),
+            format!("snapshot {shown:?} was not found, and {silent} nodes or buckets that may have it did not respond; nothing was changed, try again when they reconnect: prismctl node ls"),
         ).retryable(),
         (None, _) => ApiError::not_found(match within.zip(elsewhere) {
             Some((here, (id, there))) => format!("there is no snapshot {shown:?} in the namespace {here}; {there} has one: {id}"),
@@ -141,8 +147,15 @@ pub(crate) async fn resolve(
     if let Some(image) = found.image.filter(|_| spec.image == ImageRef::Host) {
         spec.image = image;
     }
-    let several = app.control.read(|s| s.nodes().nth(1).is_some()).await;
-    Ok((several.then_some(found.node.0), size))
+    let only_in_bucket = found.view.node.is_none();
+    let needs_node = |s: &State| {
+        let mut records = s.nodes().map(|node| node.record());
+        let runs_anywhere = only_in_bucket
+            && records.all(|node| node.offers.bucket.is_some() || node.state == NodeState::Offline);
+        s.nodes().nth(1).is_some() && !runs_anywhere
+    };
+    let is_pinned = app.control.read(needs_node).await;
+    Ok((is_pinned.then_some(found.node.0), size))
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -153,7 +166,7 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .filter(|s| s.info.sandbox == place.id);
     let mut views: Vec<SnapshotView> = app
         .control
-        .read(|state| its.map(|s| view(state, place.on, s)).collect())
+        .read(|state| its.map(|s| view(state, Some(place.on), s)).collect())
         .await;
     views.sort_by(|a, b| a.id.cmp(&b.id));
     answer::json(&list::slice(request, views, "p", |s| s.id.clone())?)
@@ -163,7 +176,7 @@ pub(crate) async fn list_all(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
     let within = request.query.text("namespace");
     let (all, silent) = seen(app, request).await;
     if silent > offline(app).await {
-        let why = "an online node did not report its snapshots; try again, or see prismctl node ls";
+        let why = "the bucket or an online node did not report its snapshots; try again, or see prismctl node ls";
         return Err(ApiError::new(Reason::Lost, why).retryable());
     }
     let views = all.into_iter().map(|found| found.view);
@@ -269,6 +282,7 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let sandbox = sandboxes::with_files(app, &request).await?;
     let place = sandboxes::place_of(app, sandbox.id, sandbox.is_kept()).await?;
     let work = async {
+        app.control.enable_snapshot_bucket(&*place.node).await;
         match &name {
             None => Ok(vec![Snapshot {
                 info: place.node.snapshot(place.id).await?,
@@ -318,7 +332,11 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let taken = taken
         .ok_or_else(|| ApiError::new(Reason::Internal, "the node did not return the snapshot"))?;
     within_quota(app, namespace, &*place.node, &taken).await?;
-    answer::json(&app.control.read(|state| view(state, place.on, taken)).await)
+    answer::json(
+        &app.control
+            .read(|state| view(state, Some(place.on), taken))
+            .await,
+    )
 }
 
 /// Counts a new snapshot, whose size is known only now, and removes it again if its namespace has no room for it.

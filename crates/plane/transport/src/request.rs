@@ -111,6 +111,9 @@ impl Request {
                 call:
                     DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_),
             } => versions::NAMED,
+            Self::SnapshotCall {
+                call: SnapshotCall::EnableBucket(_) | SnapshotCall::ListBucket(_),
+            } => versions::NAMED,
             Self::Data { .. }
             | Self::Channel { .. }
             | Self::SnapshotCall { .. }

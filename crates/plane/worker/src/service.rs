@@ -25,9 +25,11 @@ mod changes;
 mod data;
 mod followers;
 mod output;
+mod snapshot_bucket;
 mod snapshots;
 mod workloads;
 
+pub(crate) use snapshot_bucket::SnapshotBucket;
 pub(crate) use snapshots::{snapshot_image, sweep_snapshots, unpinned, use_snapshot};
 pub(crate) use workloads::ImageLookups;
 
@@ -439,6 +441,13 @@ impl NodeRpc for Service {
             SnapshotCall::Take(sandbox, name) => Ok(vec![snapshots::take(s, sandbox, name)?]),
             SnapshotCall::Unused(age) => snapshots::unused(s, age),
             SnapshotCall::List => snapshots::list(s),
+            SnapshotCall::EnableBucket(cluster) => {
+                snapshot_bucket::enable(&s.config, cluster).map(|()| Vec::new())
+            }
+            SnapshotCall::ListBucket(unused) => match SnapshotBucket::open(&s.config) {
+                Some(bucket) => bucket.list(unused).map_err(snapshot_bucket::bucket_error),
+                None => Ok(Vec::new()),
+            },
             SnapshotCall::Remove(id) => Ok(vec![snapshots::remove(s, &id)?]),
         })
     }

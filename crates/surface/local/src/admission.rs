@@ -38,6 +38,12 @@ impl<'a> Admission<'a> {
         machine: Resources,
         out: &impl RunObserver,
     ) -> Result<Self, LocalError> {
+        if !spec.attached.inputs.is_empty() {
+            let problem = "`inputs` needs a server, because a local run has no bucket";
+            return Err(LocalError::invalid(problem).next(
+                "start one with `prismd dev --bucket URL`, or upload local data with `files`",
+            ));
+        }
         if !spec.attached.services.is_empty() {
             let problem =
                 "`services` needs a server, because a local run has no workloads to reach";

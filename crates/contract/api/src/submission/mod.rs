@@ -238,6 +238,7 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
             "type": "array", "items": {"type": "integer", "minimum": 0}, "minItems": 1, "maxItems": FILES_MAX,
         },
         "trees": trees(),
+        "inputs": bucket_inputs(),
         "outputs": {
             "type": ["string", "array", "object"], "items": {"type": "string"},
             "required": ["paths"], "properties": {"paths": {"type": "array", "items": {"type": "string"}}, "on_failure": {"type": "boolean"}},
@@ -255,6 +256,14 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
         fields.extend(more);
     }
     fields
+}
+
+fn bucket_inputs() -> Value {
+    let entry = object(
+        &["key"],
+        json!({"key": {"type": "string"}, "at": {"type": "string"}}),
+    );
+    json!({"type": ["string", "array"], "items": {"oneOf": [{"type": "string"}, entry]}})
 }
 
 fn job(defs: &mut Definitions) -> Value {

@@ -51,7 +51,9 @@ pub(super) fn attachments(
         volumes,
         paths,
         placement: super::placement::rules(top)?,
+        inputs: Vec::new(),
     };
+    attached.inputs = super::inputs::inputs(top, &attached)?;
     let mut headers = std::collections::BTreeSet::new();
     for secret in &attached.secrets {
         if let (Some(host), Some(header)) = (&secret.host, &secret.header)

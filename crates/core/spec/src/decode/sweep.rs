@@ -48,6 +48,7 @@ const FIELDS: &[&str] = &[
     "python",
     "environments",
     "trees",
+    "inputs",
     "outputs",
     "repeat",
     "concurrency",

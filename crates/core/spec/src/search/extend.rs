@@ -138,7 +138,7 @@ impl JobSpec {
             ),
             (
                 Other,
-                "network, services, secrets, devices or named volumes",
+                "inputs, network, services, secrets, devices or named volumes",
                 self.attached.as_written() == file.attached.as_written(),
             ),
             (Other, "isolation", self.isolation == file.isolation),

@@ -13,7 +13,7 @@ use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
 use super::{MAIN_LOG, fetch, log_target, members};
-use crate::service::{snapshot_image, unpinned, use_snapshot};
+use crate::service::{SnapshotBucket, snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
 use crate::staging::{self, StagedInputs, mount_points, mounts, resolver, volumes};
@@ -144,6 +144,18 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
     }
 }
 
+/// Finds a snapshot on this node, or downloads it from the bucket.
+fn snapshot_disk(shared: &WorkerShared, snapshot: &str) -> Result<DiskSource, String> {
+    if let (Some(bucket), Ok(id)) = (SnapshotBucket::open(&shared.config), snapshot.parse()) {
+        bucket
+            .fetch(id)
+            .map_err(|e| format!("cannot download snapshot {snapshot} from the bucket: {e}"))?;
+    }
+    use_snapshot(&shared.config.data_dir, snapshot)
+        .map(DiskSource::Snapshot)
+        .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))
+}
+
 /// Blocking, for as long as a pull or the leader takes.
 fn stage(
     shared: &WorkerShared,
@@ -153,9 +165,7 @@ fn stage(
 ) -> Result<StagedInstance, String> {
     let (id, spec, data_dir) = (record.id, &*record.spec, &shared.config.data_dir);
     if let Some(snapshot) = spec.snapshot().filter(|_| base.disk == DiskSource::Empty) {
-        let archive = use_snapshot(data_dir, snapshot)
-            .ok_or_else(|| format!("there is no snapshot {snapshot:?} on this node"))?;
-        base.disk = DiskSource::Snapshot(archive);
+        base.disk = snapshot_disk(shared, snapshot)?;
         // The snapshot's exact image applies unless the spec names another.
         base.image = snapshot_image(data_dir, snapshot)
             .filter(|image| unpinned(image) == unpinned(spec.image()));

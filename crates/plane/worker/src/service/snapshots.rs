@@ -10,12 +10,13 @@ use prism_spec::ImageRef;
 use prism_types::{Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
+use super::snapshot_bucket::{SnapshotBucket, bucket_error};
 use super::{disk_error, gone, rejection};
 use crate::session::{WorkerShared, now};
 
 /// A record as JSON; earlier versions wrote, and read, `info` alone.
 #[derive(Serialize, Deserialize)]
-struct Record {
+pub(super) struct Record {
     #[serde(flatten)]
     info: SnapshotInfo,
     origin: Option<SnapshotOrigin>,
@@ -79,7 +80,7 @@ pub(super) fn take(
     sandbox: InstanceId,
     name: Option<Name>,
 ) -> Result<Snapshot, NodeError> {
-    let _reading = shared.readers.begin(sandbox);
+    let reading = shared.readers.begin(sandbox);
     let instance = shared.table.get(sandbox).filter(|record| record.has_disk);
     let instance = instance.ok_or_else(|| gone(sandbox))?;
     let facet = shared
@@ -112,11 +113,15 @@ pub(super) fn take(
         is_pulled,
     };
     keep_record(&archive, &record).map_err(|e| disk_error("save the snapshot record", &e))?;
+    drop(reading);
+    if let Some(bucket) = SnapshotBucket::open(&shared.config) {
+        bucket.upload(id);
+    }
     Ok(record.into())
 }
 
 /// Where the record of a snapshot is.
-fn record_of(archive: &Path) -> PathBuf {
+pub(super) fn record_of(archive: &Path) -> PathBuf {
     archive.with_extension("").with_extension("json")
 }
 
@@ -136,7 +141,7 @@ fn keep_record(archive: &Path, info: &Record) -> std::io::Result<()> {
 }
 
 /// Reads the record of a snapshot.
-fn read_record(path: &Path) -> std::io::Result<Record> {
+pub(super) fn read_record(path: &Path) -> std::io::Result<Record> {
     let bytes = std::fs::read(path)?;
     serde_json::from_slice(sealed::unseal(path, &bytes)?)
         .map_err(|e| sealed::damaged(path, e.column(), &e.to_string()))
@@ -193,8 +198,27 @@ pub(super) fn unused(shared: &WorkerShared, age: Millis) -> Result<Vec<Snapshot>
     Ok(all)
 }
 
-/// The record goes first: an archive without one is a leftover.
+/// Removes a snapshot from this node and from the bucket.
 pub(super) fn remove(shared: &WorkerShared, id: &str) -> Result<Snapshot, NodeError> {
+    let (Some(bucket), Ok(parsed)) = (SnapshotBucket::open(&shared.config), id.parse::<Id>())
+    else {
+        return remove_local(shared, id);
+    };
+    if snapshot_file(&shared.config.data_dir, id).is_none() {
+        let snapshot = bucket.record(parsed).map_err(bucket_error)?;
+        bucket.delete(parsed).map_err(bucket_error)?;
+        return Ok(snapshot);
+    }
+    // An outage of the bucket must not prevent freeing the disk. The leader removes stale copies.
+    let snapshot = remove_local(shared, id)?;
+    if let Err(e) = bucket.delete(parsed) {
+        tracing::warn!(snapshot = id, error = %e, "could not delete a snapshot from the bucket");
+    }
+    Ok(snapshot)
+}
+
+/// The record goes first: an archive without one is a leftover.
+fn remove_local(shared: &WorkerShared, id: &str) -> Result<Snapshot, NodeError> {
     let archive = snapshot_file(&shared.config.data_dir, id)
         .ok_or_else(|| not_found(format!("there is no snapshot {id:?} on this node")))?;
     let remove = || {

@@ -115,6 +115,9 @@ impl Worker {
                 let took = began.elapsed();
                 crate::staging::store(&shared.config).sweep();
                 crate::outputs::send_unsent(&shared.config);
+                if let Some(bucket) = crate::service::SnapshotBucket::open(&shared.config) {
+                    bucket.upload_pending();
+                }
                 (sizes, took)
             }));
         }

@@ -1,6 +1,7 @@
 //! Prepares the image, directory trees, volumes, secrets and network once per job or sandbox
 //! (blocking). `kept/ID` holds its outputs and links to its image and trees until it is removed.
 
+mod bucket_inputs;
 pub(crate) mod gpus;
 pub(crate) mod images;
 pub(crate) mod mount_points;
@@ -134,6 +135,7 @@ pub(crate) fn stage_job(
     subpath_guard::admit_job(shared, job, &spec.attached).map_err(of("volumes"))?;
     stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
+    bucket_inputs::stage(&shared.config, job, spec, &mut staged)?;
     if service.is_some() {
         resolver::stage_gateway(&shared.config, job.0, &[], &mut staged)?;
     }

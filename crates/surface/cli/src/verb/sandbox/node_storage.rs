@@ -39,10 +39,17 @@ async fn names(
 
 /// Says what would go with a node.
 pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
+    let known = server.ask(RawRequest::new(Op::NodeGet).at(node)).await;
+    let snapshots = match &known {
+        Ok(view) if !view["labels"][BUCKET].is_null() => {
+            "these snapshots, apart from any copies in the bucket"
+        }
+        _ => "these snapshots",
+    };
     let kept = RawRequest::new(Op::SandboxList).query("kept", true);
     for (what, ask) in [
         ("the files of these sandboxes", kept),
-        ("these snapshots", RawRequest::new(Op::SnapshotListAll)),
+        (snapshots, RawRequest::new(Op::SnapshotListAll)),
     ] {
         if let Some(names) = names(server, ask, |item| item["node"] == node).await {
             out.note(&format!("only node {node} has {what}: {names}"));
@@ -52,7 +59,6 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
     if let Some(names) = names(server, RawRequest::new(Op::VolumeList), is_managed).await {
         out.note(&format!("only node {node} has these volumes: {names}"));
     }
-    let known = server.ask(RawRequest::new(Op::NodeGet).at(node)).await;
     if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }

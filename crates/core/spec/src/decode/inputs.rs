@@ -1,0 +1,59 @@
+//! Decodes `inputs`.
+
+use super::attachments::each;
+use super::volumes::place;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::paths::{base, is_within};
+use crate::{Attachments, BucketInput, is_object_key, limits};
+
+pub(super) fn inputs(
+    top: &Cursor<'_>,
+    attached: &Attachments,
+) -> Result<Vec<BucketInput>, SpecError> {
+    let inputs = each(top, "inputs", input)?;
+    let mut mounts: Vec<&String> = attached.paths.iter().map(|volume| &volume.at).collect();
+    mounts.extend(attached.volumes.iter().map(|volume| &volume.at));
+    for BucketInput { at, .. } in &inputs {
+        if let Some(other) = mounts
+            .iter()
+            .find(|other| is_within(at, other) || is_within(other, at))
+        {
+            let message = format!("the mount paths {at} and {other} overlap: set a different `at`");
+            return Err(top.need("inputs")?.error(message));
+        }
+        if mounts.len() >= limits::VOLUMES_MAX {
+            return Err(top.need("inputs")?.error(format!(
+                "more than {} inputs and volumes: select several objects with a key that ends in /",
+                limits::VOLUMES_MAX
+            )));
+        }
+        mounts.push(at);
+    }
+    Ok(inputs)
+}
+
+fn input(c: &Cursor<'_>) -> Result<BucketInput, SpecError> {
+    const EXPECTED: &str = "a key, or a table of key and at";
+    let key = if c.is_table() {
+        c.only(EXPECTED, &["key", "at"])?;
+        c.need("key")?.scalar("a key", limits::PATH_MAX)?
+    } else {
+        c.scalar(EXPECTED, limits::PATH_MAX)?
+    };
+    let name = key.strip_suffix('/').unwrap_or(key);
+    if !is_object_key(name) {
+        return Err(c.error(format!(
+            "{} is not a valid key: expected a path relative to inputs/NAMESPACE/ in the bucket, such as data/train.csv",
+            quoted(key)
+        )));
+    }
+    let at = c
+        .get("at")
+        .map(|at| at.text("a path", limits::PATH_MAX))
+        .transpose()?;
+    Ok(BucketInput {
+        key: key.to_owned(),
+        at: place(at.unwrap_or(base(name))).map_err(|why| c.error(why))?,
+    })
+}

@@ -1,0 +1,118 @@
+//! Reads ranges, objects and directories. Downloads appear complete or not at all.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Read, Seek};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use prism_http::{self as http, retrying};
+use prism_spec::limits::TREE_FILES_MAX;
+use prism_types::Bytes;
+use rusty_s3::S3Action;
+
+use super::{Bucket, SIGNED_FOR};
+use crate::files::invalid;
+
+fn check_size(size: u64, limit: u64) -> io::Result<()> {
+    if size <= limit {
+        return Ok(());
+    }
+    let message = format!("the download is larger than the {} available", Bytes(limit));
+    Err(io::Error::new(ErrorKind::StorageFull, message))
+}
+
+/// Never recreates `root`, so that deleting it cancels a download.
+fn create_parents(root: &Path, name: &str) -> io::Result<()> {
+    for (end, _) in name.match_indices('/') {
+        let directory = root.join(&name[..end]);
+        if !directory.is_dir() {
+            fs::create_dir(&directory)?;
+            fs::set_permissions(&directory, Permissions::from_mode(0o755))?;
+        }
+    }
+    Ok(())
+}
+
+impl Bucket {
+    /// Reads at most `length` bytes of an object, starting at `offset`.
+    ///
+    /// # Errors
+    /// `NotFound`, or the failure of the request.
+    pub fn get(&self, key: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let key = self.full_key(key)?;
+        let last = offset.saturating_add(length.max(1) - 1);
+        let range = format!("bytes={offset}-{last}");
+        retrying(|| {
+            let response = self.request(|signer| {
+                let url = self.bucket.get_object(signer, &key).sign(SIGNED_FOR);
+                self.agent.get(url.as_str()).header("range", &range).call()
+            })?;
+            if offset > 0 && response.status() != 206 {
+                return Err(invalid("the bucket does not support range requests"));
+            }
+            http::body(response, length)
+        })
+    }
+
+    /// Saves an object as a world-readable file and returns its size.
+    ///
+    /// # Errors
+    /// `NotFound`, `StorageFull` above `limit` bytes, or the failure of the request or disk.
+    pub fn download(&self, key: &str, to: &Path, limit: u64) -> io::Result<u64> {
+        let key = self.full_key(key)?;
+        let partial = tempfile::NamedTempFile::new_in(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
+        let mut file: &File = partial.as_file();
+        let size = retrying(|| {
+            let response = self.request(|signer| {
+                let url = self.bucket.get_object(signer, &key).sign(SIGNED_FOR);
+                self.agent.get(url.as_str()).call()
+            })?;
+            check_size(response.body().content_length().unwrap_or(0), limit)?;
+            file.set_len(0)?;
+            file.rewind()?;
+            let body = response.into_body().into_reader();
+            io::copy(&mut body.take(limit.saturating_add(1)), &mut file)
+        })?;
+        check_size(size, limit)?;
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        file.sync_all()?;
+        partial.persist(to)?;
+        Ok(size)
+    }
+
+    /// Saves every object under a directory and returns their total size.
+    ///
+    /// # Errors
+    /// As [`Self::download`], and if the keys are too many or are not valid paths.
+    pub fn download_all(&self, directory: &str, to: &Path, limit: u64) -> io::Result<u64> {
+        let (mut names, mut listed) = (Vec::new(), 0_u64);
+        self.list(directory, |object| {
+            self.full_key(&object.name)?;
+            if names.len() >= TREE_FILES_MAX {
+                return Err(invalid(format!(
+                    "more than {TREE_FILES_MAX} objects have this prefix"
+                )));
+            }
+            listed = listed.saturating_add(object.size);
+            names.push(object.name);
+            check_size(listed, limit)
+        })?;
+        if names.is_empty() {
+            return Err(io::Error::new(
+                ErrorKind::NotFound,
+                "no object has this prefix",
+            ));
+        }
+        let partial = tempfile::tempdir_in(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
+        let (root, mut total) = (partial.path(), 0);
+        for name in &names {
+            let (key, path) = (format!("{directory}/{name}"), root.join(name));
+            let saved =
+                create_parents(root, name).and_then(|()| self.download(&key, &path, limit - total));
+            total += saved.map_err(|e| io::Error::new(e.kind(), format!("{name}: {e}")))?;
+        }
+        fs::set_permissions(root, Permissions::from_mode(0o755))?;
+        fs::rename(root, to)?;
+        Ok(total)
+    }
+}

@@ -1,0 +1,127 @@
+//! Resolves a bucket's address and credential source from settings, variables and a profile.
+
+use std::sync::Arc;
+
+use rusty_s3::UrlStyle;
+use url::Url;
+
+use super::Bucket;
+use super::credentials::{CredentialCache, CredentialSource, access_keys};
+use super::endpoint::CredentialEndpoint;
+use super::profile::{Profile, ProfileValues};
+
+/// Looks up an environment variable.
+pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// Optional settings of a bucket.
+#[derive(Clone, Debug, Default)]
+pub struct BucketOptions {
+    /// `path` or `virtual`.
+    pub addressing: Option<String>,
+    /// A profile in the AWS configuration files.
+    pub profile: Option<String>,
+    /// The URL of a credential endpoint. Without it, no endpoint is contacted.
+    pub credentials_url: Option<String>,
+}
+
+/// Returns the source, and the profile's settings if a profile applies.
+fn credential_source(
+    options: &BucketOptions,
+    variable: Variables<'_>,
+) -> Result<(CredentialSource, ProfileValues), String> {
+    let name = options.profile.clone().or_else(|| variable("AWS_PROFILE"));
+    let profile = Profile::new(name.as_deref().unwrap_or("default"), variable);
+    if let Some(url) = &options.credentials_url {
+        let endpoint = CredentialEndpoint::new(url, variable)?;
+        let values = name.map(|_| profile.read()).transpose()?;
+        return Ok((
+            CredentialSource::Endpoint(endpoint),
+            values.unwrap_or_default(),
+        ));
+    }
+    if options.profile.is_none()
+        && let Some(key) = variable("AWS_ACCESS_KEY_ID")
+    {
+        let secret = variable("AWS_SECRET_ACCESS_KEY").ok_or("AWS_SECRET_ACCESS_KEY is not set")?;
+        let keys = access_keys(key, secret, variable("AWS_SESSION_TOKEN"));
+        return Ok((CredentialSource::Fixed(keys), ProfileValues::new()));
+    }
+    profile.source().map_err(|why| match name {
+        Some(_) => why,
+        None => format!("neither AWS_ACCESS_KEY_ID nor --bucket-credentials-url is set, and {why}"),
+    })?;
+    let values = profile.read()?;
+    Ok((CredentialSource::Profile(profile), values))
+}
+
+impl Bucket {
+    /// Configures `s3://NAME[/PREFIX]` or `https://HOST/NAME[/PREFIX]`, without sending a request.
+    ///
+    /// # Errors
+    /// If a setting is invalid or there is no source of credentials.
+    pub fn new(text: &str, options: &BucketOptions) -> Result<Self, String> {
+        let variable = |name: &str| {
+            std::env::var(name)
+                .ok()
+                .filter(|value| !value.trim().is_empty())
+        };
+        Self::with_variables(text, options, &variable)
+    }
+
+    pub(super) fn with_variables(
+        text: &str,
+        options: &BucketOptions,
+        variable: Variables<'_>,
+    ) -> Result<Self, String> {
+        let (source, profile) = credential_source(options, variable)?;
+        let setting = |names: [&str; 2], key: &str| {
+            names
+                .into_iter()
+                .find_map(variable)
+                .or_else(|| profile.get(key).cloned())
+        };
+        let region = setting(["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
+            .unwrap_or_else(|| "us-east-1".to_owned());
+        let endpoint = setting(
+            ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
+            "s3.endpoint_url",
+        )
+        .or_else(|| profile.get("endpoint_url").cloned())
+        .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+        let whole = text.strip_prefix("s3://").map_or(text.to_owned(), |rest| {
+            format!("{}/{rest}", endpoint.trim_end_matches('/'))
+        });
+        let wrong = || "expected s3://NAME/PREFIX or https://HOST/NAME/PREFIX".to_owned();
+        let mut url = Url::parse(&whole).map_err(|_| wrong())?;
+        let path = format!("{}/", url.path().trim_matches('/'));
+        let (name, prefix) = path
+            .split_once('/')
+            .filter(|(name, _)| !name.is_empty())
+            .ok_or_else(wrong)?;
+        url.set_path("");
+        let addressing = options
+            .addressing
+            .as_ref()
+            .or(profile.get("s3.addressing_style"));
+        let style = match addressing.map(String::as_str) {
+            None | Some("path" | "auto") => UrlStyle::Path,
+            Some("virtual") if url.domain().is_some() => UrlStyle::VirtualHost,
+            Some("virtual") => {
+                return Err("virtual-host addressing needs a host name; use --bucket-addressing=path with an IP address".to_owned());
+            }
+            Some(other) => {
+                return Err(format!(
+                    "unknown addressing style {other:?}: expected path or virtual"
+                ));
+            }
+        };
+        let bucket =
+            rusty_s3::Bucket::new(url, style, name.to_owned(), region).map_err(|_| wrong())?;
+        Ok(Self {
+            agent: prism_http::agent(bucket.base_url(), Vec::new()),
+            bucket,
+            prefix: prefix.to_owned(),
+            credentials: Arc::new(CredentialCache::new(source)),
+        })
+    }
+}

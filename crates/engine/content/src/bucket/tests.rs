@@ -1,0 +1,129 @@
+//! Addressing, profiles and renewal. No test here sends a request.
+
+use std::fs;
+use std::time::{Duration, UNIX_EPOCH};
+
+use tempfile::TempDir;
+
+use super::{Bucket, BucketOptions};
+
+const KEYS: &str = "aws_access_key_id = first\naws_secret_access_key = secret\n";
+
+fn home(config: impl AsRef<[u8]>) -> TempDir {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join(".aws")).unwrap();
+    fs::write(home.path().join(".aws/config"), config).unwrap();
+    home
+}
+
+fn open(home: &TempDir, variables: &[(&str, &str)]) -> Result<Bucket, String> {
+    let variable = |name: &str| match name {
+        "HOME" => Some(home.path().display().to_string()),
+        _ => variables
+            .iter()
+            .find(|pair| pair.0 == name)
+            .map(|pair| pair.1.to_owned()),
+    };
+    Bucket::with_variables("s3://data/team", &BucketOptions::default(), &variable)
+}
+
+fn key_at(bucket: &Bucket, seconds: u64) -> Option<String> {
+    let keys = bucket
+        .credentials
+        .get(UNIX_EPOCH + Duration::from_secs(seconds), None);
+    Some(keys.ok()?.key().to_owned())
+}
+
+#[test]
+fn the_addressing_style_places_the_bucket_name() {
+    for (style, location) in [
+        ("path", "https://s3.example/data/team/"),
+        ("virtual", "https://data.s3.example/team/"),
+    ] {
+        let home = home(format!(
+            "[default]\ns3 =\n  addressing_style = {style}\nendpoint_url = https://s3.example\n{KEYS}"
+        ));
+        assert_eq!(open(&home, &[]).unwrap().location(), location);
+    }
+}
+
+#[test]
+fn a_named_profile_is_read_despite_a_bom_and_crlf() {
+    let text =
+        format!("\u{feff}[profile lab]\nregion = north # near\n{KEYS}[default]\nregion = south\n");
+    let home = home(text.replace('\n', "\r\n"));
+    let bucket = open(&home, &[("AWS_PROFILE", "lab")]).unwrap();
+    assert_eq!(bucket.bucket.region(), "north");
+    assert_eq!(key_at(&bucket, 0).unwrap(), "first");
+}
+
+#[test]
+fn keys_in_the_environment_override_the_whole_profile() {
+    let home = home(format!("[default]\nregion = north\n{KEYS}"));
+    let bucket = open(
+        &home,
+        &[("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")],
+    )
+    .unwrap();
+    assert_eq!(bucket.bucket.region(), "us-east-1");
+    assert_eq!(key_at(&bucket, 0).unwrap(), "a");
+}
+
+#[test]
+fn missing_credentials_are_an_error_that_names_the_cause() {
+    for (config, cause) in [
+        ("", "--bucket-credentials-url"),
+        ("[\0d\0", "UTF-8"),
+        ("[default]\nrole_arn = a", "role_arn"),
+        ("[default]\nregion = a", "aws_access_key_id"),
+    ] {
+        let error = open(&home(config), &[]).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn rotated_keys_are_read_again() {
+    let home = home(format!("[default]\n{KEYS}"));
+    let bucket = open(&home, &[]).unwrap();
+    assert_eq!(key_at(&bucket, 0).unwrap(), "first");
+    let rotated = format!("[default]\n{}", KEYS.replace("first", "second"));
+    fs::write(home.path().join(".aws/credentials"), rotated).unwrap();
+    assert_eq!(key_at(&bucket, 600).unwrap(), "second");
+}
+
+#[test]
+fn temporary_keys_are_renewed_early_and_kept_until_they_expire() {
+    let document = tempfile::NamedTempFile::new().unwrap();
+    let issue = |key: &str| {
+        let json = serde_json::json!({"AccessKeyId": key, "SecretAccessKey": "s", "Expiration": "1970-01-01T01:00:00Z"});
+        fs::write(document.path(), json.to_string()).unwrap();
+    };
+    let home = home(format!(
+        "[default]\ncredential_process = cat '{}'",
+        document.path().display()
+    ));
+    let bucket = open(&home, &[]).unwrap();
+    for (issued, seconds, expected) in [
+        ("first", 0, Some("first")),
+        ("second", 1_799, Some("first")),
+        ("second", 1_800, Some("second")),
+        ("", 3_599, Some("second")),
+        ("", 3_600, None),
+    ] {
+        issue(issued);
+        assert_eq!(key_at(&bucket, seconds).as_deref(), expected, "{seconds}");
+    }
+}
+
+#[test]
+fn a_key_cannot_leave_its_directory() {
+    let bucket = open(&home(format!("[default]\n{KEYS}")), &[]).unwrap();
+    for key in ["", "/a", "a/../b", "a\\..\\b", "a/.\t./b"] {
+        assert!(bucket.full_key(key).is_err(), "{key:?}");
+    }
+    let url = bucket
+        .bucket
+        .object_url(&bucket.full_key("a/%2e%2e/b").unwrap());
+    assert_eq!(url.path(), "/data/team/a/%252e%252e/b");
+}

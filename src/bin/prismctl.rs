@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     prism_sys::interrupt::watch();
     let code = prism_sandbox::reaping_supervisors(prism_cli::main);
     if code == ExitCode::from(INTERRUPTED) {
-        prism_sys::interrupt::die_if_typed();
+        prism_sys::interrupt::die_if_received();
     }
     code
 }

@@ -1,7 +1,7 @@
 //! Runs a program and captures its output in files.
 
 use std::fs::{self, File};
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub struct Running {
 pub struct Output {
     /// What was run.
     pub name: String,
-    /// Exit code; `None` when a signal ended it.
+    /// Exit code: 130 after SIGINT, as in a shell, and `None` after another signal.
     pub code: Option<i32>,
     /// Standard output.
     pub stdout: String,
@@ -117,9 +117,10 @@ impl Running {
     /// When it does not end in time; its output is in the message.
     pub fn wait(mut self, limit: Duration) -> Output {
         let status = self.waited(limit);
+        let is_interrupted = status.signal() == Some(rustix::process::Signal::INT.as_raw());
         Output {
             name: self.name.clone(),
-            code: status.code(),
+            code: status.code().or(is_interrupted.then_some(130)),
             stdout: self.stdout(),
             stderr: self.stderr(),
         }

@@ -4,9 +4,9 @@
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-static WAS_TYPED: AtomicBool = AtomicBool::new(false);
+static WAS_RECEIVED: AtomicBool = AtomicBool::new(false);
 
-/// From now on notes whether SIGINT comes from the keyboard. It still ends the process, until a handler is put in front that calls
+/// From now on records whether SIGINT arrives. It still ends the process, until a handler is put in front that calls
 /// this one, as tokio's does.
 pub fn watch() {
     let mut action = current();
@@ -19,18 +19,15 @@ pub fn watch() {
     unsafe { libc::sigaction(libc::SIGINT, &raw const action, std::ptr::null_mut()) };
 }
 
-/// Dies of SIGINT if that was typed. Who sent it by `kill` gets the exit code.
-pub fn die_if_typed() {
-    if WAS_TYPED.load(Ordering::Relaxed) {
+/// Dies of SIGINT if one arrived. The sender does not matter: editors and wrappers relay Ctrl-C with `kill`.
+pub fn die_if_received() {
+    if WAS_RECEIVED.load(Ordering::Relaxed) {
         die();
     }
 }
 
-extern "C" fn note(_: c_int, info: *mut libc::siginfo_t, _: *mut c_void) {
-    // SAFETY: the kernel's description of the signal is valid during the handler.
-    if unsafe { info.as_ref() }.is_some_and(|info| info.si_code == libc::SI_KERNEL) {
-        WAS_TYPED.store(true, Ordering::Relaxed);
-    }
+extern "C" fn note(_: c_int, _: *mut libc::siginfo_t, _: *mut c_void) {
+    WAS_RECEIVED.store(true, Ordering::Relaxed);
     if current().sa_sigaction == note as *const () as usize {
         die();
     }

@@ -293,6 +293,7 @@ impl RunDir {
     /// When it cannot be written.
     pub fn mark_unfinished(&self, words: &str) -> Result<(), LocalError> {
         let text = format!("{words}\n");
+        self.note_working_directory();
         point!("run.home.before_mark")
             .and_then(|()| std::fs::write(self.dir.join("unfinished"), text))
             .and_then(|()| point!("run.home.after_mark"))

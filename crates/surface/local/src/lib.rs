@@ -14,6 +14,7 @@ pub mod endpoint;
 mod error;
 pub mod failed_dependency;
 pub mod group;
+mod interrupted;
 pub mod labels;
 pub mod limits;
 pub mod lookup;

@@ -31,6 +31,7 @@ const NOTED_MAX: u64 = 1 << 20;
 impl RunDir {
     /// Removes finished runs that are too old, or too many for the disk. What cannot be removed stays; another run tries again.
     pub fn prune(&self) {
+        self.prune_interrupted();
         // This one has changed since it was measured.
         let _ = std::fs::remove_file(self.dir.join("size"));
         let mut bytes = 0;
@@ -175,7 +176,7 @@ impl RunDir {
         finished
     }
 
-    fn remove(&self, dir: &Path) {
+    pub(crate) fn remove(&self, dir: &Path) {
         // Held over the removal, so that no run begins in a directory that vanishes.
         let Ok(lock) = open_lock(dir) else { return };
         if lock.try_lock().is_err() {

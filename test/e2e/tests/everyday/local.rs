@@ -385,3 +385,18 @@ fn a_replaced_volume_is_not_written_through_the_links_that_it_had() {
     assert_eq!(read("elsewhere"), "precious\n");
     assert_eq!(read("out/result"), "new\n");
 }
+
+#[test]
+fn sigint_from_another_process_ends_the_loop_around_a_run() {
+    Place::new().bash(
+        r#"python3 - <<'END'
+import os, signal, subprocess
+signal.signal(signal.SIGINT, signal.SIG_DFL)
+loop = 'for s in 600 0; do prismctl run -- "echo up; sleep $s"; touch continued; done'
+shell = subprocess.Popen(["bash", "-c", loop], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, start_new_session=True)
+assert shell.stdout.readline() == b"up\n"
+os.killpg(shell.pid, signal.SIGINT)
+assert shell.wait(60) == -signal.SIGINT and not os.path.exists("continued")
+END"#,
+    );
+}

@@ -306,6 +306,8 @@ async fn take(
     }
     let claim = home.claim(new, is_filter, out).await?;
     let home = &claim.home;
+    // A run that is killed never reaches the pruning at its end.
+    home.prune_interrupted();
     home.has_room()?;
     if dirs::is_temporary(&home.root) {
         out.note(&format!(
@@ -426,7 +428,7 @@ async fn here(
     if exit == Exit::Interrupted {
         out.note(&saved(submission, home));
     }
-    Ok(exit)
+    Ok(ended.map_or(Exit::Interrupted, |()| exit))
 }
 
 /// Marks a run and says so as it ended; `in_order` is whether its node did.

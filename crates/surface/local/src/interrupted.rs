@@ -1,0 +1,103 @@
+//! Limits the interrupted runs of one command. Each edit of its files starts a run in a new directory.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::SystemTime;
+
+use crate::directory::RunDir;
+
+/// More than one is kept, so that undoing an edit resumes the earlier run.
+const KEPT_PER_COMMAND: usize = 5;
+/// The file that records where the command was run.
+const WORKING_DIRECTORY: &str = "cwd";
+
+/// Identifies a command, whatever its files contain.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RunCommand {
+    arguments: String,
+    directory: Vec<u8>,
+}
+
+impl RunDir {
+    /// Without this record, only the limits on age and size apply to the run.
+    pub(crate) fn note_working_directory(&self) {
+        let file = self.dir.join(WORKING_DIRECTORY);
+        let _ = std::env::current_dir()
+            .and_then(|cwd| fs::write(file, cwd.as_os_str().as_encoded_bytes()));
+    }
+
+    /// The command of an unfinished run, and when it last started.
+    fn unfinished_command(&self) -> Option<(RunCommand, SystemTime)> {
+        let file = self.dir.join(WORKING_DIRECTORY);
+        let command = RunCommand {
+            arguments: self.unfinished()?,
+            directory: fs::read(&file).ok()?,
+        };
+        Some((command, file.metadata().ok()?.modified().ok()?))
+    }
+
+    /// Removes all but the newest interrupted runs of each command.
+    pub fn prune_interrupted(&self) {
+        let mut by_command = BTreeMap::<_, Vec<_>>::new();
+        for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
+            let run = Self {
+                root: self.root.clone(),
+                dir: entry.path(),
+            };
+            if let Some((command, started)) = run.unfinished_command() {
+                by_command.entry(command).or_default().push((started, run));
+            }
+        }
+        for mut runs in by_command.into_values() {
+            runs.sort_by_key(|(started, _)| *started);
+            for (_, run) in runs.iter().rev().skip(KEPT_PER_COMMAND) {
+                let is_active = run.is_running() || prism_daemon::still_runs(&run.data());
+                // Earlier, finished runs of the same content share the directory.
+                if !is_active && run.earlier_views().is_empty() {
+                    self.remove(&run.dir);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Interrupts eight runs of one command, applies `change` to the oldest, and returns those that are kept.
+    fn kept<T>(change: impl FnOnce(&RunDir) -> T) -> Vec<usize> {
+        let root = tempfile::tempdir().unwrap();
+        let run = |n: usize| RunDir::beneath(root.path().to_owned(), &n.to_string());
+        for n in 0..8 {
+            fs::create_dir(run(n).dir).unwrap();
+            run(n).mark_unfinished("job.yaml").unwrap();
+            let started = SystemTime::UNIX_EPOCH + Duration::from_secs(n as u64);
+            let file = fs::File::open(run(n).dir.join(WORKING_DIRECTORY)).unwrap();
+            file.set_modified(started).unwrap();
+        }
+        let _held = change(&run(0));
+        run(7).prune();
+        (0..8).filter(|n| run(*n).dir.exists()).collect()
+    }
+
+    #[test]
+    fn only_the_newest_interrupted_runs_of_a_command_are_kept() {
+        assert_eq!(kept(|_| ()), [3, 4, 5, 6, 7]);
+    }
+
+    #[test]
+    fn other_arguments_and_directories_are_counted_separately() {
+        for file in ["unfinished", WORKING_DIRECTORY] {
+            let left = kept(|run| fs::write(run.dir.join(file), "other").unwrap());
+            assert_eq!(left, [0, 3, 4, 5, 6, 7], "{file}");
+        }
+    }
+
+    #[test]
+    fn an_active_run_is_kept() {
+        assert_eq!(kept(|run| run.mark_running().unwrap()), [0, 3, 4, 5, 6, 7]);
+    }
+}

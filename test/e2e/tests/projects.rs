@@ -5,6 +5,7 @@ mod choosing;
 mod folders;
 mod images;
 mod outputs;
+mod python;
 mod secrets;
 mod volumes;
 

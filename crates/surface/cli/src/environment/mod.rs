@@ -99,7 +99,7 @@ fn note_missing_of(
         && spec.isolation == IsolationSpec::None
         && let Some(flags) = own_packages(spec)
     {
-        out.note(&format!("tasks do not inherit your home directory or variables; to use your Python packages, add {flags}"));
+        out.note(&format!("tasks do not inherit your home directory or variables; to use your Python packages, add {flags} or select an environment with `python: NAME` (--python)"));
     }
     note_of_shell(spec, message, out);
     if !is_plain {

@@ -79,7 +79,7 @@ fn note_of_host(spec: &JobSpec, message: Option<&str>, out: &CliOutput) {
             "; to include your own modules, set `project: .`"
         };
         return out.note(&format!(
-            "the task uses the Python in {python}: install the package there{own}"
+            "the task uses the Python in {python}: install the package there, or select another environment with `python: NAME` (--python){own}"
         ));
     }
     let activated = ["VIRTUAL_ENV", "CONDA_PREFIX"]
@@ -120,7 +120,7 @@ fn hint_of_shown(spec: &JobSpec, message: &str) -> Option<String> {
                 quoted(&format!("{source}:{source}:ro"))
             ),
             None => format!(
-                "{0} is mounted: check that the package is installed there, and run its bin/python or add --env PATH",
+                "{0} is mounted: check that the package is installed there, and run its bin/python or select it with `python: {0}` (--python)",
                 environment.display()
             ),
         },

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use prism_spec::{ImageRef, IsolationSpec, Submission, TASK_DIR};
 
-use super::{add_tree, packages, scan};
+use super::{activation, add_tree, job_words, packages, scan, uv};
 use crate::volumes::with_home;
 
 fn variable(name: &str) -> Option<PathBuf> {
@@ -31,7 +31,7 @@ fn is_of_system(path: &Path) -> bool {
 }
 
 /// By its folder, its interpreter, or the name that conda, pyenv or virtualenvwrapper know it by.
-fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
+pub(super) fn named(name: &str, directory: &Path) -> Result<PathBuf, String> {
     let mut places = vec![directory.join(with_home(name))];
     places.extend(
         places[0]
@@ -172,6 +172,34 @@ fn chosen(
     }
 }
 
+/// Prepares for tasks that call an environment manager, such as uv or conda.
+fn prepare_managers(
+    submission: &mut Submission,
+    python: Option<&Path>,
+    directory: &Path,
+    project: Option<&Path>,
+) -> Result<(), String> {
+    let words = job_words::of(submission, project);
+    activation::warn_if_unselected(submission, &words, directory);
+    let Some((given, prefix)) = python.zip(python.and_then(|path| path.canonicalize().ok())) else {
+        return Ok(());
+    };
+    uv::check(
+        &submission.spec,
+        &words,
+        &prefix,
+        project.unwrap_or(directory),
+    )?;
+    let env = &mut submission.spec.env;
+    // The environment is read-only in tasks.
+    env.entry("UV_NO_SYNC".to_owned())
+        .or_insert_with(|| "1".to_owned());
+    if let Some(name) = &submission.local.python {
+        activation::set_variables(env, name, given, directory);
+    }
+    Ok(())
+}
+
 /// Makes `local.environments` the absolute folders that tasks need, and `local.searched` the variables that lead to them.
 pub(super) fn find(
     submission: &mut Submission,
@@ -179,6 +207,7 @@ pub(super) fn find(
     project: Option<&Path>,
 ) -> Result<(), String> {
     let python = chosen(submission, directory, project)?;
+    prepare_managers(submission, python.as_deref(), directory, project)?;
     let (mut folders, mut lists) = (Vec::new(), Vec::<(&str, PathBuf)>::new());
     if let Some((prefix, given)) =
         python.and_then(|given| Some((given.canonicalize().ok()?, given)))
@@ -207,12 +236,6 @@ pub(super) fn find(
         );
         let searched = bring_editable(submission, &prefix, project, &mut folders)?;
         lists.extend(searched.into_iter().map(|folder| ("PYTHONPATH", folder)));
-        // It is read-only.
-        submission
-            .spec
-            .env
-            .entry("UV_NO_SYNC".to_owned())
-            .or_insert_with(|| "1".to_owned());
         lists.push(("PATH", prefix.join("bin")));
         folders.push(prefix);
     }

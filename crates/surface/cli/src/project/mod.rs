@@ -1,11 +1,15 @@
 //! Collects a project's directory and environment for upload to a server.
 
+mod activation;
 pub mod environment;
+mod job_words;
 mod outputs;
 mod packages;
 pub mod scan;
 pub mod search_paths;
 pub mod upload;
+mod uv;
+mod uv_lock;
 pub mod version;
 
 use std::path::Path;

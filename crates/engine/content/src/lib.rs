@@ -15,7 +15,7 @@ mod trees;
 pub use bucket::{Bucket, BucketObject, BucketOptions};
 pub use error::DigestMismatch;
 pub use files::{entries, private_dir, replace, sha256_of};
-pub use images::{IMAGES_SCOPE, ImageCache, Progress};
+pub use images::{DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress};
 pub use prism_http::roots_pem;
 pub use registry::{Reference, Registries};
 pub use store::{Peers, Scope, Store};

@@ -64,6 +64,17 @@ pub enum ArchiveViolation {
         /// The limit.
         max: u64,
     },
+    /// The next write does not fit on the disk.
+    #[error("not enough disk space: it needs {needed} bytes, and {usable} are available")]
+    DiskFull {
+        /// Bytes to write.
+        needed: u64,
+        /// Free bytes above the reserve.
+        usable: u64,
+    },
+    /// The directories would take too much memory.
+    #[error("the names and attributes of directories exceed 1 GiB")]
+    TooMuchMetadata,
     /// It expands too much to be honest.
     #[error("expands more than {max} times")]
     ExpandsTooMuch {
@@ -110,6 +121,16 @@ pub enum ArchiveViolation {
 }
 
 impl ArchiveViolation {
+    fn image_advice(&self) -> &'static str {
+        match self {
+            Self::TooManyBytes { .. } | Self::TooManyEntries { .. } => {
+                "; raise --max-image-size (PRISM_MAX_IMAGE_SIZE)"
+            }
+            Self::DiskFull { .. } => "; free space, for example with `prismctl image rm`",
+            _ => "",
+        }
+    }
+
     pub(crate) fn io(action: &'static str, error: impl Into<io::Error>) -> Self {
         Self::Io {
             action,
@@ -209,7 +230,7 @@ pub enum ImageError {
         expected: String,
     },
     /// The archive, or a layer of it, is refused.
-    #[error("{file}: {error}; nothing was loaded")]
+    #[error("{file}: {error}{}; nothing was loaded", .error.reason.image_advice())]
     Archive {
         /// The archive or directory, and the layer in it.
         file: String,

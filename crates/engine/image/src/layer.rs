@@ -10,7 +10,7 @@ use prism_faults::point;
 
 use super::error::{ArchiveViolation, ImageError};
 use super::implied;
-use super::limits::Budget;
+use super::limits::{Budget, Limits};
 use super::manifest::{Layer, mismatch};
 use super::metadata::OwnerMapping;
 use super::source::Source;
@@ -22,8 +22,46 @@ pub(super) fn directory(store: &Path, diff: &str) -> PathBuf {
     store.join("layers").join(diff).join("fs")
 }
 
+/// Stores an image's layers. If one is refused, deletes those that this call added.
+pub(super) fn ensure_all(
+    store: &Path,
+    source: &Source,
+    layers: &[Layer],
+    limits: Limits,
+) -> Result<(), ImageError> {
+    let diffs = layers.iter().map(|layer| layer.diff.as_str());
+    let new: Vec<&str> = diffs
+        .filter(|diff| !directory(store, diff).is_dir())
+        .collect();
+    let mut budget = Budget::on_disk(limits, store);
+    let result = layers
+        .iter()
+        .try_for_each(|layer| ensure(store, source, layer, &mut budget));
+    if result.is_err() {
+        for diff in new {
+            // Renamed first, so that a crash cannot leave a partial layer published.
+            if fs::rename(
+                store.join("layers").join(diff),
+                store.join("tmp").join(diff),
+            )
+            .is_ok()
+            {
+                discard(store, diff);
+            }
+        }
+    }
+    result
+}
+
+/// The entries and bytes of a stored layer. Older releases did not record them.
+fn usage(published: &Path) -> Option<(u64, u64)> {
+    let text = fs::read_to_string(published.join("usage")).ok()?;
+    let (entries, bytes) = text.split_once(' ')?;
+    Some((entries.parse().ok()?, bytes.parse().ok()?))
+}
+
 /// Makes sure the layer is in the store.
-pub(super) fn ensure(
+fn ensure(
     store: &Path,
     source: &Source,
     layer: &Layer,
@@ -32,7 +70,14 @@ pub(super) fn ensure(
     let published = store.join("layers").join(&layer.diff);
     let there = published.join("fs").is_dir();
     if there && implied::is_known(&published) {
-        return Ok(());
+        // Cached layers count too, or the limits would depend on earlier pulls.
+        let (entries, bytes) = usage(&published).unwrap_or_default();
+        return budget
+            .count(entries, bytes)
+            .map_err(|why| ImageError::Archive {
+                file: source.label.clone(),
+                error: why.whole(),
+            });
     }
     let work = store.join("tmp").join(&layer.diff);
     let made = make(source, layer, &work, budget).and_then(|()| match there {
@@ -93,7 +138,10 @@ fn make(
         .and_then(|()| fs::create_dir_all(&root))
         .map_err(refuse)?;
     let opened = OwnedFd::from(File::open(&root).map_err(refuse)?);
+    let (entries, bytes) = (budget.entries(), budget.bytes());
     let implied = unpack(source, layer, blob, opened, budget)?;
+    let usage = format!("{} {}", budget.entries() - entries, budget.bytes() - bytes);
+    fs::write(work.join("usage"), usage).map_err(refuse)?;
     implied::write(work, &implied).map_err(refuse)
 }
 

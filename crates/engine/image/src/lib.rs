@@ -8,6 +8,7 @@
     reason = "they panic when the write fails, such as on a full disk"
 )]
 
+mod disk;
 mod error;
 mod implied;
 mod layer;
@@ -26,6 +27,7 @@ mod unpack;
 
 pub mod snapshot;
 
+pub use disk::usable_space;
 pub use error::{ArchiveError, ArchiveViolation, ImageError, printable};
 pub use limits::Limits;
 pub use manifest::StartConfig;

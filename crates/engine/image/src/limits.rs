@@ -1,6 +1,13 @@
 //! Tracks and limits the resources used to unpack an archive.
 
+use std::path::Path;
+
+use super::disk::DiskGuard;
 use super::error::ArchiveViolation;
+
+/// Disk space that an entry may take beyond its content.
+const ENTRY_OVERHEAD: u64 = 4096;
+const METADATA_MAX: usize = 1 << 30;
 
 /// How much an archive may contain before it is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,13 +23,24 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The limits for images: 200,000 entries, 10 GiB, 100 times beyond the first 64 MiB.
-    pub const IMAGE: Self = Self {
-        entries_max: 200_000,
-        bytes_max: 10 << 30,
-        ratio_max: 100,
-        ratio_floor_bytes: 64 << 20,
-    };
+    /// The default limits for images.
+    pub const IMAGE: Self = Self::image(128 << 30);
+
+    /// The limits for images of up to `bytes_max`: one entry per 32 KiB but at least a million, and
+    /// expansion by 100 times beyond the first 64 MiB.
+    pub const fn image(bytes_max: u64) -> Self {
+        let entries = bytes_max / (32 << 10);
+        Self {
+            entries_max: if entries > 1_000_000 {
+                entries
+            } else {
+                1_000_000
+            },
+            bytes_max,
+            ratio_max: 100,
+            ratio_floor_bytes: 64 << 20,
+        }
+    }
 
     /// The limits for snapshots. The ratio is left to the byte limit: a sandbox may well have
     /// written a gigabyte of the same line, and its snapshot must come back.
@@ -46,6 +64,8 @@ pub(crate) struct Budget {
     pub(crate) limits: Limits,
     entries: u64,
     bytes: u64,
+    metadata: usize,
+    disk: Option<DiskGuard>,
 }
 
 impl Budget {
@@ -54,12 +74,40 @@ impl Budget {
             limits,
             entries: 0,
             bytes: 0,
+            metadata: 0,
+            disk: None,
         }
+    }
+
+    /// Also refuses entries that do not fit on the disk of `dir`.
+    pub(crate) fn on_disk(limits: Limits, dir: &Path) -> Self {
+        Self {
+            disk: Some(DiskGuard::new(dir)),
+            ..Self::new(limits)
+        }
+    }
+
+    /// Counts directory metadata, which stays in memory until the end of the archive.
+    pub(crate) fn charge_metadata(&mut self, bytes: usize) -> Result<(), ArchiveViolation> {
+        self.metadata += bytes;
+        if self.metadata > METADATA_MAX {
+            return Err(ArchiveViolation::TooMuchMetadata);
+        }
+        Ok(())
     }
 
     /// Counts one entry that announces `size` bytes of content.
     pub(crate) fn charge(&mut self, size: u64) -> Result<(), ArchiveViolation> {
-        self.entries += 1;
+        self.count(1, size)?;
+        match &mut self.disk {
+            Some(disk) => disk.take(size.saturating_add(ENTRY_OVERHEAD)),
+            None => Ok(()),
+        }
+    }
+
+    /// Counts entries and their total size without claiming disk space.
+    pub(crate) fn count(&mut self, entries: u64, size: u64) -> Result<(), ArchiveViolation> {
+        self.entries = self.entries.saturating_add(entries);
         if self.entries > self.limits.entries_max {
             return Err(ArchiveViolation::TooManyEntries {
                 max: self.limits.entries_max,
@@ -72,6 +120,11 @@ impl Budget {
             });
         }
         Ok(())
+    }
+
+    /// Bytes counted so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Entries counted so far.

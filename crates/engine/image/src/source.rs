@@ -11,14 +11,17 @@ use std::sync::Arc;
 use prism_sys::beneath::{open_beneath, reopen};
 use rustix::fs::{FileType, Mode, OFlags};
 
+use super::disk::DiskGuard;
 use super::error::{ArchiveError, ArchiveViolation, ImageError};
 use super::limits::{Budget, Limits};
 use super::path::{clean, split};
 use super::stream::{Compression, Slice, plain};
-use super::tar::{Kind, TarReader};
+use super::tar::{Ending, Kind, TarReader};
 
 /// The largest JSON document that is read.
 pub(crate) const DOCUMENT_MAX: u64 = 4 << 20;
+/// Limit on the blobs and documents in an archive, whose names are held in memory.
+const MEMBERS_MAX: u64 = 200_000;
 /// How many links one name of an old `docker save` archive may go through.
 const LINK_HOPS_MAX: usize = 4;
 
@@ -50,7 +53,7 @@ impl Source {
     pub(crate) fn open(
         path: &Path,
         limits: Limits,
-        spool: impl FnOnce() -> Result<File, ImageError>,
+        spool: impl FnOnce() -> Result<(File, DiskGuard), ImageError>,
     ) -> Result<Self, ImageError> {
         let label = path.display().to_string();
         let handle = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
@@ -150,7 +153,7 @@ fn find(
 fn archive(
     mut file: File,
     limits: Limits,
-    spool: impl FnOnce() -> Result<File, ImageError>,
+    spool: impl FnOnce() -> Result<(File, DiskGuard), ImageError>,
     label: &str,
 ) -> Result<Content, ImageError> {
     let refuse = |error: ArchiveError| ImageError::Archive {
@@ -165,8 +168,8 @@ fn archive(
     if Compression::of(&start[..read]) != Compression::None {
         let stream_max = Budget::new(limits).stream_max();
         let mut stream = plain(file, limits, stream_max).map_err(|why| refuse(why.whole()))?;
-        let mut plain_file = spool()?;
-        spool_into(&mut stream.reader, &mut plain_file).map_err(|why| refuse(why.whole()))?;
+        let (mut plain_file, disk) = spool()?;
+        spool_into(&mut stream.reader, &mut plain_file, disk).map_err(|why| refuse(why.whole()))?;
         file = plain_file;
     }
     let size = file
@@ -178,13 +181,18 @@ fn archive(
     Ok(Content::Archive { file, members })
 }
 
-fn spool_into(from: &mut impl Read, to: &mut File) -> Result<(), ArchiveViolation> {
+fn spool_into(
+    from: &mut impl Read,
+    to: &mut File,
+    mut disk: DiskGuard,
+) -> Result<(), ArchiveViolation> {
     let mut buffer = vec![0; 128 << 10];
     loop {
         let read = from.read(&mut buffer).map_err(ArchiveViolation::reading)?;
         if read == 0 {
             return Ok(());
         }
+        disk.take(read as u64)?;
         std::io::Write::write_all(to, &buffer[..read])
             .map_err(|error| ArchiveViolation::io("cannot spool the archive", error))?;
     }
@@ -194,9 +202,10 @@ fn index(slice: Slice, limits: Limits) -> Result<BTreeMap<Vec<u8>, Member>, Arch
     let mut members = BTreeMap::new();
     let mut budget = Budget::new(Limits {
         bytes_max: u64::MAX,
+        entries_max: limits.entries_max.min(MEMBERS_MAX),
         ..limits
     });
-    let mut tar = TarReader::new(slice, false);
+    let mut tar = TarReader::new(slice, Ending::Padded);
     while let Some(header) = tar.next()? {
         let refuse = |why: ArchiveViolation| why.at(&header.path);
         budget.charge(0).map_err(refuse)?;

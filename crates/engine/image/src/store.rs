@@ -7,6 +7,7 @@
 //! replaced/<sha256 of digest>  record of an image whose name was reassigned
 //! layers/<diff digest>/fs      unpacked layer, read-only by convention
 //! layers/<diff digest>/implied directories that the layer uses but does not list
+//! layers/<diff digest>/usage   the layer's entries and bytes
 //! tmp/                         work in progress, cleared by the next lock holder
 //! ```
 
@@ -22,10 +23,11 @@ use rustix::fs::{FlockOperation, Mode, OFlags};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::disk::DiskGuard;
 use super::error::ImageError;
 use super::implied;
 use super::layer;
-use super::limits::{Budget, Limits};
+use super::limits::Limits;
 use super::manifest::{self, StartConfig};
 use super::name::ImageName;
 use super::source::{DOCUMENT_MAX, Source};
@@ -110,8 +112,7 @@ impl ImageStore {
     /// returned.
     ///
     /// # Errors
-    /// What is wrong with the archive and where; nothing of it stays behind then, except layers
-    /// that were complete and correct (the next collection of garbage takes them).
+    /// What is wrong with the archive and where. A refused image leaves no new layers behind.
     pub fn load(&self, path: &Path, name: Option<&str>) -> Result<LoadedImage, ImageError> {
         let given = name.map(ImageName::parse).transpose()?;
         let lock = self.locked()?;
@@ -130,10 +131,7 @@ impl ImageStore {
             let why = "the image has no name; specify one";
             return Err(ImageError::layout(&source.label, why));
         };
-        let mut budget = Budget::new(self.limits);
-        for layer in &found.layers {
-            layer::ensure(&self.dir, &source, layer, &mut budget)?;
-        }
+        layer::ensure_all(&self.dir, &source, &found.layers, self.limits)?;
         let mut layers = topmost_first(found.layers.into_iter().map(|layer| layer.diff));
         if let Some(correction) = implied::correction(&self.dir, &layers)? {
             layers.insert(0, correction);
@@ -359,7 +357,7 @@ impl ImageStore {
         put().map_err(refuse)
     }
 
-    fn spool(&self) -> Result<File, ImageError> {
+    fn spool(&self) -> Result<(File, DiskGuard), ImageError> {
         let path = self.dir.join("tmp").join("archive");
         let options = fs::OpenOptions::new()
             .read(true)
@@ -369,7 +367,7 @@ impl ImageStore {
         let file = options.map_err(|error| ImageError::store("cannot create", &path, error))?;
         // Without a name it is gone with the descriptor, whatever happens.
         fs::remove_file(&path).map_err(|error| ImageError::store("cannot unlink", &path, error))?;
-        Ok(file)
+        Ok((file, DiskGuard::new(&self.dir)))
     }
 
     fn clear_tmp(&self, _lock: &File) -> Result<(), ImageError> {

@@ -38,6 +38,17 @@ pub(crate) struct Header {
     pub(crate) extensions: Extensions,
 }
 
+/// The earliest place where an archive may end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// After the closing block of zeros.
+    Marker,
+    /// After the last entry's padding.
+    Padded,
+    /// After the last entry's content. Docker accepts such layers, and digests reveal truncation.
+    Unpadded,
+}
+
 /// Reads a tar stream.
 #[derive(Debug)]
 pub(crate) struct TarReader<R> {
@@ -45,21 +56,20 @@ pub(crate) struct TarReader<R> {
     offset: u64,
     left: u64,
     padding: u64,
-    strict_end: bool,
+    ending: Ending,
     ended: bool,
 }
 
 type Block = [u8; BLOCK as usize];
 
 impl<R: SkipRead> TarReader<R> {
-    /// `strict_end` refuses an archive that stops without its closing block of zeros.
-    pub(crate) fn new(inner: R, strict_end: bool) -> Self {
+    pub(crate) fn new(inner: R, ending: Ending) -> Self {
         Self {
             inner,
             offset: 0,
             left: 0,
             padding: 0,
-            strict_end,
+            ending,
             ended: false,
         }
     }
@@ -198,7 +208,7 @@ impl<R: SkipRead> TarReader<R> {
         let filled = self.fill(&mut block).map_err(|why| why.at_byte(start))?;
         if filled == 0 {
             self.ended = true;
-            if self.strict_end || start == 0 {
+            if self.ending == Ending::Marker || start == 0 {
                 return Err(ArchiveViolation::Truncated.at_byte(start));
             }
             return Ok(None);
@@ -223,7 +233,7 @@ impl<R: SkipRead> TarReader<R> {
         }
     }
 
-    fn fill(&mut self, block: &mut Block) -> Result<usize, ArchiveViolation> {
+    fn fill(&mut self, block: &mut [u8]) -> Result<usize, ArchiveViolation> {
         let mut filled = 0;
         while filled < block.len() {
             match self.inner.read(&mut block[filled..]) {
@@ -237,14 +247,20 @@ impl<R: SkipRead> TarReader<R> {
     }
 
     fn skip_rest(&mut self) -> Result<(), ArchiveError> {
-        let rest = self.left + self.padding;
-        if rest > 0 {
-            let skipped = self.inner.skip(rest);
+        if self.left > 0 {
+            let skipped = self.inner.skip(self.left);
             skipped.map_err(|error| ArchiveViolation::reading(error).at_byte(self.offset))?;
-            self.offset += rest;
-            self.left = 0;
-            self.padding = 0;
+            self.offset += std::mem::take(&mut self.left);
         }
+        let padding = usize::try_from(std::mem::take(&mut self.padding)).unwrap_or_default();
+        let mut block: Block = [0; BLOCK as usize];
+        let filled = self
+            .fill(&mut block[..padding])
+            .map_err(|why| why.at_byte(self.offset))?;
+        if filled < padding && self.ending != Ending::Unpadded {
+            return Err(ArchiveViolation::Truncated.at_byte(self.offset));
+        }
+        self.offset += filled as u64;
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use super::metadata::{OwnerMapping, ids, mark_opaque, set_attributes, times};
 use super::path::{NameKind, clean, clean_in_layer, meaning, split};
 use super::pax::WhiteoutMode;
 use super::stream::SkipRead;
-use super::tar::{Header, Kind, TarReader};
+use super::tar::{Ending, Header, Kind, TarReader};
 
 /// Permission bits that survive: no setuid, no setgid; the sticky bit of `/tmp` stays.
 const MODE_KEPT: u32 = 0o1777;
@@ -71,7 +71,11 @@ impl<'a> Unpacker<'a> {
 
     /// Unpacks the whole stream, to its very end. Answers the directories that it only implies.
     pub(crate) fn run<R: SkipRead>(mut self, stream: R) -> Result<Vec<Vec<u8>>, ArchiveError> {
-        let mut tar = TarReader::new(stream, self.rules.snapshot);
+        let ending = match self.rules.snapshot {
+            true => Ending::Marker,
+            false => Ending::Unpadded,
+        };
+        let mut tar = TarReader::new(stream, ending);
         while let Some(mut header) = tar.next()? {
             let name = header.path.clone();
             self.entry(&mut header, &mut tar)
@@ -87,6 +91,13 @@ impl<'a> Unpacker<'a> {
         tar: &mut TarReader<R>,
     ) -> Result<(), ArchiveViolation> {
         self.budget.charge(header.size)?;
+        if header.kind == Kind::Directory {
+            let attributes = header.extensions.attributes.iter();
+            let bytes: usize = attributes
+                .map(|(name, value)| name.len() + value.len())
+                .sum();
+            self.budget.charge_metadata(header.path.len() + bytes)?;
+        }
         if !self.rules.snapshot && header.extensions.sparse_size.is_some() {
             return Err(ArchiveViolation::Sparse(
                 "sparse files are not allowed in images",
@@ -339,6 +350,7 @@ impl<'a> Unpacker<'a> {
                 continue;
             }
             self.budget.charge(0)?;
+            self.budget.charge_metadata(end)?;
             let (parent, name) = split(prefix);
             let at = self
                 .open_directory(parent)

@@ -9,4 +9,5 @@ mod images;
 mod images_hostile;
 mod images_implied;
 mod settings;
+mod sizes;
 mod snapshots;

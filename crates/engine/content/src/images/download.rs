@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use prism_spec::ContentRange;
+use prism_types::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use super::DOCUMENT_MAX;
 use crate::files::{invalid, link, private_dir};
 use crate::registry::{Repository, first_of};
 use crate::{Peers, Scope};
-use prism_http::retrying;
+use prism_http::Retry;
 
 const AT_ONCE: usize = 3;
 pub(super) const INDEX_DEPTH_MAX: usize = 3;
@@ -135,6 +136,7 @@ pub(super) struct Download<'a> {
     pub repositories: Vec<Repository>,
     pub peers: &'a dyn Peers,
     pub progress: &'a Progress,
+    pub max_size: Bytes,
 }
 
 impl Download<'_> {
@@ -165,8 +167,8 @@ impl Download<'_> {
         self.scope
             .document(digest, DOCUMENT_MAX, self.peers)
             .or_else(|_| {
-                let (_, bytes) = first_of(&self.repositories, |repository| {
-                    retrying(|| repository.manifest(&format!("sha256:{digest}")))
+                let (_, bytes) = first_of(&self.repositories, Retry::Transient, |repository| {
+                    repository.manifest(&format!("sha256:{digest}"))
                 })?;
                 self.scope
                     .write(&[ContentRange::rest(digest, bytes.len() as u64, 0)], &bytes)?;
@@ -190,8 +192,15 @@ impl Download<'_> {
                     .map_or(0, |from| size.saturating_sub(from)),
             );
         }
-        let disk = rustix::fs::statvfs(dir)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if total > self.max_size.0 {
+            return Err(invalid(format!(
+                "the image is {} MiB compressed, and the limit is {}; raise --max-image-size (PRISM_MAX_IMAGE_SIZE)",
+                total.div_ceil(1 << 20),
+                self.max_size
+            )));
+        }
+        // Manifests do not give the unpacked size, so the compressed size serves as a lower bound.
+        let free = prism_image::usable_space(dir)?;
         if missing > free / 2 {
             return Err(invalid(format!(
                 "the image needs {} MiB compressed plus space to unpack, but the node's disk has {} MiB free",
@@ -243,10 +252,6 @@ impl Download<'_> {
         let from_peers = self.scope.fetch([(sha256, size)], |batch| {
             self.peers.read(batch).inspect(count)
         });
-        from_peers.or_else(|_| {
-            first_of(&self.repositories, |repository| {
-                retrying(|| from_registry(repository))
-            })
-        })
+        from_peers.or_else(|_| first_of(&self.repositories, Retry::Transient, from_registry))
     }
 }

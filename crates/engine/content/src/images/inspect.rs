@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 
+use prism_http::Retry;
 use prism_image::StartConfig;
 use prism_types::ImageConfig;
 
@@ -20,7 +21,8 @@ impl ImageCache {
     /// The registries' errors, or the image is malformed or for another platform.
     pub fn inspect(&self, image: &Reference) -> io::Result<(String, ImageConfig)> {
         let repositories = self.registries.repositories(image);
-        let download = |which: &str| first_of(&repositories, |from| from.manifest(which));
+        let download =
+            |which: &str| first_of(&repositories, Retry::Busy, |from| from.manifest(which));
         let manifest =
             |digest: &str| self.cached_or(digest, || Ok(download(&format!("sha256:{digest}"))?.1));
         let (digest, mut bytes) = match &image.digest {
@@ -34,7 +36,7 @@ impl ImageCache {
             } else if let Some(config) = &document.config {
                 let sha256 = config.sha256();
                 let blob = self.cached_or(sha256, || {
-                    first_of(&repositories, |from| {
+                    first_of(&repositories, Retry::Busy, |from| {
                         read_verified(from.blob(sha256, 0)?, sha256)
                     })
                 })?;
@@ -109,6 +111,7 @@ mod tests {
         let cache = ImageCache {
             scope: Scope(dir.path().to_owned()),
             registries: Registries::new(&[host], &[]).unwrap(),
+            max_size: crate::DEFAULT_MAX_IMAGE_SIZE,
         };
         (cache, image, dir)
     }

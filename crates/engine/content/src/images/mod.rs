@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 pub use download::Progress;
 use download::{Document, Download};
+use prism_http::Retry;
+use prism_types::Bytes;
 
 use crate::files::{entries, link, lock, private_dir, replace, sha256_of, try_lock, unused_for};
 use crate::registry::first_of;
@@ -21,19 +23,24 @@ pub const IMAGES_SCOPE: &str = "_images";
 /// Largest manifest, as the distribution specification has it.
 pub(crate) const DOCUMENT_MAX: u64 = 4 << 20;
 
-/// Them.
+/// The default of `--max-image-size`.
+pub const DEFAULT_MAX_IMAGE_SIZE: Bytes = Bytes(prism_image::Limits::IMAGE.bytes_max);
+
+/// The images that a node has pulled.
 #[derive(Debug)]
 pub struct ImageCache {
     scope: Scope,
     registries: Registries,
+    max_size: Bytes,
 }
 
 impl ImageCache {
-    /// That of a store.
-    pub fn new(store: &Store, registries: Registries) -> Self {
+    /// Opens the cache in `store`. Images above `max_size` are not downloaded.
+    pub fn new(store: &Store, registries: Registries, max_size: Bytes) -> Self {
         Self {
             scope: Scope(store.0.join(IMAGES_SCOPE)),
             registries,
+            max_size,
         }
     }
 
@@ -65,7 +72,8 @@ impl ImageCache {
             .digest
             .as_ref()
             .map_or(image.tag.clone(), |digest| format!("sha256:{digest}"));
-        let (digest, bytes) = first_of(&self.registries.repositories(image), |repository| {
+        let repositories = self.registries.repositories(image);
+        let (digest, bytes) = first_of(&repositories, Retry::Busy, |repository| {
             let (digest, bytes) = match known
                 .as_ref()
                 .filter(|_| !anew)
@@ -119,6 +127,7 @@ impl ImageCache {
                 repositories: self.registries.repositories(image),
                 peers,
                 progress,
+                max_size: self.max_size,
             };
             if let Err(e) = download.layout(digest, &dir).and_then(|()| unpack(&dir)) {
                 let _asked_anew_next_time = fs::remove_file(self.tag(image)?);

@@ -1,11 +1,12 @@
 //! OCI distribution client that pulls from one repository. Every response is verified by digest or
 //! limited in size.
 
+use std::collections::HashMap;
 use std::io::{self, Read};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::Engine;
-use url::Url;
+use url::{Origin, Url};
 
 use super::docker_config::{self, TOKEN_USER};
 use crate::files::{invalid, sha256_of};
@@ -19,13 +20,30 @@ const REDIRECTS_MAX: usize = 5;
 pub(crate) struct Repository {
     base: Url,
     name: String,
-    agent: OnceLock<ureq::Agent>,
-    authorization: Mutex<Option<String>>,
+    /// As the user wrote it. `base` omits a default port, but logins and `certs.d` may include it.
+    host: String,
+    sessions: Mutex<HashMap<Origin, Session>>,
+}
+
+/// The connections and credentials for one origin, which no other origin receives.
+#[derive(Clone)]
+struct Session {
+    agent: ureq::Agent,
+    authorization: Option<String>,
+}
+
+pub(super) fn host_and_port(url: &Url) -> &str {
+    &url[url::Position::BeforeHost..url::Position::AfterPort]
+}
+
+/// The repository in a URL such as `/v2/team/app/blobs/DIGEST`.
+fn repository_of(url: &Url) -> Option<&str> {
+    url.path().strip_prefix("/v2/")?.rsplitn(3, '/').nth(2)
 }
 
 impl Repository {
     /// A path in a mirror's URL is a folder of repositories.
-    pub(super) fn new(base: Url, name: &str) -> Self {
+    pub(super) fn new(base: Url, host: &str, name: &str) -> Self {
         let folder = base
             .path()
             .split('/')
@@ -34,18 +52,34 @@ impl Repository {
         Self {
             base,
             name,
-            agent: OnceLock::new(),
-            authorization: Mutex::default(),
+            host: host.to_owned(),
+            sessions: Mutex::default(),
         }
     }
 
     pub(super) fn host(&self) -> &str {
-        &self.base[url::Position::BeforeHost..url::Position::AfterPort]
+        &self.host
     }
 
-    fn agent(&self) -> &ureq::Agent {
-        self.agent
-            .get_or_init(|| http::agent(&self.base, docker_config::roots(self.host())))
+    fn sessions(&self) -> MutexGuard<'_, HashMap<Origin, Session>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn session(&self, url: &Url) -> Session {
+        let open = || {
+            let mut roots = docker_config::roots(&self.host);
+            if url.origin() != self.base.origin() {
+                roots.extend(docker_config::roots(host_and_port(url)));
+            }
+            Session {
+                agent: http::agent(url, roots),
+                authorization: None,
+            }
+        };
+        self.sessions()
+            .entry(url.origin())
+            .or_insert_with(open)
+            .clone()
     }
 
     /// The manifest or index of a tag or of `sha256:…`, and its digest.
@@ -75,25 +109,61 @@ impl Repository {
     }
 
     fn get(&self, what: &str, offset: u64) -> io::Result<Response> {
-        let url = self
+        let mut url = self
             .base
             .join(&format!("/v2/{}/{what}", self.name))
             .map_err(io::Error::other)?;
-        let (response, is_own) = self.follow(url.clone(), offset)?;
-        let Some(challenge) =
-            header(&response, "www-authenticate").filter(|_| is_own && response.status() == 401)
-        else {
-            return http::success(response);
+        for _ in 0..=REDIRECTS_MAX {
+            let response = self.send_authorized(&url, offset).map_err(|e| {
+                if e.kind() != io::ErrorKind::PermissionDenied || url.origin() == self.base.origin()
+                {
+                    return e;
+                }
+                io::Error::new(
+                    e.kind(),
+                    format!("redirected to {}: {e}", host_and_port(&url)),
+                )
+            })?;
+            match header(&response, "location").filter(|_| response.status().is_redirection()) {
+                Some(to) => url = self.may_go(&url, to)?,
+                None => return http::success(response),
+            }
+        }
+        Err(invalid(format!(
+            "the registry redirected more than {REDIRECTS_MAX} times"
+        )))
+    }
+
+    /// Returns a success or a redirect. Answers one challenge, with the login for the URL's host.
+    fn send_authorized(&self, url: &Url, offset: u64) -> io::Result<Response> {
+        let checked = |response: Response| match response.status().is_redirection() {
+            true => Ok(response),
+            false => http::success(response),
         };
-        let login = docker_config::login(self.host());
+        let response = self.send(url, offset)?;
+        let Some(challenge) =
+            header(&response, "www-authenticate").filter(|_| response.status() == 401)
+        else {
+            return checked(response);
+        };
+        let is_own = url.origin() == self.base.origin();
+        let host = if is_own {
+            self.host()
+        } else {
+            host_and_port(url)
+        };
+        // A redirect must not cause another registry's login to be sent unencrypted.
+        let login = match is_own || url.scheme() == "https" || http::is_loopback(url) {
+            true => docker_config::login(host),
+            false => Ok(None),
+        };
         let again = self
-            .authorize(challenge, login.as_ref().ok().and_then(Option::as_ref))
+            .authorize(url, challenge, login.as_ref().ok().and_then(Option::as_ref))
             .and_then(|authorization| {
-                *self
-                    .authorization
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = authorization;
-                http::success(self.follow(url, offset)?.0)
+                self.sessions()
+                    .entry(url.origin())
+                    .and_modify(|session| session.authorization = authorization);
+                checked(self.send(url, offset)?)
             });
         again.map_err(|e| {
             let why = match login {
@@ -111,31 +181,16 @@ impl Repository {
         })
     }
 
-    /// The last answer, and whether it is the registry's own. Only the registry gets its credentials.
-    fn follow(&self, mut url: Url, offset: u64) -> io::Result<(Response, bool)> {
-        let authorization = self
-            .authorization
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        for _ in 0..=REDIRECTS_MAX {
-            let is_own = url.origin() == self.base.origin();
-            let mut request = self.agent().get(url.as_str()).header("accept", ACCEPT);
-            if let Some(authorization) = authorization.as_ref().filter(|_| is_own) {
-                request = request.header("authorization", authorization);
-            }
-            if offset > 0 {
-                request = request.header("range", format!("bytes={offset}-"));
-            }
-            let response = request.call().map_err(ureq::Error::into_io)?;
-            match header(&response, "location").filter(|_| response.status().is_redirection()) {
-                Some(to) => url = self.may_go(&url, to)?,
-                None => return Ok((response, is_own)),
-            }
+    fn send(&self, url: &Url, offset: u64) -> io::Result<Response> {
+        let session = self.session(url);
+        let mut request = session.agent.get(url.as_str()).header("accept", ACCEPT);
+        if let Some(authorization) = &session.authorization {
+            request = request.header("authorization", authorization);
         }
-        Err(invalid(format!(
-            "the registry redirected more than {REDIRECTS_MAX} times"
-        )))
+        if offset > 0 {
+            request = request.header("range", format!("bytes={offset}-"));
+        }
+        request.call().map_err(ureq::Error::into_io)
     }
 
     /// Where a registry sends us, unless that is out of TLS, to this machine from elsewhere, or to a link-local service.
@@ -158,6 +213,7 @@ impl Repository {
     /// The `Authorization` that answers a challenge.
     fn authorize(
         &self,
+        url: &Url,
         challenge: &str,
         login: Option<&(String, String)>,
     ) -> io::Result<Option<String>> {
@@ -179,11 +235,18 @@ impl Repository {
                 .next()
         };
         let realm = self.may_go(
-            &self.base,
+            url,
             parameter("realm=")
                 .ok_or_else(|| invalid("the registry's authentication challenge has no realm"))?,
         )?;
-        let scope = format!("repository:{}:pull", self.name);
+        let agent = self.session(&realm).agent;
+        let repository = repository_of(url);
+        let is_redirected =
+            url.origin() != self.base.origin() || repository != Some(self.name.as_str());
+        let scope = match parameter("scope=") {
+            Some(scope) if is_redirected => scope.to_owned(),
+            _ => format!("repository:{}:pull", repository.unwrap_or(&self.name)),
+        };
         let mut pairs = vec![("scope", scope.as_str())];
         pairs.extend(parameter("service=").map(|service| ("service", service)));
         let sent = match (login, basic) {
@@ -193,15 +256,14 @@ impl Repository {
                     ("client_id", "prism"),
                     ("refresh_token", token),
                 ]);
-                self.agent().post(realm.as_str()).send_form(pairs)
+                agent.post(realm.as_str()).send_form(pairs)
             }
-            (_, Some(basic)) => self
-                .agent()
+            (_, Some(basic)) => agent
                 .get(realm.as_str())
                 .query_pairs(pairs)
                 .header("authorization", basic)
                 .call(),
-            (_, None) => self.agent().get(realm.as_str()).query_pairs(pairs).call(),
+            (_, None) => agent.get(realm.as_str()).query_pairs(pairs).call(),
         };
         let answer: serde_json::Value = serde_json::from_slice(&http::body(
             http::success(sent.map_err(ureq::Error::into_io)?)?,

@@ -21,9 +21,26 @@ pub(super) fn mirrors() -> Vec<String> {
         .unwrap_or_default()
 }
 
+/// The host as written, then its equivalent with or without `:443`.
+pub(super) fn spellings(host: &str) -> impl Iterator<Item = String> {
+    let other = match host.strip_suffix(":443") {
+        Some(bare) => Some(bare.to_owned()),
+        None => (!host.contains(':') && host != super::HUB).then(|| format!("{host}:443")),
+    };
+    std::iter::once(host.to_owned()).chain(other)
+}
+
 pub(super) fn roots(host: &str) -> Vec<Certificate<'static>> {
+    roots_in(Path::new("/etc/docker/certs.d"), host)
+}
+
+fn roots_in(dir: &Path, host: &str) -> Vec<Certificate<'static>> {
+    let dirs: Vec<PathBuf> = spellings(host).map(|name| dir.join(name)).collect();
     let mut roots = Vec::new();
-    for (_, path) in crate::entries(&Path::new("/etc/docker/certs.d").join(host))
+    for (_, path) in dirs
+        .iter()
+        .map(PathBuf::as_path)
+        .flat_map(crate::entries)
         .filter(|(name, _)| name.ends_with(".crt"))
     {
         for item in
@@ -60,12 +77,26 @@ pub(super) fn login(host: &str) -> io::Result<Option<(String, String)>> {
     let docker = named("DOCKER_CONFIG").or_else(|| Some(std::env::home_dir()?.join(".docker")));
     let podman = named("REGISTRY_AUTH_FILE")
         .or_else(|| Some(named("XDG_RUNTIME_DIR")?.join("containers/auth.json")));
-    let (host, mut found) = (host_of(host), Ok(None));
-    for config in [docker.map(|dir| dir.join("config.json")), podman]
-        .iter()
-        .flatten()
-        .map(|path| json(path))
-    {
+    let paths = [docker.map(|dir| dir.join("config.json")), podman];
+    let configs: Vec<Value> = paths.iter().flatten().map(|path| json(path)).collect();
+    login_in(&configs, host)
+}
+
+fn login_in(configs: &[Value], host: &str) -> io::Result<Option<(String, String)>> {
+    let mut found = Ok(None);
+    for name in spellings(host_of(host)) {
+        match exact_login(configs, &name) {
+            Ok(None) => {}
+            Err(error) => found = Err(error),
+            login => return login,
+        }
+    }
+    found
+}
+
+fn exact_login(configs: &[Value], host: &str) -> io::Result<Option<(String, String)>> {
+    let mut found = Ok(None);
+    for config in configs {
         let entry = |table: &str| {
             Some(
                 config[table]
@@ -141,4 +172,39 @@ fn from_helper(helper: &str, host: &str) -> io::Result<Option<(String, String)>>
         "Username",
         "Secret",
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The stored name, the requested name, and whether they are the same registry.
+    const CASES: [(&str, &str, bool); 5] = [
+        ("a.test:443", "a.test:443", true),
+        ("a.test:443", "a.test", true),
+        ("a.test", "a.test:443", true),
+        ("a.test", "a.test:5443", false),
+        ("a.test:5443", "a.test", false),
+    ];
+
+    #[test]
+    fn a_login_applies_with_and_without_the_default_port() {
+        for (stored, requested, expected) in CASES {
+            let config = serde_json::json!({"auths": {stored: {"username": "u", "password": "p"}}});
+            let login = login_in(&[config], requested).unwrap();
+            assert_eq!(login.is_some(), expected, "{stored} {requested}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_applies_with_and_without_the_default_port() {
+        let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        for (stored, requested, expected) in CASES {
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::create_dir(dir.path().join(stored)).unwrap();
+            std::fs::write(dir.path().join(stored).join("ca.crt"), pem).unwrap();
+            let roots = roots_in(dir.path(), requested);
+            assert_eq!(roots.len(), usize::from(expected), "{stored} {requested}");
+        }
+    }
 }

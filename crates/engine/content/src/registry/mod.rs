@@ -6,6 +6,7 @@ mod docker_config;
 use std::io;
 
 pub(crate) use client::Repository;
+use prism_http::Retry;
 use url::Url;
 
 use crate::files::invalid;
@@ -80,6 +81,10 @@ impl Reference {
         &self.registry
     }
 
+    fn is_from(&self, host: &str) -> bool {
+        docker_config::spellings(&self.registry).any(|name| name == host)
+    }
+
     /// The user and password that `docker login` stored for the registry.
     ///
     /// # Errors
@@ -150,19 +155,21 @@ impl Registries {
     /// Whether the node may contact the image's own registry.
     pub fn allows(&self, image: &Reference) -> bool {
         let registry = image.registry();
-        self.allowed
-            .iter()
-            .any(|host| host == "*" || host == registry || registry.split(':').next() == Some(host))
+        self.allowed.iter().any(|host| {
+            host == "*" || image.is_from(host) || registry.split(':').next() == Some(host)
+        })
     }
 
     /// Where an image is asked for, in order.
     pub(crate) fn repositories(&self, image: &Reference) -> Vec<Repository> {
         let registry = image.registry.as_str();
-        let mut urls: Vec<Url> = self
+        let mut all: Vec<Repository> = self
             .mirrors
             .iter()
-            .filter(|(of, _)| of == registry)
-            .map(|(_, url)| url.clone())
+            .filter(|(of, _)| image.is_from(of))
+            .map(|(_, url)| {
+                Repository::new(url.clone(), client::host_and_port(url), &image.repository)
+            })
             .collect();
         if self.allows(image) {
             let host = if registry == HUB {
@@ -170,33 +177,42 @@ impl Registries {
             } else {
                 registry
             };
-            urls.extend(
-                Url::parse(&format!("http://{host}"))
-                    .ok()
-                    .filter(prism_http::is_loopback),
-            );
-            urls.extend(Url::parse(&format!("https://{host}")));
+            let plain = Url::parse(&format!("http://{host}"))
+                .ok()
+                .filter(prism_http::is_loopback);
+            let urls = plain
+                .into_iter()
+                .chain(Url::parse(&format!("https://{host}")));
+            all.extend(urls.map(|url| Repository::new(url, host, &image.repository)));
         }
-        urls.into_iter()
-            .map(|url| Repository::new(url, &image.repository))
-            .collect()
+        all
     }
 }
 
-/// What the first of them answers, or what each has said.
+/// Returns the first success, or every repository's error. Each is tried once before any is retried,
+/// so that a busy mirror causes no delay.
 pub(crate) fn first_of<T>(
     all: &[Repository],
+    retry: Retry,
     ask: impl Fn(&Repository) -> io::Result<T>,
 ) -> io::Result<T> {
-    let mut said: Vec<(&str, io::Error)> = Vec::new();
+    let mut failures = Vec::new();
     for repository in all {
         match ask(repository) {
+            Err(error) => failures.push((repository, error)),
+            done => return done,
+        }
+    }
+    let mut said: Vec<(&str, io::Error)> = Vec::new();
+    for (repository, error) in failures {
+        match retry.after(error, || ask(repository)) {
             Ok(answer) => return Ok(answer),
-            // One on loopback is tried without and with TLS, and answers 400 to the first if it wants the second.
+            // Loopback is tried without and then with TLS. A TLS server drops the first
+            // connection or returns 400; otherwise the second error is only noise.
             Err(_)
-                if said.iter().any(|(host, e)| {
-                    *host == repository.host() && prism_http::error_status(e) != Some(400)
-                }) => {}
+                if said
+                    .iter()
+                    .any(|(host, e)| *host == repository.host() && !may_need_tls(e)) => {}
             Err(e) => said.push((repository.host(), e)),
         }
     }
@@ -210,9 +226,24 @@ pub(crate) fn first_of<T>(
     }))
 }
 
+fn may_need_tls(error: &io::Error) -> bool {
+    prism_http::error_status(error) == Some(400)
+        || matches!(
+            error.kind(),
+            io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
+        )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repository_keeps_the_default_port_of_its_name() {
+        let registries = Registries::new(&["a.test".to_owned()], &[]).unwrap();
+        let image = Reference::parse("a.test:443/app").unwrap();
+        assert_eq!(registries.repositories(&image)[0].host(), "a.test:443");
+    }
 
     #[test]
     fn names_mean_what_they_mean_to_docker() {

@@ -422,7 +422,7 @@ fn headers() -> Vec<LayerCase> {
         ("short and no tar", b"hello".to_vec(), "not a tar"),
         ("nothing at all", Vec::new(), "truncated"),
         ("cut in the content", whole[..1500].to_vec(), "truncated"),
-        ("cut in the padding", whole[..2520].to_vec(), "truncated"),
+        ("last byte missing", whole[..2511].to_vec(), "truncated"),
         (
             "cut in the header",
             [&whole[..2560], b"abc".as_slice()].concat(),

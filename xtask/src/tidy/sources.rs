@@ -77,10 +77,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
 }
 
 fn rust(text: &TextFile, problems: &mut Vec<String>) {
-    if text.path.starts_with("crates/core/")
-        && text.path.contains("/src/")
-        && !text.path.contains("/tests/")
-    {
+    if text.path.starts_with("crates/core/") && text.path.contains("/src/") {
         lines_with(
             text,
             IMPURE,
@@ -174,6 +171,10 @@ mod tests {
         assert_eq!(
             problems("crates/engine/sys/src/b.rs", &format!("{word} {{}}\n")).len(),
             0
+        );
+        assert_eq!(
+            problems("crates/core/a/src/tests/b.rs", "use std::fs;\n").len(),
+            1
         );
         assert_eq!(problems("src/b.rs", &"a\n".repeat(801)).len(), 1);
         assert_eq!(problems("x/tests/b.rs", &"a\n".repeat(801)).len(), 1);

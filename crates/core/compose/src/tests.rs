@@ -1,5 +1,4 @@
 mod behaviour;
-mod conformance;
 
 use std::collections::BTreeMap;
 

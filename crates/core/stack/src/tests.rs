@@ -1,6 +1,5 @@
 //! Tests that load Compose text and translate it.
 
-mod corpus;
 mod network;
 mod services;
 mod storage;

@@ -178,9 +178,9 @@ fn size_depth_and_expansion_are_bounded() {
 #[test]
 fn damaged_files_never_panic() {
     let samples = [
-        include_str!("data/variables.txt"),
-        include_str!("data/merge.txt"),
-        include_str!("data/imports.txt"),
+        include_str!("../../tests/data/variables.txt"),
+        include_str!("../../tests/data/merge.txt"),
+        include_str!("../../tests/data/imports.txt"),
     ];
     let mut damage = ["é", "$", "\"", ":", "", "\\", "{", "\n", " ~ "]
         .into_iter()

@@ -4,11 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use prism_compose::ProjectFiles;
+use prism_compose::{ComposeProject, LoadOptions, ProjectFiles};
 use prism_spec::StackEngine;
-
-use super::*;
-use crate::{SecretBytes, inputs};
+use prism_stack::{SecretBytes, SourceTree, TranslateOptions, inputs, stack_name, translate};
 
 struct ProjectDirectory(PathBuf);
 
@@ -32,7 +30,8 @@ fn prepare(directory: &Path, name: &str, profile: &str) -> (ComposeProject, Tran
         ..LoadOptions::default()
     };
     let project = prism_compose::load(&load, &mut ProjectDirectory(directory.into())).unwrap();
-    let (inputs, mut options) = (inputs(&project), options());
+    let inputs = inputs(&project);
+    let mut options = TranslateOptions::new(stack_name("app"), stack_name("default"));
     options.host_access = true;
     options.built_images = inputs
         .builds
@@ -45,7 +44,11 @@ fn prepare(directory: &Path, name: &str, profile: &str) -> (ComposeProject, Tran
         .map(|path| (path, SecretBytes(vec![1])))
         .collect();
     for bind in inputs.binds.iter().filter(|bind| !bind.writable) {
-        upload(&mut options, &bind.source, 1, None);
+        let tree = SourceTree {
+            digest: "1".repeat(64),
+            file: None,
+        };
+        options.trees.insert(bind.source.clone(), tree);
     }
     (project, options)
 }

@@ -2,12 +2,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "the test reads sample files")]
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use prism_compose::{ErrorKind, LoadOptions, ProjectFiles, load};
 use serde_json::Value;
-
-use super::load_text;
-use crate::{ErrorKind, LoadOptions, ProjectFiles, load};
 
 struct DiskFiles(PathBuf);
 
@@ -79,16 +78,31 @@ fn real_stacks_load_or_fail_as_in_compose() {
     assert!(report.is_empty(), "{report}");
 }
 
+/// Loads files that are separated by lines of the form `#> PATH`. The first is `compose.yaml`.
+fn load_bundle(name: &str, text: &str) -> Value {
+    let mut files: BTreeMap<String, String> = format!("compose.yaml\n{text}")
+        .split("\n#> ")
+        .map(|part| part.split_once('\n').unwrap_or((part, "")))
+        .map(|(path, content)| (path.to_owned(), format!("{content}\n")))
+        .collect();
+    let options = LoadOptions {
+        default_name: "Sample".into(),
+        env: [("SET".into(), "value".into())].into(),
+        ..LoadOptions::default()
+    };
+    load(&options, &mut files).expect(name).to_json()
+}
+
 /// Each `NAME.txt` is a bundle of files. `NAME.json` is the output of
 /// `SET=value docker compose config --format json --no-path-resolution` in a directory `sample`.
 #[test]
 fn recorded_cases_match_compose() {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/data");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
     let mut report = String::new();
     for name in ["every-key", "merge", "imports", "variables", "discovery"] {
         let read =
             |extension| std::fs::read_to_string(data.join(name).with_extension(extension)).unwrap();
-        let actual = load_text(&read("txt")).expect(name).to_json();
+        let actual = load_bundle(name, &read("txt"));
         report += &differences(
             name,
             Some(&actual),

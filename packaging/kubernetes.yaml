@@ -83,6 +83,11 @@ spec:
             capabilities: {add: [SETFCAP]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/prism}
+            - {name: tun, mountPath: /dev/net/tun}
+      volumes:
+        # Work that sets `network` or `publish` needs this device.
+        - name: tun
+          hostPath: {path: /dev/net/tun, type: CharDevice}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -132,6 +137,7 @@ spec:
             capabilities: {add: [SETFCAP]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/prism}
+            - {name: tun, mountPath: /dev/net/tun}
             - {name: token, mountPath: /token, readOnly: true}
       volumes:
         # Keep the worker's data and identity across pod restarts.
@@ -139,3 +145,6 @@ spec:
           hostPath: {path: /var/lib/prism, type: DirectoryOrCreate}
         - name: token
           secret: {secretName: join}
+        # Work that sets `network` or `publish` needs this device.
+        - name: tun
+          hostPath: {path: /dev/net/tun, type: CharDevice}

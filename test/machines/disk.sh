@@ -27,7 +27,7 @@ packages() {
         dpkg-deb -x *.deb ."'
     mmdebstrap --variant=apt --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/doc/*' \
         --dpkgopt='path-exclude=/usr/share/locale/*' --customize-hook="$kernel" --include=systemd-sysv,udev,kmod,dbus,\
-dbus-user-session,libpam-systemd,openssh-server,iproute2,procps,python3,uidmap,busybox-static "$suite" "$root" "$mirror"
+dbus-user-session,libpam-systemd,openssh-server,iproute2,procps,ca-certificates,python3,uidmap,busybox-static "$suite" "$root" "$mirror"
 }
 
 # An initrd of a few modules, which mounts the disk. It also sets the address that QEMU gives to its guest.

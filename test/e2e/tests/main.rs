@@ -27,6 +27,7 @@ mod hostile_paths;
 mod hostile_requests;
 mod hostile_tokens;
 mod http_api;
+mod image_settings;
 mod ipv6;
 mod jobs;
 mod lan;

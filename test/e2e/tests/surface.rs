@@ -121,6 +121,11 @@ fn a_relative_directory_of_the_environment_is_no_directory() {
 }
 
 #[test]
+fn doctor_reports_missing_certificate_authorities() {
+    Place::new().bash("touch empty.pem; SSL_CERT_FILE=empty.pem prismctl doctor > report; grep '^ca-certificates  *degraded' report; grep ^tun-device report");
+}
+
+#[test]
 fn doctor_says_what_this_machine_can_do() {
     let place = Place::new();
     let report = place.ctl(&["doctor", "-o", "json"]).expect(0).json();

@@ -11,6 +11,7 @@ def install():
     folder = "/etc/systemd/system/user-.slice.d"
     run(f"mkdir -p {folder} && printf '[Slice]\\nMemoryMax=1500M\\n' > {folder}/50-memory.conf && systemctl daemon-reload")
     package = "/files/prism.deb"
+    assert "ca-certificates" in run(f"dpkg-deb --field {package} Depends")
     run(f"apt-get install -q -y {package} 2>&1 < /dev/null", timeout=300)
     run("systemctl is-active prismd")
     run("prismctl info")

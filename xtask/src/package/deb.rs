@@ -22,8 +22,8 @@ pub fn package(repo: &Repo, version: &str, files: &[PackageFile]) -> Result<(Str
          Architecture: {architecture}\n\
          Maintainer: The Prism project <prism@localhost>\n\
          Installed-Size: {size}\n\
-         Depends: libc6 (>= 2.31), libgcc-s1, procps\n\
-         Recommends: uidmap, git, ca-certificates\n\
+         Depends: libc6 (>= 2.31), libgcc-s1, procps, ca-certificates\n\
+         Recommends: uidmap, git\n\
          Section: admin\n\
          Priority: optional\n\
          Description: jobs, sweeps and sandboxes on machines you own\n \

@@ -22,7 +22,8 @@ fn properties(document: &Value, name: &str) -> Vec<String> {
 
 fn common() -> Value {
     json!({
-        "namespace": "lab", "group": "g", "task": "find out", "env": {"A": "b"}, "image": "host",
+        "namespace": "lab", "group": "g", "task": "find out", "env": {"A": "b"}, "image": "app:1",
+        "image_settings": true, "entrypoint": ["e"], "user": "app", "workdir": "/srv",
         "files": [{"path": "a.txt", "mode": "0644", "content": "x"}],
         "isolation": "sandbox", "resources": {"cpu": "500m", "memory": "64Mi"}, "pids": 10,
         "retries": 2, "backoff": {"initial": "1s", "factor": 2.0, "max": "10s", "jitter": 0.1},
@@ -110,7 +111,8 @@ fn what_the_schemas_describe_is_accepted_and_printed_back() {
 fn sandboxes_as_well() {
     let document = openapi("1.2.3");
     let body = json!({
-        "name": "box", "namespace": "lab", "image": "host", "snapshot": "snap-1", "pids": 5,
+        "name": "box", "namespace": "lab", "image": "app:1", "snapshot": "snap-1", "pids": 5,
+        "image_settings": true, "entrypoint": ["e"], "user": "app", "workdir": "/srv",
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
         "constraints": {"disk": "ssd"}, "services": "web",

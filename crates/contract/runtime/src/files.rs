@@ -63,8 +63,10 @@ pub struct ImageInfo {
     pub layers: Vec<PathBuf>,
     /// Environment variables that the image sets.
     pub env: Vec<(String, String)>,
-    /// Settings for the main program. `None` if an older release stored only some of them.
-    pub config: Option<ImageConfig>,
+    /// Settings for the main program.
+    pub config: ImageConfig,
+    /// `false` if an older release stored it without `STOPSIGNAL`, `HEALTHCHECK` and `VOLUME`.
+    pub has_full_config: bool,
 }
 
 /// The host side of a channel.

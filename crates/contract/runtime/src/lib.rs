@@ -184,7 +184,7 @@ pub struct Launch {
     /// Settings for a workload's main program.
     #[serde(default)]
     pub workload: Option<WorkloadOptions>,
-    /// Files to create in the working directory (`program.cwd`, or `/work`).
+    /// Files to create in `/work`, or in the working directory of an unsandboxed process.
     pub files: Vec<InlineFile>,
     /// Limits for all the run's processes together.
     pub limits: Limits,
@@ -204,6 +204,13 @@ pub struct Launch {
 }
 
 impl Launch {
+    /// Whether its program selects a user with [`prism_types::with_user`].
+    pub fn selects_user(&self) -> bool {
+        self.program
+            .as_ref()
+            .is_some_and(|program| prism_types::split_user(&program.argv).0.is_some())
+    }
+
     /// The container settings, if the run is a workload.
     pub fn container(&self) -> Option<&ContainerSettings> {
         self.workload.as_ref().map(|options| &*options.container)

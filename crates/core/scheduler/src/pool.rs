@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_spec::{InstanceSpec, PlacementRules};
+use prism_spec::InstanceSpec;
 use prism_state::{
     DrainStage, Job, Node, NodeMisfit, Preemption, State, infeasible_reason, instance_misfit,
 };
@@ -121,8 +121,7 @@ impl<'a> PlacementNeeds<'a> {
             resources: job.each(),
             limit: job.each(),
             instance: None,
-            has_rules: spec.attached.placement != PlacementRules::default()
-                || !spec.attached.services.is_empty(),
+            has_rules: spec.attached.needs_current_node(),
             is_workload: false,
             ports: &[],
             claimant: Some(Claimant::Job(job.id())),
@@ -145,8 +144,7 @@ impl<'a> PlacementNeeds<'a> {
             resources: &spec.requests,
             limit: &spec.resources,
             single: false,
-            has_rules: spec.attached.placement != PlacementRules::default()
-                || !spec.attached.services.is_empty(),
+            has_rules: spec.attached.needs_current_node(),
             is_workload: !matches!(claimant, Some(Claimant::Sandbox(_))),
             ports: &spec.attached.publish,
             claimant,

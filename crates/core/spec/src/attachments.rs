@@ -33,6 +33,9 @@ pub struct Attachments {
     /// Workloads that it may reach: `NAME`, `NAME.NAMESPACE`, or `*` for its own namespace.
     #[serde(skip_serializing_if = "is_default")]
     pub services: Vec<String>,
+    /// How commands start in the image. A workload has a [`crate::ProgramSpec`] instead.
+    #[serde(skip_serializing_if = "is_default")]
+    pub start: Box<crate::StartSettings>,
     /// Objects that a job reads from the bucket.
     #[serde(skip_serializing_if = "is_default")]
     pub inputs: Vec<BucketInput>,
@@ -50,6 +53,7 @@ impl Attachments {
             devices,
             placement: _,
             services,
+            start,
             inputs,
         } = self;
         !(network.is_empty()
@@ -58,8 +62,14 @@ impl Attachments {
             && volumes.is_empty()
             && paths.is_empty()
             && devices.is_empty()
+            && is_default(start)
             && inputs.is_empty()
             && services.is_empty())
+    }
+
+    /// Whether it has a field that nodes of earlier releases cannot read.
+    pub fn needs_current_node(&self) -> bool {
+        !is_default(&self.placement) || !self.services.is_empty() || !is_default(&self.start)
     }
 
     /// Whether it needs the relay. The service network does not use the relay.

@@ -34,8 +34,8 @@ pub struct TaskCommand<'a> {
     /// The whole environment, each name once.
     pub env: Env,
     /// Where it runs.
-    pub cwd: &'static str,
-    /// Files sent along, to be put beneath `cwd`.
+    pub cwd: String,
+    /// Files sent along, to be put beneath [`TASK_DIR`].
     pub files: Vec<&'a FileSpec>,
     /// Small files made for this task. The caller adds `results.json` to an aggregate's.
     pub inline_files: Vec<InlineFile>,
@@ -109,7 +109,7 @@ impl JobSpec {
         TaskCommand {
             argv,
             env,
-            cwd: TASK_DIR,
+            cwd: TASK_DIR.to_owned(),
             files: self.files.iter().collect(),
             inline_files: Vec::new(),
         }

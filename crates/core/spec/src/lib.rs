@@ -37,6 +37,7 @@ mod script;
 mod search;
 mod shell_line;
 mod stack;
+mod start;
 mod stdin;
 mod sweep;
 mod tree;
@@ -92,6 +93,7 @@ pub use search::{
     Population, SpecChange,
 };
 pub use stack::{GitSource, StackEngine, StackService, StackSource, StackSpec};
+pub use start::{StartCommand, StartSettings};
 pub use stdin::LARGE_INPUT;
 pub use sweep::{
     Aggregate, Dimension, Direction, EarlyStop, Halving, Objective, Runner, Search, SweepWork,

@@ -8,6 +8,10 @@ use crate::draft::Submission;
 use crate::job::{FileSpec, VolumeSpec, Work};
 use crate::{TASK_DIR, limits, shell_line};
 
+/// Holds the input and its wrapper.
+pub(crate) const DIRECTORY: &str = ".stdin/";
+/// The wrapper of a job with start settings. The worker puts it before the entrypoint.
+pub(crate) const OUTER_WRAPPER: &str = ".stdin/outer";
 /// Where the input lies beneath the working directory.
 const INPUT: &str = ".stdin/input";
 /// Where a file of the machine is shown instead.
@@ -63,16 +67,21 @@ impl Submission {
         let (Work::Array { command, .. } | Work::Map { command, .. }) = &mut self.spec.work else {
             return Err("can only be passed to a single command or script".to_owned());
         };
-        // Values are put into a line for a shell by what the program is called, so that this one is called the same.
-        let shell = shell_line::line_in(command).map(|_| command.remove(0));
-        let name = shell.as_deref().and_then(|shell| shell.rsplit('/').next());
-        let program = format!(".stdin/{}", name.unwrap_or("run"));
+        let (program, root, shell) = if prism_types::is_default(&self.spec.attached.start) {
+            // Values are put into a line for a shell by what the program is called, so that this one is called the same.
+            let shell = shell_line::line_in(command).map(|_| command.remove(0));
+            let name = shell.as_deref().and_then(|shell| shell.rsplit('/').next());
+            let program = format!("{DIRECTORY}{}", name.unwrap_or("run"));
+            command.insert(0, program.clone());
+            (program, String::new(), shell)
+        } else {
+            (OUTER_WRAPPER.to_owned(), format!("{TASK_DIR}/"), None)
+        };
         let shell = shell.map_or(String::new(), |shell| format!("set -- '{shell}' \"$@\"\n"));
         let pipe = if is_pipe { AS_PIPE } else { "" };
         let starts = format!(
-            "#!/bin/sh\nexec <{input}\nrm -rf .stdin 2>/dev/null\n{shell}{IS_THERE}{pipe}exec \"$@\"\n"
+            "#!/bin/sh\nexec <{root}{input}\nrm -rf {root}.stdin 2>/dev/null\n{shell}{IS_THERE}{pipe}exec \"$@\"\n"
         );
-        command.insert(0, program.clone());
         self.add(&program, 0o755, starts.into_bytes());
         let total: u64 = self.blobs.values().map(|blob| blob.len() as u64).sum();
         match total > limits::CONTENTS_MAX {

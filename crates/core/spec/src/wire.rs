@@ -104,7 +104,7 @@ impl Submission {
         body.insert("files".to_owned(), self.files(&spec.files));
         match &spec.work {
             Work::Array { command, count } => {
-                body.insert("command".to_owned(), json!(command));
+                body.extend(said(command).map(|words| ("command".to_owned(), json!(words))));
                 if spec.project.repeat == 0 {
                     body.insert("array".to_owned(), json!(count));
                 }
@@ -112,11 +112,11 @@ impl Submission {
             Work::List { tasks } => {
                 let tasks = tasks
                     .iter()
-                    .map(|t| json!({"name": t.name, "command": t.command, "env": t.env}));
+                    .map(|t| json!({"name": t.name, "command": said(&t.command), "env": t.env}));
                 body.insert("tasks".to_owned(), tasks.collect());
             }
             Work::Map { command, lines } => {
-                body.insert("command".to_owned(), json!(command));
+                body.extend(said(command).map(|words| ("command".to_owned(), json!(words))));
                 body.insert("map".to_owned(), json!({ "lines": lines }));
             }
             Work::Sweep(work) => self.sweep(work, &mut body),
@@ -275,6 +275,13 @@ pub(crate) fn attachments(
     ];
     let fields = fields.into_iter().filter(|(_, list)| list.get(0).is_some());
     body.extend(fields.map(|(name, list)| (name.to_owned(), list)));
+    if let Value::Object(start) = json!(attached.start) {
+        body.extend(start);
+    }
+    if attached.start.entrypoint.is_some() {
+        // Without a command, an omitted value would mean `true`.
+        body.entry("image_settings").or_insert(Value::Bool(false));
+    }
     let rules = &attached.placement;
     if !rules.constraints.is_empty() {
         let table = rules.constraints.iter().map(constraint).collect();

@@ -12,6 +12,7 @@ mod requests;
 mod revisions;
 mod schedules;
 mod shell_lines;
+mod start_settings;
 mod sweeps;
 mod workload_images;
 mod workloads;

@@ -60,7 +60,7 @@ pub(crate) struct TaskShape {
     is_staged: bool,
     constraints: Vec<prism_spec::Constraint>,
     preempt: bool,
-    uses_services: bool,
+    needs_current_node: bool,
     uses_bucket: bool,
     /// One whose last task needs another amount, or that names volumes, ports or devices, is like no other.
     alone: Option<JobId>,
@@ -80,7 +80,7 @@ impl TaskShape {
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
             uses_bucket: !spec.attached.inputs.is_empty(),
-            uses_services: !spec.attached.services.is_empty(),
+            needs_current_node: spec.attached.needs_current_node(),
             alone: (spec.aggregate_resources.is_some()
                 || !spec.attached.volumes.is_empty()
                 || !spec.attached.publish.is_empty()

@@ -107,10 +107,13 @@ impl State {
         self.require_named_format("workloads")
     }
 
-    /// Older servers cannot read a spec with placement rules or service grants.
+    /// Older servers cannot read a spec with start settings, placement rules or service grants.
     pub(crate) fn check_placement_support(&self, attached: &Attachments) -> Result<(), Rejection> {
         if !attached.inputs.is_empty() {
             self.require_named_format("`inputs`")?;
+        }
+        if !is_default(&attached.start) {
+            self.require_named_format("`image_settings`, `entrypoint`, `user` and `workdir`")?;
         }
         if !attached.services.is_empty() {
             self.require_named_format("`services`")?;

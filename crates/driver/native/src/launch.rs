@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use prism_driver::{DriverError, DriverResult, ExecCommand, StagedInstance};
 use prism_runtime::{
-    ContainerSettings, Image, Isolation, Launch, Program, Scratch, ServiceLink, TOOLS,
+    ContainerSettings, Image, ImageInfo, Isolation, Launch, Program, Scratch, ServiceLink, TOOLS,
     WorkloadOptions,
 };
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, of_its_share};
@@ -26,6 +26,24 @@ const TERMINAL_SIZE: (u16, u16) = (24, 80);
 static HAS_LOCAL_GIT: LazyLock<bool> = LazyLock::new(|| {
     Path::new("/usr/local/bin/git").exists() && !Path::new("/usr/local/etc/gitconfig").exists()
 });
+
+/// Gives `command` the entrypoint and directory of its sandbox, and returns the sandbox's user.
+fn apply_start_settings(
+    spec: &InstanceSpec,
+    image: Option<&ImageInfo>,
+    command: &mut ExecCommand,
+) -> Option<String> {
+    let settings = &spec.attached.start;
+    if prism_types::is_default(settings) {
+        return None;
+    }
+    let config = image.map(|image| image.config.clone()).unwrap_or_default();
+    let (own_user, argv) = split_user(&command.argv);
+    let start = settings.apply(&config, argv, false);
+    command.argv = with_user(own_user.map(str::to_owned), start.argv);
+    command.cwd.get_or_insert(start.workdir);
+    start.user
+}
 
 impl NativeHost {
     /// Returns the launch request and its image as `name@digest`. The disk holds changes on top of
@@ -151,8 +169,13 @@ impl NativeHost {
     pub(crate) fn build_program(
         &self,
         spec: &InstanceSpec,
-        command: ExecCommand,
+        mut command: ExecCommand,
     ) -> DriverResult<Program> {
+        let image = match command.image.as_ref().unwrap_or(spec.image()) {
+            ImageRef::Named(name) => Some(self.files.image(name)?),
+            ImageRef::Host => None,
+        };
+        let sandbox_user = apply_start_settings(spec, image.as_ref(), &mut command);
         let mut env = Env::from_iter([("PATH", TASK_PATH), ("HOME", "/root")]);
         // A workload's image was built for Docker's environment, and may lack this locale.
         let is_image_workload =
@@ -170,16 +193,19 @@ impl NativeHost {
         let disk = spec.resources.disk.0;
         env.extend((disk > 0 && !spec.options.unlimited.disk).then_some((DISK_VARIABLE, disk)));
         let has_own_user = split_user(&command.argv).0.is_some();
-        let user = spec.user().filter(|_| !has_own_user);
+        let user = spec
+            .user()
+            .or(sandbox_user.as_deref())
+            .filter(|_| !has_own_user);
         if user.is_some() {
             // The runtime looks these up, unless the image sets them for its user.
             env.remove("HOME");
             env.remove("USER");
         }
-        match command.image.as_ref().unwrap_or(spec.image()) {
-            ImageRef::Named(name) => env.extend(self.files.image(name)?.env),
-            ImageRef::Host if *HAS_LOCAL_GIT => env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig"),
-            ImageRef::Host => {}
+        match image {
+            Some(image) => env.extend(image.env),
+            None if *HAS_LOCAL_GIT => env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig"),
+            None => {}
         }
         if has_own_user {
             // The runtime looks these up inside the sandbox.

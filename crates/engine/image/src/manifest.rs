@@ -89,7 +89,7 @@ pub struct StartConfig {
     /// Default arguments, or the whole command when there is no entry point.
     #[serde(rename = "Cmd", default, deserialize_with = "or_empty")]
     pub cmd: Vec<String>,
-    /// Working directory inside the image; empty means `/`.
+    /// Working directory inside the image. An empty or relative path starts at `/`.
     #[serde(rename = "WorkingDir", default, deserialize_with = "or_empty")]
     pub workdir: String,
     /// `user[:group]`, by name or number of the image's own /etc/passwd; empty means root.
@@ -379,7 +379,7 @@ fn checked_start(config: Config) -> Result<StartConfig, String> {
             "the image is for {image:?}, but this node is linux/{here}"
         ));
     }
-    let start = config.config.unwrap_or_default();
+    let mut start = config.config.unwrap_or_default();
     let lists = start.env.iter().chain(&start.entrypoint).chain(&start.cmd);
     if lists
         .chain([&start.workdir, &start.user])
@@ -389,16 +389,11 @@ fn checked_start(config: Config) -> Result<StartConfig, String> {
     {
         return Err("a value contains a NUL character".to_owned());
     }
-    let nameless = |pair: &&String| pair.find('=').is_none_or(|at| at == 0);
-    if let Some(bad) = start.env.iter().find(nameless) {
+    if let Some(bad) = start.env.iter().find(|entry| entry.starts_with('=')) {
         return Err(format!("environment entry {bad:?} is not NAME=value"));
     }
-    if !start.workdir.is_empty() && !start.workdir.starts_with('/') {
-        return Err(format!(
-            "working directory {:?} is not absolute",
-            start.workdir
-        ));
-    }
+    // A name without a value leaves the variable unset.
+    start.env.retain(|entry| entry.contains('='));
     Ok(start)
 }
 

@@ -73,3 +73,17 @@ fn loading_again_completes_the_record_of_an_older_release() {
         assert_eq!(store.resolve(&pinned).unwrap().has_full_config, is_full);
     }
 }
+
+#[test]
+fn a_relative_working_directory_is_accepted() {
+    let dir = scratch();
+    let (_, image) = load(dir.path(), json!({"WorkingDir": "app"}));
+    assert_eq!(image.config.workdir, "app");
+}
+
+#[test]
+fn a_variable_without_a_value_stays_unset() {
+    let dir = scratch();
+    let (_, image) = load(dir.path(), json!({"Env": ["A", "", "B="]}));
+    assert_eq!(image.config.env, ["B="]);
+}

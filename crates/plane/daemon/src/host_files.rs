@@ -256,7 +256,8 @@ impl HostFiles for EngineFiles {
             name: found.name.to_string(),
             digest: found.digest,
             layers: found.layers,
-            config: found.has_full_config.then(|| found.config.settings()),
+            config: found.config.settings(),
+            has_full_config: found.has_full_config,
             env: env.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
         })
     }

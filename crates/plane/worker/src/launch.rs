@@ -49,14 +49,34 @@ pub(crate) fn scratch(data_dir: &Path, id: &RunId) -> PathBuf {
 /// The image of a spec, with the environment it brings.
 type ImageAndEnv = (Image, Vec<(String, String)>);
 
-fn image(files: &dyn HostFiles, image: &ImageRef) -> Result<ImageAndEnv, RuntimeError> {
-    match image {
-        ImageRef::Host => Ok((Image::Host, Vec::new())),
-        ImageRef::Named(name) => {
-            let found = files.image(name)?;
-            Ok((Image::Layers(found.layers), found.env))
+/// Looks up the job's image, and applies the job's start settings to `command`.
+fn image(
+    files: &dyn HostFiles,
+    spec: &JobSpec,
+    command: &mut TaskCommand<'_>,
+) -> Result<ImageAndEnv, RuntimeError> {
+    let ImageRef::Named(name) = &spec.image else {
+        return Ok((Image::Host, Vec::new()));
+    };
+    let found = files.image(name)?;
+    let settings = &spec.attached.start;
+    let mut env = found.env;
+    if !prism_types::is_default(settings) {
+        let start = spec
+            .start_command(&found.config, command)
+            .map_err(|why| RuntimeError::Invalid(why.to_owned()))?;
+        let has_default_home =
+            command.env.get("HOME") == Some(prism_spec::TASK_DIR) && !spec.env.contains_key("HOME");
+        if has_default_home && start.user.is_some() {
+            // The runtime looks it up, unless the image sets it.
+            command.env.remove("HOME");
+        } else if settings.image_settings && env.iter().all(|(name, _)| name != "HOME") {
+            env.push(("HOME".to_owned(), "/root".to_owned()));
         }
+        command.argv = prism_types::with_user(start.user, start.argv);
+        command.cwd = start.workdir;
     }
+    Ok((Image::Layers(found.layers), env))
 }
 
 /// What a task's machine is called inside.
@@ -204,8 +224,8 @@ pub(crate) fn task(
     };
     let id = RunId::task(reference);
     let (isolation, plain_instead) = isolation(config, spec)?;
-    let command = command(job, spec, task)?;
-    let (image, image_env) = image(files, &spec.image)?;
+    let mut command = command(job, spec, task)?;
+    let (image, image_env) = image(files, spec, &mut command)?;
     let mut env = command.env;
     if plain_instead || config.passes_own_env && isolation == Isolation::Plain {
         crate::caller::pass_on(&mut env);
@@ -242,7 +262,7 @@ pub(crate) fn task(
         program: Some(Program {
             argv: command.argv,
             env,
-            cwd: command.cwd.to_owned(),
+            cwd: command.cwd,
             stdin: false,
             tty: None,
         }),

@@ -1,4 +1,4 @@
-//! Flags shared by jobs and sandboxes: network, ports, secrets, GPUs, devices and constraints.
+//! Flags shared by jobs and sandboxes: image settings, network, ports, secrets, GPUs, devices and constraints.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +11,18 @@ use crate::exit::Failure;
 // Shared by `run`, `job submit` and `sandbox create`.
 #[derive(clap::Args, Debug)]
 pub struct AttachArgs {
+    /// Apply the image's ENTRYPOINT, WORKDIR and USER [default: only for a job without a command]
+    #[arg(long)]
+    image_settings: bool,
+    /// Pass each command to this program of the image; '' clears the image's ENTRYPOINT
+    #[arg(long, value_name = "PROGRAM")]
+    entrypoint: Option<String>,
+    /// Run as this user of the image, by name or ID
+    #[arg(long, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    /// Start in this absolute directory of the image
+    #[arg(long, value_name = "DIR")]
+    workdir: Option<String>,
     /// Allow outbound connections to `internet`, or to host names and IP ranges with :PORT [default: none]
     #[arg(long, value_delimiter = ',', value_name = "WHERE", value_parser = network)]
     network: Vec<String>,
@@ -83,6 +95,15 @@ impl AttachArgs {
         ];
         for (field, list) in lists.into_iter().filter(|(_, list)| list.get(0).is_some()) {
             spec[field] = list;
+        }
+        let start = [
+            ("image_settings", json!(self.image_settings.then_some(true))),
+            ("entrypoint", json!(self.entrypoint)),
+            ("user", json!(self.user)),
+            ("workdir", json!(self.workdir)),
+        ];
+        for (field, value) in start.into_iter().filter(|(_, value)| !value.is_null()) {
+            spec[field] = value;
         }
         if self.network == ["none"] {
             spec["network"] = json!("none");

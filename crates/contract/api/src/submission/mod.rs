@@ -207,8 +207,20 @@ fn shared(defs: &mut Definitions) -> Map<String, Value> {
     }
 }
 
+fn start_settings() -> [(String, Value); 4] {
+    let entrypoint = json!({"type": ["string", "array"], "items": text(), "maxItems": ARGS_MAX});
+    [
+        ("image_settings", boolean()),
+        ("entrypoint", entrypoint),
+        ("user", string_or_number()),
+        ("workdir", short_text(PATH_MAX)),
+    ]
+    .map(|(name, schema)| (name.to_owned(), schema))
+}
+
 fn batch(defs: &mut Definitions) -> Map<String, Value> {
     let mut fields = shared(defs);
+    fields.extend(start_settings());
     let wait = || {
         json!({
             "initial": string_or_number(),
@@ -389,6 +401,7 @@ fn sweep(defs: &mut Definitions) -> Value {
 
 fn sandbox(defs: &mut Definitions) -> Value {
     let mut fields = shared(defs);
+    fields.extend(start_settings());
     fields.insert("sandbox".to_owned(), name());
     fields.insert("name".to_owned(), name());
     fields.insert("snapshot".to_owned(), text());

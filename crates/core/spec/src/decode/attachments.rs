@@ -51,6 +51,7 @@ pub(super) fn attachments(
         volumes,
         paths,
         placement: super::placement::rules(top)?,
+        start: super::program::start_settings(top, kind.is_some())?,
         inputs: Vec::new(),
     };
     attached.inputs = super::inputs::inputs(top, &attached)?;

@@ -21,6 +21,10 @@ const FIELDS: &[&str] = &[
     "env",
     "files",
     "image",
+    "image_settings",
+    "entrypoint",
+    "user",
+    "workdir",
     "isolation",
     "resources",
     "pids",
@@ -57,7 +61,15 @@ pub(super) fn job(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
     top.only("a table with a top-level job: key", FIELDS)?;
     let spec = common::base(top, "job")?;
     let schedule = top.optional("schedule", super::schedule::schedule)?;
-    let program = files::program(top, false)?;
+    let mut program = files::program(top, false)?;
+    let start = &spec.attached.start;
+    let has_default = start
+        .entrypoint
+        .as_ref()
+        .map_or(start.image_settings, |words| !words.is_empty());
+    if program.is_empty() && has_default {
+        program.command = Some(Vec::new());
+    }
     Ok(UnresolvedJob {
         schedule,
         local: super::project::local(top)?,

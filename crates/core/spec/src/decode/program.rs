@@ -1,11 +1,11 @@
-//! Decodes the settings of a workload's main program.
+//! Decodes the settings of a workload's main program, and those that jobs and sandboxes share.
 
 use prism_types::signal_number;
 
-use super::{files, health};
+use super::{common, files, health};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::{ProgramSpec, limits};
+use crate::{ImageRef, ProgramSpec, StartSettings, limits};
 
 pub(super) fn program(top: &Cursor<'_>, has_image: bool) -> Result<ProgramSpec, SpecError> {
     let program = ProgramSpec {
@@ -37,6 +37,33 @@ pub(super) fn program(top: &Cursor<'_>, has_image: bool) -> Result<ProgramSpec, 
         )?;
     }
     Ok(program)
+}
+
+/// A workload's fields of the same names belong to its [`program`].
+pub(super) fn start_settings(
+    top: &Cursor<'_>,
+    is_workload: bool,
+) -> Result<Box<StartSettings>, SpecError> {
+    if is_workload {
+        return Ok(Box::default());
+    }
+    let has = |field: &str| top.get(field).is_some();
+    let stated = top.optional("image_settings", |c| c.truth())?;
+    // A snapshot brings its image.
+    if common::image(top)? == ImageRef::Host && !has("snapshot") {
+        top.refuse(&["entrypoint", "user", "workdir"], "needs an `image`")?;
+        if stated == Some(true) {
+            top.refuse(&["image_settings"], "needs an `image`")?;
+        }
+        return Ok(Box::default());
+    }
+    let lacks_command = has("job") && !["command", "script", "tasks"].into_iter().any(has);
+    Ok(Box::new(StartSettings {
+        image_settings: stated.unwrap_or(lacks_command),
+        entrypoint: top.optional("entrypoint", entrypoint)?,
+        user: top.optional("user", user)?,
+        workdir: top.optional("workdir", workdir)?,
+    }))
 }
 
 /// A list, or the path of a program. A shell command line would never receive `command`.

@@ -41,6 +41,7 @@ pub use order::{InstanceOrder, ReplicaIdentity};
 pub use process::ProcessSpec;
 pub use program::ProgramSpec;
 pub use resolved::ResolvedInputs;
+pub(crate) use resolved::absolute;
 pub use restart::{RestartMode, RestartPolicy};
 pub use service::{DependencyCondition, ServicePort, ServiceSpec, StackMember, WorkloadDependency};
 pub use volumes::{image_volume_name, is_image_volume_of};

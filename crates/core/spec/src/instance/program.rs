@@ -1,6 +1,6 @@
 //! The main program of an instance: the spec's settings, merged with the image's by Docker's rules.
 
-use prism_types::{is_default, signal_number};
+use prism_types::{ImageConfig, is_default, signal_number};
 use serde::{Deserialize, Serialize};
 
 use super::{HealthCheck, HealthProbe, HealthSchedule, InstanceSpec, KindSpec};
@@ -63,6 +63,40 @@ pub struct ProgramSpec {
     pub anonymous_volumes: Vec<String>,
 }
 
+impl ProgramSpec {
+    pub(crate) fn argv_in(&self, image: &ImageConfig) -> Vec<String> {
+        let mut argv = self
+            .entrypoint
+            .as_ref()
+            .unwrap_or(&image.entrypoint)
+            .clone();
+        if self.entrypoint.is_none() && self.command.is_none() && self.args.is_none() {
+            argv.extend_from_slice(&image.cmd);
+        }
+        argv.extend(self.command.iter().chain(&self.args).flatten().cloned());
+        argv
+    }
+
+    pub(crate) fn user_in<'a>(&'a self, image: &'a ImageConfig) -> Option<&'a str> {
+        self.user
+            .as_deref()
+            .or(image.user.as_deref())
+            .filter(|user| !user.is_empty())
+    }
+
+    pub(crate) fn workdir_in<'a>(
+        &'a self,
+        image: &'a ImageConfig,
+        has_upload: bool,
+    ) -> Option<&'a str> {
+        self.workdir
+            .as_deref()
+            .or(has_upload.then_some(TASK_DIR))
+            .or(image.workdir.as_deref())
+            .filter(|path| !path.is_empty())
+    }
+}
+
 impl InstanceSpec {
     /// The settings of the main program; `None` for sandboxes and custom kinds.
     pub fn program(&self) -> Option<&ProgramSpec> {
@@ -86,46 +120,22 @@ impl InstanceSpec {
 
     /// The program and its arguments; empty if neither the spec nor the image has any.
     pub fn main_command(&self) -> Vec<String> {
-        let Some(program) = self.program() else {
-            return Vec::new();
-        };
-        let image = &self.resolved.image_config;
-        let mut argv = program
-            .entrypoint
-            .as_ref()
-            .unwrap_or(&image.entrypoint)
-            .clone();
-        if program.entrypoint.is_none() && program.command.is_none() && program.args.is_none() {
-            argv.extend_from_slice(&image.cmd);
-        }
-        argv.extend(
-            program
-                .command
-                .iter()
-                .chain(&program.args)
-                .flatten()
-                .cloned(),
-        );
-        argv
+        self.program()
+            .map(|program| program.argv_in(&self.resolved.image_config))
+            .unwrap_or_default()
     }
 
     /// The user of the main program; `None` is root.
     pub fn user(&self) -> Option<&str> {
-        let stated = self.program()?.user.as_deref();
-        stated
-            .or(self.resolved.image_config.user.as_deref())
-            .filter(|user| !user.is_empty())
+        self.program()?.user_in(&self.resolved.image_config)
     }
 
     /// The working directory: the spec's, else that of the uploaded files, else the image's.
     /// `None` means `/work` for a process and `/` for an image.
     pub fn workdir(&self) -> Option<&str> {
-        let stated = self.program()?.workdir.as_deref();
         let has_upload = self.project.trees.iter().any(|tree| tree.at == TASK_DIR);
-        stated
-            .or(has_upload.then_some(TASK_DIR))
-            .or(self.resolved.image_config.workdir.as_deref())
-            .filter(|path| !path.is_empty())
+        self.program()?
+            .workdir_in(&self.resolved.image_config, has_upload)
     }
 
     /// The signal that starts the grace period.

@@ -55,7 +55,7 @@ impl InstanceSpec {
 }
 
 /// Resolves `path` against `/` without following links.
-fn absolute(path: &str) -> String {
+pub(crate) fn absolute(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {

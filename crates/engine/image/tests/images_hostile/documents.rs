@@ -230,17 +230,6 @@ fn configurations() -> Vec<DocumentCase> {
             "JSON",
         ),
         (
-            "relative directory",
-            |l| {
-                image(
-                    l,
-                    |config| config["config"]["WorkingDir"] = json!("../x"),
-                    |_| {},
-                )
-            },
-            "not absolute",
-        ),
-        (
             "no layers",
             |l| {
                 image(

@@ -251,9 +251,12 @@ fn begin(
     }
     let user_files = enter(ctx, place, launch)?;
     let each = move_in(ctx, place, launch, &launch.files)?;
-    let workload = launch.program.as_ref().zip(launch.workload.as_ref());
-    let main = workload
-        .map(|(program, options)| MainProgram::prepare(program, options, &user_files))
+    let options = launch.workload.as_ref();
+    let main = launch
+        .program
+        .as_ref()
+        .filter(|_| options.is_some() || launch.selects_user())
+        .map(|program| MainProgram::prepare(program, options, &user_files))
         .transpose()?;
     drop(user_files);
     let Some(program) = &launch.program else {
@@ -314,7 +317,10 @@ fn move_in(
     creds::become_root_inside(ctx.user.is_some() && uses_host_files(launch))
         .step("become root in the sandbox")?;
     root::finish(launch);
-    program::enter(launch.program.as_ref(), files)?;
+    if !files.is_empty() {
+        program::enter(None, files)?;
+    }
+    program::enter(launch.program.as_ref(), &[])?;
     process::die_with_parent();
     process::set_dumpable(false);
     Ok(each)

@@ -126,23 +126,24 @@ pub fn build(
     };
     let mut user_files = UserFiles::default();
     let mut seeder = VolumeSeeder::default();
-    if let Some(workload) = &launch.workload {
+    if launch.workload.is_some() || launch.selects_user() {
         let layers: Vec<PathBuf> = (0..sources.layers.len())
             .map(|i| layer_path(i).into())
             .collect();
         restore_owners(&layers[launch.layers.len()..])
             .step("apply the image's directory owners")?;
-        if let Some(program) = &launch.program
-            && prism_types::split_user(&program.argv).0.is_some()
-        {
+        if launch.selects_user() {
+            user_files.add_inline(&launch.files);
             for layer in &layers[..launch.layers.len()] {
                 user_files
                     .add_layer(layer)
                     .step("list the uploaded files")?;
             }
         }
-        seeder = VolumeSeeder::open(paths, &layers, &workload.seed)
-            .step("open the image's volume directories")?;
+        if let Some(workload) = &launch.workload {
+            seeder = VolumeSeeder::open(paths, &layers, &workload.seed)
+                .step("open the image's volume directories")?;
+        }
     }
     volumes::show(place, launch, &sources.volumes, paths, &mut seeder)?;
     if launch.container().is_some_and(|it| it.read_only) {

@@ -37,6 +37,15 @@ impl UserFiles {
         Ok(())
     }
 
+    /// Adds the files that are written for one task, and their directories.
+    pub fn add_inline(&mut self, files: &[prism_runtime::InlineFile]) {
+        let paths = files
+            .iter()
+            .flat_map(|file| Path::new(&file.path).ancestors());
+        self.uploads
+            .extend(paths.map(|path| Path::new(DEFAULT_DIRECTORY).join(path)));
+    }
+
     /// Called inside the sandbox. Skips mounts, and uploads that an earlier run replaced.
     pub fn chown(&self, uid: u32, gid: u32) -> io::Result<()> {
         let (uid, gid) = (Some(uid), Some(gid));

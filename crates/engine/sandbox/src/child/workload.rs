@@ -1,6 +1,6 @@
-//! The setup steps that only a workload's main program needs.
+//! The setup steps of a workload's main program, and of a task that selects a user.
 
-use prism_runtime::{Program, WorkloadOptions};
+use prism_runtime::{ProcessSettings, Program, WorkloadOptions};
 use prism_sys::process::{self, SpawnPlan};
 use prism_sys::{init, stdio};
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -14,14 +14,14 @@ use super::{Context, SetupResult, StepContext, WAKE, program};
 pub struct MainProgram<'a> {
     pub program: Program,
     user: Option<User>,
-    options: &'a WorkloadOptions,
+    options: Option<&'a WorkloadOptions>,
 }
 
 impl<'a> MainProgram<'a> {
     /// Called inside the sandbox, as its root user.
     pub fn prepare(
         program: &Program,
-        options: &'a WorkloadOptions,
+        options: Option<&'a WorkloadOptions>,
         files: &UserFiles,
     ) -> SetupResult<Self> {
         let (user, program) = user::of(program, true)?;
@@ -37,12 +37,13 @@ impl<'a> MainProgram<'a> {
 
     /// Drops privileges and changes to the program's user.
     pub fn lock(&self, ctx: &Context<'_>, role: ProcessRole) -> SetupResult<()> {
-        harden::lock_workload(
-            ctx,
-            role,
-            &self.options.container.process,
-            self.user.as_ref(),
-        )?;
+        match (self.options, self.user.as_ref()) {
+            (Some(options), user) => {
+                harden::lock_workload(ctx, role, &options.container.process, user)?
+            }
+            (None, None) => harden::lock(ctx, role)?,
+            (None, user) => harden::lock_workload(ctx, role, &ProcessSettings::default(), user)?,
+        }
         // A change of credentials clears it.
         set_parent_process_death_signal(Some(Signal::KILL)).step("set the parent death signal")
     }
@@ -50,7 +51,10 @@ impl<'a> MainProgram<'a> {
     /// Without an init, this process becomes the program, so it must not be running in a spawner's
     /// memory.
     pub fn enter(&self, ctx: &Context<'_>, plan: &SpawnPlan) -> SetupResult<()> {
-        if self.options.init {
+        let Some(options) = self.options else {
+            return Ok(());
+        };
+        if options.init {
             init::block_all_signals();
             return Ok(());
         }

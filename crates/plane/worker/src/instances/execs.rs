@@ -45,6 +45,16 @@ pub(super) fn on_exit(
     let probe = probes::token_of(&exec);
     if probe.is_none() {
         secrets::note_instance_refusals(&shared.config, id, &mut report);
+        // A shell exits with 127 for a missing program.
+        let is_missing = report.notes.has(prism_types::RunNote::ProgramNotFound)
+            || report.exit == prism_types::ExitStatus::Code(127);
+        if is_missing
+            && let Some(record) = shared.table.get(id)
+            && record.spec.is_sandbox()
+        {
+            let start = &record.spec.attached.start;
+            crate::staging::images::note_unapplied(shared, record.image(), start, &mut report);
+        }
         if let Err(e) = shared.table.exec_over(id, &exec, report.clone()) {
             // The driver replays an exit that is not released.
             tracing::warn!(sandbox = %id, exec, error = %e, "could not save an exec record");

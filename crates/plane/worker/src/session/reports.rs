@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::WorkerShared;
 use crate::metrics::{ExpectedMetrics, Watcher};
 use crate::redact::Redactor;
-use crate::staging::{secrets, volumes};
+use crate::staging::{images, secrets, volumes};
 use crate::{PlainInstead, inputs, launch, outcome, replaced};
 
 /// Outcomes in one message.
@@ -280,7 +280,12 @@ impl Reports {
             || self.shared.config.files_on_disk
             || spec.as_ref().is_none_or(on_disk);
         let watched = self.watching;
-        if report.stdout_bytes == 0 && report.stderr_bytes == 0 && !has_disk && !watched {
+        let suspects_image = may_need_image_settings(&report);
+        if report.stdout_bytes + report.stderr_bytes == 0
+            && !suspects_image
+            && !has_disk
+            && !watched
+        {
             let outcome = TaskOutcome {
                 task,
                 report,
@@ -317,6 +322,9 @@ impl Reports {
             let logs = launch::task_logs(data_dir, task);
             if has_disk {
                 clean_up(&shared, task, spec.as_deref(), &mut report);
+            }
+            if suspects_image && let Some(spec) = &spec {
+                images::note_unapplied(&shared, &spec.image, &spec.attached.start, &mut report);
             }
             let mut outcome = outcome::collect(task, report, &logs, &wanted.unwrap_or_default());
             if shared.config.refuses_memory {
@@ -478,6 +486,12 @@ fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report
         report.cause = prism_types::StopCause::DiskExceeded;
         report.add_detail(&why);
     }
+}
+
+/// Whether the program was missing or reported an error, as opposed to being stopped.
+fn may_need_image_settings(report: &RunReport) -> bool {
+    report.notes.has(RunNote::ProgramNotFound)
+        || report.stderr_bytes > 0 && report.failure() == Some(prism_types::Reason::ExitCode)
 }
 
 fn not_removed(path: &Path, e: &dyn std::fmt::Display) {

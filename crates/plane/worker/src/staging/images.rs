@@ -59,7 +59,7 @@ pub(crate) fn inspect(shared: &WorkerShared, name: &str) -> io::Result<ResolvedI
 }
 
 fn full_config(loaded: ImageInfo) -> io::Result<ImageConfig> {
-    loaded.config.ok_or_else(|| {
+    loaded.has_full_config.then_some(loaded.config).ok_or_else(|| {
         io::Error::other(format!(
             "an older version of Prism loaded {} without its STOPSIGNAL, HEALTHCHECK and VOLUME; load it again with `prismctl image load`",
             loaded.name
@@ -155,6 +155,18 @@ fn found(shared: &WorkerShared, image: &ImageRef) -> Option<ImageInfo> {
     match image {
         ImageRef::Named(name) => shared.files.image(name).ok(),
         ImageRef::Host => None,
+    }
+}
+
+/// Adds the image settings that a failed command ran without to its report.
+pub(crate) fn note_unapplied(
+    shared: &WorkerShared,
+    image: &ImageRef,
+    start: &prism_spec::StartSettings,
+    report: &mut prism_types::RunReport,
+) {
+    if let Some(note) = found(shared, image).and_then(|image| start.unapplied(&image.config)) {
+        report.add_detail(&note);
     }
 }
 

@@ -131,9 +131,15 @@ pub(crate) fn stage_job(
         StagedInputs::default(),
         (&spec.image, &*spec.attached, &options),
     );
+    if !prism_types::is_default(&spec.attached.start) && !shared.runtime.supports_workloads() {
+        return Err("this node's supervisor is too old for image settings; restart prismd while the node is idle".to_owned());
+    }
     fetch_image(shared, job.0, &spec.image)?;
     subpath_guard::admit_job(shared, job, &spec.attached).map_err(of("volumes"))?;
     stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
+    if spec.attached.start.may_change_user() {
+        secrets::share_files(&shared.config, job.0).map_err(of("secrets"))?;
+    }
     stage_trees(shared, job.0, &spec.namespace, &spec.project, &mut staged)?;
     bucket_inputs::stage(&shared.config, job, spec, &mut staged)?;
     if service.is_some() {

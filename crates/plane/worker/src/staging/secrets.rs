@@ -167,7 +167,9 @@ pub(crate) fn apply_access(
     has_image: bool,
 ) -> io::Result<()> {
     // An image's entrypoint may switch to any user.
-    if spec.program().is_some() && (has_image || spec.user().is_some()) {
+    if spec.program().is_some() && (has_image || spec.user().is_some())
+        || spec.attached.start.may_change_user()
+    {
         share_files(&shared.config, id)?;
     }
     for (n, secret) in spec.attached.secrets.iter().enumerate() {

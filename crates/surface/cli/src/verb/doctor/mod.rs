@@ -1,6 +1,7 @@
 //! `doctor`: probe which features this machine supports. Needs no server.
 
 mod clusters;
+mod network;
 mod service;
 mod show;
 
@@ -98,7 +99,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     let host = host();
     // Where `run` keeps its data: what works depends on the file system.
     let dir = dirs::state().unwrap_or_else(std::env::temp_dir);
-    let looked = move || [look(&dir), service::troubles()].concat();
+    let looked = move || [look(&dir), network::checks(), service::troubles()].concat();
     let mut capabilities = tokio::task::spawn_blocking(looked)
         .await
         .map_err(|e| Failure::defect(format!("checking this machine failed: {e}")))?;

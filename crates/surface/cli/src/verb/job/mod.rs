@@ -2,6 +2,7 @@
 
 mod cancel;
 pub mod files;
+mod image_digest;
 pub mod local_runs;
 mod logs;
 mod missing_results;
@@ -350,6 +351,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         t.row(["owner", owner]);
     }
     t.row(["kind", job.kind.as_str()]);
+    image_digest::add_rows(&mut t, job);
     if !job.task.is_empty() {
         t.row(["task", &job.task]);
     }

@@ -22,7 +22,7 @@ use crate::verb::token::duration_text;
 #[derive(Args, Debug)]
 pub struct WhatArgs {
     /// Job or sweep file (YAML, JSON or TOML; `-` for standard input), or a script to upload and run
-    #[arg(required_unless_present = "command")]
+    #[arg(required_unless_present_any = ["command", "image"])]
     pub file: Option<PathBuf>,
     /// Script arguments; put those that start with `-` after `--`
     #[arg(value_name = "ARG")]
@@ -148,7 +148,9 @@ impl WhatArgs {
             None => {
                 let mut job = self.fields()?;
                 job.insert("job".into(), json!(super::UNNAMED));
-                job.insert("command".into(), command_field(&self.command));
+                if !self.command.is_empty() {
+                    job.insert("command".into(), command_field(&self.command));
+                }
                 spec_file::inline(&Value::Object(job), Path::new("."))?
             }
             Some(file) => {

@@ -69,6 +69,10 @@ pub async fn run(args: SubmitArgs, server: &Server, out: &CliOutput) -> CliResul
             .next("submit the file without --wait"));
     }
     let has_key = args.key.is_some();
+    // A schedule outlives the digest, and a request that is repeated with its key must not change.
+    if submission.schedule.is_none() && !has_key {
+        super::image_digest::record(server, &mut submission.spec).await;
+    }
     let answer = send(server, &submission, args.key, args.what.attached.queue).await?;
     if submission.schedule.is_some() {
         return crate::verb::schedule::report(&answer, out);

@@ -401,6 +401,12 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
             t.row(["constraints", &all.join(", ")]);
             continue;
         }
+        if field == "start" {
+            for (name, value) in list.as_object().into_iter().flatten() {
+                t.row([name.as_str(), value.as_str().unwrap_or(&value.to_string())]);
+            }
+            continue;
+        }
         let each = list.as_array().into_iter().flatten();
         let names =
             each.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));

@@ -117,11 +117,12 @@ pub async fn show(
             }
         });
         let next = next.await?;
+        if is_empty && !watch.watch {
+            server.check_namespace().await;
+        }
         let text = match out.format {
             Format::Table if is_empty && !watch.watch => {
-                let why = server.missing_namespace().await;
-                let why = why.map_or(String::new(), |why| format!(": {why}"));
-                out.note(&format!("there are no {what}{why}"));
+                out.note(&format!("there are no {what}"));
                 String::new()
             }
             Format::Table => out.rendered(&rows),

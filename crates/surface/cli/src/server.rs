@@ -1,6 +1,7 @@
 //! The connection to a server: request defaults, and conversion of client errors into CLI errors with advice.
 
 use std::io::Write;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use prism_api::{Op, Route};
@@ -20,6 +21,7 @@ pub struct Server {
     client: Client,
     target: Target,
     verbose: bool,
+    namespace_warning: Arc<Once>,
     /// Whether it is the node of a run without a server.
     pub is_embedded: bool,
     /// Whether that node was started only to read a run, and runs nothing.
@@ -94,7 +96,7 @@ impl Server {
             if read().is_some_and(|own| {
                 own.pin == trusted.pin && (own.pin.is_some() || own.ca == trusted.ca)
             }) {
-                security.pin_now = Some(std::sync::Arc::new(move || read()?.pin));
+                security.pin_now = Some(Arc::new(move || read()?.pin));
             }
         }
         let token = target.token.as_deref();
@@ -104,6 +106,7 @@ impl Server {
             client,
             target: target.clone(),
             verbose: out.verbose,
+            namespace_warning: Arc::new(Once::new()),
             is_embedded: false,
             is_only_read: false,
             runs_plain: false,
@@ -157,14 +160,24 @@ impl Server {
         &self.target
     }
 
-    /// What the server says of the namespace to work in, if it has none of that name.
-    pub async fn missing_namespace(&self) -> Option<String> {
-        let name = self.target.namespace.as_ref()?;
-        let why = self
-            .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
-            .await
-            .err()?;
-        (why.reason() == Some(Reason::NotFound)).then(|| why.message().to_owned())
+    /// Warns if the selected namespace does not exist. Older servers list it as empty without saying so.
+    pub async fn check_namespace(&self) {
+        if let Some(name) = &self.target.namespace
+            && !self.namespace_warning.is_completed()
+            && let Err(why) = self
+                .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
+                .await
+            && why.reason() == Some(Reason::NotFound)
+        {
+            self.warn_of_namespace(&why);
+        }
+    }
+
+    fn warn_of_namespace(&self, missing: &Failure) {
+        self.namespace_warning.call_once(|| {
+            let why = crate::output::text::escape(missing.message());
+            let _ = writeln!(crate::stdio::stderr(), "warning: {why}");
+        });
     }
 
     /// Asks, in the namespace to work in where that matters.
@@ -183,7 +196,8 @@ impl Server {
             op,
             prism_api::Op::JobSubmit | prism_api::Op::SweepSubmit | prism_api::Op::SandboxCreate
         );
-        if scoped && !submits && !ask.has("namespace") {
+        let uses_selected = scoped && !submits && !ask.has("namespace");
+        if uses_selected {
             ask = ask.maybe("namespace", self.target.namespace.as_ref());
         }
         let started = std::time::Instant::now();
@@ -203,6 +217,10 @@ impl Server {
         match answer.map_err(Failure::from) {
             // For scripts it stays an empty list, as released; a note says why.
             Err(e) if is_list && e.has_cause(FailureCause::NamespaceMissing) => {
+                // A spec's own namespace is reported when the spec is submitted.
+                if uses_selected {
+                    self.warn_of_namespace(&e);
+                }
                 Ok(serde_json::json!({"items": [], "next": null}))
             }
             answer => answer,

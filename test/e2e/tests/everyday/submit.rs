@@ -180,3 +180,23 @@ prismctl node cordon "$(prismctl node ls | awk 'NR == 2 { print $1 }')"
 prismctl job submit --queue --cpu 999 -- true 2>&1 | grep 'has only .* (cordoned)'"#,
     );
 }
+
+#[test]
+fn a_mistyped_namespace_is_reported_in_every_format() {
+    Server::start().bash(
+        r#"for list in 'job ls -o '{table,json,yaml,ndjson,csv} {secret,webhook,sandbox}' ls -o json' events; do
+    prismctl --namespace defualt $list > out 2> said
+    same "$(grep -c 'did you mean default' said)" 1; ends 1 grep defualt out
+done
+prismctl --namespace default job ls -o json 2> said; test ! -s said"#,
+    );
+}
+
+#[test]
+fn cancelled_tasks_are_not_counted_as_done() {
+    Server::start().bash(
+        r#"prismctl job submit --name a --array 50 -- sleep 600; prismctl job cancel a
+fails '0/50, 50 cancelled' prismctl job wait a
+prismctl job wait a 2>&1 | ends 1 grep 50/50; prismctl job ls | grep -w 0/50"#,
+    );
+}

@@ -136,7 +136,8 @@ fn rounded(d: Duration) -> String {
 }
 
 fn counts(p: &Progress) -> String {
-    let mut out = format!("{}/{}", human::count(p.done), human::count(p.total));
+    let ran = p.done.saturating_sub(p.cancelled);
+    let mut out = format!("{}/{}", human::count(ran), human::count(p.total));
     if p.running > 0 {
         out.push_str(&format!(", {} running", human::count(p.running)));
     }

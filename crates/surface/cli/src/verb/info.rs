@@ -59,7 +59,10 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         human::count(tasks.queued + tasks.assigned + tasks.retrying)
     );
     if info.jobs_active > 0 {
-        let (done, total) = (human::count(tasks.done()), human::count(tasks.total));
+        let (done, total) = (
+            human::count(tasks.completed + tasks.failed),
+            human::count(tasks.total),
+        );
         task_counts.push_str(&format!(", {done} done of {total}"));
     }
     let rows = [

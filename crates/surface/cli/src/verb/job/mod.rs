@@ -332,7 +332,11 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             job.name.clone(),
             job.kind.to_string(),
             shown_state(job.status, job.paused),
-            format!("{}/{}", job.counts.done(), job.counts.total),
+            format!(
+                "{}/{}",
+                job.counts.completed + job.counts.failed,
+                job.counts.total
+            ),
             job.counts.failed.to_string(),
             human::age(job.created, now),
             job.owner.unwrap_or_default(),

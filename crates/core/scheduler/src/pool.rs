@@ -188,6 +188,15 @@ impl<'a> PlacementNeeds<'a> {
                 "runs an older version that does not support `inputs`",
             ));
         }
+        if view.is_some_and(|view| !view.current)
+            && self
+                .job
+                .is_some_and(|job| job.spec().uses_args_no_hyphens())
+        {
+            return Some(NodeMisfit::other(
+                "runs an older version that does not support {args_no_hyphens}",
+            ));
+        }
         if self.is_workload
             && let Some(why) = view.and_then(|view| view.utilization.misfit())
         {

@@ -144,3 +144,16 @@ fn the_search_leaves_its_sample_only_if_nothing_in_it_fits() {
     }
     assert_eq!(sampled, 32);
 }
+
+#[test]
+fn args_no_hyphens_needs_a_node_of_a_current_version() {
+    let (mut w, mut v) = cluster_of(1);
+    let mut job = sweep(1, false, false);
+    job.env.insert("ARGS".into(), "{args_no_hyphens}".into());
+    w.submit(1, job);
+    for current in [false, true] {
+        v.get_mut(&node_id(0)).unwrap().current = current;
+        round(&mut w, &v);
+        assert_eq!(lanes(&w, job_id(1)) > 0, current);
+    }
+}

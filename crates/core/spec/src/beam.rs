@@ -13,6 +13,9 @@ use crate::values::{Values, get, object, plain, values};
 /// Stands for the whole point as flags: `--lr=0.1 --depth=3`.
 pub(crate) const ARGS: &str = "args";
 
+/// Stands for the whole point as assignments: `lr=0.1 depth=3`.
+pub(crate) const ARGS_NO_HYPHENS: &str = "args_no_hyphens";
+
 /// The variable that has a parameter.
 pub fn variable(name: &str) -> String {
     format!(
@@ -22,6 +25,16 @@ pub fn variable(name: &str) -> String {
 }
 
 impl JobSpec {
+    /// Whether beams use `{args_no_hyphens}`, which older workers do not expand.
+    pub fn uses_args_no_hyphens(&self) -> bool {
+        self.sweep().is_some_and(|sweep| {
+            let words = sweep.runners.iter().flat_map(|runner| &runner.command);
+            words
+                .chain(self.env.values())
+                .any(|text| names(text).any(|name| name == ARGS_NO_HYPHENS))
+        })
+    }
+
     pub(crate) fn sweep_task<'a>(
         &'a self,
         sweep: &'a SweepWork,
@@ -101,10 +114,17 @@ impl JobSpec {
     }
 }
 
-fn flags(point: &Values) -> impl Iterator<Item = String> {
-    point
+/// One argument for each parameter, if `placeholder` stands for the whole point.
+fn point_arguments(placeholder: &str, point: &Values) -> Option<Vec<String>> {
+    let prefix = match (get(point, placeholder), placeholder) {
+        (None, ARGS) => "--",
+        (None, ARGS_NO_HYPHENS) => "",
+        _ => return None,
+    };
+    let each = point
         .iter()
-        .map(|(name, value)| format!("--{name}={}", plain(value)))
+        .map(|(name, value)| format!("{prefix}{name}={}", plain(value)));
+    Some(each.collect())
 }
 
 /// What a name in braces stands for in a beam.
@@ -113,8 +133,7 @@ fn value_of(name: &str, runner: &Runner, point: &Values, index: u32) -> Option<S
         (Some(value), _) => Some(plain(value)),
         (None, "index") => Some(index.to_string()),
         (None, "runner") => Some(runner.name.clone()),
-        (None, ARGS) => Some(shell_line::joined(flags(point))),
-        (None, _) => None,
+        (None, _) => point_arguments(name, point).map(|all| shell_line::joined(all.into_iter())),
     }
 }
 
@@ -124,12 +143,13 @@ fn arguments(runner: &Runner, point: &Values, index: u32) -> Vec<String> {
         .command
         .iter()
         .zip(filled(&runner.command, true, value));
-    each.flat_map(
-        |(written, filled)| match written == "{args}" && get(point, ARGS).is_none() {
-            true => flags(point).collect(),
-            false => vec![filled],
-        },
-    )
+    each.flat_map(|(written, filled)| {
+        let name = written
+            .strip_prefix('{')
+            .and_then(|rest| rest.strip_suffix('}'));
+        name.and_then(|name| point_arguments(name, point))
+            .unwrap_or_else(|| vec![filled])
+    })
     .collect()
 }
 

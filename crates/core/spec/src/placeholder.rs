@@ -3,7 +3,12 @@
 use prism_types::nearest;
 
 /// Words that sweeps know besides their parameters.
-pub(crate) const SWEEP_WORDS: [&str; 3] = ["index", "runner", crate::beam::ARGS];
+pub(crate) const SWEEP_WORDS: [&str; 4] = [
+    "index",
+    "runner",
+    crate::beam::ARGS,
+    crate::beam::ARGS_NO_HYPHENS,
+];
 
 /// One piece of a text.
 pub(crate) enum TemplatePart<'a> {

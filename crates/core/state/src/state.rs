@@ -82,6 +82,7 @@ impl TaskShape {
             uses_bucket: !spec.attached.inputs.is_empty(),
             needs_current_node: spec.attached.needs_current_node(),
             alone: (spec.aggregate_resources.is_some()
+                || spec.uses_args_no_hyphens()
                 || !spec.attached.volumes.is_empty()
                 || !spec.attached.publish.is_empty()
                 || !spec.attached.devices.is_empty())

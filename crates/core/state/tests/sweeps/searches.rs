@@ -498,3 +498,19 @@ fn a_longer_run_that_is_cut_off_before_its_value_withdraws_nothing() {
     w.ok(Command::Finished { node, results });
     assert_eq!(w.job(job).sweep().unwrap().best().unwrap().index, 0);
 }
+
+#[test]
+fn args_no_hyphens_passes_each_parameter_as_an_assignment() {
+    let argv = |command: &str| {
+        let spec = file(&format!(
+            "sweep: a\ncommand: {command}\nspace: {{opt.lr: [0.10], tag: [a b]}}"
+        ));
+        assert!(spec.uses_args_no_hyphens());
+        spec.command_of(0, job_id(1), 1).unwrap().argv.join("|")
+    };
+    assert_eq!(argv("[x, '{args_no_hyphens}']"), "x|opt.lr=0.10|tag=a b");
+    assert_eq!(
+        argv("[sh, -c, 'x {args_no_hyphens}']"),
+        "sh|-c|x opt.lr=0.10 'tag=a b'"
+    );
+}

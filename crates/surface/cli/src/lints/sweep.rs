@@ -27,6 +27,9 @@ pub fn doubts(submission: &Submission, sweep: &SweepWork) -> Vec<String> {
     all
 }
 
+/// Placeholders that pass every parameter.
+const WHOLE_POINT: [&str; 2] = ["args", "args_no_hyphens"];
+
 /// Parameters that are neither passed nor read by a file that is sent. Of a program that is not sent nothing is known.
 fn unused(submission: &Submission, sweep: &SweepWork, runner: &Runner) -> Option<String> {
     let spec = &submission.spec;
@@ -36,7 +39,9 @@ fn unused(submission: &Submission, sweep: &SweepWork, runner: &Runner) -> Option
         .env
         .values()
         .fold(line.clone(), |all, text| all + " " + text);
-    if !files.iter().any(|file| line.contains(&file.path)) || is_passed(&passed, "args") {
+    if !files.iter().any(|file| line.contains(&file.path))
+        || WHOLE_POINT.iter().any(|name| is_passed(&passed, name))
+    {
         return None;
     }
     let sent = files
@@ -107,7 +112,10 @@ fn as_variables(spec: &JobSpec, sweep: &SweepWork, line: &str) -> Vec<String> {
             || line.contains(&format!("{name}={{{name}}}"))
             || line.contains(&format!("{name}=$PRISM_"))
     };
-    let names = sweep.parameters().into_iter().chain(["args".to_owned()]);
+    let names = sweep
+        .parameters()
+        .into_iter()
+        .chain(WHOLE_POINT.map(str::to_owned));
     let unset = names.filter(|name| is_used(name) && !is_set(name));
     unset.map(|name| format!("the command uses the variable ${name}, which the sweep does not set: write {{{name}}}, without $")).collect()
 }

@@ -9,13 +9,14 @@ use prism_types::{Bytes, Name};
 
 use crate::help;
 
-pub(crate) const FILE_KEYS: [&str; 10] = [
+pub(crate) const FILE_KEYS: [&str; 11] = [
     "volume",
     "device",
     "egress_proxy",
     "registries",
     "registry_mirror",
     "image_cache",
+    "max_image_size",
     "bucket",
     "bucket_addressing",
     "bucket_profile",
@@ -100,6 +101,10 @@ pub(crate) struct OfferArgs {
     #[arg(long, global = true, env = "PRISM_IMAGE_CACHE", value_name = "SIZE")]
     #[arg(help_heading = help::IMAGES)]
     image_cache: Option<Bytes>,
+    /// Refuse to pull or load an image that unpacks to more than this size [default: 128Gi]
+    #[arg(long, global = true, env = "PRISM_MAX_IMAGE_SIZE", value_name = "SIZE")]
+    #[arg(help_heading = help::IMAGES)]
+    max_image_size: Option<Bytes>,
 }
 
 fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileType>), String> {
@@ -160,6 +165,10 @@ pub(crate) fn read(args: OfferArgs, file: OfferArgs) -> Result<OfferConfig, Stri
         .image_cache
         .or(file.image_cache)
         .unwrap_or(offers.image_cache);
+    offers.max_image_size = args
+        .max_image_size
+        .or(file.max_image_size)
+        .unwrap_or(offers.max_image_size);
     let options = BucketOptions {
         addressing: args.bucket_addressing.or(file.bucket_addressing),
         profile: args.bucket_profile.or(file.bucket_profile),

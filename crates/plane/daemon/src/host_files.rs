@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use prism_image::{ImageError, ImageStore};
+use prism_image::{ImageError, ImageStore, Limits};
 use prism_runtime::{
     Entry, HostFiles, ImageInfo, OpenedChannel, PULLED, Runtime, RuntimeError, SnapshotSize,
 };
 use prism_sandbox::{FileOp, FileOutcome, Helpers, image_error};
-use prism_types::{Endpoint, RunId};
+use prism_types::{Bytes, Endpoint, RunId};
 
 /// So long a count of a sandbox's files is gone by, as the supervisor does: many small uploads do not each walk them all.
 const COUNT_HOLDS: Duration = Duration::from_secs(1);
@@ -21,6 +21,7 @@ const COUNT_HOLDS: Duration = Duration::from_secs(1);
 pub struct EngineFiles {
     store: PathBuf,
     images: ImageStore,
+    max_image_size: Bytes,
     helpers: Helpers,
     runtime: OnceLock<RuntimeHandle>,
     /// By scratch directory: when it was counted, and the bytes that are left.
@@ -45,10 +46,16 @@ impl EngineFiles {
         Ok(Self {
             store: dir.to_owned(),
             images: ImageStore::open(dir).map_err(image_error)?,
+            max_image_size: Bytes(Limits::IMAGE.bytes_max),
             helpers: Helpers::default(),
             runtime: OnceLock::new(),
             room: Mutex::default(),
         })
+    }
+
+    pub(crate) fn with_max_image_size(mut self, size: Bytes) -> Self {
+        self.max_image_size = size;
+        self
     }
 
     /// Names the runtime whose sandboxes these are; once.
@@ -203,6 +210,7 @@ impl HostFiles for EngineFiles {
             store: self.store.clone(),
             from: path.to_owned(),
             name: name.map(str::to_owned),
+            bytes_max: self.max_image_size.0,
         };
         match self.run(&op)? {
             FileOutcome::Name(name) => Ok(name),

@@ -385,7 +385,7 @@ fn open_worker(
     prism_runtime::make_own(&images)
         .map_err(|e| NodeError::Directory(images.display().to_string(), e))?;
     let files = EngineFiles::open(&images).map_err(NodeError::Files)?;
-    let files = Arc::new(files);
+    let files = Arc::new(files.with_max_image_size(config.offers.max_image_size));
     let mut settings =
         prism_worker::Config::new(identity.id, identity.name.clone(), data.join("worker"));
     settings.may_have_runs = |dir| dir.parent().is_some_and(crate::still_runs);

@@ -24,6 +24,8 @@ pub struct OfferConfig {
     pub registries: Registries,
     /// What pulled images may take, packed.
     pub image_cache: Bytes,
+    /// Limit on the unpacked size of one image.
+    pub max_image_size: Bytes,
     /// Where outputs are copied to.
     pub bucket: Option<Bucket>,
 }
@@ -47,6 +49,7 @@ impl Default for OfferConfig {
             egress_proxy: None,
             registries: Registries::default(),
             image_cache: Bytes(10 << 30),
+            max_image_size: prism_content::DEFAULT_MAX_IMAGE_SIZE,
             bucket: None,
         }
     }

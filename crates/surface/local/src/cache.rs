@@ -32,14 +32,17 @@ pub(crate) fn offers() -> Result<prism_daemon::OfferConfig, LocalError> {
         Registries::new(&list("PRISM_REGISTRIES"), &list("PRISM_REGISTRY_MIRROR"))
             .map_err(LocalError::usage)?,
     );
-    let size = list("PRISM_IMAGE_CACHE")
-        .first()
-        .map(|size| size.parse())
-        .transpose()
-        .map_err(|e| LocalError::usage(format!("PRISM_IMAGE_CACHE: {e}")))?;
+    let size = |name| {
+        list(name)
+            .first()
+            .map(|size| size.parse::<prism_types::Bytes>())
+            .transpose()
+            .map_err(|e| LocalError::usage(format!("{name}: {e}")))
+    };
     Ok(prism_daemon::OfferConfig {
         registries,
-        image_cache: size.unwrap_or(usual.image_cache),
+        image_cache: size("PRISM_IMAGE_CACHE")?.unwrap_or(usual.image_cache),
+        max_image_size: size("PRISM_MAX_IMAGE_SIZE")?.unwrap_or(usual.max_image_size),
         ..usual
     })
 }

@@ -92,6 +92,8 @@ pub enum FileOp<'a> {
         from: PathBuf,
         /// What to call it.
         name: Option<String>,
+        /// Limit on the unpacked size.
+        bytes_max: u64,
     },
     /// Removes an image from the store in a directory.
     RemoveImage(PathBuf, String),
@@ -179,7 +181,12 @@ impl FileOp<'_> {
                 .map_err(|e| not_removed(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
             Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
-            Self::LoadImage { store, from, name } => ImageStore::open(store)
+            Self::LoadImage {
+                store,
+                from,
+                name,
+                bytes_max,
+            } => ImageStore::open_with(store, Limits::image(*bytes_max))
                 .and_then(|store| store.load(from, name.as_deref()))
                 .map(|image| FileOutcome::Name(image.name.to_string()))
                 .map_err(image_error),

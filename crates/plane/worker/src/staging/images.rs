@@ -21,6 +21,7 @@ fn cache(shared: &WorkerShared) -> ImageCache {
     ImageCache::new(
         &super::store(&shared.config),
         shared.config.offers.registries.clone(),
+        shared.config.offers.max_image_size,
     )
 }
 

@@ -12,6 +12,9 @@ use crate::output::{CliOutput, Column, Table};
 use crate::server::{Server, typed, typed_all};
 use prism_client::RawRequest;
 
+/// Large images take long to download and unpack.
+const IMAGE_WAIT: std::time::Duration = std::time::Duration::from_secs(6 * 3_600);
+
 /// Pull, load, list and remove container images.
 #[derive(Subcommand, Debug)]
 #[command(after_help = "\
@@ -65,7 +68,11 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
                 node,
             };
             let answer = server
-                .ask(RawRequest::new(Op::ImageLoad).json(&body))
+                .ask(
+                    RawRequest::new(Op::ImageLoad)
+                        .json(&body)
+                        .patient(IMAGE_WAIT),
+                )
                 .await?;
             let image: ImageView = typed(&answer)?;
             out.doc(&answer, || table(std::slice::from_ref(&image)))?;
@@ -76,7 +83,7 @@ pub async fn run(command: ImageCommand, server: &Server, out: &CliOutput) -> Cli
                     name: name.clone(),
                     node,
                 })
-                .patient(std::time::Duration::from_secs(6 * 3_600));
+                .patient(IMAGE_WAIT);
             let answer = with_progress(server, Some(&name), server.ask(ask)).await?;
             let image = typed(&answer)?;
             out.doc(&answer, || table(&[image]))?;

@@ -237,6 +237,7 @@ async fn until_it_ends(server: &Server, token: &str, end: impl Future<Output = (
 async fn a_stream_ends_when_its_token_is_revoked_and_others_go_on() {
     let server = bare(quick()).await;
     let admin = server.token(Role::Admin).await;
+    server.namespace("team").await;
     let (id, token) = server.scoped(Role::Viewer, Scope::default()).await;
     let answer = until_it_ends(&server, &token, async {
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -247,7 +248,7 @@ async fn a_stream_ends_when_its_token_is_revoked_and_others_go_on() {
     })
     .await;
     assert_eq!(answer.status, 200);
-    assert!(answer.text().contains("token.created"));
+    assert!(answer.text().contains("team"));
     // Broken off and not ended in order: the reader sees that there would have been more.
     let good = Request::get("/api/v1/events?follow=true")
         .token(&admin)
@@ -508,6 +509,17 @@ async fn audit_events_are_for_administrators_and_of_their_namespaces() {
         .map(|e| &e["kind"])
         .collect();
     assert_eq!(kinds, ["job.submitted"]);
+}
+
+#[tokio::test]
+async fn only_administrators_see_token_events() {
+    let server = bare(config()).await;
+    for role in [Role::Admin, Role::Operator, Role::Submitter, Role::Viewer] {
+        let token = server.token(role).await;
+        let request = Request::get("/api/v1/events").token(&token);
+        let events = server.ask(request).await.ok();
+        assert_eq!(events.text().contains("token.created"), role == Role::Admin);
+    }
 }
 
 #[tokio::test]

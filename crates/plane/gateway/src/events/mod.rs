@@ -140,7 +140,7 @@ impl EventSelector {
     fn sees(&self, state: &State, event: &EventRecord) -> bool {
         let is_own = matches!(&event.audit, Some(audit) if matches!(audit.origin.actor, Actor::Token { id, .. } if Some(id) == self.token));
         let is_of_token = matches!(event.subject, Subject::Token(_));
-        let is_for_admins = event.audit.is_some() || is_of_token && self.visibility.only.is_some();
+        let is_for_admins = event.audit.is_some() || is_of_token;
         let is_own_deed = self.visibility.within.is_none() && is_own && event.namespace.is_none();
         (state.shows_event(&self.visibility, event) || is_own_deed)
             && (self.admin || !is_for_admins)

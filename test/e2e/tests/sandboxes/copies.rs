@@ -252,3 +252,30 @@ fails p/a: sb cp p box:; fails p/b: sb cp p box:
 touch p/many{1..300}; fails ' more; all other files' sb cp p box:"#,
     );
 }
+
+#[test]
+fn a_single_directory_becomes_a_missing_destination() {
+    with_box(
+        r#"
+mkdir d e; touch d/f
+sb cp d box:new/; inside 'test -f new/f; test ! -e new/d'
+sb cp box:new back/; same "$(ls back)" f
+sb cp d box:new/; sb cp box:new back/; test -f back/new/d/f
+sb cp d e box:both/; sb cp 'box:both/*' two/; same "$(ls two | xargs)" 'd e'
+sb cp box:new/f one/; test -f one/f
+"#,
+    );
+}
+
+#[test]
+fn volume_flags_mount_host_directories() {
+    prism_e2e::Server::start().bash(
+        r#"
+mkdir data out old; echo 1 > data/f
+echo '{sandbox: box, volumes: [old, "old:/data"]}' > box.yaml
+sb create box.yaml --volume data:/data:ro --volume out
+inside 'test -d old; cp /data/f out/; ! touch /data/g'; cmp data/f out/f
+ends 2 sb create --volume missing; fails --volume sb create --volume data:/proc
+"#,
+    );
+}

@@ -116,6 +116,7 @@ fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
                     path,
                     room,
                     inherits_owner: true,
+                    renames_directory: false,
                 },
             )?;
             // Archives are padded behind their end.

@@ -26,6 +26,8 @@ pub struct Target {
     pub room: u64,
     /// Whether what is new belongs to the owner of its folder.
     pub inherits_owner: bool,
+    /// Whether a single directory becomes a missing `path` even if that ends with `/`, as with `cp -r`.
+    pub renames_directory: bool,
 }
 
 /// Unpacks an archive, up to its mark of the end.
@@ -36,6 +38,7 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<CopySummary> {
     let mut archive = Archive::new(BufReader::with_capacity(256 << 10, NoEofReader(from)));
     let into = target.path.is_dir() || target.path.as_os_str().as_bytes().ends_with(b"/");
     let mut to = Unpacker {
+        may_rename: target.renames_directory && !target.path.is_dir(),
         target,
         into,
         top: None,
@@ -52,6 +55,9 @@ pub fn unpack(from: impl Read, target: Target) -> io::Result<CopySummary> {
             continue;
         }
         to.commit()?;
+        if std::mem::take(&mut to.may_rename) && entry.header().entry_type().is_dir() {
+            to.into = false;
+        }
         let path = to.path_of(&entry.path()?)?;
         if to.is_refused(&path) {
             continue;
@@ -95,6 +101,8 @@ impl<R: Read> Read for NoEofReader<R> {
 struct Unpacker {
     target: Target,
     into: bool,
+    /// Whether the next entry takes the name of the target if it is a directory.
+    may_rename: bool,
     top: Option<OwnedFd>,
     /// What the one thing is called in the archive, if it gets a new name.
     first: Option<OsString>,
@@ -126,6 +134,7 @@ impl Unpacker {
         self.copied
             .left_out
             .extend(said.strip_prefix(LEFT_OUT).map(str::to_owned));
+        self.may_rename &= said != SEVERAL;
         self.into |= said == SEVERAL && self.top.is_none();
         Ok(())
     }

@@ -87,6 +87,7 @@ async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Fai
         && inside.iter().all(|(sandbox, _)| *sandbox == inside[0].0);
     let copied = match (there(&args.to), &inside[..]) {
         (Some((sandbox, to)), []) => {
+            let to = destination(&args.from, &to).to_owned();
             let any = args.from.iter().any(|from| from.exists());
             let sources = args
                 .from
@@ -119,6 +120,14 @@ async fn copy(args: &CpArgs, server: &Server, out: &CliOutput) -> Result<(), Fai
         }
     };
     tell(&copied, out)
+}
+
+/// As with `cp -r`, a single directory becomes a missing `new/`. The API would put it inside, so the slash is dropped.
+fn destination<'a>(sources: &[PathBuf], to: &'a str) -> &'a str {
+    match (sources, to.trim_end_matches('/')) {
+        ([only], name) if only.is_dir() && !name.is_empty() => name,
+        _ => to,
+    }
 }
 
 /// Writes one file to a stream.
@@ -257,6 +266,7 @@ async fn get(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failure> {
         path: path.canonicalize().unwrap_or(path),
         room: u64::MAX,
         inherits_owner: false,
+        renames_directory: true,
     };
     let unpacked =
         spawn_blocking(move || transfer::unpack(ChannelReader(pieces, Bytes::new()), target));

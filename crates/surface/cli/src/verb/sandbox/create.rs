@@ -1,7 +1,7 @@
 //! `sandbox create`: create a sandbox from flags or a file.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -57,6 +57,9 @@ pub struct CreateArgs {
     /// Stop the sandbox after this time, such as 30m [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = duration_text)]
     lifetime: Option<String>,
+    /// Mount this host file or directory in the sandbox; may be repeated
+    #[arg(long = "volume", value_name = "PATH[:AT][:ro]")]
+    volumes: Vec<String>,
     #[command(flatten)]
     env: super::env::EnvArgs,
     /// Add a label; may be repeated
@@ -224,7 +227,32 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
         }
     }
     args.attached.lay_over(&mut body)?;
+    add_volumes(&args.volumes, &mut body)?;
     Ok(body)
+}
+
+/// Adds the `--volume` flags. Each replaces a volume of the file that has the same mount point.
+fn add_volumes(flags: &[String], body: &mut Value) -> Result<(), Failure> {
+    if flags.is_empty() {
+        return Ok(());
+    }
+    let text = json!({"sandbox": "flags", "volumes": flags}).to_string();
+    let parsed = prism_spec::parse_file("flags.json", text.as_bytes())
+        .map_err(|e| Failure::usage(format!("--volume: {}", e.message)))?;
+    let Document::Sandbox(mut spec) = parsed else {
+        return Err(Failure::defect(
+            "--volume was not parsed as a sandbox field",
+        ));
+    };
+    let mut all = body["volumes"].as_array().cloned().unwrap_or_default();
+    for volume in &mut spec.attached.paths {
+        volume.path = crate::volumes::find(volume, Path::new("."))
+            .map_err(|why| Failure::file(format!("--volume {}: {why}", volume.path)))?;
+        all.retain(|other| other["at"] != volume.at.as_str());
+        all.push(json!(volume));
+    }
+    body["volumes"] = Value::Array(all);
+    Ok(())
 }
 
 #[cfg(test)]

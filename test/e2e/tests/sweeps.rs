@@ -2,6 +2,7 @@
 
 mod again;
 mod answers;
+mod pipelines;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -48,6 +48,7 @@ pub fn spec(number: u64) -> JobSpec {
     };
     // Some jobs wait for the first one of the run, which may be there or not.
     let after = match draw(2, 8) == 0 && number > 1 && !endless && !is_endless(1) {
+        true if draw(10, 3) == 0 => vec!["some:r1".to_owned()],
         true => vec!["r1".to_owned()],
         false => Vec::new(),
     };

@@ -38,6 +38,18 @@ wire! {
         pub cancelled: u64,
     }
 
+    /// The job that a name in `after` selected.
+    pub struct SelectedJobView {
+        /// Job name.
+        pub name: String,
+        /// ID of the selected job.
+        pub id: JobId,
+        /// Name of the token that submitted the selected job, if known.
+        pub owner: Option<String>,
+        /// Number of jobs with this name that were active at submission and are not waited for.
+        pub other_active: u32,
+    }
+
     /// A job.
     pub struct JobView {
         /// Unique ID.
@@ -66,6 +78,9 @@ wire! {
         pub group: Option<String>,
         /// Jobs and groups that this job depends on.
         pub after: Vec<String>,
+        /// The job that each job name in `after` selected at submission.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub after_jobs: Option<Vec<SelectedJobView>>,
         /// Key-value labels.
         pub labels: Labels,
         /// Reason for not completing successfully.

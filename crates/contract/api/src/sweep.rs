@@ -3,7 +3,7 @@
 use prism_types::{JobId, JobState, Labels, Reason, RunNotes, TimeMs};
 use serde_json::{Map, Value};
 
-use crate::TaskCounts;
+use crate::{SelectedJobView, TaskCounts};
 
 words! {
     /// Final status of a beam.
@@ -207,6 +207,9 @@ wire! {
         /// Index of the beam that `message` is about.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub message_beam: Option<u32>,
+        /// The job that each job name in `after` selected at submission.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub after_jobs: Option<Vec<SelectedJobView>>,
         /// Key-value labels.
         pub labels: Labels,
         /// Submission time.

@@ -148,7 +148,8 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
         };
     }
     if r.paused {
-        return "the job is paused; resume it with prismctl job resume".to_owned();
+        let noun = job.sweep().map_or("job", |_| "sweep");
+        return format!("the {noun} is paused; resume it with prismctl {noun} resume");
     }
     let mut living = r.waiting_for.iter().filter(|id| {
         state

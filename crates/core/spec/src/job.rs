@@ -46,7 +46,7 @@ pub struct JobSpec {
     pub priority: i32,
     /// The job fails, and the rest of it is cancelled, when more tasks than this have failed. `None`: never.
     pub max_failures: Option<u32>,
-    /// Names or ids of jobs, or names of groups, that must complete first; with [`ANYHOW`] before it, that must only be over.
+    /// Job names, job IDs or groups to wait for. A prefix selects the [`crate::AfterCondition`].
     pub after: Vec<String>,
     /// For finding it again.
     pub labels: Labels,
@@ -94,9 +94,6 @@ pub struct VolumeSpec {
     /// Whether they may change nothing in it.
     pub read_only: bool,
 }
-
-/// Before what a job runs after, however that ends.
-pub const ANYHOW: &str = "any:";
 
 /// How long a failed task waits: `initial * factor^(failures-1)`, at most `max`, then spread by `jitter` (0.2 = plus or
 /// minus 20%, drawn from the job's seed).

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod after;
 mod attachments;
 mod beam;
 mod best;
@@ -45,6 +46,7 @@ mod values;
 mod wire;
 mod workload;
 
+pub use after::{AfterCondition, after_target, required_target};
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
 pub use best::BestRef;
@@ -65,9 +67,7 @@ pub use instance::{
     ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange,
     UnlimitedResources, WorkloadDependency, image_volume_name, is_image_volume_of,
 };
-pub use job::{
-    ANYHOW, Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work,
-};
+pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;
 pub use output::{
     METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, is_json, last_beside_text,

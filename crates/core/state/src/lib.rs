@@ -25,6 +25,7 @@ mod instance_index;
 mod instance_view;
 mod invariant;
 mod job;
+mod job_dependencies;
 mod job_message;
 mod job_stats;
 mod key;
@@ -85,6 +86,7 @@ pub use fit::{
 pub use history::{HistoryRecord, RemovedEvents};
 pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent};
 pub use job::Job;
+pub use job_dependencies::{ResolvedAfter, SelectedJob};
 pub use job_stats::JobStats;
 pub use key::{
     blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, results_prefix,

@@ -142,6 +142,9 @@ pub struct JobRecord {
     pub after: Vec<JobId>,
     /// Those of them that have not completed yet.
     pub waiting_for: BTreeSet<JobId>,
+    /// How the spec's `after` list was resolved.
+    #[serde(default, with = "prism_types::named::only")]
+    pub resolved: crate::ResolvedAfter,
     /// Seed of its jitter.
     pub seed: u64,
     /// Number of tasks.

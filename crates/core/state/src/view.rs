@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use prism_spec::{FileSpec, JobSpec};
 use prism_types::{
-    Id, InstanceId, JobId, JobState, Millis, NodeId, NodeNo, Reason, Rejection, TaskRef, TaskState,
-    TimeMs, TokenId, nearest,
+    Id, InstanceId, JobId, Millis, NodeId, NodeNo, Reason, Rejection, TaskRef, TaskState, TimeMs,
+    TokenId, nearest,
 };
 
 use crate::{
@@ -136,11 +136,9 @@ impl State {
         let mut job = self.jobs.get(&id).filter(|job| is_cut_off(job))?;
         while is_cut_off(job) {
             // Each was there before the one that runs after it, so that this ends.
-            let mut after = job.record.after.iter().filter_map(|id| self.jobs.get(id));
-            job = after.find(|job| {
-                let state = job.record.state;
-                state.is_final() && state != JobState::Completed
-            })?;
+            let record = &job.record;
+            let mut after = record.after.iter().filter_map(|id| self.jobs.get(id));
+            job = after.find(|other| record.is_blocked_by(&other.record))?;
         }
         Some(job)
     }

@@ -4,6 +4,7 @@
 
 mod common;
 
+mod after;
 mod audit;
 mod data_format;
 mod drain;

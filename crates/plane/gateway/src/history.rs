@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prism_state::{EventRecord, State, Subject, TaskView, decode_event, event_key, events_prefix};
 use prism_store::{Key, KeyRange};
-use prism_types::{JobId, JobState, NodeId, Reason, TaskRef, TaskState};
+use prism_types::{JobId, NodeId, Reason, TaskRef, TaskState};
 
 use crate::api_error::ApiResult;
 use crate::app::App;
@@ -204,7 +204,7 @@ fn mended_since(state: &State, id: JobId) -> Option<String> {
     let has_completed = |id: &JobId| {
         state
             .job(*id)
-            .is_some_and(|job| job.record().state == JobState::Completed)
+            .is_some_and(|job| record.accepts(*id, job.record().state))
     };
     let is_cut_off = record.cancel == Some(Reason::DependencyFailed) && !record.after.is_empty();
     (is_cut_off && record.after.iter().all(has_completed)).then(|| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{JobKind, JobView, Op, TaskCounts};
+use prism_api::{JobKind, JobView, Op, SelectedJobView, TaskCounts};
 use prism_spec::{JobSpec, TaskSpec, Work};
 use prism_state::{Command, Counts, Job, State, Visibility};
 use prism_types::{JobId, JobState, TaskState};
@@ -52,6 +52,18 @@ pub(crate) fn some(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
+/// The jobs that the names in `after` selected, if there are any.
+pub(crate) fn after_jobs(state: &State, job: &Job) -> Option<Vec<SelectedJobView>> {
+    let names = &job.record().resolved.names;
+    let views = names.iter().map(|selected| SelectedJobView {
+        name: selected.name.to_string(),
+        id: selected.id,
+        owner: state.owner(selected.id.0).map(|by| by.name.to_string()),
+        other_active: selected.other_active,
+    });
+    (!names.is_empty()).then(|| views.collect())
+}
+
 pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
     let (record, spec) = (job.record(), job.spec());
     let note = record
@@ -77,6 +89,7 @@ pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
         priority: spec.priority,
         group: spec.group.as_ref().map(ToString::to_string),
         after: spec.after.clone(),
+        after_jobs: after_jobs(state, job),
         labels: spec.labels.clone(),
         reason: record.cancel,
         message: some(&record.message),
@@ -379,6 +392,7 @@ pub(crate) async fn remove(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Re
         let (after, labels) = Default::default();
         Ok(answer::line(&JobView {
             after,
+            after_jobs: None,
             labels,
             message: None,
             task: String::new(),

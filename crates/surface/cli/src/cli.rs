@@ -308,6 +308,7 @@ mod tests {
         "sweep ls",
         "sweep get x -o yaml",
         "sweep cancel x",
+        "sweep pause x",
         "sweep resume x",
         "sandbox create --name box --lifetime 30m",
         "sandbox ls --watch",

@@ -57,6 +57,7 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
         priority: spec.priority,
         group: spec.group.as_ref().map(ToString::to_string),
         after,
+        after_jobs: None,
         labels: spec.labels.clone(),
         reason: Some(Reason::DependencyFailed),
         message: Some(why.to_owned()),

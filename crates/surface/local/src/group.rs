@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use prism_api::JobView;
-use prism_spec::{GroupHistory, GroupMember, JobSpec};
+use prism_spec::{GroupHistory, GroupMember, JobSpec, required_target};
 use prism_types::{JobId, JobState};
 use serde_json::Value;
 
@@ -50,7 +50,10 @@ impl Group {
         let members = jobs.iter().map(|(job, ..)| GroupMember {
             id: job.id,
             name: &job.name,
-            is_later_step: job.after.iter().any(|name| name == spec.name.as_str()),
+            is_later_step: job
+                .after
+                .iter()
+                .any(|entry| required_target(entry) == Some(spec.name.as_str())),
             state: job.status,
         });
         let ids = history.counted(&members.collect::<Vec<_>>());

@@ -6,7 +6,7 @@ use prism_types::{Bytes, Keyed, Labels, MilliCpu, MilliGpu, Millis, Name, Resour
 
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::job::{ANYHOW, Backoff, ImageRef, IsolationSpec, JobSpec, Work};
+use crate::job::{Backoff, ImageRef, IsolationSpec, JobSpec, Work};
 use crate::limits;
 
 /// The spec of a job or sweep without its work and files. `noun` is the top-level field with its name.
@@ -326,11 +326,14 @@ fn after(top: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
 
 fn after_one(c: &Cursor<'_>) -> Result<String, SpecError> {
     let text = c.text("a name or id", 4_096)?;
-    let name = text.strip_prefix(ANYHOW).unwrap_or(text);
+    let name = crate::after_target(text);
     if name.starts_with("after") && name.contains(':') {
         return Err(
             c.error("write NAME instead of afterok:NAME, and any:NAME instead of afterany:NAME")
         );
+    }
+    if name.contains(':') {
+        return Err(c.error("unknown condition; expected NAME, some:NAME or any:NAME"));
     }
     name.parse::<Name>()
         .map_err(|why| c.error(why.to_string()))?;

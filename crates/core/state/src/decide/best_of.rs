@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_spec::{ANYHOW, BeamRow, BestRef, JobSpec};
+use prism_spec::{BeamRow, BestRef, JobSpec, after_target};
 use prism_types::{JobId, Reason, Rejection};
 
 use super::draft::ChangeBuilder;
@@ -25,9 +25,7 @@ fn meant<'a>(state: &'a State, spec: &JobSpec, job: JobId, of: &BestRef) -> Opti
 }
 
 fn runs_after(spec: &JobSpec, text: &str) -> bool {
-    spec.after
-        .iter()
-        .any(|after| after.strip_prefix(ANYHOW).unwrap_or(after) == text)
+    spec.after.iter().any(|after| after_target(after) == text)
 }
 
 /// Refuses what can never have a value. Braces that name no job belong to the program, unless the job runs after a sweep.
@@ -40,10 +38,7 @@ pub(super) fn check(state: &State, spec: &JobSpec, job: JobId) -> Result<(), Rej
     }
     for of in spec.best_refs() {
         let Some(sweep) = meant(state, spec, job, &of) else {
-            let after = spec
-                .after
-                .iter()
-                .map(|after| after.trim_start_matches(ANYHOW));
+            let after = spec.after.iter().map(|after| after_target(after));
             let mut before = after.filter_map(|after| state.job_in(&spec.namespace, after));
             match before.find(|before| before.sweep.is_some()) {
                 Some(other) => {

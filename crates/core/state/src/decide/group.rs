@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::{ANYHOW, GroupHistory, GroupMember, JobSpec};
+use prism_spec::{GroupHistory, GroupMember, JobSpec, after_target};
 use prism_types::{JobId, Reason};
 
 use crate::{Job, State};
@@ -13,7 +13,7 @@ pub(super) fn of_group(state: &State, spec: &JobSpec, text: &str) -> Vec<JobId> 
         let named = state.jobs_named(&spec.namespace, &spec.name).rev();
         named.filter(|job| {
             let mut after = job.spec.after.iter();
-            after.any(|after| after.strip_prefix(ANYHOW).unwrap_or(after) == text)
+            after.any(|after| after_target(after) == text)
         })
     };
     let was_refused = |job: &&Job| job.record.cancel == Some(Reason::DependencyFailed);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use prism_spec::JobSpec;
+use prism_spec::{AfterCondition, JobSpec};
 use prism_types::{JobId, JobState, LEASE_WAIT, Reason, Rejection, TaskState, TimeMs};
 
 use super::draft::ChangeBuilder;
@@ -178,7 +178,9 @@ fn hold_followers(d: &mut ChangeBuilder<'_>, id: JobId, it_waits_for: &BTreeSet<
     let state = d.state;
     let later = state.jobs.range(id..).map(|(_, job)| job);
     for job in later.filter(|job| !job.record.state.is_final() && job.record.started.is_none()) {
-        if submit::named_by_any(state, job).any(|other| other.id() == id)
+        let follows = job.record.condition_on(id) == AfterCondition::SomeCompleted
+            || submit::named_by_any(state, job).any(|other| other.id() == id);
+        if follows
             && waiting_for_it(state, job.id()).is_disjoint(it_waits_for)
             && let Some(follower) = d.job(job.id())
         {
@@ -315,7 +317,9 @@ fn waiting_for_it(state: &State, id: JobId) -> BTreeSet<JobId> {
 /// Whether a removed job that `job` runs after may not have completed. One that began did so after all of them had.
 fn may_have_failed(state: &State, job: &Job, removed: JobId) -> bool {
     match state.removed.get(&removed.0) {
-        Some(record) => record.kind != RemovedKind::Job(JobState::Completed),
+        Some(record) => {
+            !matches!(record.kind, RemovedKind::Job(ended) if job.record.accepts(removed, ended))
+        }
         None => job.record.started.is_none(),
     }
 }
@@ -337,7 +341,8 @@ pub(super) fn still_waiting(
                     ),
                 ));
             }
-            Some(JobState::Completed) | None => {}
+            None => {}
+            Some(state) if job.record.accepts(*dep, state) => {}
             Some(JobState::Queued | JobState::Running) => {
                 waiting.insert(*dep);
             }

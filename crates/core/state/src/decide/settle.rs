@@ -157,8 +157,7 @@ fn release(d: &mut ChangeBuilder<'_>, id: JobId, state: JobState) -> Vec<JobId> 
         if job.record().state.is_final() || job.record().cancel.is_some() {
             continue;
         }
-        let needs_it = job.record().after.binary_search(&id).is_ok();
-        if state == JobState::Completed || !needs_it {
+        if job.record().accepts(id, state) {
             stop_waiting(d, *dependent, id);
         } else {
             cancel(d, *dependent, Reason::DependencyFailed, message.clone());

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_spec::{ANYHOW, JobSpec};
+use prism_spec::{AfterCondition, JobSpec};
 use prism_types::{JobId, JobNotes, JobState, Reason, Rejection};
 
 use super::draft::ChangeBuilder;
 use super::{best_of, group, settle};
 use crate::view::{files_of, not_found};
-use crate::{Change, Job, JobRecord, RemovedRecord, Reply, State, Subject, Submission, Visibility};
+use crate::{
+    Change, DataFormat, Job, JobRecord, RemovedRecord, Reply, ResolvedAfter, SelectedJob, State,
+    Subject, Submission, Visibility,
+};
 
 /// Most jobs that are not over.
 const UNFINISHED_MAX: u32 = 100_000;
@@ -17,6 +20,8 @@ const UNFINISHED_MAX: u32 = 100_000;
 const AFTER_MAX: usize = UNFINISHED_MAX as usize;
 /// Of those that run once at a time each waits for so many before it, which wait for the others.
 const EARLIER_MAX: usize = 1_024;
+/// How many of the newest jobs with a dependency's name are checked for being active.
+const NAMESAKES_MAX: usize = 1_024;
 
 pub(super) fn submit(d: &mut ChangeBuilder<'_>, s: &Submission) -> Result<Reply, Rejection> {
     submit_behind(d, s, &[], &[])
@@ -32,21 +37,14 @@ pub(super) fn submit_behind(
 ) -> Result<Reply, Rejection> {
     check(d.state, s)?;
     super::token::may_run(d, &s.spec)?;
-    let JobDependencies { needed, anyhow } = resolve(d.state, &s.spec)?;
+    let after = resolve(d.state, &s.spec)?;
     best_of::check(d.state, &s.spec, s.id)?;
-    let after = needed;
-    let state_of = |id: &JobId| d.state.jobs.get(id).map(|j| j.record.state);
-    let broken = after
+    let state = d.state;
+    let mut waiting_for = after.unmet(state);
+    let broken = waiting_for
         .iter()
-        .filter_map(|id| d.state.jobs.get(id))
-        .find(|job| job.record.state.is_final() && job.record.state != JobState::Completed);
-    let mut waiting_for: BTreeSet<JobId> = after
-        .iter()
-        .filter(|id| state_of(id) != Some(JobState::Completed))
-        .copied()
-        .collect();
-    let lives = |id: &JobId| state_of(id).is_some_and(|state| !state.is_final());
-    waiting_for.extend(anyhow.into_iter().filter(lives));
+        .filter_map(|id| state.jobs.get(id))
+        .find(|job| job.record.state.is_final());
     waiting_for.extend(earlier(d.state, &s.spec));
     waiting_for.extend(ahead);
     waiting_for.retain(|id| !ending.contains(id));
@@ -72,8 +70,9 @@ pub(super) fn submit_behind(
             ..JobNotes::default()
         },
         message: repeats.unwrap_or_default(),
-        after: after.into_iter().collect(),
+        after: after.needed.union(&after.partial).copied().collect(),
         waiting_for,
+        resolved: after.details(state),
         seed: s.seed,
         tasks: s.spec.task_count(),
         failure_events: 0,
@@ -169,6 +168,14 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
         return invalid("concurrency is 0; expected 1 or more, or omit it for no limit".to_owned());
     }
     state.check_placement_support(&s.spec.attached)?;
+    let mut conditions = s
+        .spec
+        .after
+        .iter()
+        .map(|entry| AfterCondition::split(entry).0);
+    if conditions.any(|condition| condition == AfterCondition::SomeCompleted) {
+        state.require_named_format("`some:` dependencies")?;
+    }
     super::namespace::admit_job(state, &s.spec)?;
     let missing = files_of(&s.spec).find(|file| {
         let sent = s.blobs.iter().any(|(sha, _)| *sha == file.sha256);
@@ -190,6 +197,58 @@ struct JobDependencies {
     needed: BTreeSet<JobId>,
     /// Those that only have to be over.
     anyhow: BTreeSet<JobId>,
+    /// Jobs that need one completed task.
+    partial: BTreeSet<JobId>,
+    /// Jobs that were selected by name.
+    by_name: BTreeSet<JobId>,
+}
+
+impl JobDependencies {
+    fn by_condition(&self) -> [(AfterCondition, &BTreeSet<JobId>); 3] {
+        [
+            (AfterCondition::Completed, &self.needed),
+            (AfterCondition::SomeCompleted, &self.partial),
+            (AfterCondition::Finished, &self.anyhow),
+        ]
+    }
+
+    /// The jobs that are active, or finished without the required outcome.
+    fn unmet(&self, state: &State) -> BTreeSet<JobId> {
+        let mut unmet = BTreeSet::new();
+        for (condition, ids) in self.by_condition() {
+            let jobs = ids.iter().filter_map(|id| state.jobs.get(id));
+            unmet.extend(
+                jobs.filter(|job| !condition.accepts(job.record.state))
+                    .map(Job::id),
+            );
+        }
+        unmet
+    }
+
+    fn details(&self, state: &State) -> ResolvedAfter {
+        if state.data_format() == DataFormat::Legacy {
+            return ResolvedAfter::default();
+        }
+        let is_awaited = |id: JobId| self.by_condition().iter().any(|(_, ids)| ids.contains(&id));
+        let selected = |job: &Job| {
+            let others = state
+                .jobs_named(&job.spec.namespace, &job.spec.name)
+                .rev()
+                .take(NAMESAKES_MAX)
+                .filter(|other| !other.record.state.is_final() && !is_awaited(other.id()));
+            SelectedJob {
+                name: job.spec.name.clone(),
+                id: job.id(),
+                other_active: u32::try_from(others.count()).unwrap_or(u32::MAX),
+            }
+        };
+        let named = self.by_name.iter().filter_map(|id| state.jobs.get(id));
+        ResolvedAfter {
+            // The stricter condition applies to a job that is listed twice.
+            partial: self.partial.difference(&self.needed).copied().collect(),
+            names: named.map(selected).collect(),
+        }
+    }
 }
 
 /// The jobs that its `any:` meant as it was submitted, as far as they can still be found: none that came later.
@@ -199,8 +258,9 @@ pub(super) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<
     let texts = spec
         .after
         .iter()
-        .filter_map(|text| text.strip_prefix(ANYHOW));
-    texts.flat_map(move |text| {
+        .map(|entry| AfterCondition::split(entry))
+        .filter(|(condition, _)| *condition == AfterCondition::Finished);
+    texts.flat_map(move |(_, text)| {
         let by_id = text.parse().ok().and_then(|id| state.jobs.get(&id));
         let by_name = || {
             let named = state.jobs_named(&spec.namespace, &text.parse().ok()?);
@@ -223,9 +283,11 @@ pub(super) fn named_by_any<'a>(state: &'a State, job: &'a Job) -> impl Iterator<
 fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> {
     let mut after = JobDependencies::default();
     for text in &spec.after {
-        let (text, ids) = match text.strip_prefix(ANYHOW) {
-            Some(text) => (text, &mut after.anyhow),
-            None => (text.as_str(), &mut after.needed),
+        let (condition, text) = AfterCondition::split(text);
+        let ids = match condition {
+            AfterCondition::Completed => &mut after.needed,
+            AfterCondition::SomeCompleted => &mut after.partial,
+            AfterCondition::Finished => &mut after.anyhow,
         };
         // A word that is a group's name too means both: to begin too early is worse than to wait.
         let job = state.job_in(&spec.namespace, text);
@@ -233,6 +295,9 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
             && spec.waits_for_job_named(text, job.spec.group.as_ref().map(|group| group.as_str()))
         {
             ids.insert(job.id());
+            if job.spec.name.as_str() == text {
+                after.by_name.insert(job.id());
+            }
         }
         ids.extend(
             group::of_group(state, spec, text)
@@ -260,7 +325,7 @@ fn resolve(state: &State, spec: &JobSpec) -> Result<JobDependencies, Rejection> 
             });
         }
     }
-    if after.needed.len() + after.anyhow.len() > AFTER_MAX {
+    if after.needed.len() + after.partial.len() + after.anyhow.len() > AFTER_MAX {
         return Err(Rejection::new(
             Reason::Invalid,
             format!("after: refers to more than {AFTER_MAX} jobs; use fewer dependencies"),

@@ -115,6 +115,7 @@ fn frame(state: &State, job: &Job) -> Option<(SweepView, Option<String>)> {
         reason: record.cancel,
         message: jobs::some(&record.message),
         message_beam: record.notes.task,
+        after_jobs: jobs::after_jobs(state, job),
         labels: spec.labels.clone(),
         created: record.created,
         started: record.started,

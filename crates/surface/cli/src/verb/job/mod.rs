@@ -1,5 +1,6 @@
 //! `job`: subcommand definitions and job tables.
 
+pub mod after;
 mod cancel;
 pub mod files;
 mod image_digest;
@@ -385,7 +386,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         ]);
     }
     if !job.after.is_empty() {
-        t.row(["after", &job.after.join(", ")]);
+        t.row(["after", &after::describe(job)]);
     }
     let labels: Vec<String> = job
         .labels

@@ -2,7 +2,8 @@
 
 use prism_api::{JobView, Op};
 use prism_client::RawRequest;
-use prism_types::{Bytes, JobState, MilliCpu, Reason};
+use prism_spec::required_target;
+use prism_types::{Bytes, JobId, JobState, MilliCpu, Reason};
 
 use super::cancel::oldest_first;
 use super::{OnlyTasks, act, some};
@@ -87,12 +88,13 @@ async fn note_followers(jobs: &[String], server: &Server, out: &CliOutput) -> Re
     let cancelled: Vec<JobView> = typed(&pages(server, &ask, RECENT).await?["items"])?;
     for job in cancelled.into_iter().rev() {
         let follows = |first: &JobView| {
-            let means = |word: &String| {
-                *word == first.name
-                    || *word == first.id.to_string()
-                    || Some(word) == first.group.as_ref()
+            let means = |word: &str| {
+                word == first.name
+                    || word.parse::<JobId>().is_ok_and(|id| id == first.id)
+                    || Some(word) == first.group.as_deref()
             };
-            first.id < job.id && first.namespace == job.namespace && job.after.iter().any(means)
+            let mut required = job.after.iter().filter_map(|entry| required_target(entry));
+            first.id < job.id && first.namespace == job.namespace && required.any(means)
         };
         if job.reason == Some(Reason::DependencyFailed) && before.iter().any(follows) {
             out.note(&format!(

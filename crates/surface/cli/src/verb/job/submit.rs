@@ -40,7 +40,7 @@ pub struct SubmitArgs {
     /// Idempotency key: submitting again with the same key creates no second job
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
-    /// Start after this job or group completes; `any:JOB` accepts any outcome; may be repeated
+    /// Start after this job or group completes; `some:JOB` needs one completed task, `any:JOB` accepts any outcome; may be repeated
     #[arg(long, value_delimiter = ',', value_name = "JOB")]
     after: Vec<String>,
     /// Scheduling priority from -100 to 100; higher runs first
@@ -135,7 +135,9 @@ pub async fn send(
     if let Some(key) = key {
         ask = ask.key(key);
     }
-    if_it_fits(server, ask, queue).await
+    if_it_fits(server, ask, queue)
+        .await
+        .inspect(super::after::warn_submitted)
 }
 
 /// Submits work, which is refused where no node could ever run it unless it is to `queue`.

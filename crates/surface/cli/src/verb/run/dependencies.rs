@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use prism_api::{JobView, Op};
+use prism_api::{JobView, Op, SelectedJobView};
 use prism_client::RawRequest;
 use prism_local::directory::RunDir;
 use prism_local::group::{Group, INTERRUPTED};
 use prism_local::{failed_dependency, limits};
-use prism_spec::{ANYHOW, BeamRow, JobSpec, Submission};
+use prism_spec::{AfterCondition, BeamRow, JobSpec, Submission, after_target, required_target};
 use prism_types::{JobId, JobState, Reason, TimeMs};
 use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::output::exact_numbers;
-use crate::server::Server;
+use crate::server::{Server, typed};
 use crate::verb::job::{RUN_LABEL, WORK_LABEL};
 
 /// So many of a group are looked at for one that is not of the run's own name.
@@ -48,7 +48,7 @@ impl Upstream {
 pub(super) fn settle_run(file: &mut Submission, new: bool) -> Result<Upstream, Failure> {
     failed_dependency::forget(&file.spec)?;
     let (mut after, name) = (std::mem::take(&mut file.spec.after), file.spec.name.clone());
-    let is_own = |text: &String| text.trim_start_matches(ANYHOW) == name.as_str();
+    let is_own = |text: &String| after_target(text) == name.as_str();
     // What follows the last run of its own name does not follow the one that it goes on with.
     if !new
         && after.iter().any(is_own)
@@ -128,11 +128,7 @@ fn id_in(view: &Value) -> Option<JobId> {
 /// What the server says.
 pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failure> {
     let mut upstream = Upstream::default();
-    for name in spec
-        .after
-        .iter()
-        .map(|text| text.trim_start_matches(ANYHOW))
-    {
+    for name in spec.after.iter().map(|text| after_target(text)) {
         // A job that is named by its id is the same each time.
         for field in ["name", "group"]
             .into_iter()
@@ -145,9 +141,10 @@ pub async fn upstream(server: &Server, spec: &JobSpec) -> Result<Upstream, Failu
             let jobs = list["items"].as_array().into_iter().flatten();
             let others = jobs.filter(|job| job["name"] != spec.name.as_str());
             let is_later_step = |job: &Value| {
-                job["after"]
-                    .as_array()
-                    .is_some_and(|all| all.iter().any(|name| name == spec.name.as_str()))
+                let entries = job["after"].as_array().into_iter().flatten();
+                entries
+                    .filter_map(Value::as_str)
+                    .any(|entry| required_target(entry) == Some(spec.name.as_str()))
             };
             let others = others.filter(|job| field == "name" || !is_later_step(job));
             // Of a name only the newest counts.
@@ -166,7 +163,7 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
     let (mut before, mut groups) = (Vec::new(), Vec::new());
     let (mut open, mut failed) = (None, None);
     for text in std::mem::take(&mut spec.after) {
-        let name = text.trim_start_matches(ANYHOW);
+        let (condition, name) = AfterCondition::split(&text);
         let job = RunDir::of_job(name)
             .and_then(|home| Some((home.interrupted_as_cancelled(home.view_of(name)?), home)));
         // A word that is a group's name too means both.
@@ -174,6 +171,9 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
         let is_meant =
             |(view, _): &LocalJob| spec.waits_for_job_named(name, view["group"].as_str());
         let mut jobs = Vec::from_iter(job.filter(is_meant));
+        if let Some(selected) = jobs.first().and_then(|(view, _)| selection(name, view)) {
+            crate::verb::job::after::warn(&selected, None);
+        }
         if let Some(group) = group {
             jobs.extend(group.counted.clone());
             groups.push(group);
@@ -184,7 +184,7 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
         for (view, _) in &jobs {
             if view["finished"].is_null() {
                 open.get_or_insert_with(|| refusal(name, view));
-            } else if name == text && view["status"] != JobState::Completed.as_str() {
+            } else if !condition.accepts(typed(&view["status"])?) {
                 failed.get_or_insert_with(|| refusal(name, view));
             }
         }
@@ -195,6 +195,20 @@ fn take_after(spec: &mut JobSpec) -> Result<(Vec<LocalJob>, Vec<Group>), Failure
         return Err(refusal);
     }
     open.map_or(Ok((before, groups)), Err)
+}
+
+/// Describes the local run that a name selected.
+fn selection(name: &str, view: &Value) -> Option<SelectedJobView> {
+    let others = RunDir::all_of_job(name)
+        .into_iter()
+        .filter_map(|home| Some(home.interrupted_as_cancelled(home.view_of(name)?)))
+        .filter(|other| other["id"] != view["id"] && other["finished"].is_null());
+    Some(SelectedJobView {
+        name: name.to_owned(),
+        id: id_in(view)?,
+        owner: None,
+        other_active: others.count().try_into().ok()?,
+    })
 }
 
 fn refusal(named: &str, view: &Value) -> Failure {
@@ -212,8 +226,11 @@ fn refusal(named: &str, view: &Value) -> Failure {
     };
     let next = match view["finished"].is_null() {
         true => format!("wait for it first: prismctl job wait {id}"),
+        false if view["status"] == JobState::PartiallyCompleted.as_str() => format!(
+            "run {name} to completion first, or use `after: [some:{named}]` to accept partial results"
+        ),
         false => format!(
-            "run {name} to completion first, or use `after: [{ANYHOW}{named}]` to accept any outcome"
+            "run {name} to completion first, or use `after: [any:{named}]` to accept any outcome"
         ),
     };
     Failure::invalid(format!(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use prism_api::Op;
 use prism_client::{ClientError, RawRequest};
-use prism_spec::{ANYHOW, ImageRef, IsolationSpec, JobSpec};
+use prism_spec::{ImageRef, IsolationSpec, JobSpec, after_target};
 use prism_types::Reason;
 
 use super::{RunAccess, has_run};
@@ -76,10 +76,7 @@ pub async fn suits(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
         out.note("this machine's server does not allow host volumes (--allow-plain); running locally instead");
         return false;
     }
-    let before = spec
-        .after
-        .iter()
-        .map(|name| name.trim_start_matches(ANYHOW));
+    let before = spec.after.iter().map(|name| after_target(name));
     for name in before.chain(spec.sweep().map(|_| spec.name.as_str())) {
         if has_run(name, RunAccess::Look) && !server.has_job(name).await {
             out.note(&format!("{name} ran locally, and the server has no record of it; use --local to continue from that run"));

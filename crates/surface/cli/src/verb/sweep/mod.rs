@@ -96,6 +96,11 @@ pub enum SweepCommand {
         /// Sweep ID or name
         sweep: String,
     },
+    /// Stop starting beams; running beams continue
+    Pause {
+        /// Sweep ID or name
+        sweep: String,
+    },
     /// Resume a paused sweep
     Resume {
         /// Sweep ID or name
@@ -117,6 +122,7 @@ impl SweepCommand {
             Self::Extend { sweep, .. }
             | Self::Finish { sweep }
             | Self::Cancel { sweep }
+            | Self::Pause { sweep }
             | Self::Resume { sweep } => (Some(sweep.clone()), true),
         }
     }
@@ -186,20 +192,18 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
             return Ok(exit);
         }
         SweepCommand::Rm(args) => job::remove(&args, Op::SweepRemove, server, out).await?,
-        SweepCommand::Cancel { sweep } => {
-            let answer = server
-                .ask(RawRequest::new(Op::SweepCancel).at(sweep))
-                .await?;
-            one(&answer, out)?;
-        }
-        SweepCommand::Resume { sweep } => {
-            let answer = server
-                .ask(RawRequest::new(Op::SweepResume).at(sweep))
-                .await?;
-            one(&answer, out)?;
-        }
+        SweepCommand::Cancel { sweep } => act(Op::SweepCancel, sweep, server, out).await?,
+        SweepCommand::Pause { sweep } => act(Op::SweepPause, sweep, server, out).await?,
+        SweepCommand::Resume { sweep } => act(Op::SweepResume, sweep, server, out).await?,
     }
     Ok(Exit::Ok)
+}
+
+/// Applies an action to a sweep and prints the sweep.
+async fn act(op: Op, sweep: String, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let answer = server.ask(RawRequest::new(op).at(sweep)).await?;
+    one(&answer, out)?;
+    Ok(())
 }
 
 /// What to say of a sweep that was just extended.

@@ -6,6 +6,7 @@ mod folders;
 mod images;
 mod outputs;
 mod python;
+mod registries;
 mod secrets;
 mod volumes;
 

@@ -7,6 +7,7 @@ import json
 import os
 import platform
 import shutil
+import ssl
 import tarfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
@@ -14,6 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 OCI = "application/vnd.oci.image."
 ARCH = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 blobs, objects = {}, {}
+refused = set()
 
 
 def digest(data):
@@ -55,6 +57,13 @@ class Handler(BaseHTTPRequestHandler):
     def registry(self, name, kind, which):
         if name == "private" and self.headers["Authorization"] != "Bearer good":
             return self.answer(401, headers={"WWW-Authenticate": f'Bearer realm="http://{self.headers["Host"]}/token"'})
+        if name == "busy" and which not in refused:
+            refused.add(which)
+            return self.answer(429 if kind == "manifests" else 503, headers={"Retry-After": 0})
+        if name == "exhausted":
+            return self.answer(429, headers={"Retry-After": 3600})
+        if name == "moved":
+            return self.answer(307, headers={"Location": f"http://localhost:{server.server_port}/v2/private/{kind}/{which}"})
         if name == "absent":
             return self.answer(404)
         if which == "latest":
@@ -84,6 +93,10 @@ class Handler(BaseHTTPRequestHandler):
 
 
 server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+if os.path.exists("registry.crt"):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain("registry.crt", "registry.key")
+    server.socket = tls.wrap_socket(server.socket, server_side=True)
 with open("address.new", "w") as file:
     file.write(f"127.0.0.1:{server.server_port}")
 os.rename("address.new", "address")

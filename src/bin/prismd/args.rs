@@ -147,7 +147,7 @@ pub(crate) struct Args {
     #[arg(long, global = true, env = "PRISM_GRPC", value_name = "ADDRESS")]
     #[arg(help_heading = help::WORKLOADS)]
     pub(crate) grpc: Option<String>,
-    /// Log level: error, warn, info, debug or trace [default: info]
+    /// Log level: error, warn, info, debug or trace; DEBUG=true selects debug [default: info]
     #[arg(long, global = true, env = "PRISM_LOG_LEVEL", value_name = "LEVEL")]
     #[arg(help_heading = help::LOGGING)]
     pub(crate) log_level: Option<String>,

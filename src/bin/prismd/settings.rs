@@ -358,7 +358,7 @@ impl Settings {
             services: crate::services::read(args.services, file.services, mode)?,
             timeouts: crate::timeouts::read(args.timeouts, file.timeouts)?,
             pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
-            log_level: log_level(args.log_level.or(file.log_level))?,
+            log_level: log_level(args.log_level, file.log_level)?,
             log_json: log_json(args.log_format.or(file.log_format))?,
         })
     }
@@ -370,8 +370,12 @@ fn origins(given: &[String]) -> Result<Vec<prism_daemon::CorsOrigin>, String> {
         .collect()
 }
 
-fn log_level(given: Option<String>) -> Result<String, String> {
-    let level = given.unwrap_or_else(|| "info".to_owned());
+fn log_level(given: Option<String>, in_file: Option<String>) -> Result<String, String> {
+    let debug = prism_cli::debug_requested().then(|| "debug".to_owned());
+    let level = given
+        .or(debug)
+        .or(in_file)
+        .unwrap_or_else(|| "info".to_owned());
     let levels = ["error", "warn", "info", "debug", "trace"];
     one_of("--log-level", &level, &levels)
 }

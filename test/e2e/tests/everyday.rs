@@ -2,6 +2,7 @@
 
 mod ahead;
 mod beside_server;
+mod debug;
 mod input;
 mod limits;
 mod local;

@@ -47,7 +47,7 @@ Files and environment:
   PRISM_PIN PRISM_CA   verify an HTTPS server by key pin or CA file
   PRISM_CLEAR_TEXT=1   allow sending a token to a remote host over HTTP
   Flags override environment variables, which override the contexts file.
-  NO_COLOR disables colours.";
+  NO_COLOR disables colours. DEBUG=true turns on --verbose.";
 
 /// The whole command line.
 #[derive(Parser, Debug)]

@@ -47,7 +47,7 @@ pub use prism_local::dirs;
 use prism_types::Reason;
 use server::Server;
 use settings::Globals;
-pub use settings::without_empty_variables;
+pub use settings::{debug_requested, without_empty_variables};
 use verb::job::JobCommand;
 use verb::run::RunAccess;
 use verb::sweep::SweepCommand;
@@ -58,7 +58,7 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(e) => return usage_error::line(&e),
     };
-    let mut out = CliOutput::stdio(cli.globals.output, cli.globals.verbose);
+    let mut out = CliOutput::stdio(cli.globals.output, cli.globals.verbose || debug_requested());
     out.outlives_reader = broken_pipe::has_outcome(&cli.command);
     let exit = dispatch(cli, &out).unwrap_or_else(|failure| {
         tell(&failure);

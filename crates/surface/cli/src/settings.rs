@@ -76,6 +76,11 @@ pub fn without_empty_variables(command: clap::Command) -> clap::Command {
     })
 }
 
+/// Whether `DEBUG=true` is set. Other programs read this variable too, so other values are ignored.
+pub fn debug_requested() -> bool {
+    std::env::var("DEBUG").is_ok_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
 /// A server to talk to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {

@@ -130,7 +130,7 @@ pub(super) async fn down(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
-    if out.verbose && !volumes {
+    if out.verbose && !volumes && !crate::debug_requested() {
         out.note("-v means --verbose; only --volumes deletes volumes");
     }
     let limit = TimeLimit::start(args.time_limit);

@@ -80,7 +80,7 @@ pub(crate) struct PlacementNeeds<'a> {
     /// Whether it may run once only.
     pub single: bool,
     pub is_staged: bool,
-    /// Whether the spec sets `constraints`, `preempt` or `services`.
+    /// Whether the spec sets image settings, `constraints`, `preempt` or `services`.
     pub has_rules: bool,
     pub is_workload: bool,
     pub ports: &'a [PublishedPort],
@@ -177,7 +177,7 @@ impl<'a> PlacementNeeds<'a> {
         }
         if self.has_rules && view.is_some_and(|view| !view.current) {
             return Some(NodeMisfit::other(
-                "runs an older version that does not support `constraints`, `preempt` or `services`",
+                "runs an older version that does not support image settings, `constraints`, `preempt` or `services`",
             ));
         }
         let has_inputs = self

@@ -67,7 +67,7 @@ impl Attachments {
             && services.is_empty())
     }
 
-    /// Whether it has a field that nodes of earlier releases cannot read.
+    /// Whether it has placement rules, service grants or start settings, which older nodes cannot read.
     pub fn needs_current_node(&self) -> bool {
         !is_default(&self.placement) || !self.services.is_empty() || !is_default(&self.start)
     }

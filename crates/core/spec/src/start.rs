@@ -92,8 +92,9 @@ impl StartSettings {
             Some(format!("{name} {shown:?}{more}"))
         }));
         (!self.image_settings && !named.is_empty()).then(|| format!(
-"the image's settings ({}) apply only with --image-settings (`image_settings: true`)", named.join(", ")
-))
+            "the image's settings ({}) apply only with --image-settings (`image_settings: true`)",
+            named.join(", ")
+        ))
     }
 }
 

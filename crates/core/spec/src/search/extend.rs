@@ -138,7 +138,7 @@ impl JobSpec {
             ),
             (
                 Other,
-                "inputs, network, services, secrets, devices or named volumes",
+                "image settings, inputs, network, services, secrets, devices or named volumes",
                 self.attached.as_written() == file.attached.as_written(),
             ),
             (Other, "isolation", self.isolation == file.isolation),

@@ -269,7 +269,7 @@ sb cp box:new/f one/; test -f one/f
 
 #[test]
 fn volume_flags_mount_host_directories() {
-    prism_e2e::Server::start().bash(
+    prism_e2e::Server::start_with(&["--allow-plain"]).bash(
         r#"
 mkdir data out old; echo 1 > data/f
 echo '{sandbox: box, volumes: [old, "old:/data"]}' > box.yaml

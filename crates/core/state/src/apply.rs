@@ -60,6 +60,7 @@ impl State {
             Change::JobRemoved(job) => self.take_job(job.id),
             Change::Block { job, number, block } => self.put_block(*job, *number, block),
             Change::Lanes { job, node, lanes } => self.put_lanes(*job, *node, *lanes),
+            Change::Attempts(id, task, attempts) => self.put_attempts(*id, *task, attempts),
             Change::Sweep(id, record) => self.put_sweep(*id, record),
             Change::Beam(id, beam, record) => {
                 if let Some(sweep) = self.jobs.get_mut(id).and_then(|j| j.sweep.as_mut()) {

@@ -83,6 +83,8 @@ pub enum Change {
         /// The results.
         records: Vec<ResultRecord>,
     },
+    /// `attempts/JOB/TASK`.
+    Attempts(JobId, u32, Vec<crate::AttemptRecord>),
     /// `sweeps/ID`.
     Sweep(JobId, SweepRecord),
     /// `sweeps/ID/BEAM`.
@@ -170,6 +172,8 @@ pub struct StoredJob {
     pub blocks: Vec<(u32, u32)>,
     /// Of a sweep: the beams that have a record.
     pub beams: Option<Vec<u32>>,
+    /// The tasks that have an attempt history.
+    pub attempts: Vec<u32>,
 }
 
 impl StoredJob {
@@ -180,7 +184,7 @@ impl StoredJob {
             .iter()
             .map(|(_, results)| 1 + u64::from(*results));
         let beams = self.beams.as_ref().map_or(0, |beams| 1 + beams.len());
-        2 + blocks.sum::<u64>() + beams as u64
+        2 + blocks.sum::<u64>() + (beams + self.attempts.len()) as u64
     }
 }
 

@@ -126,6 +126,7 @@ fn job_keys(job: &StoredJob) -> Vec<KeyValue> {
         keys.push(key::block(id, *block));
         keys.extend((0..*results).map(|seq| key::results(id, *block, seq)));
     }
+    keys.extend(job.attempts.iter().map(|task| key::attempts(id, *task)));
     if let Some(beams) = &job.beams {
         keys.push(key::sweep(id));
         keys.extend(beams.iter().map(|beam| key::beam(id, *beam)));
@@ -318,6 +319,7 @@ impl Change {
                 key::results(*job, *block, *seq),
                 notes::pack_results(records, format == DataFormat::Named),
             ),
+            Self::Attempts(id, task, r) => put(key::attempts(*id, *task), encode_named(r)),
             Self::Sweep(id, r) => put(
                 key::sweep(*id),
                 format.encode(r, |r| {

@@ -15,6 +15,8 @@ pub struct Job {
     pub(crate) record: JobRecord,
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) blocks: BTreeMap<u32, Block>,
+    /// Unsuccessful attempts, by task.
+    pub(crate) attempts: BTreeMap<u32, Vec<crate::AttemptRecord>>,
     pub(crate) counts: Counts,
     /// Queued tasks (a sweep's aggregate among them even while it has to wait).
     pub(crate) ready: Ranges,
@@ -47,6 +49,7 @@ impl Job {
             record,
             spec,
             blocks: BTreeMap::new(),
+            attempts: BTreeMap::new(),
             counts,
             on: BTreeMap::new(),
             preempted: BTreeMap::new(),

@@ -26,6 +26,10 @@ pub(crate) fn block(job: JobId, number: u32) -> String {
     format!("tasks/{job}/{number:08x}")
 }
 
+pub(crate) fn attempts(job: JobId, task: u32) -> String {
+    format!("attempts/{job}/{task:08x}")
+}
+
 pub(crate) fn lanes(job: JobId, node: NodeNo) -> String {
     format!("lanes/{job}/{:08x}", node.0)
 }

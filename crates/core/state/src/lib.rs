@@ -7,6 +7,7 @@
 mod address;
 mod apply;
 mod as_of;
+mod attempts;
 mod audit;
 mod backoff;
 mod block;
@@ -57,6 +58,7 @@ mod workload;
 mod workload_view;
 
 pub use address::AddressCursors;
+pub use attempts::{ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord};
 pub use audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
 };

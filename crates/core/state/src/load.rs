@@ -35,6 +35,7 @@ impl State {
         "jobs/",
         "specs/",
         "tasks/",
+        "attempts/",
         "lanes/",
         "sweeps/",
         "sandboxes/",
@@ -207,6 +208,8 @@ impl State {
                 node: *node,
                 lanes: *lanes,
             }));
+            let attempts = job.attempts.iter();
+            out.extend(attempts.map(|(i, a)| Change::Attempts(*id, *i, a.clone())));
             if let Some(sweep) = &job.sweep {
                 if sweep.record != crate::SweepRecord::default() {
                     out.push(Change::Sweep(*id, sweep.record.clone()));
@@ -313,7 +316,7 @@ impl LoadedChanges {
                 let spec = Arc::new(decode(key, value, unpack_spec)?);
                 self.specs.insert(id_of(key, rest)?, spec);
             }
-            "tasks" | "lanes" | "sweeps" => self.take_child(key, kind, rest, value)?,
+            "tasks" | "attempts" | "lanes" | "sweeps" => self.take_child(key, kind, rest, value)?,
             "results" | "events" | "blobs" => {}
             _ => return Err(corrupt(key, "this version does not recognise the key")),
         }
@@ -337,6 +340,7 @@ impl LoadedChanges {
         let change = match (kind, number) {
             ("sweeps", None) => Change::Sweep(job, decode(key, value, unpack_renewed)?),
             ("sweeps", Some(beam)) => Change::Beam(job, beam, decode(key, value, unpack_renewed)?),
+            ("attempts", Some(task)) => Change::Attempts(job, task, decode_named(key, value)?),
             ("lanes", Some(node)) => Change::Lanes {
                 job,
                 node: NodeNo(node),

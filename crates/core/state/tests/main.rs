@@ -5,6 +5,7 @@
 mod common;
 
 mod after;
+mod attempts;
 mod audit;
 mod data_format;
 mod drain;

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod attempt;
 mod cause;
 mod egress;
 mod env;
@@ -35,6 +36,7 @@ mod states;
 mod time;
 mod workload;
 
+pub use attempt::AttemptCause;
 pub use cause::FailureCause;
 pub use egress::{
     Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_host_name, is_private,

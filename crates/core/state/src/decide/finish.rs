@@ -19,6 +19,7 @@ pub(super) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskR
         let held = no.and_then(|no| Some((no, held(d, result.task, no)?)));
         if let Some((no, cell)) = held {
             record(d, no, cell, result);
+            super::attempts::record_result(d, no, cell, result);
         }
         held.is_some()
     });
@@ -112,7 +113,7 @@ fn time_counts(d: &mut ChangeBuilder<'_>, r: &TaskResult) -> bool {
     })
 }
 
-fn drains(d: &ChangeBuilder<'_>, no: NodeNo) -> bool {
+pub(super) fn drains(d: &ChangeBuilder<'_>, no: NodeNo) -> bool {
     let node = d.state.node_by_no(no);
     node.is_some_and(|node| node.record.drain.is_some())
 }

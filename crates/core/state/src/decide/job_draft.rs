@@ -7,7 +7,8 @@ use prism_types::{JobId, NodeNo, Reason, Resources, TaskState};
 use crate::job::{beams_over, in_turn, locate};
 use crate::sweep::rung_at;
 use crate::{
-    BLOCK, BeamRecord, Block, Cell, Change, Counts, Job, JobRecord, ResultRecord, SweepRecord,
+    ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord, BLOCK, BeamRecord, Block, Cell, Change,
+    Counts, Job, JobRecord, ResultRecord, SweepRecord,
 };
 
 struct BlockDraft {
@@ -20,6 +21,10 @@ pub(crate) struct JobDraft<'a> {
     pub job: &'a Job,
     record: Option<Box<JobRecord>>,
     blocks: BTreeMap<u32, BlockDraft>,
+    /// Attempt histories that this decision writes.
+    attempts: BTreeMap<u32, Vec<AttemptRecord>>,
+    /// Number of tasks with a history, including those in `attempts`.
+    histories: usize,
     pub counts: Counts,
     /// Placed tasks on the nodes that this decision touches.
     placed: BTreeMap<NodeNo, u32>,
@@ -38,6 +43,8 @@ impl<'a> JobDraft<'a> {
             job,
             record: None,
             blocks: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            histories: job.attempts.len(),
             counts: job.counts,
             placed: BTreeMap::new(),
             lanes: BTreeMap::new(),
@@ -103,6 +110,25 @@ impl<'a> JobDraft<'a> {
     pub fn push_result(&mut self, record: ResultRecord) {
         let (number, _) = locate(record.index);
         self.block(number).records.push(record);
+    }
+
+    /// Adds to a task's history, within the limits for the task and the job.
+    pub fn push_attempt(&mut self, index: u32, attempt: AttemptRecord) {
+        let stored = self.job.attempts(index);
+        if stored.is_empty() && !self.attempts.contains_key(&index) {
+            if self.histories >= ATTEMPT_HISTORIES_MAX {
+                return;
+            }
+            self.histories += 1;
+        }
+        let history = self
+            .attempts
+            .entry(index)
+            .or_insert_with(|| stored.to_vec());
+        if history.len() >= ATTEMPTS_KEPT {
+            history.remove(0);
+        }
+        history.push(attempt);
     }
 
     pub fn placed_on(&self, no: NodeNo) -> u32 {
@@ -264,6 +290,9 @@ impl<'a> JobDraft<'a> {
                     records: draft.records,
                 });
             }
+        }
+        for (index, attempts) in self.attempts {
+            out.push(Change::Attempts(id, index, attempts));
         }
         for (node, lanes) in self.lanes {
             if self.job.lanes_on(node) != lanes {

@@ -2,6 +2,7 @@
 //! handles one family of commands. Only the control loop calls this.
 
 mod assign;
+mod attempts;
 mod best_of;
 mod clock;
 mod data_format;

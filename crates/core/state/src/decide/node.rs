@@ -1,6 +1,8 @@
 //! Handles node registration, leases, cordons and removal, and the work on lost nodes.
 
-use prism_types::{Id, InstanceState, NodeId, NodeNo, NodeState, Reason, Rejection, Resources};
+use prism_types::{
+    AttemptCause, Id, InstanceState, NodeId, NodeNo, NodeState, Reason, Rejection, Resources,
+};
 
 use super::draft::ChangeBuilder;
 use super::task::{GiveBack, give_back};
@@ -209,7 +211,7 @@ pub(super) fn set_state(
         ..(*node.record).clone()
     });
     if state == NodeState::Offline {
-        lose(d, node);
+        lose(d, node, AttemptCause::NodeOffline);
     }
     Ok(Reply::Ok)
 }
@@ -227,14 +229,14 @@ fn offline_message(state: &crate::State, node: &Node) -> String {
 }
 
 /// Reschedules a node's tasks, loses its sandboxes and disconnects its workload instances.
-pub(super) fn lose(d: &mut ChangeBuilder<'_>, node: &Node) {
+pub(super) fn lose(d: &mut ChangeBuilder<'_>, node: &Node, cause: AttemptCause) {
     let no = node.record.no;
     for id in &node.jobs {
         let Some(job) = d.state.jobs.get(id) else {
             continue;
         };
         for index in job.tasks_on(no) {
-            give_back(d, *id, index, GiveBack::Lost);
+            give_back(d, *id, index, GiveBack::Lost(cause));
         }
     }
     super::disconnect::node_offline(d, node);

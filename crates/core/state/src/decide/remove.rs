@@ -69,6 +69,7 @@ pub(super) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
         id: job.id(),
         blocks: job.blocks.iter().map(|(n, b)| (*n, b.results)).collect(),
         beams: beams.map(Iterator::collect),
+        attempts: job.attempts.keys().copied().collect(),
     };
     let ran_on: BTreeSet<NodeNo> = job.cells(0).filter_map(|(_, cell)| cell.node()).collect();
     let (nodes, id) = (

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::{NodeNo, Outcome, Reason, Rejection, TimeMs};
+use prism_types::{AttemptCause, NodeNo, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::ChangeBuilder;
 use super::node::lose;
@@ -14,6 +14,7 @@ use crate::{
 
 /// What the keys of a backup begin with; there is nothing else in one.
 pub const BACKUP_PREFIXES: &[&str] = &[
+    "attempts/",
     "blobs/",
     "events/",
     "history",
@@ -42,6 +43,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
 
 /// Those of them that are unknown in a cluster that has nothing in it: what a restore that broke off leaves begins so.
 pub const RESTORED_FIRST: &[&str] = &[
+    "attempts/",
     "blobs/",
     "jobs/",
     "lanes/",
@@ -229,7 +231,7 @@ impl RestoreBuilder {
                 instances: std::collections::BTreeSet::new(),
                 ..node.clone()
             };
-            lose(&mut draft, &without);
+            lose(&mut draft, &without, AttemptCause::Restored);
             let changes = draft.finish(Reply::Ok).changes;
             self.take(changes);
             let mut draft = ChangeBuilder::new(&self.state, self.now);

@@ -2,8 +2,8 @@
 
 use prism_spec::JobSpec;
 use prism_types::{
-    ExitStatus, JobId, MessageMarker, Millis, NodeId, NodeNo, Reason, RunNote, RunReport,
-    StopCause, TaskRef, TaskState, TimeMs,
+    AttemptCause, ExitStatus, JobId, MessageMarker, Millis, NodeId, NodeNo, Reason, RunNote,
+    RunReport, StopCause, TaskRef, TaskState, TimeMs,
 };
 
 use super::draft::ChangeBuilder;
@@ -20,8 +20,8 @@ pub(super) enum GiveBack {
     Returned,
     /// The node was asked for it, and has not begun it.
     Recalled,
-    /// The node or its supervisor went away with it.
-    Lost,
+    /// The node is gone, for this cause.
+    Lost(AttemptCause),
     /// It has to go from its node, which does not know yet.
     Evicted,
 }
@@ -113,11 +113,22 @@ pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: G
         (None, GiveBack::Returned | GiveBack::Recalled | GiveBack::Evicted) => {
             job.set(index, cell.queued());
         }
-        (None, GiveBack::Lost) => {
-            let record = without_report(index, cell, no, now, "its node or supervisor was lost");
+        (None, GiveBack::Lost(cause)) => {
+            let record = without_report(index, cell, no, now, cause.description());
             lost(d, id, cell, record, LossEvidence::Silent);
         }
     }
+    let cause = match why {
+        GiveBack::Returned | GiveBack::Recalled => AttemptCause::NotStarted,
+        GiveBack::Evicted => AttemptCause::CapacityReduced,
+        GiveBack::Lost(cause) => cause,
+    };
+    let task = TaskRef {
+        job: id,
+        index,
+        attempt: cell.attempt,
+    };
+    super::attempts::record(d, task, no, cause, None);
 }
 
 /// A loss: tried again without using up `retries`, but not for ever.

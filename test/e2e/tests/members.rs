@@ -373,3 +373,23 @@ fn a_machine_is_emptied_and_its_work_runs_elsewhere() {
     assert_eq!(server.finished(&again)["status"], "COMPLETED");
     machine.place.assert_no_panic();
 }
+
+#[test]
+fn a_lost_attempt_names_its_node_and_cause() {
+    let server = Server::start_with(&[LOOPBACK, "--name=s1", "--node-lease=3s"]);
+    let mut worker = Worker::joined(&server, "w1", &[]);
+    server.ctl(&["node", "cordon", "s1"]).expect(0);
+    server.submit(&json!({"job": "long", "command": ["sleep", "600"]}));
+    let task = || server.api().get("/api/v1/jobs/long/tasks").json()["items"][0].clone();
+    until("the task to run", || {
+        (task()["status"] == "RUNNING").then_some(())
+    });
+    worker.kill();
+    let lost = until("the loss", || task()["earlier_attempts"].get(0).cloned());
+    assert_eq!(lost["node"], "w1");
+    assert_eq!(lost["cause"], "node_offline");
+    for subject in ["long", "long.0"] {
+        let shown = server.ctl(&["explain", subject]).expect(0).stdout;
+        assert!(shown.contains("on w1: the node went offline"), "{shown}");
+    }
+}

@@ -161,6 +161,29 @@ wire! {
         /// Peak memory use in bytes.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub memory_peak: Option<u64>,
+        /// Up to 10 of the latest unsuccessful attempts, oldest first, without the one that
+        /// finished the task. Included in task lists, but not in results.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub earlier_attempts: Option<Vec<AttemptView>>,
+    }
+
+    /// An attempt of a task that did not complete.
+    pub struct AttemptView {
+        /// Attempt number, starting at 1.
+        pub attempt: u32,
+        /// Node that the attempt was assigned to.
+        pub node: String,
+        /// When the leader recorded the end of the attempt.
+        pub ended: TimeMs,
+        /// `failed`, `cancelled`, `node_offline`, `supervisor_lost`, `lease_expired`,
+        /// `stopped_by_node`, `drained`, `preempted`, `capacity_reduced`, `not_started` or
+        /// `restored`. Later versions may add values.
+        pub cause: String,
+        /// Kind of failure, if `cause` is `failed`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub reason: Option<Reason>,
+        /// Human-readable cause.
+        pub message: String,
     }
 }
 

@@ -50,7 +50,7 @@ pub use files::{
     ChannelOpen, ChannelTaken, ChannelView, FileEntryView, FileList, FileType, SnapshotView,
     Stream, Written,
 };
-pub use job::{JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
+pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
 pub use join::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, DeniedView, JoinTokenCreate,
     JoinTokenCreated, JoinTokenView, JoinedView, MemberRole, RotationView,

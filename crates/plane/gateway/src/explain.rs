@@ -19,7 +19,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::leader_router::now;
-use crate::{answer, history, jobs, tasks, workloads};
+use crate::{answer, attempts, history, jobs, tasks, workloads};
 
 const HOUR: Millis = Millis(3_600_000);
 /// The newest jobs that are looked at for how a node does.
@@ -186,19 +186,9 @@ async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainVi
 }
 
 /// What became of a task before, as far as it is known.
-async fn before(app: &App, job: JobId, task: &prism_state::TaskView) -> ApiResult<String> {
-    let mut parts = Vec::new();
-    if task.losses > 0 {
-        let times = match task.losses {
-            1 => "once".to_owned(),
-            n => format!("{n} times"),
-        };
-        parts.push(format!(
-            "it was lost {times} before, because its node or supervisor went down or a drain stopped it before being cancelled"
-        ));
-    } else if task.attempt > 1 + task.failures {
-        parts.push("an earlier attempt was interrupted (for example by a drain or restart), or the task was retried manually".to_owned());
-    }
+async fn before(app: &App, job: JobId, row: &tasks::TaskRow) -> ApiResult<String> {
+    let task = &row.task;
+    let mut parts = Vec::from_iter(attempts::last_interruption(task, &row.earlier_attempts));
     // `job retry` has set the failures back.
     if task.failures > 0 || task.attempt > 1 + task.losses {
         parts.extend(history::last_failure(app, job, task).await?);
@@ -233,7 +223,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
     let before = match row.task.state {
         // The last failure is the one that is told.
         TaskState::Failed => String::new(),
-        _ => before(app, job, &row.task).await?,
+        _ => before(app, job, &row).await?,
     };
     let text = match row.task.state {
         TaskState::Queued => {
@@ -271,6 +261,7 @@ async fn task(app: &App, job: JobId, index: u32, mut view: ExplainView) -> ApiRe
         "attempt": row.task.attempt,
         "failures": row.task.failures,
         "losses": row.task.losses,
+        "earlier_attempts": attempts::views(&row.earlier_attempts),
         "retry_at": row.task.due,
         "node": row.node,
         "tail": record.as_ref().map(|r| last_lines(&r.stderr_tail)),

@@ -9,7 +9,7 @@ use prism_types::{JobId, NodeId, Reason, TaskRef, TaskState};
 
 use crate::api_error::ApiResult;
 use crate::app::App;
-use crate::{logs, tasks};
+use crate::{attempts, logs, tasks};
 
 /// Events that are read from the store at once.
 const PART: u64 = 256;
@@ -78,8 +78,11 @@ pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> 
         None => format!("task {index}"),
     };
     if task.failures == 0 && !task.state.is_final() {
+        let last = |s: &State| s.job(job)?.attempts(index).last().map(attempts::describe);
+        let cause = app.control.read(last).await;
+        let cause = cause.map_or_else(String::new, |cause| format!(" ({cause})"));
         return Ok(Some(format!(
-            "{named} was lost and restarts from the beginning"
+            "{named} was lost and restarts from the beginning{cause}"
         )));
     }
     if let Some(said) = last_failure(app, job, &task).await? {

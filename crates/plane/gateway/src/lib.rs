@@ -10,6 +10,7 @@ mod answer;
 mod api_error;
 mod api_request;
 mod app;
+mod attempts;
 mod auth;
 mod backups;
 mod body;

@@ -8,7 +8,7 @@ use axum::http::Response;
 use prism_api::{Page, TaskView};
 use prism_diagnostics::error_summary::summarize_failure;
 use prism_spec::{BeamRow, ChosenPoint, JobSpec, Work};
-use prism_state::{BLOCK, ResultRecord, decode_results_of, results_prefix};
+use prism_state::{AttemptRecord, BLOCK, ResultRecord, decode_results_of, results_prefix};
 use prism_store::{Key, KeyRange};
 use prism_types::{ExitStatus, JobId, MessageMarker, RunNote, RunNotes, TaskState, signal_text};
 use serde_json::Value;
@@ -17,7 +17,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::list::{cursor, limit, page};
-use crate::{answer, jobs};
+use crate::{answer, attempts, jobs};
 
 /// Values that are read from the store at once.
 const RANGE_ITEMS: usize = 64;
@@ -53,6 +53,7 @@ pub(crate) struct TaskRow {
     pub(crate) chosen: Option<ChosenPoint>,
     /// Of a beam: the last line with its metric, unless it failed since.
     pub(crate) line: Option<Arc<str>>,
+    pub(crate) earlier_attempts: Vec<AttemptRecord>,
 }
 
 impl TaskRow {
@@ -66,7 +67,8 @@ impl TaskRow {
 pub(crate) async fn rows(app: &App, job: JobId, from: u32, take: usize) -> Vec<TaskRow> {
     app.control
         .read(|s| {
-            let sweep = s.job(job).and_then(|job| job.sweep());
+            let known = s.job(job);
+            let sweep = known.and_then(|job| job.sweep());
             let beam = |index| sweep?.beam(index);
             s.tasks(job, from)
                 .take(take)
@@ -78,6 +80,9 @@ pub(crate) async fn rows(app: &App, job: JobId, from: u32, take: usize) -> Vec<T
                     line: beam(task.index)
                         .filter(|b| !b.line.is_empty())
                         .map(|b| b.line.clone()),
+                    earlier_attempts: known
+                        .map(|job| attempts::earlier(job, &task))
+                        .unwrap_or_default(),
                     task,
                 })
                 .collect()
@@ -115,6 +120,7 @@ pub(crate) fn view(
         wall_ms: None,
         cpu_us: None,
         memory_peak: None,
+        earlier_attempts: None,
     };
     if let Some(record) = record {
         view.result = parsed(&record);
@@ -375,11 +381,9 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
             let record = record_of(&row, &mut records);
             left = left.saturating_sub(record.as_ref().map_or(0, size));
             let result = record.as_ref().and_then(|record| record.result.clone());
-            let line = line(
-                view((id, &spec), &row, record),
-                result,
-                row.beam(&spec).map(|beam| beam.point),
-            );
+            let mut task = view((id, &spec), &row, record);
+            task.earlier_attempts = attempts::views(&row.earlier_attempts);
+            let line = line(task, result, row.beam(&spec).map(|beam| beam.point));
             views.push((
                 row.task.index,
                 String::from_utf8_lossy(&line.unwrap_or_default()).into_owned(),

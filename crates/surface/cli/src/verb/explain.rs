@@ -81,6 +81,12 @@ fn head(e: &ExplainView) -> Table {
     }
     t.row(["status", &e.status]);
     t.row(["why", &text::without_tabs(&e.summary)]);
+    let earlier = typed::<Vec<prism_api::AttemptView>>(&e.details["earlier_attempts"]);
+    for attempt in earlier.unwrap_or_default() {
+        let label = format!("attempt {}", attempt.attempt);
+        let cause = format!("on {}: {}", attempt.node, attempt.message);
+        t.row([label.as_str(), cause.as_str()]);
+    }
     t
 }
 

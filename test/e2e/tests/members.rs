@@ -393,3 +393,14 @@ fn a_lost_attempt_names_its_node_and_cause() {
         assert!(shown.contains("on w1: the node went offline"), "{shown}");
     }
 }
+
+#[test]
+fn a_successful_join_is_not_a_refused_connection() {
+    let server = Server::start_with(&[LOOPBACK]);
+    // A strict join probes the server before it joins, not in the background.
+    let _worker = Worker::joined(&server, "w1", &["--strict-join"]);
+    let log = server.log();
+    assert!(!log.contains("refused a cluster connection"), "{log}");
+    let metrics = server.api().get("/metrics").expect(200).text();
+    assert!(!metrics.contains("reason=\"broken_off\""), "{metrics}");
+}

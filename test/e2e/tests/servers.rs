@@ -1,6 +1,9 @@
 //! Tests replicated servers: each serves requests, and losing any one loses no acknowledged data.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
 
 use prism_e2e::cluster::{LOOPBACK, founder, joined, leader, nodes, peers, voters};
 use prism_e2e::{Server, until};
@@ -164,4 +167,31 @@ fn servers_leave_in_order_and_a_directory_that_lost_its_store_takes_no_part() {
         .stderr;
     assert!(said.contains("its store is missing"), "{said}");
     assert!(said.contains("prismctl peer rm"), "{said}");
+}
+
+#[test]
+fn a_stopping_leader_hands_over_before_slow_requests_end() {
+    let mut servers = three();
+    let mut first = servers.remove("s1").expect("the founder");
+    let api = first.api().clone();
+    let mut slow = TcpStream::connect(&api.address).expect("a connection");
+    slow.set_read_timeout(Some(Duration::from_secs(60)))
+        .expect("a timeout");
+    let head = format!(
+        "POST /api/v1/jobs HTTP/1.1\r\nhost: {}\r\nauthorization: Bearer {}\r\n\
+         content-type: application/json\r\ncontent-length: 100\r\nexpect: 100-continue\r\n\r\n",
+        api.address,
+        api.token.expect("a token"),
+    );
+    slow.write_all(head.as_bytes()).expect("the request head");
+    let mut status = [0; 12];
+    slow.read_exact(&mut status).expect("an interim response");
+    assert_eq!(&status, b"HTTP/1.1 100");
+
+    let log = first.stop().expect(0).stderr;
+    let (_, afterwards) = log.rsplit_once("no longer the leader").expect(&log);
+    assert!(afterwards.contains("request failed"), "{log}");
+    assert!(!log.contains("transfer timed out"), "{log}");
+    let successor = until("another leader", || leader(any(&servers)));
+    assert_ne!(successor, "s1");
 }

@@ -309,7 +309,8 @@ impl RaftStore {
                 return;
             }
             let mut standing = self.standing();
-            let taken = standing.wait_for(|s| !s.leading);
+            // The successor may need this server's vote, so stepping down is not enough.
+            let taken = standing.wait_for(|s| !s.leading && s.leader.is_some());
             if tokio::time::timeout(TRANSFER, taken).await.is_err() {
                 tracing::warn!("leadership transfer timed out; an election will follow");
             }

@@ -14,6 +14,7 @@ use prism_store::BoxFuture;
 use prism_transport::{WireError, versions};
 use prism_types::NodeId;
 use rustls::server::Acceptor;
+use tokio::io::AsyncBufReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -109,21 +110,24 @@ fn over(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ConnectionE
     ConnectionEnd::Over(io::Error::other(why))
 }
 
-/// Takes in who comes until it is told to stop, which also ends all connections. At most so many may be unknown at once.
+/// Accepts connections, of which at most `unknown` may be unauthenticated at once.
+///
+/// After `stop`, only Raft is served, so that a leader can still hand over. `close` ends that too and closes the port.
 pub fn serve(
     socket: TcpListener,
     listener: Arc<ClusterListener>,
     unknown: usize,
     stop: CancellationToken,
+    close: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (pending_handshakes, mut count) = (Arc::new(PendingHandshakes::default()), 0);
-        let stop = stop.child_token();
-        let _all_leave = stop.clone().drop_guard();
+        let (stop, close) = (stop.child_token(), close.child_token());
+        let _all_leave = (stop.clone().drop_guard(), close.clone().drop_guard());
         loop {
             let accepted = tokio::select! {
                 accepted = socket.accept() => accepted,
-                () = stop.cancelled() => return,
+                () = close.cancelled() => return,
             };
             match accepted {
                 Ok((stream, from)) => {
@@ -132,7 +136,14 @@ pub fn serve(
                     if full {
                         listener.connections.refuse("too_many");
                     }
-                    tokio::spawn(welcome(stream, from, listener.clone(), place, stop.clone()));
+                    tokio::spawn(welcome(
+                        stream,
+                        from,
+                        listener.clone(),
+                        place,
+                        stop.clone(),
+                        close.clone(),
+                    ));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a cluster connection");
@@ -149,11 +160,15 @@ async fn welcome(
     listener: Arc<ClusterListener>,
     place: HandshakeSlot,
     stop: CancellationToken,
+    close: CancellationToken,
 ) {
     // Small messages that are waited for.
     let _best_effort = stream.set_nodelay(true);
     // What is large and soon over is on the heap by itself here and below, so that what stays for days is small.
-    let shaking = Box::pin(tokio::time::timeout(PATIENCE, shake(stream, &listener)));
+    let shaking = Box::pin(tokio::time::timeout(
+        PATIENCE,
+        shake(stream, &listener, &stop),
+    ));
     let shaken = tokio::select! {
         shaken = shaking => shaken,
         () = place.leave.cancelled() => return,
@@ -162,7 +177,7 @@ async fn welcome(
         Ok(Ok(shaken)) => shaken,
         Ok(Err(error)) => {
             // A verdict on a certificate was counted and told of where it was given.
-            if !is_judged(&error) {
+            if !is_judged(&error) && !stop.is_cancelled() {
                 let reason = handshake_kind(&error);
                 listener.connections.refuse(reason);
                 tracing::info!(%from, reason, %error, "refused a cluster connection");
@@ -183,11 +198,11 @@ async fn welcome(
         TlsPurpose::Cohort => Box::pin(cohort(&mut stream, &listener)).await,
         TlsPurpose::Raft | TlsPurpose::Api => {
             drop(place);
-            let hook = match purpose {
-                TlsPurpose::Raft => (listener.links.raft.clone(), Duration::ZERO),
-                _ => (listener.links.api.clone(), LAST_ANSWER),
+            let (hook, end) = match purpose {
+                TlsPurpose::Raft => ((listener.links.raft.clone(), Duration::ZERO), &close),
+                _ => ((listener.links.api.clone(), LAST_ANSWER), &stop),
             };
-            Box::pin(linked(stream, &listener, hook, &stop)).await
+            Box::pin(linked(stream, &listener, hook, end)).await
         }
         TlsPurpose::Session => {
             drop(place);
@@ -210,6 +225,7 @@ async fn welcome(
 async fn shake(
     stream: TcpStream,
     listener: &ClusterListener,
+    stop: &CancellationToken,
 ) -> io::Result<(TlsPurpose, DataFormat, TlsStream<TcpStream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let asked = start.client_hello().alpn();
@@ -223,6 +239,10 @@ async fn shake(
         }
         return Err(strange(why));
     };
+    // Failing the handshake shows the peer that its request was never sent and is safe to repeat.
+    if stop.is_cancelled() && purpose != TlsPurpose::Raft {
+        return Err(io::Error::other("this server is shutting down"));
+    }
     let format = match asked.contains(&crate::alpn::NAMED_RECORDS) {
         true => DataFormat::Named,
         false => DataFormat::Legacy,
@@ -268,6 +288,13 @@ async fn not_begun(control: &Control, member: NodeId, why: WireError) -> Connect
     ConnectionEnd::Refused("version", io::Error::other(why))
 }
 
+/// Whether the peer closed TLS cleanly without a request, as [`crate::probe`] does before each join.
+async fn is_probe(stream: &mut TlsStream<TcpStream>) -> io::Result<bool> {
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a message");
+    let received = tokio::time::timeout(PATIENCE, stream.fill_buf()).await;
+    Ok(received.map_err(late)??.is_empty())
+}
+
 async fn join(
     stream: &mut TlsStream<TcpStream>,
     from: IpAddr,
@@ -275,6 +302,9 @@ async fn join(
     purpose: TlsPurpose,
     data_format: DataFormat,
 ) -> Result<(), ConnectionEnd> {
+    if is_probe(stream).await? {
+        return Ok(());
+    }
     let by_vault = purpose == TlsPurpose::JoinVault;
     let AskByVault { ask, on_etcd } = match by_vault {
         true => exchange::receive(stream).await?,

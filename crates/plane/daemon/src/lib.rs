@@ -18,6 +18,7 @@ mod format;
 mod format_upgrade;
 mod gossip;
 mod grpc;
+mod handover;
 mod host_files;
 mod identity;
 mod introduction;

@@ -513,7 +513,7 @@ impl StartingServer {
         store: &StoreBackend,
         gateway: &Gateway,
         data: &Path,
-        stop: &CancellationToken,
+        (stop, close): (&CancellationToken, &CancellationToken),
     ) -> Result<Option<Arc<ClusterListener>>, NodeError> {
         let directory = |e| NodeError::Directory(data.display().to_string(), e);
         let (Some(address), Some(socket)) = (self.advertised.clone(), self.listener.take()) else {
@@ -559,9 +559,12 @@ impl StartingServer {
             listener.clone(),
             crate::open_files::for_strangers(),
             stop.clone(),
+            close.clone(),
         );
         let tend = listener.clone().tend(data.to_owned(), stop.clone());
-        tasks.extend([tokio::spawn(serve), tokio::spawn(tend)]);
+        tasks.push(tokio::spawn(tend));
+        // The port outlives `tasks`, because handing over leadership needs it.
+        tokio::spawn(serve);
         Ok(Some(listener))
     }
 }

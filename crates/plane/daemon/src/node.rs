@@ -170,7 +170,7 @@ async fn start_on(
     let gateway = Gateway::new(api, deps, gateway, parts.stop_serving.clone());
     let announced = opening.announce(config, &identity);
     let serf = opening.advertised.clone().filter(|_| opening.me.is_some());
-    let (seats, stop) = (&parts.seats, &parts.stop_serving);
+    let (seats, stop) = (&parts.seats, (&parts.stop_serving, &parts.stop_leading));
     let opened = opening.open(&mut parts.serving, seats, &store, &gateway, data, stop);
     let known = opened.await?;
     if let Some(listener) = &known {
@@ -515,9 +515,16 @@ impl Node {
     }
 
     /// Stops in order: no new requests, no reports, then what runs (if it ends with the node), the leader, the store.
+    /// Leadership is handed over meanwhile, and the cluster port closes only after that.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop_serving.cancel();
+            let drained = CancellationToken::new();
+            let handover = tokio::spawn(crate::handover::during_shutdown(
+                self.store.clone(),
+                self.seats.clone(),
+                drained.clone(),
+            ));
             let parts = async {
                 let end = tokio::time::Instant::now() + STOP_WAIT;
                 for part in self.serving {
@@ -525,6 +532,7 @@ impl Node {
                         tracing::warn!("a component did not stop in time; continuing shutdown");
                     }
                 }
+                drained.cancel();
             };
             let mut parts = std::pin::pin!(parts);
             // A part may wait for servers that are gone, and whoever stops a container does not.
@@ -543,8 +551,7 @@ impl Node {
             if runs_end {
                 services::stop_proxy(&self.data_dir).await;
             }
-            // Whoever takes over need not wait until this server is missed.
-            self.store.hand_over().await;
+            let _done_or_panicked = handover.await;
             self.stop_leading.cancel();
             if !self.leading.is_finished() {
                 let _ended = tokio::time::timeout(LAST_COMMIT, self.leading).await;

@@ -103,7 +103,13 @@ pub async fn cluster_of(
     };
     let listener = ClusterListener::new(links, me).unwrap();
     change(&listener);
-    tokio::spawn(serve(socket, listener.clone(), unknown, stop.clone()));
+    tokio::spawn(serve(
+        socket,
+        listener.clone(),
+        unknown,
+        stop.clone(),
+        stop.clone(),
+    ));
     tokio::spawn(listener.clone().tend(dir.path().to_owned(), stop.clone()));
     Cluster {
         control,

@@ -376,8 +376,8 @@ fn a_machine_is_emptied_and_its_work_runs_elsewhere() {
 
 #[test]
 fn a_lost_attempt_names_its_node_and_cause() {
-    let server = Server::start_with(&[LOOPBACK, "--name=s1", "--node-lease=3s"]);
-    let mut worker = Worker::joined(&server, "w1", &[]);
+    let server = Server::start_with(&[LOOPBACK, "--name=s1", "--node-lease=6s"]);
+    let mut worker = Worker::joined(&server, "w1", &["--node-lease=6s"]);
     server.ctl(&["node", "cordon", "s1"]).expect(0);
     server.submit(&json!({"job": "long", "command": ["sleep", "600"]}));
     let task = || server.api().get("/api/v1/jobs/long/tasks").json()["items"][0].clone();

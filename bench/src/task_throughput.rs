@@ -1,4 +1,4 @@
-//! `task-throughput`: compares sandboxed and unsandboxed `/bin/true` tasks with a bare loop on the same number of CPUs.
+//! `task-throughput`: compares sandboxed and unsandboxed `/bin/true` tasks with `xargs` and a bare loop on the same number of CPUs.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,15 +37,18 @@ pub fn run(scale: Scale) -> Result<Value> {
         let bed = Bed::start(None).await?;
         let measured = measure(&bed, count, rounds).await;
         bed.stop().await;
-        let (bare, sides) = measured?;
+        let ([bare, xargs], sides) = measured?;
         let tasks = count * u64::from(rounds);
         let bare_per_s = per_s(tasks, bare);
-        let mut metrics = json!({"tasks": tasks, "bare_per_s": bare_per_s});
+        let xargs_per_s = per_s(tasks, xargs);
+        let mut metrics =
+            json!({"tasks": tasks, "bare_per_s": bare_per_s, "xargs_per_s": xargs_per_s});
         for ((isolation, cpu, name), took) in SIDES.iter().zip(sides) {
             let rate = per_s(tasks, took);
             eprintln!("isolation {isolation}, cpu {cpu}: {rate:.0}/s of {bare_per_s:.0}/s");
             metrics[*name] = json!(rate);
             metrics[name.replace("_per_s", "_ratio")] = json!(round(rate / bare_per_s));
+            metrics[name.replace("_per_s", "_xargs_ratio")] = json!(round(rate / xargs_per_s));
         }
         let sandboxed = metrics["sandboxed_per_s"].as_f64().unwrap_or_default();
         metrics["docker_per_s"] = json!(docker_per_s);
@@ -55,8 +58,8 @@ pub fn run(scale: Scale) -> Result<Value> {
     })
 }
 
-/// All sides in turn: the bare loop, then plain and sandboxed with as many tasks at once as processors, and with twice as many.
-async fn measure(bed: &Bed, count: u64, rounds: u32) -> Result<(Duration, [Duration; 4])> {
+/// All sides in turn: the bare loop and `xargs`, then plain and sandboxed with as many tasks at once as processors, and with twice as many.
+async fn measure(bed: &Bed, count: u64, rounds: u32) -> Result<([Duration; 2], [Duration; 4])> {
     let body = |isolation: &str, cpu: &str, count: u64| {
         json!({
             "job": "true", "command": [PROGRAM], "array": count, "isolation": isolation,
@@ -66,15 +69,29 @@ async fn measure(bed: &Bed, count: u64, rounds: u32) -> Result<(Duration, [Durat
     for (isolation, cpu, _) in SIDES {
         bed.run_job(&body(isolation, cpu, WARM)).await?;
     }
-    let mut bare_took = Duration::ZERO;
+    let [mut bare_took, mut xargs_took] = [Duration::ZERO; 2];
     let mut took = [Duration::ZERO; 4];
     for _ in 0..rounds {
         bare_took += bare(count)?;
+        xargs_took += xargs(count)?;
         for (sum, (isolation, cpu, _)) in took.iter_mut().zip(SIDES) {
             *sum += bed.run_job(&body(isolation, cpu, count)).await?;
         }
     }
-    Ok((bare_took, took))
+    Ok(([bare_took, xargs_took], took))
+}
+
+/// Runs the program `count` times with `xargs`, one process per CPU. Like the tasks, it gets no
+/// argument, because `true` loads its locale if it has one.
+fn xargs(count: u64) -> Result<Duration> {
+    let script = format!("seq {count} | xargs -P{} -I@ {PROGRAM}", cpus());
+    let start = Instant::now();
+    let status = Command::new("/bin/sh")
+        .args(["-c", &script])
+        .env_clear()
+        .status()?;
+    ensure!(status.success(), "xargs ended with {status}");
+    Ok(start.elapsed())
 }
 
 /// Starts the program and waits for it, `count` times in all, on a thread per processor. The standard library's spawn shares

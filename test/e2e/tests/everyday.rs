@@ -9,6 +9,7 @@ mod local;
 mod nightly;
 mod output;
 mod reasons;
+mod scratch_reuse;
 mod several;
 mod side_by_side;
 mod submit;

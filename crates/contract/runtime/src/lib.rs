@@ -201,6 +201,10 @@ pub struct Launch {
     /// Optional deadline, extended by [`Runtime::renew`]. When it passes, the runtime kills the run
     /// with cause `lease_expired`, even if the daemon has died.
     pub lease: Option<BootMs>,
+    /// Whether an unsandboxed task may take over the empty scratch directory of an earlier task of
+    /// its job. The earlier task then has none after it exits.
+    #[serde(default)]
+    pub reuses_scratch: bool,
 }
 
 impl Launch {

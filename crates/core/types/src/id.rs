@@ -52,6 +52,16 @@ impl fmt::Display for Id {
     }
 }
 
+/// The value of each byte in [`ALPHABET`]. The supervisor parses a task's id many times.
+static DIGITS: [Option<u8>; 256] = {
+    let (mut digits, mut value) = ([None; 256], 0);
+    while value < ALPHABET.len() {
+        digits[ALPHABET[value] as usize] = Some(value as u8);
+        value += 1;
+    }
+    digits
+};
+
 impl FromStr for Id {
     type Err = IdError;
 
@@ -62,11 +72,11 @@ impl FromStr for Id {
         }
         let mut value: u128 = 0;
         for (i, c) in s.bytes().enumerate() {
-            let digit = ALPHABET.iter().position(|a| *a == c).ok_or_else(bad)?;
+            let digit = DIGITS[usize::from(c)].ok_or_else(bad)?;
             if i == 0 && digit > 7 {
                 return Err(bad());
             }
-            value = value << 5 | digit as u128;
+            value = value << 5 | u128::from(digit);
         }
         Ok(Self(value))
     }

@@ -105,6 +105,7 @@ impl NativeHost {
             workload,
             logs: staged.logs.dir,
             lanes: 0,
+            reuses_scratch: false,
             lease: None,
         };
         Ok((launch, pinned_image))

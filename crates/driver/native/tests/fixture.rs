@@ -39,7 +39,8 @@ impl DriverFixture for NativeFixture {
         let runtime = ProcessRuntime::open(config).unwrap();
         self.runtime = Some(runtime.clone());
         std::fs::create_dir_all(dir.join("images")).unwrap();
-        let files = Arc::new(EngineFiles::open(&dir.join("images")).unwrap());
+        let files = EngineFiles::open(&dir.join("images")).unwrap();
+        let files = Arc::new(files.with_max_image_size(prism_types::Bytes(1 << 30)));
         files.attach(runtime.clone());
         let config = NativeConfig::new(dir.join("worker"));
         Box::new(NativeDriver::open(config, runtime, files, router).unwrap())

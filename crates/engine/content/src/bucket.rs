@@ -50,7 +50,7 @@ fn text(response: Response) -> io::Result<String> {
 }
 
 fn parse_time(text: &str) -> Option<SystemTime> {
-    text.parse::<jiff::Timestamp>().ok().map(SystemTime::from)
+    SystemTime::try_from(text.parse::<jiff::Timestamp>().ok()?).ok()
 }
 
 impl Bucket {

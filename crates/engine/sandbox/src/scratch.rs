@@ -13,6 +13,8 @@ use rustix::fs::{Dir, FileType, Mode, OFlags, Timespec, Timestamps};
 
 /// Directories of an upper layer that every sandbox gets, with their modes (see `child::root`).
 const KEPT: [(&str, u32); 3] = [("etc", 0o755), ("tmp", 0o1777), ("work", 0o755)];
+/// The directories in an unsandboxed task's scratch directory.
+pub const UNSANDBOXED_DIRS: [&str; 2] = ["work", "tmp"];
 /// A directory that has grown beyond this stays large, and tells the next sandbox so.
 const SIZE_MAX: i64 = 4096;
 /// Attributes that overlayfs itself leaves on an upper layer.
@@ -91,6 +93,19 @@ pub fn recycle(dir: &Path, to: &Path) -> io::Result<bool> {
     }
     fs::rename(dir, to)?;
     Ok(true)
+}
+
+/// Whether an unsandboxed task left its scratch directory empty and unchanged.
+pub fn is_unused(dir: &Path) -> io::Result<bool> {
+    let top = open(rustix::fs::CWD, dir)?;
+    let created = rustix::fs::fstat(&top)?;
+    for name in UNSANDBOXED_DIRS {
+        let inner = open(&top, Path::new(name))?;
+        if !names(&inner)?.is_empty() || !is_as_new(&inner, created.st_mode & 0o7777, &created)? {
+            return Ok(false);
+        }
+    }
+    Ok(names(&top)?.len() == UNSANDBOXED_DIRS.len())
 }
 
 fn open(at: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
@@ -246,6 +261,26 @@ mod tests {
     }
 
     type Mark = fn(&Path);
+
+    #[test]
+    fn any_change_prevents_reuse_by_an_unsandboxed_task() {
+        let changes: [Mark; 4] = [
+            |d| fs::write(d.join("work/file"), "").unwrap(),
+            |d| fs::write(d.join("tmp/file"), "").unwrap(),
+            |d| fs::write(d.join("file"), "").unwrap(),
+            |d| fs::set_permissions(d.join("work"), fs::Permissions::from_mode(0o500)).unwrap(),
+        ];
+        for change in changes {
+            let at = tempfile::tempdir().unwrap();
+            let dir = at.path().join("task");
+            for name in UNSANDBOXED_DIRS {
+                fs::create_dir_all(dir.join(name)).unwrap();
+            }
+            assert!(is_unused(&dir).unwrap());
+            change(&dir);
+            assert!(!is_unused(&dir).unwrap());
+        }
+    }
 
     #[test]
     fn what_tells_of_its_last_user_is_not_used_again() {

@@ -275,6 +275,7 @@ pub(crate) fn task(
         hostname: hostname(spec, task.index),
         id,
         lanes,
+        reuses_scratch: isolation == Isolation::Plain && !spec.has_outputs(),
         lease,
         workload: None,
     })

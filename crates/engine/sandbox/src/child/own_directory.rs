@@ -20,7 +20,7 @@ pub fn enter(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<
 
 /// The same without entering it, nor what is written there then.
 pub fn make(scratch: &Path, launch: &Launch, program: &Program) -> SetupResult<Program> {
-    let (work, temporary) = (scratch.join("work"), scratch.join("tmp"));
+    let [work, temporary] = crate::scratch::UNSANDBOXED_DIRS.map(|name| scratch.join(name));
     for dir in [&work, &temporary] {
         fs::create_dir_all(dir).step(format_args!("create directory {}", dir.display()))?;
     }

@@ -108,6 +108,10 @@ impl Supervisor {
             .note_ended(&run.id, run.since.elapsed(), out.max(err));
         let mut report = self.report(index, &mut run, ended);
         self.name_full_disk(&run, &mut report);
+        // `left` is set if processes outlived the program.
+        if run.kind == RunKind::Plain && run.left.is_none() && report.failure().is_none() {
+            self.reuse_scratch(&run);
+        }
         let start_error = self.table[index].failure_kind();
         self.free.push(index);
         if let Some(slot) = run.slot.take() {

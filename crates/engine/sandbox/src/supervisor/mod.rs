@@ -34,6 +34,7 @@ mod returning;
 mod reuse;
 mod rights;
 mod run;
+mod scratch_reuse;
 mod shared_limits;
 mod shortage;
 mod signals;

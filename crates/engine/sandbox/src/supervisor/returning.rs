@@ -23,6 +23,7 @@ impl Supervisor {
     /// Returns some that wait for a lane. One that is prepared is killed where it is held, and returned when it is gone.
     pub(super) fn give_back(&mut self, ids: &[RunId]) {
         for launch in self.queue.take_out(ids) {
+            super::scratch_reuse::remove_received(&launch);
             self.tell_returned(launch.id);
         }
         for id in ids {

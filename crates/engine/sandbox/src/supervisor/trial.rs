@@ -395,6 +395,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         hostname: "trial".into(),
         logs: at.join("logs"),
         lanes: 0,
+        reuses_scratch: false,
         lease: None,
     })
 }

@@ -157,6 +157,13 @@ impl LaunchQueue {
             .map_or(0, |lanes| lanes.waiting.len() + lanes.held.len())
     }
 
+    /// The queued tasks of a task's job that are not prepared yet, in order.
+    pub fn waiting_behind(&self, id: &RunId) -> impl Iterator<Item = &Launch> {
+        self.lanes_of(id)
+            .into_iter()
+            .flat_map(|lanes| &lanes.waiting)
+    }
+
     /// Whether tasks of its job may fill their pipes.
     pub fn prints_much(&self, id: &RunId) -> bool {
         self.lanes_of(id).is_none_or(|lanes| lanes.prints_much)
@@ -357,6 +364,7 @@ mod tests {
             hostname: String::new(),
             logs: "/".into(),
             lanes,
+            reuses_scratch: false,
             lease: None,
         }
     }

@@ -57,6 +57,7 @@ impl<'a> LegacyLaunch<'a> {
             hostname,
             logs,
             lanes,
+            reuses_scratch: _,
             lease,
         } = launch;
         let mut layers = layers.clone();

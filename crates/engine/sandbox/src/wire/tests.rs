@@ -62,6 +62,7 @@ fn launch() -> Launch {
         hostname: "h".into(),
         logs: "/o".into(),
         lanes: 8,
+        reuses_scratch: false,
         lease: Some(BootMs(9)),
     }
 }

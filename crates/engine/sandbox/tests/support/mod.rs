@@ -135,6 +135,7 @@ impl Node {
     pub fn sandbox(&self, name: &str) -> Launch {
         Launch {
             lanes: 0,
+            reuses_scratch: false,
             lease: None,
             id: id(name),
             isolation: Isolation::Sandboxed,

@@ -271,8 +271,9 @@ impl Reports {
         if !self.collecting.insert(task) {
             return;
         }
-        // A plain process may have a directory of its own.
-        let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None;
+        // An unsandboxed task has a directory, unless the runtime has reused it for another task.
+        let scratch = || launch::scratch(&self.shared.config.data_dir, &RunId::task(task));
+        let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None && scratch().exists();
         let on_disk = |s: &Arc<JobSpec>| {
             s.resources_of(task.index).disk.0 > 0 || is_plain(s) || s.needs_staging()
         };

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use prism_types::HOST_NAMES;
+use prism_types::{Destination, EgressRule, HOST_NAMES};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use tokio::net::TcpStream;
@@ -124,9 +124,20 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
         return look_up_on_host(name).await;
     }
     let found = timeout(PROXIED_LOOKUP, look_up_on_host(name)).await;
+    // The late answer could be a private address, which the proxy would then connect to.
+    if found.is_err() && !relay.policy.rules().any(|rule| names_exactly(rule, name)) {
+        relay.policy.note_refused(format!(
+            "{name} (the node's DNS lookup timed out; list the exact name)"
+        ));
+        return Err(RCODE::ServerFailure);
+    }
     let found = found.ok().and_then(Result::ok).unwrap_or_default();
     let placeholder = relay.policy.placeholder(name, &found);
     Ok(placeholder.map_or(found, |address| vec![address]))
+}
+
+fn names_exactly(rule: &EgressRule, name: &str) -> bool {
+    matches!(&rule.to, Destination::Name(listed) if listed == name)
 }
 
 async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
@@ -143,5 +154,18 @@ async fn look_up_on_host(name: &str) -> Result<Vec<IpAddr>, RCODE> {
             Err(RCODE::ServerFailure)
         }
         Err(_) => Err(RCODE::NameError),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broad_rules_do_not_name_a_host_exactly() {
+        let names = |rule: &str| names_exactly(&rule.parse().unwrap(), "a.good.test");
+        assert!(names("a.good.test"));
+        assert!(!names("*.good.test"));
+        assert!(!names("internet"));
     }
 }

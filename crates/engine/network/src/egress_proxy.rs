@@ -99,6 +99,14 @@ impl ProxyHop {
         self.port == HTTP_PORT
     }
 
+    /// The `Proxy-Authorization` value that is added to each request.
+    pub(crate) fn forwarded_login(&self) -> Option<&str> {
+        self.proxy
+            .authorization
+            .as_deref()
+            .filter(|_| self.forwards_requests())
+    }
+
     /// Addresses a request to the proxy. The target is the checked host, whatever `Host` says.
     pub(crate) fn rewrite<B>(&self, request: &mut Request<B>) -> Option<()> {
         let path = request.uri().path_and_query()?.as_str().strip_prefix('/')?;

@@ -11,13 +11,15 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_LENGTH, HOST, HeaderName, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::uri::Authority;
 use hyper::upgrade::OnUpgrade;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Mutex;
 
 use crate::authority::BoxedResult;
+use crate::egress_proxy::ProxyHop;
 use crate::policy::{Policy, Route};
+use crate::proxy_login;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -37,8 +39,9 @@ fn admit(
         .ok()
         .filter(|it| !it.as_str().contains('@'))?;
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
-    // The one leads to other hosts, the other would send the credential back.
-    let is_plain = ![Method::CONNECT, Method::TRACE].contains(request.method())
+    // CONNECT leads to other hosts, and TRACE echoes credentials. Some proxies ignore case.
+    let method = request.method().as_str().to_ascii_uppercase();
+    let is_plain = !matches!(method.as_str(), "CONNECT" | "TRACE")
         && request.uri().authority().is_none_or(|it| *it == authority);
     (is_plain && proved.is_none_or(|proved| proved == host) && policy.admits(route, &host))
         .then_some(())?;
@@ -62,6 +65,28 @@ fn admit(
         Some(proxy) if proxy.forwards_requests() => proxy.rewrite(request),
         _ => Some(()),
     }
+}
+
+async fn response_for_run(
+    route: &Route,
+    mut response: Response<Incoming>,
+) -> Response<Either<Full<Bytes>, UpstreamBody>> {
+    if let Some(login) = route.proxy.as_ref().and_then(ProxyHop::forwarded_login) {
+        proxy_login::remove_from_headers(response.headers_mut(), login);
+        if response.status().as_u16() >= 400 {
+            let page = proxy_login::check_error_page(response, login).await;
+            return page.map(|body| Either::Left(Full::new(body)));
+        }
+    }
+    let ends_by_closing = ![CONTENT_LENGTH, TRANSFER_ENCODING]
+        .iter()
+        .any(|name| response.headers().contains_key(name));
+    response.map(|body| {
+        Either::Right(UpstreamBody {
+            body,
+            ends_by_closing,
+        })
+    })
 }
 
 pub(crate) async fn carry(
@@ -96,15 +121,7 @@ pub(crate) async fn carry(
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             upgraded.set(Some((asked, hyper::upgrade::on(&mut response))));
         }
-        let ends_by_closing = ![CONTENT_LENGTH, TRANSFER_ENCODING]
-            .iter()
-            .any(|name| response.headers().contains_key(name));
-        Ok(response.map(|body| {
-            Either::Right(UpstreamBody {
-                body,
-                ends_by_closing,
-            })
-        }))
+        Ok(response_for_run(to.0, response).await)
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
     builder

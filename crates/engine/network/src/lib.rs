@@ -14,6 +14,7 @@ mod namespace;
 mod packet;
 mod placeholders;
 mod policy;
+mod proxy_login;
 mod relay;
 mod settings;
 mod tcp;

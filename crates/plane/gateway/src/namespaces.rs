@@ -243,7 +243,7 @@ pub(crate) async fn remove(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .record(app.control.propose_for(empty, None, request.origin()).await)?;
     }
     // Those on a node that is away are nobody's from now on, and go by their age.
-    for LocatedSnapshot { snapshot, node, .. } in app.control.snapshots(None).await.0 {
+    for LocatedSnapshot { snapshot, node, .. } in app.control.all_snapshot_copies().await {
         let was_its = snapshot
             .origin
             .as_ref()

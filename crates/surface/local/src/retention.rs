@@ -31,7 +31,6 @@ const NOTED_MAX: u64 = 1 << 20;
 impl RunDir {
     /// Removes finished runs that are too old, or too many for the disk. What cannot be removed stays; another run tries again.
     pub fn prune(&self) {
-        self.prune_interrupted();
         // This one has changed since it was measured.
         let _ = std::fs::remove_file(self.dir.join("size"));
         let mut bytes = 0;

@@ -239,6 +239,14 @@ impl Repository {
             parameter("realm=")
                 .ok_or_else(|| invalid("the registry's authentication challenge has no realm"))?,
         )?;
+        // `may_go` allows HTTP whenever `base` is an HTTP mirror.
+        if login.is_some() && url.scheme() == "https" && realm.scheme() != "https" {
+            return Err(invalid(format!(
+                "refusing to send the login for {} unencrypted to http://{}",
+                host_and_port(url),
+                host_and_port(&realm)
+            )));
+        }
         let agent = self.session(&realm).agent;
         let repository = repository_of(url);
         let is_redirected =
@@ -273,5 +281,24 @@ impl Repository {
             .as_str()
             .or(answer["access_token"].as_str())
             .map(|token| format!("Bearer {token}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_https_login_is_not_sent_to_an_http_realm() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let host = listener.local_addr().unwrap().to_string();
+        let url = |scheme: &str| Url::parse(&format!("{scheme}://{host}")).unwrap();
+        let mirror = Repository::new(url("http"), &host, "app");
+        let challenge = format!("Bearer realm={}", url("http"));
+        let login = ("user".to_owned(), "password".to_owned());
+        let error = mirror
+            .authorize(&url("https"), &challenge, Some(&login))
+            .unwrap_err();
+        assert!(error.to_string().contains("unencrypted"), "{error}");
     }
 }

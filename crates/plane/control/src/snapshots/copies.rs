@@ -14,6 +14,12 @@ use crate::Control;
 /// The number of nodes that are asked in turn to list the bucket.
 const BUCKET_READERS: usize = 2;
 
+struct CopyListing {
+    copies: Vec<LocatedSnapshot>,
+    silent_nodes: usize,
+    bucket_failed: bool,
+}
+
 fn locate(
     all: Vec<Snapshot>,
     on: NodeId,
@@ -52,10 +58,17 @@ impl Control {
     /// All snapshots, or those that were `unused` for that long, and the number of sources (nodes
     /// or the bucket) that did not respond. A node's copy takes precedence over the bucket's.
     pub async fn snapshots(&self, unused: Option<Millis>) -> (Vec<LocatedSnapshot>, usize) {
-        let (mut copies, silent) = self.snapshot_copies(unused).await;
+        let listing = self.snapshot_copies(unused).await;
+        let silent = listing.silent_nodes + usize::from(listing.bucket_failed);
+        let mut copies = listing.copies;
         if unused.is_some() && !copies.is_empty() {
             // Using any copy keeps the snapshot.
-            let all = count_by_id(&self.snapshot_copies(None).await.0);
+            let all = self.snapshot_copies(None).await;
+            if listing.bucket_failed || all.bucket_failed {
+                // The bucket's copy may have been used recently.
+                return (Vec::new(), listing.silent_nodes + 1);
+            }
+            let all = count_by_id(&all.copies);
             let idle = count_by_id(&copies);
             copies
                 .retain(|copy| all.get(&copy.snapshot.info.id) == idle.get(&copy.snapshot.info.id));
@@ -82,7 +95,12 @@ impl Control {
         (found, silent)
     }
 
-    async fn snapshot_copies(&self, unused: Option<Millis>) -> (Vec<LocatedSnapshot>, usize) {
+    /// Every reachable copy of every snapshot, with the bucket's copies last.
+    pub async fn all_snapshot_copies(&self) -> Vec<LocatedSnapshot> {
+        self.snapshot_copies(None).await.copies
+    }
+
+    async fn snapshot_copies(&self, unused: Option<Millis>) -> CopyListing {
         let ids = |s: &State| -> Vec<NodeId> { s.nodes().map(|n| n.record().id).collect() };
         let of = |on: NodeId| async move {
             let node = self.connected(on).await?;
@@ -120,7 +138,11 @@ impl Control {
             match listed {
                 Ok(Ok(all)) => {
                     found.extend(locate(all, on, &node, true));
-                    return (found, silent);
+                    return CopyListing {
+                        copies: found,
+                        silent_nodes: silent,
+                        bucket_failed: false,
+                    };
                 }
                 Ok(Err(e)) => tracing::warn!(node = %on, "{}", e.message),
                 Err(_) => {
@@ -128,6 +150,10 @@ impl Control {
                 }
             }
         }
-        (found, silent + usize::from(!readers.is_empty()))
+        CopyListing {
+            copies: found,
+            silent_nodes: silent,
+            bucket_failed: !readers.is_empty(),
+        }
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct KeptLogs {
     owners: Arc<BTreeMap<Id, Name>>,
     sizes: LogSizes,
     counting: Option<JoinHandle<(LogSizes, Duration)>>,
+    /// Separate from `counting`, so that a slow upload does not delay trimming.
+    snapshot_upload: Option<JoinHandle<()>>,
     next: Instant,
     /// In this session.
     asked_all: Option<Instant>,
@@ -38,6 +40,7 @@ impl KeptLogs {
             owners: Arc::default(),
             sizes: LogSizes::default(),
             counting: None,
+            snapshot_upload: None,
             next: Instant::now() + COUNT,
             asked_all: None,
             has_asked: false,
@@ -115,10 +118,20 @@ impl Worker {
                 let took = began.elapsed();
                 crate::staging::store(&shared.config).sweep();
                 crate::outputs::send_unsent(&shared.config);
+                (sizes, took)
+            }));
+            self.upload_pending_snapshots();
+        }
+    }
+
+    fn upload_pending_snapshots(&mut self) {
+        let upload = &mut self.logs.snapshot_upload;
+        if upload.as_ref().is_none_or(JoinHandle::is_finished) {
+            let shared = self.shared.clone();
+            *upload = Some(tokio::task::spawn_blocking(move || {
                 if let Some(bucket) = crate::service::SnapshotBucket::open(&shared.config) {
                     bucket.upload_pending();
                 }
-                (sizes, took)
             }));
         }
     }

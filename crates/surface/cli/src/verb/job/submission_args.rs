@@ -143,6 +143,28 @@ impl WhatArgs {
         Origin::of(file, file.is_some_and(|file| Script::at(file).is_none()))
     }
 
+    /// Identifies what a submission took from pipes and the environment. Editing a file does not change it.
+    pub fn external_input(&self, submission: &Submission) -> String {
+        let is_piped =
+            |path: &Path| path.as_os_str() == "-" || is_stdin_device(path) || !path.is_file();
+        if self.file.as_deref().is_some_and(is_piped) {
+            return prism_local::digest::digest(submission);
+        }
+        let items = match &submission.spec.work {
+            Work::Map { lines, .. } if self.map.as_deref().is_some_and(is_piped) => Some(lines),
+            _ => None,
+        };
+        // Standard input becomes a file, or a volume if it is large.
+        let spec = &submission.spec;
+        let small = spec.files.iter().find(|file| file.path == ".stdin/input");
+        let large = spec
+            .volumes
+            .iter()
+            .find(|it| it.at.ends_with(".stdin-data"));
+        let stdin = (small.map(|it| &it.sha256), large.map(|it| &it.path));
+        json!([self.env, items, stdin]).to_string()
+    }
+
     fn read(&self, runs_here: &dyn Fn() -> bool, out: &CliOutput) -> Result<Submission, Failure> {
         let submission = match &self.file {
             None => {

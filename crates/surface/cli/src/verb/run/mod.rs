@@ -173,6 +173,9 @@ async fn without_server(
     let Some(claim) = interruptible(take(&home, args.new, is_filter, out)).await? else {
         return Ok(Exit::Interrupted);
     };
+    claim
+        .home
+        .note_input(&args.what.external_input(&submission));
     here(claim, &submission, (&digest, upstream), args, out).await
 }
 
@@ -307,7 +310,7 @@ async fn take(
     let claim = home.claim(new, is_filter, out).await?;
     let home = &claim.home;
     // A run that is killed never reaches the pruning at its end.
-    home.prune_interrupted();
+    home.prune_interrupted(|removal| out.note(removal));
     home.has_room()?;
     if dirs::is_temporary(&home.root) {
         out.note(&format!(
@@ -450,10 +453,12 @@ fn over(
                 home.mark_finished()?;
             }
             drop(claim);
+            home.prune_interrupted(|removal| out.note(removal));
             home.prune();
             Ok(exit)
         }
         Ok(None) => {
+            home.prune_interrupted(|removal| out.note(removal));
             home.prune();
             Ok(Exit::Interrupted)
         }

@@ -39,6 +39,23 @@ pub async fn run(args: &InfoArgs, server: &Server, out: &CliOutput) -> CliResult
     Ok(Exit::Ok)
 }
 
+fn task_counts(info: &ClusterInfo) -> String {
+    let tasks = &info.tasks;
+    let mut text = format!(
+        "{} running, {} waiting",
+        human::count(tasks.running),
+        human::count(tasks.queued + tasks.assigned + tasks.retrying)
+    );
+    if info.jobs_active > 0 {
+        let (done, total) = (
+            human::count(tasks.completed + tasks.failed),
+            human::count(tasks.total),
+        );
+        text.push_str(&format!(", {done} done of {total}"));
+    }
+    text
+}
+
 fn fields(info: &ClusterInfo, address: &str) -> Table {
     let mut t = Table::fields();
     let n = &info.nodes;
@@ -51,19 +68,6 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         if count > 0 {
             nodes.push(format!("{count} {what}"));
         }
-    }
-    let tasks = &info.tasks;
-    let mut task_counts = format!(
-        "{} running, {} waiting",
-        human::count(tasks.running),
-        human::count(tasks.queued + tasks.assigned + tasks.retrying)
-    );
-    if info.jobs_active > 0 {
-        let (done, total) = (
-            human::count(tasks.completed + tasks.failed),
-            human::count(tasks.total),
-        );
-        task_counts.push_str(&format!(", {done} done of {total}"));
     }
     let rows = [
         (
@@ -91,7 +95,7 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
                 human::count(info.jobs_total.into())
             ),
         ),
-        ("tasks", task_counts),
+        ("tasks", task_counts(info)),
         ("sandboxes", info.sandboxes.to_string()),
         ("cpu", of(info, |r| r.cpu.to_string())),
         ("memory", of(info, |r| human::size(r.memory.0))),

@@ -7,9 +7,10 @@ mod tool_formats;
 use prism_types::{MessageMarker, Reason, RunNote, RunNotes, signal_text};
 
 /// Notes that Prism puts on the line before a program's own output.
-const OWN_NOTES: [RunNote; 3] = [
+const OWN_NOTES: [RunNote; 4] = [
     RunNote::ProcessLimit,
     RunNote::NetworkBlocked,
+    RunNote::ImageSettings,
     RunNote::OutputFiles,
 ];
 

@@ -80,6 +80,8 @@ notes! {
     StdoutQuoted = "stdout_quoted",
     /// The message only restates the exit code.
     ExitCodeOnly = "exit_code_only",
+    /// The command failed, and ran without its image's entrypoint, directory or user.
+    ImageSettings = "image_settings",
 }
 
 const _: () = assert!(RunNote::ALL.len() <= u32::BITS as usize);

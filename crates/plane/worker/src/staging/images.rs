@@ -167,7 +167,7 @@ pub(crate) fn note_unapplied(
     report: &mut prism_types::RunReport,
 ) {
     if let Some(note) = found(shared, image).and_then(|image| start.unapplied(&image.config)) {
-        report.add_detail(&note);
+        report.add_note(prism_types::RunNote::ImageSettings, &note);
     }
 }
 

@@ -237,7 +237,10 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::RetireServer { id, .. }
         | Command::RemoveMember { id } => (Subject::Node(*id), None),
         Command::CreateToken { id, scope, .. } => (Subject::Token(*id), sole_namespace(scope)),
-        Command::RevokeToken { id } | Command::RevokeWithMade { id } => {
+        Command::RevokeToken { id }
+        | Command::RevokeWithMade { id }
+        | Command::CreateLogin { token: id, .. }
+        | Command::EndLogins { token: id, .. } => {
             let scope = state.token(*id).map(|token| &token.scope);
             (Subject::Token(*id), scope.and_then(sole_namespace))
         }

@@ -434,6 +434,22 @@ pub enum Command {
         /// Its public half.
         id: TokenId,
     },
+    /// Stores a dashboard session or login link.
+    CreateLogin {
+        /// The token whose permissions it has.
+        token: TokenId,
+        /// The session or link.
+        login: Box<crate::LoginRecord>,
+        /// The hash of a login link to consume.
+        link: Option<[u8; 32]>,
+    },
+    /// Ends a token's dashboard sessions and login links.
+    EndLogins {
+        /// The token.
+        token: TokenId,
+        /// The hash of the only one to end.
+        only: Option<[u8; 32]>,
+    },
     /// Makes a namespace, or changes its quota.
     PutNamespace {
         /// Its name.

@@ -85,6 +85,7 @@ impl LegacyRecord for TokenRecord {
             hash: old.hash,
             created: old.created,
             expires: old.expires,
+            logins: Vec::new(),
             plain: false,
         })
     }

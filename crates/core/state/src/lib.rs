@@ -32,6 +32,7 @@ mod job_stats;
 mod key;
 mod legacy_records;
 mod load;
+mod login;
 mod member;
 mod namespace;
 mod node;
@@ -93,6 +94,7 @@ pub use job_stats::JobStats;
 pub use key::{
     blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, results_prefix,
 };
+pub use login::{LoginKind, LoginRecord};
 pub use member::{
     DeniedRecord, DenyTarget, GossipRecord, JoinTokenRecord, MemberRecord, MemberRole, ServerRecord,
 };

@@ -244,6 +244,9 @@ pub struct TokenRecord {
     pub created: TimeMs,
     /// Not valid from then on.
     pub expires: Option<TimeMs>,
+    /// Dashboard sessions and login links, oldest first.
+    #[serde(default, with = "prism_types::named::only")]
+    pub logins: Vec<crate::LoginRecord>,
     /// Whether it was given the right to plain tasks and volumes; see [`crate::State::may_run_plain`].
     #[serde(default)]
     pub plain: bool,

@@ -13,6 +13,7 @@ mod generations;
 mod gossip;
 mod job_messages;
 mod jobs;
+mod logins;
 mod members;
 mod namespaces;
 mod offers;

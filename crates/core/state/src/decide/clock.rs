@@ -115,12 +115,16 @@ pub(super) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
 /// Tokens end by the time of day, also during a sleep. Those that a clock made which was ahead would live longer than was asked for.
 fn shorten_tokens(d: &mut ChangeBuilder<'_>, by: i64) {
     let (state, now) = (d.state, d.now);
-    for token in state.tokens.values().filter(|token| token.created > now) {
-        d.changes.push(Change::Token(TokenRecord {
-            created: token.created.stepped(by),
-            expires: token.expires.map(|at| at.stepped(by)),
-            ..token.clone()
-        }));
+    let is_affected = |token: &&TokenRecord| token.created > now || !token.logins.is_empty();
+    for mut token in state.tokens.values().filter(is_affected).cloned() {
+        if token.created > now {
+            token.created = token.created.stepped(by);
+            token.expires = token.expires.map(|at| at.stepped(by));
+        }
+        for login in &mut token.logins {
+            login.expires = login.expires.stepped(by);
+        }
+        d.changes.push(Change::Token(token));
     }
     for token in state
         .join_tokens

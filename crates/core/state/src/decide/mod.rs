@@ -23,6 +23,7 @@ mod job;
 mod job_draft;
 mod join;
 mod labels;
+mod login;
 mod namespace;
 mod node;
 mod objective;
@@ -237,11 +238,14 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
                 hash: *hash,
                 created: d.now,
                 expires: *expires,
+                logins: Vec::new(),
                 plain: *plain,
             };
             token::create(d, new, *by)
         }
         Command::RevokeToken { id } => token::revoke(d, *id),
+        Command::CreateLogin { token, login, link } => login::create(d, *token, login, *link),
+        Command::EndLogins { token, only } => login::end(d, *token, *only),
         Command::PutNamespace { name, quota, new } => namespace::put(d, name, quota, *new),
         Command::RemoveNamespace { name } => namespace::remove(d, name),
         // All that is wanted of it is its audit event.

@@ -17,6 +17,7 @@ mod files;
 mod job;
 mod join;
 mod lenient;
+mod login;
 mod namespace;
 mod openapi;
 mod route;
@@ -55,6 +56,7 @@ pub use join::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, DeniedView, JoinTokenCreate,
     JoinTokenCreated, JoinTokenView, JoinedView, MemberRole, RotationView,
 };
+pub use login::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
 pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView};
 pub use openapi::openapi;
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};

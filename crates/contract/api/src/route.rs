@@ -49,6 +49,8 @@ pub enum Reach {
     Namespaced,
     /// Requires a token for all namespaces.
     Cluster,
+    /// Concerns only the caller's own token, so no scope applies.
+    Caller,
 }
 
 /// Why a token may not call a route.
@@ -231,7 +233,7 @@ impl Route {
         if !role.satisfies(needed) {
             return Err(Denied::Role(needed));
         }
-        if !scope.allows(self.noun, self.verb) {
+        if self.reach != Reach::Caller && !scope.allows(self.noun, self.verb) {
             return Err(Denied::Scope);
         }
         if self.reach == Reach::Cluster && !scope.is_everywhere() {
@@ -452,6 +454,14 @@ NodeLabel,
     TokenList,
     /// `DELETE /tokens/{id}`
     TokenRevoke,
+    /// `GET /caller`
+    CallerGet,
+    /// `POST /login-links`
+    LoginLinkCreate,
+    /// `POST /sessions`
+    SessionCreate,
+    /// `DELETE /sessions`
+    SessionDelete,
     /// `GET /namespaces`
     NamespaceList,
     /// `GET /namespaces/{name}`

@@ -254,6 +254,11 @@ impl Route {
         self
     }
 
+    pub(crate) const fn for_any_token(mut self) -> Self {
+        self.reach = Reach::Caller;
+        self.role(Role::Viewer)
+    }
+
     pub(crate) const fn everywhere(mut self) -> Self {
         self.reach = Reach::Cluster;
         self

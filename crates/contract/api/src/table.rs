@@ -8,6 +8,7 @@ mod cluster;
 mod data;
 mod events;
 mod jobs;
+mod logins;
 mod nodes;
 mod sandboxes;
 mod schedules;
@@ -28,6 +29,7 @@ const PARTS: &[&[Route]] = &[
     stacks::ROUTES,
     schedules::ROUTES,
     access::ROUTES,
+    logins::ROUTES,
     events::ROUTES,
     data::ROUTES,
     webhooks::ROUTES,

@@ -169,7 +169,7 @@ proptest! {
             let wide = route.reach != Reach::Cluster || scope.namespaces.is_none();
             let wanted = match () {
                 () if role < needed => Err(Denied::Role(needed)),
-                () if !named => Err(Denied::Scope),
+                () if !named && route.reach != Reach::Caller => Err(Denied::Scope),
                 () if !wide => Err(Denied::Namespaces),
                 () => Ok(()),
             };

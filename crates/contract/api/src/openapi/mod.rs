@@ -104,6 +104,7 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
                 Reach::Shared => "shared",
                 Reach::Namespaced => "namespaced",
                 Reach::Cluster => "cluster",
+                Reach::Caller => "caller",
             });
         }
     }

@@ -1,0 +1,58 @@
+//! API types for the caller's identity, dashboard sessions and login links.
+
+use prism_types::{Name, Noun, Scope, TimeMs, TokenId, Verb};
+
+use crate::{Op, Role, Route};
+
+/// Path of the dashboard's login page.
+pub const LOGIN_PATH: &str = "/ui/login";
+
+wire! {
+    /// The identity and permissions of the caller.
+    pub struct CallerView {
+        /// ID of the token.
+        pub token: TokenId,
+        /// Name of the token.
+        pub name: String,
+        /// Granted role.
+        pub role: Role,
+        /// Allowed namespaces; `null` means all.
+        pub namespaces: Option<Vec<Name>>,
+        /// Allowed resource types; `null` means all.
+        pub resources: Option<Vec<Noun>>,
+        /// Allowed actions; `null` means all that the role permits.
+        pub verbs: Option<Vec<Verb>>,
+        /// Expiry time; `null` if the token never expires.
+        pub expires: Option<TimeMs>,
+    }
+
+    /// A link that logs one browser in to the dashboard.
+    pub struct LoginLink {
+        /// Path and query to append to any server's address.
+        pub path: String,
+        /// The complete link, if the leader has a `--public-url`.
+        pub url: Option<String>,
+        /// Expiry time.
+        pub expires: TimeMs,
+    }
+
+    /// A new dashboard session.
+    pub struct SessionCreated {
+        /// Value of the session cookie. The API does not accept it as a token.
+        pub secret: String,
+        /// Lifetime in seconds, unless the token ends sooner.
+        pub max_age: u64,
+    }
+}
+
+impl CallerView {
+    /// Whether the caller's role and scope allow an operation.
+    pub fn may(&self, op: Op) -> bool {
+        let scope = Scope {
+            namespaces: self.namespaces.clone().map(FromIterator::from_iter),
+            nouns: self.resources.clone().map(FromIterator::from_iter),
+            verbs: self.verbs.clone().map(FromIterator::from_iter),
+        };
+        Route::of(op).admits(self.role, &scope).is_ok()
+    }
+}

@@ -156,6 +156,8 @@ pub(crate) struct Args {
     #[arg(help_heading = help::LOGGING)]
     pub(crate) log_format: Option<String>,
     #[command(flatten)]
+    pub(crate) telemetry: crate::telemetry::TelemetryArgs,
+    #[command(flatten)]
     pub(crate) timeouts: crate::timeouts::TimeoutArgs,
     #[command(flatten)]
     pub(crate) store: StoreArgs,

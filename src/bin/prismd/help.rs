@@ -10,6 +10,7 @@ pub(crate) const WORKLOADS: &str = "Workloads";
 pub(crate) const ROUTES: &str = "Published ports and routes";
 pub(crate) const IMAGES: &str = "Images";
 pub(crate) const LOGGING: &str = "Logging";
+pub(crate) const MONITORING: &str = "Monitoring";
 pub(crate) const STORE: &str = "State store";
 pub(crate) const ISSUER: &str = "Certificate issuer";
 

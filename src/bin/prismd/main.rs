@@ -26,12 +26,14 @@ mod runs_beside;
 mod services;
 mod settings;
 mod signals;
+mod telemetry;
 mod timeouts;
 
 use args::Args;
 use caveats::caveats;
 use clap::CommandFactory;
 use prism_daemon::{NodeConfig, NodeError};
+use prism_telemetry::trace;
 use prism_types::{Fault, Reason};
 use settings::{Mode, Settings};
 use signals::ShutdownSignals;
@@ -109,7 +111,9 @@ fn run(settings: Settings) -> ExitCode {
     let data = settings.data_dir.clone();
     let absent = settings.absent_token_file.clone();
     let ends_containers = settings.mode == Mode::Dev && settings.drivers.docker_host.is_some();
-    match runtime.block_on(serve(settings)) {
+    let served = runtime.block_on(serve(settings));
+    trace::flush();
+    match served {
         Ok(()) => {
             if ends_containers {
                 end::stop_containers(&data);
@@ -277,6 +281,7 @@ fn look_around(settings: &Settings) {
 
 async fn serve(settings: Settings) -> Result<(), FatalError> {
     look_around(&settings);
+    telemetry::start(&settings.telemetry).await?;
     let is_dev = settings.mode == Mode::Dev;
     if !is_dev {
         signals::outlive_hangups();
@@ -297,6 +302,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
             end::after_removal(&settings.data_dir);
         }
     })?;
+    trace::set_node_name(node.name.as_str());
     // Before anybody is told that it is ready: whoever knows may end it at once, and then it ends in order.
     let mut end = ShutdownSignals::listen(is_dev);
     let told = tokio::select! {
@@ -322,11 +328,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
         outcome = node.failed() => Some(outcome),
         why = moved::watch(address) => {
             node.stop().await;
-            return Err(FatalError {
-                code: Fault::Unreachable.as_code(),
-                message: format!("{why}; exiting so that systemd restarts prismd; running work continues"),
-                next: None,
-            });
+            return Err(address_moved(why));
         }
         () = end.asked() => None,
     };
@@ -345,6 +347,14 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
     tracing::info!("stopping");
     node.stop().await;
     Ok(())
+}
+
+fn address_moved(why: impl std::fmt::Display) -> FatalError {
+    FatalError {
+        code: Fault::Unreachable.as_code(),
+        message: format!("{why}; exiting so that systemd restarts prismd; running work continues"),
+        next: None,
+    }
 }
 
 /// Why a server ends that could not go on.
@@ -372,6 +382,7 @@ fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> FatalError {
 /// The life of a node that runs work for a server.
 async fn work(config: NodeConfig, settings: Settings) -> Result<(), FatalError> {
     let node = prism_daemon::start_worker(config, settings.join.clone()).await?;
+    trace::set_node_name(node.name.as_str());
     let mut end = ShutdownSignals::listen(false);
     // A package starts a server first, and the machine is made a worker later.
     if let Ok(token) =

@@ -207,6 +207,8 @@ struct File {
     #[serde(flatten)]
     timeouts: crate::timeouts::TimeoutArgs,
     #[serde(flatten)]
+    telemetry: crate::telemetry::TelemetryArgs,
+    #[serde(flatten)]
     store: StoreFile,
     #[serde(flatten)]
     issuer: IssuerFile,
@@ -285,6 +287,7 @@ pub(crate) struct Settings {
     pub(crate) allow_plain: bool,
     pub(crate) cors_origins: Vec<prism_daemon::CorsOrigin>,
     pub(crate) offers: prism_daemon::OfferConfig,
+    pub(crate) telemetry: crate::telemetry::TelemetrySettings,
     pub(crate) timeouts: prism_daemon::ClusterTimeouts,
     pub(crate) pressure_threshold: f64,
     pub(crate) log_level: String,
@@ -301,13 +304,7 @@ impl Settings {
         let strict_join = args.strict_join || file.strict_join.unwrap_or(false);
         strict(strict_join, mode)?;
         let token_file = args.token_file.or(file.token_file);
-        let join = JoinConfig {
-            servers,
-            token: match &token_file {
-                Some(path) if matches!(mode, Mode::Worker | Mode::Join) => token(path)?,
-                _ => None,
-            },
-        };
+        let join = join_config(servers, token_file.as_deref(), mode)?;
         let labels = labels(file.labels, args.labels.as_deref())?;
         let tls = tls_files(
             args.tls_cert.or(file.tls_cert),
@@ -315,13 +312,7 @@ impl Settings {
             args.tls_ca.or(file.tls_ca),
         )?;
         let (api, api_tls) = api(args.api.or(file.api).as_deref(), mode)?;
-        let expect = match expected.filter(|_| mode == Mode::Expect) {
-            Some(servers) => Some(ExpectConfig {
-                servers,
-                token: token_file.as_deref().map_or(Ok(None), token)?,
-            }),
-            None => None,
-        };
+        let expect = expect_config(expected, token_file.as_deref(), mode)?;
         let forget = args.forget_workers_after.or(file.forget_workers_after);
         let forget = forget.as_deref().unwrap_or("180d");
         let gone = args.remove_gone_after.or(file.remove_gone_after);
@@ -356,12 +347,39 @@ impl Settings {
             offers: crate::offers::read(args.offers, file.offers)?,
             drivers: crate::drivers::read(args.drivers, file.drivers)?,
             services: crate::services::read(args.services, file.services, mode)?,
+            telemetry: crate::telemetry::read(args.telemetry, file.telemetry, mode)?,
             timeouts: crate::timeouts::read(args.timeouts, file.timeouts)?,
             pressure_threshold: threshold(args.pressure_threshold.or(file.pressure_threshold))?,
             log_level: log_level(args.log_level, file.log_level)?,
             log_json: log_json(args.log_format.or(file.log_format))?,
         })
     }
+}
+
+fn join_config(
+    servers: Vec<String>,
+    token_file: Option<&Path>,
+    mode: Mode,
+) -> Result<JoinConfig, String> {
+    let token_file = token_file.filter(|_| matches!(mode, Mode::Worker | Mode::Join));
+    Ok(JoinConfig {
+        servers,
+        token: token_file.map_or(Ok(None), token)?,
+    })
+}
+
+fn expect_config(
+    servers: Option<u16>,
+    token_file: Option<&Path>,
+    mode: Mode,
+) -> Result<Option<ExpectConfig>, String> {
+    let Some(servers) = servers.filter(|_| mode == Mode::Expect) else {
+        return Ok(None);
+    };
+    Ok(Some(ExpectConfig {
+        servers,
+        token: token_file.map_or(Ok(None), token)?,
+    }))
 }
 
 fn origins(given: &[String]) -> Result<Vec<prism_daemon::CorsOrigin>, String> {
@@ -507,6 +525,7 @@ fn read_file(path: &Path) -> Result<File, String> {
                 .chain(keep::FILE_KEYS)
                 .chain(crate::offers::FILE_KEYS)
                 .chain(crate::timeouts::FILE_KEYS)
+                .chain(crate::telemetry::FILE_KEYS)
                 .chain(crate::drivers::FILE_KEYS)
                 .chain(crate::services::FILE_KEYS)
         };
@@ -603,6 +622,7 @@ mod tests {
             .chain(keep::FILE_KEYS)
             .chain(crate::offers::FILE_KEYS)
             .chain(crate::timeouts::FILE_KEYS)
+            .chain(crate::telemetry::FILE_KEYS)
             .chain(crate::drivers::FILE_KEYS)
             .chain(crate::services::FILE_KEYS)
         {

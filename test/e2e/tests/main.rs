@@ -33,6 +33,7 @@ mod jobs;
 mod lan;
 mod members;
 mod memory;
+mod observability;
 mod operations;
 mod programs;
 mod projects;

@@ -487,7 +487,8 @@ impl Worker {
             | ToWorker::LogOwners(_)
             | ToWorker::Services(_)
             | ToWorker::ServicesKept(_)
-            | ToWorker::ServiceScope(_) => {}
+            | ToWorker::ServiceScope(_)
+            | ToWorker::Traces(_) => {}
         }
         self.tell(sim);
         self.start_tasks(sim);

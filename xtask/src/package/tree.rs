@@ -10,7 +10,7 @@ use super::{PackageFile, licences, link};
 use crate::repo::Repo;
 
 /// Files that are in the repository, and where they go.
-const KEPT: [(&str, &str); 9] = [
+const KEPT: [(&str, &str); 11] = [
     (
         "packaging/prism-work.service",
         "usr/lib/systemd/system/prism-work.service",
@@ -30,6 +30,14 @@ const KEPT: [(&str, &str); 9] = [
     ("packaging/prism.toml", "usr/share/prism/prism.toml"),
     ("packaging/tmpfiles.conf", "usr/lib/tmpfiles.d/prism.conf"),
     ("packaging/apparmor", "usr/share/prism/apparmor"),
+    (
+        "packaging/monitoring/alerts.yml",
+        "usr/share/prism/alerts.yml",
+    ),
+    (
+        "packaging/monitoring/grafana.json",
+        "usr/share/prism/grafana.json",
+    ),
     (
         "packaging/debian/copyright",
         "usr/share/doc/prism/copyright",

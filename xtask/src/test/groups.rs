@@ -189,6 +189,14 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Tests(Suite::Grpc, RunAs::Caller),
     },
     Group {
+        name: "observability",
+        about: "metrics in Prometheus, traces over OTLP and history in PostgreSQL",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::observability,
+        work: GroupWork::Tests(Suite::Observability, RunAs::Caller),
+    },
+    Group {
         name: "readme",
         about: "the commands in the README and the manual",
         phase: GroupPhase::Concurrent,

@@ -115,6 +115,17 @@ pub fn grpc(session: &Session<'_>) -> Option<String> {
     docker(session).or_else(|| missing(CLIENTS))
 }
 
+/// Requires Prometheus, PostgreSQL, OpenTelemetry's Python package and network namespaces.
+pub fn observability(session: &Session<'_>) -> Option<String> {
+    const PYTHON: &str = "/opt/prism-test/clients/bin/python";
+    let mut import = Command::new(PYTHON);
+    import.args(["-c", "import opentelemetry.proto"]);
+    let problem = "no opentelemetry-proto; sudo scripts/setup-test-host installs it";
+    missing(&["prometheus", "promtool", "pg_ctlcluster", PYTHON])
+        .or_else(|| probe(session, import, problem))
+        .or_else(|| networks(session))
+}
+
 fn probe(session: &Session<'_>, mut command: Command, problem: &str) -> Option<String> {
     match session.run(&mut command) {
         Ok(ended) if ended.ok => None,

@@ -60,6 +60,7 @@ const WITHIN: &[(&str, &[&str])] = &[
         "prism-network",
         &["prism-http", "prism-sys", "prism-router"],
     ),
+    ("prism-telemetry", &["prism-http"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),
     ("prism-grpc", &["prism-gateway"]),

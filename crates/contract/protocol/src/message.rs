@@ -7,7 +7,7 @@ use prism_services::{ProxyReport, TableUpdate};
 use prism_spec::{InstanceOrder, JobSpec};
 use prism_types::{
     DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Name, NodeId, NodeOffers,
-    Resources, RunReport, TaskRef, TimeMs,
+    Resources, RunReport, TaskRef, TimeMs, TraceContext,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -266,6 +266,9 @@ pub enum ToWorker {
     /// The namespaces whose services the node has received. The set only grows within a session.
     /// Since protocol version 10.
     ServiceScope(Vec<Name>),
+    /// The parent spans for starting these jobs and instances, sent ahead of the work. Since
+    /// protocol version 10.
+    Traces(Vec<(Id, TraceContext)>),
 }
 
 /// The control plane's end of a session.

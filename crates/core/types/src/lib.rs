@@ -34,6 +34,7 @@ pub mod service_net;
 mod signal;
 mod states;
 mod time;
+mod trace;
 mod workload;
 
 pub use attempt::AttemptCause;
@@ -70,6 +71,7 @@ pub use scope::{Noun, Scope, Verb};
 pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
 pub use time::{BootMs, Millis, TimeMs, parse_duration};
+pub use trace::TraceContext;
 pub use workload::{
     DriftKind, DriftReport, InstanceRole, RevisionCause, RolloutPhase, WorkloadReason,
 };

@@ -55,6 +55,7 @@ impl Control {
             }
         }
         for (node, ids) in orders {
+            self.trace_orders(node, &ids).await;
             let orders = self.read(|s| instance_orders(s, &ids)).await;
             self.tell(node, ToWorker::Apply(orders));
         }
@@ -95,6 +96,9 @@ impl Control {
         let Some(spec) = self.read(|s| s.job(job).map(|j| j.spec().clone())).await else {
             return;
         };
+        if !tasks.is_empty() {
+            self.trace_assignment(node, job);
+        }
         if !self.send_job(node, job).await {
             return;
         }

@@ -13,7 +13,8 @@ use prism_scheduler::{
 use prism_spec::WorkloadSpec;
 use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, State, Visibility};
 use prism_store::{BoxFuture, Store};
-use prism_types::{Fence, Id, InstanceId, NodeId, Reason, Rejection, TimeMs};
+use prism_telemetry::trace::{self, Span, TraceTable};
+use prism_types::{Fence, Id, InstanceId, NodeId, Reason, Rejection, TimeMs, TraceContext};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 
 use crate::Clock;
@@ -24,6 +25,7 @@ use crate::waits::{ChangeWaiter, WaitRegistry};
 /// What the loop is asked.
 pub(crate) struct Request {
     pub(crate) proposal: Proposal,
+    pub(crate) trace: Option<TraceContext>,
     pub(crate) answer: oneshot::Sender<Result<Reply, Rejection>>,
 }
 
@@ -54,6 +56,7 @@ pub(crate) struct ControlShared {
     pub(crate) services: Mutex<crate::services::ServicePublisher>,
     pub(crate) clock: Clock,
     pub(crate) numbers: Counters,
+    pub(crate) traces: TraceTable,
 }
 
 #[derive(Debug, Default)]
@@ -154,10 +157,11 @@ impl Control {
                 key,
                 origin,
             };
-            self.send(proposal)
-                .await?
-                .await
+            let mut span = Span::child("commit");
+            let reply = self.send(proposal).await?.await;
+            reply
                 .unwrap_or_else(|_| Err(stopped()))
+                .inspect_err(|rejection| span.fail(rejection.reason.as_str()))
         })
     }
 
@@ -185,7 +189,11 @@ impl Control {
         let (answer, receiver) = oneshot::channel();
         self.shared
             .requests
-            .send(Request { proposal, answer })
+            .send(Request {
+                proposal,
+                trace: trace::current(),
+                answer,
+            })
             .await
             .map_err(|_| gone())?;
         Ok(receiver)

@@ -11,15 +11,18 @@ use prism_controllers::{ParentId, RETRY_DELAY, ReconcileQueue};
 use prism_scheduler::NodeView;
 use prism_state::{Action, Change, Command, DataFormat, Parent, Reply, State, encode_batch};
 use prism_store::{Batch, BoxFuture, Item, KeyRange, Leadership, Store, StoreError};
-use prism_types::{Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
+use prism_telemetry::{Registry, Timer, catalog, global};
+use prism_types::{
+    Fence, Id, JobId, LEASE, Millis, NodeId, NodeState, Reason, Rejection, TimeMs, TraceContext,
+};
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::{ControlShared, Counters, Request};
 use crate::{
-    Clock, Control, ControlError, autoscaler, certificates, retained_inputs, services,
-    volume_removal,
+    Clock, Control, ControlError, autoscaler, certificates, retained_inputs, services, traces,
+    transitions, volume_removal,
 };
 
 /// Proposals that wait for the loop; more callers wait in turn.
@@ -147,6 +150,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         services: std::sync::Mutex::default(),
         clock,
         numbers: Counters::default(),
+        traces: Default::default(),
     };
     let control = Control {
         shared: Arc::new(shared),
@@ -248,6 +252,8 @@ impl Leader {
             if !self.initialised {
                 self.first_round().await?;
                 self.initialised = true;
+                global().add(&catalog::LEADER_TERMS, [], 1);
+                transitions::initialise();
             }
             Ok(())
         })
@@ -311,6 +317,7 @@ impl Leader {
         }
         let requests = first.into_iter().map(|command| Request {
             proposal: command.into(),
+            trace: None,
             answer: oneshot::channel().0,
         });
         self.round(&mut requests.collect()).await
@@ -436,6 +443,7 @@ impl Leader {
     /// Visits a bounded number of the parents that have changed or are due.
     fn run_controllers(&mut self, state: &mut State, round: &mut CommitRound, now: TimeMs) {
         for parent in self.reconcile_queue.take_due(now, ROUND_PARENTS) {
+            let _timer = Timer::start(&catalog::RECONCILE_DURATION, []);
             if let Some(time) = round.reconcile(state, parent, now) {
                 self.reconcile_queue.wake_at(parent, time);
             }
@@ -449,6 +457,7 @@ impl Leader {
         if !prism_scheduler::has_work(state) {
             return;
         }
+        let _timer = Timer::start(&catalog::PLACEMENT_DURATION, []);
         let plan = prism_scheduler::plan(state, &self.views, &self.placement);
         if prism_scheduler::is_cut(state, &plan, &self.placement) {
             self.plan_again = Some(Instant::now());
@@ -494,6 +503,7 @@ impl Leader {
             .commit(self.leadership.fence, write)
             .await
             .map_err(ControlError::Store)?;
+        global().observe(&catalog::COMMIT_DURATION, [], start.elapsed());
         let us = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX);
         numbers.commit_us.fetch_add(us, Ordering::Relaxed);
         numbers.rounds.fetch_add(1, Ordering::Relaxed);
@@ -502,6 +512,8 @@ impl Leader {
 
     /// After the commit: tells everyone.
     async fn finish(&self, round: CommitRound, requests: impl Iterator<Item = Request>) {
+        global().merge(&round.metrics);
+        self.control.shared.traces.extend(&round.traced);
         let numbers = &self.control.shared.numbers;
         let refused = round.answers.iter().filter(|a| a.is_err()).count() as u64;
         numbers
@@ -572,14 +584,24 @@ struct CommitRound {
     answers: Vec<Result<Reply, Rejection>>,
     over: Vec<JobId>,
     releases_volumes: bool,
+    /// Published only if the round commits.
+    metrics: Registry,
+    traced: Vec<(Id, TraceContext)>,
     bytes: usize,
 }
 
 impl CommitRound {
     fn propose(&mut self, state: &mut State, request: &Request, now: TimeMs) {
+        let _timer = Timer::start(&catalog::APPLY_DURATION, []);
         self.bytes += size_of(&request.proposal.command);
         let decided = prism_state::propose(state, &request.proposal, now);
         let answer = decided.map(|changes| {
+            if let Some(context) = request.trace {
+                for change in &changes.changes {
+                    let work = traces::requested_work(state, change);
+                    self.traced.extend(work.map(|id| (id, context)));
+                }
+            }
             self.take(state, changes.changes, changes.actions);
             changes.reply
         });
@@ -615,6 +637,7 @@ impl CommitRound {
     }
 
     fn take(&mut self, state: &mut State, changes: Vec<Change>, actions: Vec<Action>) {
+        transitions::count(state, &changes, &self.metrics);
         state.apply(&changes);
         for change in &changes {
             match change {

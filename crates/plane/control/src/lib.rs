@@ -26,6 +26,8 @@ mod services;
 mod session;
 mod session_table;
 mod snapshots;
+mod traces;
+mod transitions;
 mod volume_removal;
 mod waits;
 mod worker_requests;

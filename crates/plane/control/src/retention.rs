@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use prism_state::{Command, Expiry, Job, Retention, State, decide};
+use prism_telemetry::{Timer, catalog};
 use prism_types::{Bytes, JobId, Millis, Rejection, TimeMs};
 
 use crate::Control;
@@ -128,6 +129,7 @@ impl RetentionSweeper {
         if control.read(|s| holds.may_lack(s, control.now())).await {
             return Ok(false);
         }
+        let _timer = Timer::start(&catalog::GC_DURATION, ["records"]);
         let mut has_removed = false;
         loop {
             let expiry = Expiry {

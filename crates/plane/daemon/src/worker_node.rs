@@ -15,6 +15,7 @@ use prism_runtime::Runtime;
 use prism_sandbox::ProcessRuntime;
 use prism_services::TableUpdate;
 use prism_store::BoxFuture;
+use prism_telemetry::{catalog, global};
 use prism_transport::{WireError, carry_greeted, greet_control};
 use prism_types::{Millis, Name, NodeId};
 use prism_worker::Worker;
@@ -72,6 +73,7 @@ pub fn start_worker(
     joining: JoinConfig,
 ) -> BoxFuture<'static, Result<WorkerNode, NodeError>> {
     Box::pin(async move {
+        global().set(&catalog::WORKER_CONNECTED, [], 0.0);
         let data = &config.data_dir.clone();
         let directory = |e| NodeError::Directory(data.display().to_string(), e);
         let mut private = fs::DirBuilder::new();
@@ -320,7 +322,9 @@ async fn keep_session(
                 note_session(&dialer.data, None);
                 let began = Instant::now();
                 tracing::info!(server = %dialled.peer.holder.id, "connected");
+                global().set(&catalog::WORKER_CONNECTED, [], 1.0);
                 let over = serve(dialled, &mut worker, service.clone(), &stop).await;
+                global().set(&catalog::WORKER_CONNECTED, [], 0.0);
                 if let Some(why) = over {
                     tracing::warn!(%why, "disconnected from the server; running work continues");
                 }

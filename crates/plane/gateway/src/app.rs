@@ -11,6 +11,7 @@ use bytes::Bytes;
 use prism_api::{Method, Op, ROUTES, Route};
 use prism_control::Control;
 use prism_state::{Command, Reply, Subject};
+use prism_telemetry::trace;
 use prism_types::{Outcome, Reason, Rejection, TimeMs};
 use tokio_util::sync::CancellationToken;
 
@@ -219,6 +220,7 @@ impl App {
 pub(crate) async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = ApiResult<T>> + Send + 'static,
 ) -> ApiResult<T> {
+    let work = trace::in_context(trace::current(), Box::pin(work));
     tokio::spawn(work).await.unwrap_or_else(|_| {
         let why = "the server aborted the request; it is not known whether it was applied";
         Err(Rejection {
@@ -307,7 +309,7 @@ pub(crate) async fn dispatch(
 ) -> ApiResult<Response<Body>> {
     match route.op {
         Op::Health => boxed(|| health::get(app, &request)).await,
-        Op::Metrics => boxed(|| health::metrics(app)).await,
+        Op::Metrics => boxed(|| crate::metrics::get(app)).await,
         Op::OpenApi | Op::OpenApiVersioned => Ok(openapi(app)),
         Op::ClusterGet => boxed(|| cluster::get(app, &request)).await,
         Op::ClusterMembers => boxed(|| cluster::members(app, &request)).await,

@@ -8,7 +8,7 @@ use axum::http::HeaderName;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 /// Headers of answers that a page may read.
-const EXPOSED: [&str; 10] = [
+const EXPOSED: [&str; 11] = [
     "accept-ranges",
     "content-range",
     "etag",
@@ -19,6 +19,7 @@ const EXPOSED: [&str; 10] = [
     "x-offset",
     "x-prism-stale",
     "x-request-id",
+    "x-trace-id",
 ];
 
 /// An origin as browsers write it.

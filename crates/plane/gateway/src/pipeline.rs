@@ -26,6 +26,7 @@ use crate::failover::{ForwardOutcome, hand_on};
 use crate::heartbeat::Heartbeat;
 use crate::leader_router::RouteTarget;
 use crate::query::Query;
+use crate::request_span;
 use crate::server::Peer;
 use crate::{answer, auth, body, connections, health, idempotency, leader_router, list, watch};
 
@@ -60,6 +61,7 @@ pub(crate) async fn run(
         &mut request,
         entry.router.common.config.keep_alive,
     );
+    let span = request_span::begin(route, &mut request, &request_id);
     let answer = respond(
         entry,
         route,
@@ -67,7 +69,8 @@ pub(crate) async fn run(
         body::drained(request).await,
         request_id,
     );
-    let mut answer = heartbeat.around(answer.boxed()).await;
+    let answer = request_span::around(span, answer.boxed());
+    let mut answer = heartbeat.around(answer).await;
     let headers = answer.headers_mut();
     // `requests` takes a text without one for Latin-1.
     if !is_handed_on

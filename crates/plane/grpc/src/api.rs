@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Builder;
-use axum::http::{Method, Request};
+use axum::http::{HeaderValue, Method, Request};
 use prism_gateway::ApiConnection;
 use serde::de::DeserializeOwned;
 use tonic::Status;
@@ -19,6 +19,7 @@ const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 pub(crate) struct ApiCaller {
     connection: ApiConnection,
     deadline: Instant,
+    traceparent: Option<HeaderValue>,
 }
 
 impl ApiCaller {
@@ -41,6 +42,7 @@ impl ApiCaller {
             Self {
                 connection,
                 deadline,
+                traceparent: metadata.into_headers().remove("traceparent"),
             },
             message,
         ))
@@ -65,6 +67,9 @@ impl ApiCaller {
         mut head: Builder,
         json: String,
     ) -> Result<T, CallError> {
+        if let Some(parent) = &self.traceparent {
+            head = head.header("traceparent", parent.clone());
+        }
         if !json.is_empty() {
             head = head
                 .header(CONTENT_TYPE, "application/json")

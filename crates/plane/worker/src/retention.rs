@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 
 use prism_faults::point;
+use prism_telemetry::{catalog, global};
 
 /// Removes every entry of `dir` whose name is not in `keep`, directories by `remove`. Leftovers of a crash are found by their names alone.
 pub(crate) fn keep_only(
@@ -34,6 +35,7 @@ pub(crate) fn keep_only(
         match outcome {
             Ok(()) => removed += 1,
             Err(e) => {
+                global().add(&catalog::GC_FAILURES, [], 1);
                 tracing::warn!(path = %entry.path().display(), error = %e, "could not remove leftover files; trying again at the next start")
             }
         }

@@ -14,6 +14,8 @@ use prism_runtime::{
     EventSink, HostFiles, RunEvent, RunObservation, Runtime, RuntimeError, each_apart, make_own,
 };
 use prism_spec::JobSpec;
+use prism_telemetry::trace::TraceTable;
+use prism_telemetry::{catalog, global};
 use prism_types::{JobId, RunId, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +34,7 @@ mod orders;
 mod reports;
 mod services;
 mod staged;
+mod task_span;
 
 use reports::Reports;
 
@@ -89,6 +92,7 @@ pub(crate) struct WorkerShared {
     pub(crate) files: Arc<dyn HostFiles>,
     pub(crate) table: InstanceTable,
     pub(crate) drivers: DriverSet,
+    pub(crate) traces: TraceTable,
     pub(crate) membership: Arc<ServiceMembership>,
     pub(crate) gpus: staging::gpus::Gpus,
     pub(crate) subpaths: staging::subpath_guard::SubpathGuard,
@@ -255,11 +259,8 @@ impl Worker {
         adapt(&mut config, &*runtime);
         let table = load_table(&config.data_dir.join("sandboxes"))?;
         let _then_untested = std::fs::File::create(config.data_dir.join(facts::WRITABLE));
-        let meter = Meter::new(
-            &config.data_dir,
-            config.pressure_memory,
-            config.pressure_disk,
-        );
+        let (memory, disk) = (config.pressure_memory, config.pressure_disk);
+        let meter = Meter::new(&config.data_dir, memory, disk);
         let (staging, wants) = staged::Staging::new();
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
@@ -273,6 +274,7 @@ impl Worker {
             files,
             table,
             drivers: DriverSet::new(drivers),
+            traces: TraceTable::default(),
             readers: crate::instances::Readers::default(),
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
@@ -378,6 +380,7 @@ impl Worker {
         )?;
         removed += service::sweep_snapshots(data)?;
         if removed > 0 {
+            global().add(&catalog::GC_REMOVED, ["leftover"], removed.into());
             tracing::info!(removed, "removed files left by a previous run");
         }
         Ok(())
@@ -519,6 +522,8 @@ impl Worker {
     /// Says that this node is there, and how many tasks the buffer wants.
     fn tell_credits(&mut self) {
         let (running, waiting) = self.queue.counts();
+        global().set(&catalog::WORKER_TASKS, ["running"], running.into());
+        global().set(&catalog::WORKER_TASKS, ["waiting"], waiting.into());
         let mut readings = self.meter.last();
         readings.running = running;
         readings.waiting = waiting;

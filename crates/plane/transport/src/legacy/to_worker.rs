@@ -72,7 +72,10 @@ impl ToWorker {
             Current::InstancesKept(ids) => Self::SandboxesKept(ids),
             Current::LogOwners(owners) => Self::LogOwners(owners),
             Current::Given(number, answer) => Self::Given(number, answer),
-            Current::Services(_) | Current::ServicesKept(_) | Current::ServiceScope(_) => {
+            Current::Services(_)
+            | Current::ServicesKept(_)
+            | Current::ServiceScope(_)
+            | Current::Traces(_) => {
                 return None;
             }
         };

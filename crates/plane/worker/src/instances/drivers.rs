@@ -10,6 +10,7 @@ use prism_driver::{
     SnapshotFacet,
 };
 use prism_spec::InstanceSpec;
+use prism_telemetry::{catalog, global};
 use prism_types::DriverStatus;
 use tokio::sync::{Semaphore, watch};
 
@@ -60,6 +61,10 @@ impl RegisteredDriver {
                 ..DriverStatus::default()
             },
         });
+        let is_up = new.status.error.is_none();
+        for kind in &self.kinds {
+            global().set(&catalog::DRIVER_UP, [kind.as_str()], is_up.into());
+        }
         self.fingerprint.send_if_modified(|current| {
             let kinds = &self.kinds;
             match (&current.status.error, &new.status.error) {

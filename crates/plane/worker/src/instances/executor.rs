@@ -15,12 +15,14 @@ use prism_lifecycle::{
 };
 use prism_protocol::ToControl;
 use prism_spec::InstanceSpec;
+use prism_telemetry::trace;
 use prism_types::{DesiredState, DriftReport, InstanceId, InstancePhase, Millis, StopCause};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::handle::{ExecutorInbox, ExecutorMessage};
+use super::instrument::{OperationKind, OperationMeter};
 use super::operations::OperationError;
 use super::{execs, members, operations, probes, start, unknown};
 use crate::lease::boot_now;
@@ -242,7 +244,9 @@ impl InstanceExecutor {
                 }
             }
             Effect::Stop { id, grace } => {
-                self.begin(id, |shared, record| operations::stop(shared, record, grace));
+                self.begin(id, OperationKind::Stop, |shared, record| {
+                    operations::stop(shared, record, grace)
+                });
             }
             Effect::Release(id) => {
                 self.volume_kills.remove(&id);
@@ -250,9 +254,9 @@ impl InstanceExecutor {
                 if let Some(stop) = self.forced_stops.remove(&id) {
                     stop.abort();
                 }
-                self.begin(id, operations::release);
+                self.begin(id, OperationKind::Release, operations::release);
             }
-            Effect::Destroy(id) => self.begin(id, operations::destroy),
+            Effect::Destroy(id) => self.begin(id, OperationKind::Destroy, operations::destroy),
             Effect::Probe {
                 id,
                 token,
@@ -310,7 +314,7 @@ impl InstanceExecutor {
         }
         let (cancel, inbox) = (CancellationToken::new(), self.inbox.clone());
         self.starts.insert(id, cancel.clone());
-        self.begin(id, |shared, record| {
+        self.begin(id, OperationKind::Start, |shared, record| {
             start::run(shared, inbox, request, record, cancel)
         });
     }
@@ -319,19 +323,23 @@ impl InstanceExecutor {
     fn begin<F, E>(
         &self,
         id: InstanceId,
+        kind: OperationKind,
         operation: impl FnOnce(Arc<WorkerShared>, SavedInstance) -> F,
     ) where
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<OperationError> + Send + 'static,
     {
         let record = self.manager.record(id).expect("an operation has a record");
-        let work = AssertUnwindSafe(operation(self.shared.clone(), record.clone()));
+        let meter = OperationMeter::begin(kind, record, &self.shared.traces);
+        let work = Box::pin(operation(self.shared.clone(), record.clone()));
+        let work = AssertUnwindSafe(trace::in_context(meter.context(), work));
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
             let result: Result<(), OperationError> = match work.catch_unwind().await {
                 Ok(result) => result.map_err(Into::into),
                 Err(_) => Err(operations::PANICKED.to_owned().into()),
             };
+            meter.finish(&result);
             inbox.input(match result {
                 Ok(()) => Input::Completed { id, result: Ok(()) },
                 Err(OperationError::Pull(error)) => Input::PullFailed { id, error },

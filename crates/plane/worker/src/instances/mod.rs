@@ -6,6 +6,7 @@ mod execs;
 mod executor;
 mod fetch;
 mod handle;
+mod instrument;
 mod members;
 mod monitor;
 mod operations;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
+use prism_telemetry::{Timer, catalog};
 use prism_types::InstanceId;
 use tokio::sync::oneshot;
 
@@ -99,6 +100,7 @@ impl DriverMonitor {
 
     /// Returns whether a difference needs confirmation.
     async fn compare_inventory(&self) -> bool {
+        let _timer = Timer::start(&catalog::DRIFT_CHECK_DURATION, []);
         let registered = self.registered();
         let runs = match with_timeout(LIST_TIMEOUT, registered.driver.inventory()).await {
             Ok(Some(runs)) => runs,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prism_driver::{DiskSource, StagedInstance};
 use prism_lifecycle::{Input, SavedInstance, StartRequest};
 use prism_spec::ImageRef;
+use prism_telemetry::trace::Span;
 use prism_types::Env;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -36,6 +37,7 @@ pub(super) async fn run(
     registered.check_privilege(spec)?;
     let mut trees = StagedInputs::default();
     if !spec.is_sandbox() {
+        let _span = Span::child("instance.fetch");
         let fetched =
             cancel.run_until_cancelled(Box::pin(fetch::run(&shared, registered, &record)));
         trees = fetched.await.ok_or_else(cancelled)??;
@@ -66,6 +68,7 @@ pub(super) async fn run(
         queue.acquire().await
     };
     if needs_io {
+        let _span = Span::child("instance.stage");
         let record = record.clone();
         staged = blocking(&shared, move |shared| {
             stage(shared, &record, staged, source)
@@ -76,6 +79,7 @@ pub(super) async fn run(
     staged.volumes.extend(trees.volumes);
     add_replica_variables(&record, &mut staged.env.values);
     staged.replica = record.replica;
+    let _span = Span::child("instance.launch");
     let prepared = registered.driver.prepare(id, spec, &staged).await;
     let pinned_image = prepared.map_err(|e| e.to_string())?;
     drop(permit);

@@ -1,8 +1,10 @@
 //! Handles the runtime events of tasks.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use prism_runtime::RunEvent;
+use prism_telemetry::{catalog, global};
 use prism_types::{RunId, RunReport, StopCause, TaskRef};
 
 use super::Worker;
@@ -36,6 +38,8 @@ impl Worker {
                     Some(task) => {
                         self.queue.took(task.job, report.wall);
                         if self.queue.over(task) {
+                            let wall = Duration::from_millis(report.wall.0);
+                            global().observe(&catalog::TASK_DURATION, [], wall);
                             let spec = self.jobs.get(&task.job).cloned();
                             let counts = spec.as_ref().is_some_and(|s| s.max_failures.is_some());
                             if counts && report.failure().is_some() {
@@ -61,6 +65,7 @@ impl Worker {
     /// The supervisor died and was replaced. The new one tells of what had begun; what was only handed to the old one is lost too.
     fn on_restarted(&mut self) {
         tracing::warn!("the supervisor died and was replaced; its runs are reported as lost");
+        global().add(&catalog::SUPERVISOR_RESTARTS, [], 1);
         self.capabilities.clear();
         if self.look_again.is_some() {
             self.greet_again();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_protocol::ToControl;
+use prism_telemetry::{Timer, catalog, global};
 use prism_types::{Bytes, Id, InstanceId, Name};
 use tokio::task::JoinHandle;
 
@@ -79,6 +80,7 @@ fn count_and_trim(
     sizes: &mut LogSizes,
     owners: Option<&BTreeMap<Id, Name>>,
 ) {
+    let _timer = Timer::start(&catalog::GC_DURATION, ["logs"]);
     let (logs, live) = (shared.config.data_dir.join("logs"), live(shared));
     // On a large disk there is more room for them.
     let part = crate::facts::disk(&logs).map_or(0, |(_, all)| all / 10);
@@ -88,11 +90,17 @@ fn count_and_trim(
         .and_then(|()| owners.map_or(Ok(0), |owners| sizes.trim(&logs, total, &live, owners)));
     match trimmed {
         Ok(0) => {}
-        Ok(freed) => tracing::info!(
-            freed,
-            "removed old logs to stay within the log storage limit"
-        ),
-        Err(e) => tracing::warn!(error = %e, "could not trim the logs; trying again in a minute"),
+        Ok(freed) => {
+            global().add(&catalog::GC_LOG_BYTES, [], freed);
+            tracing::info!(
+                freed,
+                "removed old logs to stay within the log storage limit"
+            );
+        }
+        Err(e) => {
+            global().add(&catalog::GC_FAILURES, [], 1);
+            tracing::warn!(error = %e, "could not trim the logs; trying again in a minute");
+        }
     }
 }
 
@@ -190,7 +198,9 @@ impl Worker {
             for id in gone.into_iter().filter(|id| !is_live(*id)) {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // What stays has no owner now, so the next count asks about it again.
-                let _stays = std::fs::remove_dir_all(dir);
+                if std::fs::remove_dir_all(dir).is_ok() {
+                    global().add(&catalog::GC_REMOVED, ["logs"], 1);
+                }
                 if !answers.contains_key(&id) {
                     crate::staging::forget(&shared, id);
                 }

@@ -67,6 +67,7 @@ impl Worker {
                 ToWorker::Services(update) => self.shared.membership.on_update(update),
                 ToWorker::ServicesKept(keys) => self.shared.membership.on_kept(&keys),
                 ToWorker::ServiceScope(_) => self.shared.membership.on_table_complete(),
+                ToWorker::Traces(links) => self.shared.traces.extend(&links),
                 ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
                 ToWorker::LogOwners(told) => self.on_log_owners(told),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),

@@ -14,7 +14,7 @@ use prism_spec::{IsolationSpec, JobSpec};
 use prism_types::{RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
-use super::WorkerShared;
+use super::{WorkerShared, task_span};
 use crate::metrics::{ExpectedMetrics, Watcher};
 use crate::redact::Redactor;
 use crate::staging::{images, secrets, volumes};
@@ -257,6 +257,7 @@ impl Reports {
 
     /// A task's program runs. What ends before this is told is only told as ended.
     pub(super) fn task_started(&mut self, task: TaskRef, at: TimeMs) {
+        task_span::record(&self.shared.traces, task, None);
         self.started.insert(task, at);
     }
 
@@ -267,6 +268,7 @@ impl Reports {
         mut report: RunReport,
         spec: Option<Arc<JobSpec>>,
     ) {
+        task_span::record(&self.shared.traces, task, report.failure());
         self.started.remove(&task);
         if !self.collecting.insert(task) {
             return;

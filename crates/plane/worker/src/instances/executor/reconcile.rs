@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use prism_lifecycle::{Effect, Input, InstanceManager, InventoryEntry};
 use prism_protocol::ToControl;
+use prism_telemetry::{catalog, global};
 use prism_types::{DriftReport, InstanceId};
 
 use super::{InstanceExecutor, node_time};
@@ -116,6 +117,7 @@ impl InstanceExecutor {
 
     pub(super) fn report_drift(&mut self, report: DriftReport) {
         tracing::warn!(instance = %report.instance, detail = %report.detail, "repairing drift");
+        global().add(&catalog::DRIFT, [report.kind.as_str()], 1);
         if self.unsent_drift.len() >= MAX_UNSENT_DRIFT {
             self.unsent_drift.pop_front();
         }

@@ -1,0 +1,16 @@
+//! Traces, exported over OTLP/HTTP. Until [`start`] is called, spans and tables do nothing.
+//!
+//! A trace outlives its request, and the leader and workers handle many traces in one batch. Spans
+//! therefore name their parent explicitly, and a [`TraceTable`] links work to its trace.
+
+mod collector;
+mod context;
+mod exporter;
+mod span;
+mod table;
+
+pub use collector::Collector;
+pub use context::{current, in_context, log_span, parse_traceparent};
+pub use exporter::{flush, is_enabled, set_node_name, start};
+pub use span::Span;
+pub use table::{TraceOrigin, TraceTable};

@@ -1,0 +1,94 @@
+//! Links work to the trace of the request that caused it, and passes the trace on to workers.
+
+use prism_protocol::ToWorker;
+use prism_state::{Change, State};
+use prism_telemetry::trace::{self, Span, TraceOrigin};
+use prism_types::{Id, InstanceId, InstanceState, JobId, NodeId, TraceContext};
+
+use crate::Control;
+
+const NODES_PER_JOB: usize = 16;
+const INSTANCES_PER_WORKLOAD: usize = 32;
+/// A rollout fetches its image first, which must leave room for the replicas.
+const FETCHES_PER_WORKLOAD: usize = 8;
+
+/// The work that a change may start, judged before it is applied to `state`.
+pub(crate) fn requested_work(state: &State, change: &Change) -> Option<Id> {
+    match change {
+        Change::JobAdded(job, _) => Some(job.id.0),
+        Change::Job(job) => {
+            let old = state.job(job.id)?.record();
+            (old.paused || old.state.is_final()).then_some(job.id.0)
+        }
+        Change::Workload(workload) => Some(workload.id.0),
+        Change::Instance(new) if new.is_sandbox() => {
+            let old = state.instance(new.id);
+            old.is_none_or(|old| old.state.is_final())
+                .then_some(new.id.0)
+        }
+        _ => None,
+    }
+}
+
+impl Control {
+    /// Call before sending the assignment.
+    pub(crate) fn trace_assignment(&self, node: NodeId, job: JobId) {
+        let origin = self.shared.traces.claim(job.0, node.0.0, NODES_PER_JOB);
+        if let Some(link) =
+            origin.and_then(|origin| schedule_span(origin, node, "prism.job.id", job.0))
+        {
+            self.tell(node, ToWorker::Traces(vec![link]));
+        }
+    }
+
+    /// Call before sending the orders.
+    pub(crate) async fn trace_orders(&self, node: NodeId, ids: &[InstanceId]) {
+        if !trace::is_enabled() {
+            return;
+        }
+        let links: Vec<_> = self
+            .read(|state| {
+                ids.iter()
+                    .filter_map(|id| self.trace_start(state, node, *id))
+                    .collect()
+            })
+            .await;
+        if !links.is_empty() {
+            self.tell(node, ToWorker::Traces(links));
+        }
+    }
+
+    fn trace_start(
+        &self,
+        state: &State,
+        node: NodeId,
+        id: InstanceId,
+    ) -> Option<(Id, TraceContext)> {
+        let instance = state
+            .instance(id)
+            .filter(|instance| instance.state == InstanceState::Starting)?;
+        let owner = instance
+            .parent
+            .workload()
+            .map_or(id.0, |workload| workload.0);
+        let limit = match instance.spec.fetch_only {
+            true => FETCHES_PER_WORKLOAD,
+            false => INSTANCES_PER_WORKLOAD,
+        };
+        let origin = self.shared.traces.claim(owner, id.0.0, limit)?;
+        schedule_span(origin, node, "prism.instance.id", id.0)
+    }
+}
+
+/// Records the wait for a node, and returns the parent for that node's spans.
+fn schedule_span(
+    origin: TraceOrigin,
+    node: NodeId,
+    key: &str,
+    id: Id,
+) -> Option<(Id, TraceContext)> {
+    let mut span = Span::since("schedule", origin);
+    span.text(key, id);
+    span.text("prism.node.id", node);
+    Some((id, span.context()?))
+}

@@ -1,0 +1,100 @@
+//! Settings for traces and for a worker's metrics port.
+
+use std::net::SocketAddr;
+
+use prism_telemetry::trace::{self, Collector};
+use prism_types::{Fault, Reason};
+use tokio::net::TcpListener;
+
+use crate::settings::Mode;
+use crate::{FatalError, help};
+
+pub(crate) const FILE_KEYS: [&str; 2] = ["metrics", "otlp_endpoint"];
+
+const HEADERS_VARIABLE: &str = "OTEL_EXPORTER_OTLP_HEADERS";
+
+// Both the flags and the keys of the configuration file.
+#[derive(Debug, Default, clap::Args, serde::Deserialize)]
+#[serde(default)]
+pub(crate) struct TelemetryArgs {
+    /// Serve a worker's Prometheus metrics on this address, such as 0.0.0.0:8009, without TLS or a token. Servers use their API port
+    #[arg(long, env = "PRISM_METRICS", value_name = "ADDRESS")]
+    #[arg(help_heading = help::MONITORING)]
+    metrics: Option<String>,
+    /// Send traces to this OTLP/HTTP collector, such as http://localhost:4318; set it on every node
+    #[arg(long, global = true, env = "PRISM_OTLP_ENDPOINT", value_name = "URL")]
+    #[arg(help_heading = help::MONITORING, hide_env_values = true)]
+    otlp_endpoint: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct TelemetrySettings {
+    metrics: Option<SocketAddr>,
+    collector: Option<Collector>,
+}
+
+pub(crate) fn read(
+    flags: TelemetryArgs,
+    file: TelemetryArgs,
+    mode: Mode,
+) -> Result<TelemetrySettings, String> {
+    let metrics = flags.metrics.or(file.metrics);
+    let endpoint = flags.otlp_endpoint.or(file.otlp_endpoint);
+    Ok(TelemetrySettings {
+        metrics: metrics
+            .map(|text| metrics_address(&text, mode))
+            .transpose()?,
+        collector: endpoint.as_deref().map(collector).transpose()?,
+    })
+}
+
+fn metrics_address(text: &str, mode: Mode) -> Result<SocketAddr, String> {
+    if mode != Mode::Worker {
+        return Err("--metrics is for workers; a server has /metrics on its API port".to_owned());
+    }
+    text.parse()
+        .map_err(|_| format!("--metrics: expected IP:PORT, such as 0.0.0.0:8009, found {text:?}"))
+}
+
+/// The errors quote neither value, because both may hold credentials.
+fn collector(endpoint: &str) -> Result<Collector, String> {
+    let headers = std::env::var(HEADERS_VARIABLE).unwrap_or_default();
+    Collector::new(endpoint)
+        .ok_or("--otlp-endpoint: expected an HTTP or HTTPS URL, such as http://localhost:4318")?
+        .with_headers(&headers)
+        .ok_or_else(|| format!("{HEADERS_VARIABLE}: expected comma-separated NAME=VALUE pairs"))
+}
+
+/// Runs before the node starts, so that a port in use fails before any work is adopted.
+pub(crate) async fn start(settings: &TelemetrySettings) -> Result<(), FatalError> {
+    if let Some(address) = settings.metrics {
+        let listener = TcpListener::bind(address).await.map_err(|e| FatalError {
+            code: Fault::Listen.as_code(),
+            message: format!("cannot serve metrics on {address}: {e}; nothing was started"),
+            next: Some("choose another address with --metrics"),
+        })?;
+        let address = listener.local_addr().unwrap_or(address);
+        tracing::info!(%address, "serving metrics");
+        tokio::spawn(prism_telemetry::serve_worker_metrics(listener));
+    }
+    if let Some(collector) = &settings.collector {
+        trace::start(collector.clone()).map_err(|e| FatalError {
+            code: Reason::Internal.as_code(),
+            message: format!("cannot start the trace exporter: {e}; nothing was started"),
+            next: None,
+        })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_worker_has_a_metrics_port() {
+        assert!(metrics_address("[::]:8009", Mode::Worker).is_ok());
+        let refused = metrics_address("[::]:8009", Mode::Bootstrap);
+        assert!(refused.is_err_and(|why| why.contains("API port")));
+    }
+}

@@ -1,0 +1,41 @@
+# Input for `promtool test rules`.
+rule_files: [../../../../packaging/monitoring/alerts.yml]
+tests:
+  - name: a stale follower raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'prism_store_leader{job="prism",instance="a"}', values: 1+0x40}
+      - {series: 'prism_store_leader{job="prism",instance="b"}', values: 0+0x40}
+      - {series: 'prism_nodes{job="prism",instance="a",state="OFFLINE"}', values: 0+0x40}
+      - {series: 'prism_nodes{job="prism",instance="b",state="OFFLINE"}', values: 1+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+  - name: no server leads
+    interval: 1m
+    input_series:
+      - {series: 'prism_store_leader{job="prism",instance="a"}', values: 0+0x40}
+      - {series: 'prism_store_leader{job="prism",instance="b"}', values: 0+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="PrismNoLeader"}', value: 1}
+  - name: nodes and work fail
+    interval: 1m
+    input_series:
+      - {series: 'prism_store_leader{job="prism",instance="a"}', values: 1+0x40}
+      - {series: 'prism_nodes{job="prism",instance="a",state="OFFLINE"}', values: 1+0x40}
+      - {series: 'prism_tasks_finished_total{job="prism",instance="a",state="FAILED"}', values: 0+5x40}
+      - {series: 'prism_tasks_finished_total{job="prism",instance="a",state="COMPLETED"}', values: 0+5x40}
+      - {series: 'prism_instance_restarts_total{job="prism",instance="a"}', values: 0+1x40}
+      - {series: 'prism_driver_up{job="prism",instance="b",kind="docker"}', values: 0+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="PrismNodeOffline"}', value: 1}
+          - {labels: '{alertname="PrismTasksFailing"}', value: 1}
+          - {labels: '{alertname="PrismInstancesRestarting"}', value: 1}
+          - {labels: '{alertname="PrismDriverDown"}', value: 1}

@@ -1,0 +1,4 @@
+//! Tests metrics, traces and history with the third-party programs that read them.
+
+mod metrics;
+mod traces;

@@ -43,6 +43,18 @@ pub fn new_token(id: TokenId, secret: [u8; 32]) -> NewToken {
     }
 }
 
+/// Creates a token with a random secret.
+pub(crate) fn random_token(id: TokenId) -> ApiResult<NewToken> {
+    let mut secret = [0; 32];
+    getrandom::fill(&mut secret).map_err(|e| {
+        ApiError::new(
+            Reason::Internal,
+            format!("cannot get random bytes from the operating system: {e}"),
+        )
+    })?;
+    Ok(new_token(id, secret))
+}
+
 fn check_of(id: &str, digits: &str) -> String {
     let all: [u8; 32] = Sha256::digest(format!("pt_{id}_{digits}")).into();
     let some = &all[..CHECK_DIGITS / 2];
@@ -72,6 +84,8 @@ pub(crate) struct Caller {
     pub(crate) expires: Option<TimeMs>,
     /// The certificate that was shown instead of the token, if it was.
     pub(crate) client: Option<Arc<Client>>,
+    /// The hash of the session or login link that was presented instead of the token.
+    pub(crate) login: Option<[u8; 32]>,
 }
 
 /// Checks the `Authorization` header for a route, or without one the certificate that the connection has shown.
@@ -169,6 +183,7 @@ fn allowed(record: &TokenRecord, route: &Route, now: TimeMs) -> ApiResult<Caller
             scope: Arc::new(record.scope.clone()),
             expires: record.expires,
             client: None,
+            login: None,
         }),
         Err(why) => Err(forbidden(record, route, role, why)),
     }

@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::effect::EffectTracker;
 use crate::forward::{self, ForwardError, ReplayableRequest};
 use crate::leader_router::{LeaderRouter, RouteTarget};
+use crate::logins::LoginSecret;
 use crate::pipeline::{X_CLIENT, X_FROM, X_REQUEST_ID};
 
 /// How long it is tried to hand a request on, and the pause between two attempts.
@@ -44,6 +45,7 @@ pub(crate) async fn hand_on(
         }
     }
     // From outside nobody says by a header who they are.
+    LoginSecret::write_header(&mut request);
     request.headers_mut().remove(X_CLIENT);
     if let Some(client) = Client::of(&request)
         && let Ok(value) = HeaderValue::from_str(&client.to_string())

@@ -45,6 +45,7 @@ mod list;
 mod locks;
 mod log_events;
 mod log_source;
+mod logins;
 mod logs;
 mod memory_budget;
 mod metrics;
@@ -91,7 +92,9 @@ pub use gossip_keys::{Gossip, GossipHint, GossipStats, HintState, KeyChange, Key
 pub use join_tokens::JoinEndpoint;
 pub use leader_router::{GatewayDeps, ServerDialer, ServerStream};
 pub use query::check_query;
-pub use server::http2::{ApiConnection, serve_http2};
+pub use server::api_connection::ApiConnection;
+pub use server::frontend::Frontend;
+pub use server::http2::serve_http2;
 pub use server::{Gateway, serve, serve_tls};
 pub use tls::TlsProvider;
 pub use vault_secrets::SecretReader;

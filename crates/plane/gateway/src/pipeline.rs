@@ -25,6 +25,7 @@ use crate::effect::EffectTracker;
 use crate::failover::{ForwardOutcome, hand_on};
 use crate::heartbeat::Heartbeat;
 use crate::leader_router::RouteTarget;
+use crate::logins::LoginSecret;
 use crate::query::Query;
 use crate::request_span;
 use crate::server::Peer;
@@ -55,6 +56,9 @@ pub(crate) async fn run(
     let request_id = request_id(request.headers());
     let id = HeaderValue::from_str(&request_id);
     let is_handed_on = entry.handed_on;
+    if is_handed_on {
+        LoginSecret::read_header(&mut request);
+    }
     // Signs of life are for the server to give that the client has asked.
     let heartbeat = Heartbeat::of(
         route.filter(|_| !is_handed_on),
@@ -279,7 +283,7 @@ async fn serve(
     let query = Query::parse(route, parts.uri.query());
     refuse_token_in_url(route, &parts)?;
     let in_url = Query::token(route, parts.uri.query());
-    let caller = caller(app, route, (&parts.headers, in_url), client.as_ref()).await?;
+    let caller = caller(app, route, (&parts, in_url), client.as_ref()).await?;
     let params = params.map_err(|why| ApiError::not_found(format!("invalid path: {why}")))?;
     let query = query?;
     let (body, room) = body::read(app, route, &parts.headers, body).await?;
@@ -351,13 +355,16 @@ fn refuse_token_in_url(route: &Route, parts: &request::Parts) -> ApiResult<()> {
 async fn caller(
     app: &App,
     route: &Route,
-    (headers, in_url): (&HeaderMap, Option<String>),
+    (parts, in_url): (&request::Parts, Option<String>),
     client: Option<&Client>,
 ) -> ApiResult<Option<auth::Caller>> {
     if matches!(route.access, Access::Open) {
         return Ok(None);
     }
-    let headers = headers.get_all(AUTHORIZATION);
+    if let Some(login) = parts.extensions.get::<LoginSecret>() {
+        return login.check(&app.control, route).await.map(Some);
+    }
+    let headers = parts.headers.get_all(AUTHORIZATION);
     let in_url = in_url.map(|token| format!("Bearer {token}"));
     let headers: Vec<&[u8]> = match &in_url {
         Some(bearer) => vec![bearer.as_bytes()],

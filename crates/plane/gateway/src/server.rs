@@ -1,5 +1,7 @@
 //! The HTTP listener: limits connections, disconnects slow clients and drains on shutdown.
 
+pub(crate) mod api_connection;
+pub(crate) mod frontend;
 pub(crate) mod http2;
 
 use std::io;
@@ -10,9 +12,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, HttpBody};
-use axum::http::{Request, Response};
+use axum::http::{Request, Response, Version};
 use hyper::body::Incoming;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
@@ -216,13 +218,13 @@ impl AcceptedClient {
         let (service, taken) = (self.service.clone(), self.place.clone());
         let (peer, asked) = (self.peer, Arc::new(AtomicBool::new(false)));
         let (asks, patience) = (asked.clone(), self.patience.clone());
-        let service = service_fn(move |mut request: Request<Incoming>| {
+        let router = self.gateway.router.clone();
+        let service = service_fn(move |request: Request<Incoming>| {
             asks.store(true, Ordering::Relaxed);
-            request.extensions_mut().insert(Peer(peer));
-            if let Some(client) = &client {
-                request.extensions_mut().insert(client.clone());
-            }
-            answered(service.clone(), taken.clone(), patience.clone(), request)
+            let (config, version) = (&router.common.config, request.version());
+            let request = request.map(Body::new);
+            let response = frontend::route(config, service.clone(), peer, client.clone(), request);
+            answered(response, taken.clone(), patience.clone(), version)
         });
         let http = http(&self.gateway.router.common.config);
         let connection = watcher.watch(http.serve_connection(stream, service));
@@ -254,14 +256,14 @@ impl Peer {
 
 /// Answers a request; its connection is busy until the last byte of the answer.
 async fn answered(
-    http_router: Router,
+    response: BoxFuture<'static, Response<Body>>,
     place: Arc<ConnectionSlot>,
     patience: WriteTimeout,
-    request: Request<Incoming>,
+    version: Version,
 ) -> Result<Response<Body>, std::convert::Infallible> {
     let busy = place.busy();
-    let has_no_chunks = request.version() == axum::http::Version::HTTP_10;
-    let answer = TowerToHyperService::new(http_router).call(request).await?;
+    let has_no_chunks = version == Version::HTTP_10;
+    let answer = response.await;
     let is_stream = answer.body().size_hint().exact().is_none();
     patience.set(is_stream, is_stream && has_no_chunks);
     Ok(answer.map(|body| connections::holding(body, busy)))

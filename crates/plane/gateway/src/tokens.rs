@@ -37,7 +37,7 @@ fn view(state: &State, record: &TokenRecord) -> TokenView {
     }
 }
 
-fn listed<T: Clone>(some: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
+pub(crate) fn listed<T: Clone>(some: Option<&BTreeSet<T>>) -> Option<Vec<T>> {
     some.map(|some| some.iter().cloned().collect())
 }
 
@@ -116,16 +116,9 @@ pub(crate) async fn create(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
         );
     }
     let expires = length.map(|length| app.control.now().after(length));
-    let mut secret = [0; 32];
-    getrandom::fill(&mut secret).map_err(|e| {
-        ApiError::new(
-            Reason::Internal,
-            format!("cannot get random bytes from the operating system: {e}"),
-        )
-    })?;
     let (ms, entropy) = app.control.mint();
     let minted = TokenId::new(ms, entropy);
-    let token = auth::new_token(minted, secret);
+    let token = auth::random_token(minted)?;
     let command = Command::CreateToken {
         id: minted,
         name: body.name.clone(),

@@ -18,6 +18,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::auth::{self, Caller};
+use crate::logins::has_logged_out;
 
 /// A body that breaks off when something is over.
 struct CancellableBody {
@@ -131,14 +132,16 @@ pub(crate) async fn bounded(
     }
 }
 
-/// Waits until the token is revoked or has expired.
+/// Waits until the token is revoked or has expired, or the session has ended.
 async fn over(app: Arc<App>, caller: Caller) {
     loop {
         let left = caller.expires.map(|at| at.since(app.control.now()).0);
         let left = left.map_or(Duration::MAX, |ms| Duration::from_millis(ms + 1));
         tokio::time::sleep(app.config.token_check.min(left)).await;
-        if !auth::is_good(&app.control, &caller).await {
-            tracing::info!(token = %caller.token, "closed a stream because its token is no longer valid");
+        if !auth::is_good(&app.control, &caller).await
+            || has_logged_out(&app.control, &caller).await
+        {
+            tracing::info!(token = %caller.token, "closed a stream because its token or session is no longer valid");
             return;
         }
     }

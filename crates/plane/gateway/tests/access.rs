@@ -355,6 +355,13 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
     let admin = server.token(Role::Admin).await;
     let path = "/api/v1/cluster/backup";
     send(&server, &admin, "POST", path, Value::Null).await.ok();
+    for (method, path) in [
+        ("POST", "/login-links"),
+        ("POST", "/sessions"),
+        ("DELETE", "/sessions"),
+    ] {
+        As(&server, &admin).ok(method, path, Value::Null).await;
+    }
     let secret = change_everything(&server, &As(&server, &admin)).await;
     let all = audits(&server, &admin).await;
     let ops = all.iter().map(|e| e["audit"]["op"].as_str().unwrap());

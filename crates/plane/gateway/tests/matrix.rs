@@ -457,7 +457,8 @@ async fn a_token_for_one_noun_and_one_verb_opens_exactly_their_rows() {
             };
             let (_, token) = w.server.scoped(Role::Admin, scope).await;
             for route in ROUTES.iter().filter(|r| r.access != Access::Open) {
-                let open = route.noun == *noun && route.verb == *verb;
+                let open =
+                    route.reach == Reach::Caller || (route.noun, route.verb) == (*noun, *verb);
                 let answer = w.ask(route, "nothing-here", &token).await;
                 let cell = format!("{} {noun} {verb}: {}", route.op.name(), answer.status);
                 assert_eq!(answer.status != 403, open, "{cell}");

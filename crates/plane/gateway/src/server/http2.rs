@@ -1,11 +1,9 @@
 //! An HTTP/2 listener for services that translate another protocol into API requests.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
-use axum::http::{Request, Response};
+use axum::http::Request;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -15,33 +13,13 @@ use prism_pki::VerifiedClient;
 use prism_store::BoxFuture;
 use tokio::net::TcpListener;
 
-use super::{AcceptedClient, Gateway, Peer};
+use super::api_connection::ApiConnection;
+use super::{AcceptedClient, Gateway};
 use crate::connections;
 use crate::tls::TlsProvider;
 
 /// Concurrent requests per connection.
 const STREAMS_MAX: u32 = 64;
-
-/// Access to the API as the holder of a verified client certificate.
-#[derive(Clone, Debug)]
-pub struct ApiConnection {
-    api: Router,
-    peer: SocketAddr,
-    client: Arc<VerifiedClient>,
-}
-
-impl ApiConnection {
-    /// Handles a request as if the client had sent it to the HTTP API.
-    pub fn send(&self, mut request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
-        request.extensions_mut().insert(Peer(self.peer));
-        request.extensions_mut().insert(self.client.clone());
-        let response = TowerToHyperService::new(self.api.clone()).call(request);
-        Box::pin(async move {
-            let Ok(response) = response.await;
-            response
-        })
-    }
-}
 
 /// Serves `service` over HTTP/2 and TLS until shutdown. A request has an [`ApiConnection`]
 /// extension only if its client presented a certificate.
@@ -71,7 +49,7 @@ impl AcceptedClient {
     {
         let (api, peer, slot) = (self.service, self.peer, self.place.clone());
         let is_anonymous = client.is_none();
-        let api = client.map(|client| ApiConnection { api, peer, client });
+        let api = client.map(|client| ApiConnection::new(api, peer, Some(client)));
         let service = service_fn(move |mut request: Request<Incoming>| {
             if let Some(api) = &api {
                 request.extensions_mut().insert(api.clone());

@@ -1,0 +1,93 @@
+//! Divides the API port between the API, its JSON index and a web frontend.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::header::{ACCEPT, VARY};
+use axum::http::{HeaderValue, Method, Request, Response};
+use prism_api::{PREFIX, ROUTES};
+use prism_pki::VerifiedClient;
+use prism_store::BoxFuture;
+use serde_json::json;
+
+use super::api_connection::ApiConnection;
+use crate::{GatewayConfig, accept, answer, body};
+
+/// A web interface that is served on the API port.
+pub trait Frontend: std::fmt::Debug + Send + Sync {
+    /// Whether a path belongs to the frontend instead of the API.
+    fn handles(&self, path: &str) -> bool;
+
+    /// The configured address for browsers, without a trailing slash.
+    fn public_url(&self) -> Option<String>;
+
+    /// Responds to a request. `api` has no credentials, and `tls` describes the listener.
+    fn serve(
+        &self,
+        request: Request<Body>,
+        api: ApiConnection,
+        tls: bool,
+    ) -> BoxFuture<'_, Response<Body>>;
+}
+
+pub(super) fn route(
+    config: &GatewayConfig,
+    api: Router,
+    peer: SocketAddr,
+    certificate: Option<Arc<VerifiedClient>>,
+    request: Request<Body>,
+) -> BoxFuture<'static, Response<Body>> {
+    let path = request.uri().path();
+    let frontend = config
+        .frontend
+        .as_ref()
+        .filter(|frontend| frontend.handles(path));
+    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    if path == "/" && is_read && (frontend.is_none() || prefers_json(&request)) {
+        return Box::pin(std::future::ready(index(&config.version)));
+    }
+    let Some(frontend) = frontend.cloned() else {
+        return ApiConnection::new(api, peer, certificate).send(request);
+    };
+    // Browsers present certificates unprompted, so a certificate would defeat logging out.
+    let (api, tls) = (ApiConnection::new(api, peer, None), config.tls);
+    Box::pin(async move {
+        let request = body::drained(request).await;
+        frontend.serve(request, api, tls).await
+    })
+}
+
+fn prefers_json(request: &Request<Body>) -> bool {
+    let header = request
+        .headers()
+        .get(ACCEPT)
+        .and_then(|value| value.to_str().ok());
+    let header = header.unwrap_or_default().to_ascii_lowercase();
+    header.contains(accept::JSON)
+        && accept::best(&header, &[accept::JSON, "text/html"]) == accept::JSON
+}
+
+fn index(version: &str) -> Response<Body> {
+    let is_top_level = |path: &&str| {
+        path.rsplit_once('/')
+            .is_some_and(|(parent, name)| parent == PREFIX && !name.contains('.'))
+    };
+    let reads = ROUTES.iter().filter(|route| !route.changes());
+    let resources: Vec<&str> = reads.map(|route| route.path).filter(is_top_level).collect();
+    let index = json!({
+        "name": "prism",
+        "version": version,
+        "api": PREFIX,
+        "openapi": "/openapi.json",
+        "health": "/health",
+        "metrics": "/metrics",
+        "resources": resources,
+    });
+    let mut response = answer::of(accept::JSON, answer::line(&index));
+    response
+        .headers_mut()
+        .insert(VARY, HeaderValue::from_static("accept"));
+    response
+}

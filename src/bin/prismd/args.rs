@@ -147,6 +147,8 @@ pub(crate) struct Args {
     #[arg(long, global = true, env = "PRISM_GRPC", value_name = "ADDRESS")]
     #[arg(help_heading = help::WORKLOADS)]
     pub(crate) grpc: Option<String>,
+    #[command(flatten)]
+    pub(crate) history: crate::history::HistoryArgs,
     /// Log level: error, warn, info, debug or trace; DEBUG=true selects debug [default: info]
     #[arg(long, global = true, env = "PRISM_LOG_LEVEL", value_name = "LEVEL")]
     #[arg(help_heading = help::LOGGING)]

@@ -13,6 +13,7 @@ mod drivers;
 mod end;
 mod etcd;
 mod help;
+mod history;
 mod issuer;
 mod journal;
 mod keep;
@@ -245,6 +246,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.grpc = settings.grpc;
     config.drivers = settings.drivers.clone();
     config.services = settings.services.clone();
+    config.history = settings.history.clone();
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();

@@ -205,6 +205,8 @@ struct File {
     #[serde(flatten)]
     services: crate::services::ServiceArgs,
     #[serde(flatten)]
+    history: crate::history::HistoryArgs,
+    #[serde(flatten)]
     timeouts: crate::timeouts::TimeoutArgs,
     #[serde(flatten)]
     telemetry: crate::telemetry::TelemetryArgs,
@@ -281,6 +283,7 @@ pub(crate) struct Settings {
     pub(crate) grpc: Option<SocketAddr>,
     pub(crate) drivers: prism_daemon::DriverSettings,
     pub(crate) services: prism_daemon::ServiceSettings,
+    pub(crate) history: Option<prism_daemon::HistorySettings>,
     pub(crate) tls: Option<TlsFiles>,
     pub(crate) data_dir: PathBuf,
     pub(crate) labels: Labels,
@@ -346,6 +349,7 @@ impl Settings {
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
             drivers: crate::drivers::read(args.drivers, file.drivers)?,
+            history: crate::history::read(args.history, file.history, mode)?,
             services: crate::services::read(args.services, file.services, mode)?,
             telemetry: crate::telemetry::read(args.telemetry, file.telemetry, mode)?,
             timeouts: crate::timeouts::read(args.timeouts, file.timeouts)?,
@@ -508,6 +512,23 @@ pub(crate) fn one_of(what: &str, given: &str, known: &[&str]) -> Result<String, 
     ))
 }
 
+/// The parser quotes the faulty line. A line with a URL is only numbered, because it may contain a password.
+fn describe_toml_error(text: &str, error: &toml::de::Error) -> String {
+    let offset = error
+        .span()
+        .map_or(0, |span| span.start)
+        .min(text.trim_end().len());
+    let line = text
+        .bytes()
+        .take(offset)
+        .filter(|byte| *byte == b'\n')
+        .count();
+    match text.lines().nth(line) {
+        Some(quoted) if quoted.contains("://") => format!("line {}: {}", line + 1, error.message()),
+        _ => error.to_string(),
+    }
+}
+
 fn read_file(path: &Path) -> Result<File, String> {
     let text = std::fs::read_to_string(path).map_err(|e| {
         const SAMPLE: &str = "/usr/share/prism/prism.toml";
@@ -517,7 +538,8 @@ fn read_file(path: &Path) -> Result<File, String> {
         };
         format!("cannot read {}: {e}{hint}", path.display())
     })?;
-    let mut file: File = toml::from_str(&text).map_err(|e| format!("{}: {e}", path.display()))?;
+    let mut file: File = toml::from_str(&text)
+        .map_err(|e| format!("{}: {}", path.display(), describe_toml_error(&text, &e)))?;
     if let Some(key) = file.unknown.keys().next() {
         let known = || {
             let all = FILE_KEYS.into_iter().chain(etcd::FILE_KEYS);
@@ -528,6 +550,7 @@ fn read_file(path: &Path) -> Result<File, String> {
                 .chain(crate::telemetry::FILE_KEYS)
                 .chain(crate::drivers::FILE_KEYS)
                 .chain(crate::services::FILE_KEYS)
+                .chain(crate::history::FILE_KEYS)
         };
         let hint =
             nearest(key, known()).map_or_else(String::new, |n| format!("; did you mean {n:?}"));
@@ -545,6 +568,7 @@ fn read_file(path: &Path) -> Result<File, String> {
         &mut file.tls_key,
         &mut file.tls_ca,
         &mut file.services.acme_ca,
+        &mut file.history.history_password_file,
     ];
     for named in paths.into_iter().flatten() {
         *named = beside(folder, named);
@@ -625,11 +649,18 @@ mod tests {
             .chain(crate::telemetry::FILE_KEYS)
             .chain(crate::drivers::FILE_KEYS)
             .chain(crate::services::FILE_KEYS)
+            .chain(crate::history::FILE_KEYS)
         {
             assert!(keys.contains_key(key), "{key}");
         }
         let file: File = toml::from_str(&all).unwrap();
         assert!(file.unknown.is_empty(), "{:?}", file.unknown);
+    }
+
+    #[test]
+    fn a_syntax_error_does_not_quote_a_password() {
+        let why = read("history_url = 'postgres://a:s3cret@localhost", "dev").unwrap_err();
+        assert!(why.contains("line 1") && !why.contains("s3cret"), "{why}");
     }
 
     #[test]

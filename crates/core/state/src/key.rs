@@ -2,7 +2,7 @@
 
 use prism_types::{Id, InstanceId, JobId, Name, NodeId, NodeNo, ScheduleId, TokenId, WorkloadId};
 
-use crate::DenyTarget;
+use crate::{DenyTarget, Subject};
 
 pub(crate) const META: &str = "meta";
 pub(crate) const GOSSIP: &str = "gossip";
@@ -154,4 +154,21 @@ pub fn job_results_prefix(job: JobId) -> String {
 /// What the keys of the results of one block of a job begin with (task `i` is in block `i / 512`).
 pub fn results_prefix(job: JobId, block: u32) -> String {
     format!("results/{job}/{block:08x}/")
+}
+
+/// The key prefixes from which [`crate::State::load`] rebuilds one job, node or workload, without its placements.
+/// The first is the key of the record itself. Other subjects have none.
+pub fn record_prefixes(subject: &Subject) -> Vec<String> {
+    match *subject {
+        Subject::Job(id) => vec![
+            job(id),
+            spec(id),
+            owner(id.0),
+            sweep(id),
+            format!("tasks/{id}/"),
+        ],
+        Subject::Node(id) => vec![node(id)],
+        Subject::Workload(id) => vec![workload(id), format!("revisions/{id}/")],
+        _ => Vec::new(),
+    }
 }

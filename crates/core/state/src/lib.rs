@@ -92,7 +92,8 @@ pub use job::Job;
 pub use job_dependencies::{ResolvedAfter, SelectedJob};
 pub use job_stats::JobStats;
 pub use key::{
-    blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, results_prefix,
+    blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, record_prefixes,
+    results_prefix,
 };
 pub use login::{LoginKind, LoginRecord};
 pub use member::{

@@ -54,6 +54,20 @@ pub fn roots_pem() -> String {
     ROOTS.iter().map(pem).collect()
 }
 
+/// TLS settings for a protocol other than HTTP. They trust only `roots`, or by default the system's roots.
+pub fn tls_config(
+    roots: Option<&[rustls::pki_types::CertificateDer<'_>]>,
+) -> Result<rustls::ClientConfig, rustls::Error> {
+    let roots: Vec<Certificate<'static>> = match roots {
+        Some(roots) => roots
+            .iter()
+            .map(|root| Certificate::from_der(root).to_owned())
+            .collect(),
+        None => ROOTS.to_vec(),
+    };
+    verifier::RootVerifier::new(roots.into()).into_config()
+}
+
 /// The address of a URL that needs no lookup.
 pub fn address_of(url: &url::Url) -> Option<IpAddr> {
     match url.host()? {

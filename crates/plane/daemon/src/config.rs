@@ -64,6 +64,8 @@ pub struct NodeConfig {
     pub drivers: crate::DriverSettings,
     /// Settings of the service proxy and ACME.
     pub services: crate::ServiceSettings,
+    /// The PostgreSQL database to which this server exports history while it leads.
+    pub history: Option<crate::HistorySettings>,
     /// Drivers for custom kinds, in addition to the built-in drivers.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
@@ -124,6 +126,7 @@ impl NodeConfig {
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
             services: crate::ServiceSettings::default(),
+            history: None,
             extra_drivers: Vec::new(),
             cache_dir: None,
             plain_instead: false,

@@ -65,6 +65,7 @@ pub use prism_control::ControlError;
 pub use prism_driver_docker::DockerConfig;
 pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
 pub use prism_gateway::CorsOrigin;
+pub use prism_history::HistorySettings;
 pub use prism_pki::{ClusterId, CommonToken, JoinToken};
 pub use prism_state::Retention;
 pub use prism_vault::Config as VaultConfig;

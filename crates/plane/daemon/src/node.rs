@@ -349,6 +349,15 @@ async fn lead(
     format_upgrade::await_first_round(&seats).await;
     let mut serving = vec![tend];
     serving.extend(services::spawn_acme(config, &seats, &stop_serving));
+    if let Some(settings) = config.history.clone() {
+        let (export, stop) = (
+            prism_history::run(seats.clone(), settings),
+            stop_serving.clone(),
+        );
+        serving.push(tokio::spawn(async move {
+            stop.run_until_cancelled(export).await;
+        }));
+    }
     // `prismctl run` bounds what its runs leave by itself.
     if !config.is_brief {
         let janitor = retention::keep_to(config.retention, seats.clone(), stop_serving.clone());

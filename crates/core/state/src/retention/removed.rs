@@ -1,6 +1,6 @@
 //! Tombstones, which let a lookup report when and why a resource was removed.
 
-use prism_types::{Id, JobState, Name, Reason, Rejection, TimeMs};
+use prism_types::{Id, JobId, JobState, Name, Reason, Rejection, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use crate::{State, Visibility};
@@ -79,6 +79,16 @@ impl State {
         named
             .filter(is_one)
             .find(|r| visibility.looks_in(&r.namespace))
+    }
+
+    /// The jobs after `id` that have a tombstone, oldest first.
+    pub fn removed_jobs_after(&self, id: JobId) -> impl Iterator<Item = JobId> {
+        self.removed
+            .range(id.0..)
+            .filter(move |(_, record)| {
+                record.id != id.0 && matches!(record.kind, RemovedKind::Job(_))
+            })
+            .map(|(id, _)| JobId(*id))
     }
 
     /// The newest removed job of a group.

@@ -71,6 +71,22 @@ pub fn python(session: &Session<'_>) -> Result<Outcome> {
     Ok(session.check(&mut command)?.and(session.check(&mut mypy)?))
 }
 
+/// Lints, type-checks and unit-tests the JavaScript.
+pub fn javascript(session: &Session<'_>) -> Result<Outcome> {
+    session.check(&mut Command::new(
+        session.repo.root.join("test/dashboard/lint"),
+    ))
+}
+
+/// Walks the dashboard in Chromium.
+pub fn dashboard(session: &Session<'_>) -> Result<Outcome> {
+    let mut command = Command::new(session.repo.root.join("test/dashboard/run"));
+    command
+        .env("PRISM_BIN_DIR", &session.built()?.binaries)
+        .env("TMPDIR", session.directory()?);
+    session.slots.run(|| session.check(&mut command))
+}
+
 /// Builds the API documentation, denying warnings.
 pub fn doc(session: &Session<'_>) -> Result<Outcome> {
     let mut command = session.repo.cargo();

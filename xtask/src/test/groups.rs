@@ -61,6 +61,14 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Check(checks::python),
     },
     Group {
+        name: "javascript",
+        about: "eslint, tsc and unit tests on the dashboard's scripts",
+        phase: GroupPhase::Lint,
+        long_only: false,
+        skip_reason: host::javascript,
+        work: GroupWork::Check(checks::javascript),
+    },
+    Group {
         name: "doc",
         about: "rustdoc without warnings",
         phase: GroupPhase::Lint,
@@ -107,6 +115,14 @@ pub const GROUPS: &[Group] = &[
         long_only: true,
         skip_reason: host::programs,
         work: GroupWork::Tests(Suite::Programs, RunAs::Caller),
+    },
+    Group {
+        name: "dashboard",
+        about: "the dashboard's pages and actions in Chromium",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::browser,
+        work: GroupWork::Check(checks::dashboard),
     },
     Group {
         name: "e2e",

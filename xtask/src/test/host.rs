@@ -126,6 +126,21 @@ pub fn observability(session: &Session<'_>) -> Option<String> {
         .or_else(|| networks(session))
 }
 
+/// Requires Node.js and the packages of `test/dashboard`.
+pub fn javascript(_: &Session<'_>) -> Option<String> {
+    missing(&[
+        "/opt/prism-test/node/bin/node",
+        "/opt/prism-test/browser/node_modules/.bin/eslint",
+    ])
+}
+
+/// Requires Chromium and a network namespace to run it in.
+pub fn browser(session: &Session<'_>) -> Option<String> {
+    javascript(session)
+        .or_else(|| missing(&["chromium", "/bin/busybox"]))
+        .or_else(|| networks(session))
+}
+
 fn probe(session: &Session<'_>, mut command: Command, problem: &str) -> Option<String> {
     match session.run(&mut command) {
         Ok(ended) if ended.ok => None,

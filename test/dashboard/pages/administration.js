@@ -1,0 +1,57 @@
+// Tokens, namespaces, events and audit.
+
+import assert from "node:assert/strict";
+
+import { MARKUP, browserTest, server } from "../support/fixture.js";
+
+browserTest("a token is created, limited to its role, audited and revoked", async (tab) => {
+  await tab.open("/ui/tokens");
+  await tab.follow("New token");
+  await tab.fill("Name", MARKUP);
+  await tab.main.getByLabel("Role").selectOption("viewer");
+  await tab.inspect("token-form");
+  await tab.press("Create token");
+  const token = await tab.page.locator("#token-secret").innerText();
+
+  tab.expectError(/status of 401/);
+  await tab.press("Log out", tab.page);
+  await tab.open("/ui/nodes/node-1");
+  await tab.logIn(token);
+  await tab.see("h1", "node-1");
+  assert.equal(await tab.button("Drain").count(), 0);
+  await tab.press("Log out", tab.page);
+
+  await tab.open("/ui/tokens");
+  await tab.logIn(server.token);
+  await tab.inspect("tokens");
+  await tab.confirm("Revoke", tab.row(MARKUP));
+  assert.ok((await server.api("/tokens")).items.every(({ name }) => name !== MARKUP));
+  await tab.open("/ui/audit");
+  await tab.see("tbody", "revoke");
+  await tab.inspect("audit");
+  await tab.follow("Verify");
+  await tab.seeState("Intact");
+});
+
+browserTest("a namespace is created, selected and deleted", async (tab) => {
+  await tab.open("/ui/namespaces");
+  await tab.follow("New namespace");
+  await tab.fill("Name", "research");
+  await tab.inspect("namespace-form");
+  await tab.press("Save");
+  await tab.inspect("namespaces");
+  await server.finished(await server.submit("private", "true", { namespace: "research" }));
+
+  const navigation = tab.page.getByRole("banner");
+  await navigation.getByTitle("Switch namespace").click();
+  await tab.follow("research", navigation);
+  await tab.follow("Jobs", navigation);
+  await tab.see("tbody", "private");
+  assert.equal(await tab.main.locator("tbody tr").count(), 1);
+  await tab.follow("Events", navigation);
+  await tab.see("tbody", "private");
+  await tab.inspect("events");
+  await tab.open("/ui/namespaces");
+  await tab.confirm("Delete", tab.row("research"));
+  assert.equal(await tab.row("research").count(), 0);
+});

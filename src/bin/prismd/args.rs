@@ -120,6 +120,10 @@ pub(crate) struct Args {
     )]
     #[arg(help_heading = help::API)]
     pub(crate) cors_origins: Option<Vec<String>>,
+    /// Address of the dashboard behind a reverse proxy, such as `https://example.com/prism/`
+    #[arg(long, global = true, env = "PRISM_PUBLIC_URL", value_name = "URL")]
+    #[arg(help_heading = help::API)]
+    pub(crate) public_url: Option<String>,
     /// Allow unsandboxed tasks (`isolation: none`) and host directory mounts (`volumes`) for tokens with that permission
     #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
     #[arg(help_heading = help::TASKS)]

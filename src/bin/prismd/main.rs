@@ -251,6 +251,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();
     config.cors_origins = settings.cors_origins.clone();
+    config.public_url = settings.public_url.clone();
     config.allow_plain = settings.allow_plain;
     config.pressure_threshold = settings.pressure_threshold;
     config.serf = settings.serf;

@@ -192,6 +192,7 @@ struct File {
     data_dir: Option<PathBuf>,
     labels: BTreeMap<String, String>,
     cors_origins: Vec<String>,
+    public_url: Option<String>,
     allow_plain: Option<bool>,
     pressure_threshold: Option<f64>,
     log_level: Option<String>,
@@ -218,8 +219,9 @@ struct File {
     unknown: BTreeMap<String, toml::Value>,
 }
 
-const FILE_KEYS: [&str; 24] = [
+const FILE_KEYS: [&str; 25] = [
     "cors_origins",
+    "public_url",
     "bootstrap",
     "role",
     "serf",
@@ -289,6 +291,7 @@ pub(crate) struct Settings {
     pub(crate) labels: Labels,
     pub(crate) allow_plain: bool,
     pub(crate) cors_origins: Vec<prism_daemon::CorsOrigin>,
+    pub(crate) public_url: Option<prism_daemon::PublicUrl>,
     pub(crate) offers: prism_daemon::OfferConfig,
     pub(crate) telemetry: crate::telemetry::TelemetrySettings,
     pub(crate) timeouts: prism_daemon::ClusterTimeouts,
@@ -346,6 +349,7 @@ impl Settings {
             data_dir: data_dir(args.data_dir.or(file.data_dir), mode)?,
             labels,
             cors_origins: origins(&args.cors_origins.unwrap_or(file.cors_origins))?,
+            public_url: public_url(args.public_url.or(file.public_url))?,
             allow_plain: args.allow_plain || file.allow_plain.unwrap_or(false),
             offers: crate::offers::read(args.offers, file.offers)?,
             drivers: crate::drivers::read(args.drivers, file.drivers)?,
@@ -384,6 +388,13 @@ fn expect_config(
         servers,
         token: token_file.map_or(Ok(None), token)?,
     }))
+}
+
+fn public_url(given: Option<String>) -> Result<Option<prism_daemon::PublicUrl>, String> {
+    let given = given.filter(|text| !text.trim().is_empty());
+    given
+        .map(|text| text.parse().map_err(|why| format!("--public-url: {why}")))
+        .transpose()
 }
 
 fn origins(given: &[String]) -> Result<Vec<prism_daemon::CorsOrigin>, String> {

@@ -79,6 +79,7 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-cluster",
             "prism-gossip",
             "prism-grpc",
+            "prism-dashboard",
             "prism-acme",
             "prism-history",
             "prism-transport",

@@ -58,6 +58,8 @@ pub struct NodeConfig {
     pub allow_plain: bool,
     /// Pages of these origins may ask the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
+    /// The dashboard's address behind a proxy.
+    pub public_url: Option<crate::PublicUrl>,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::OfferConfig,
     /// Settings of the built-in drivers.
@@ -123,6 +125,7 @@ impl NodeConfig {
             sandboxes_in_memory: false,
             allow_plain: false,
             cors_origins: Vec::new(),
+            public_url: None,
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
             services: crate::ServiceSettings::default(),

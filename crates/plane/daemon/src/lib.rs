@@ -62,6 +62,7 @@ pub use joining::JoinConfig;
 pub use node::{Node, start};
 pub use prism_acme::AcmeSettings;
 pub use prism_control::ControlError;
+pub use prism_dashboard::PublicUrl;
 pub use prism_driver_docker::DockerConfig;
 pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
 pub use prism_gateway::CorsOrigin;

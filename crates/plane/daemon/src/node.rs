@@ -286,6 +286,9 @@ fn gateway_config(
     // A killed server leaves its checkouts and image archives behind.
     let _usually_missing = fs::remove_dir_all(&gateway.checkout_dir);
     gateway.cors_origins = config.cors_origins.clone();
+    if !config.is_brief {
+        gateway.frontend = Some(prism_dashboard::frontend(config.public_url.clone()));
+    }
     gateway.secret_reader = crate::vault_secrets::reader(config)?;
     gateway.tls = config.api_tls;
     gateway.memory = (!config.is_brief).then(retention::memory);

@@ -1,0 +1,154 @@
+//! The guard around all pages: base path, origin check, session and security headers.
+
+mod address;
+mod cookie;
+mod headers;
+mod login;
+mod public_url;
+mod resume;
+mod session;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use futures::future::BoxFuture;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use prism_api::LOGIN_PATH;
+use prism_gateway::{ApiConnection, Frontend};
+
+use address::Address;
+pub(crate) use headers::AllowInlineStyles;
+pub use public_url::PublicUrl;
+pub(crate) use session::Session;
+
+/// Request extension with the prefix of every link: empty, or a path such as `/prism`.
+#[derive(Clone, Debug)]
+pub(crate) struct BasePath(pub String);
+
+/// Requires a session for everything in `pages` except assets.
+pub(crate) fn protect(pages: Router, public_url: Option<PublicUrl>) -> Arc<dyn Frontend> {
+    // Converts the handlers to services once instead of for every request.
+    let pages = pages.with_state(());
+    Arc::new(Guard { pages, public_url })
+}
+
+#[derive(Debug)]
+struct Guard {
+    pages: Router,
+    public_url: Option<PublicUrl>,
+}
+
+impl Guard {
+    fn strip_base(&self, target: &str) -> Option<String> {
+        self.public_url.as_ref()?.strip_base(target)
+    }
+}
+
+impl Frontend for Guard {
+    fn handles(&self, path: &str) -> bool {
+        let stripped = self.strip_base(path);
+        is_page(stripped.as_deref().unwrap_or(path))
+    }
+
+    fn public_url(&self) -> Option<String> {
+        self.public_url.as_ref().map(ToString::to_string)
+    }
+
+    fn serve(&self, request: Request, api: ApiConnection, tls: bool) -> BoxFuture<'_, Response> {
+        let (mut head, body) = request.into_parts();
+        let stripped = head
+            .uri
+            .path_and_query()
+            .and_then(|target| self.strip_base(target.as_str()));
+        if let Some(uri) = stripped.and_then(|target| target.parse().ok()) {
+            head.uri = uri;
+        }
+        let address = Address::of(&head.headers, self.public_url.as_ref(), tls);
+        head.extensions.insert(BasePath(address.base.clone()));
+        let visit = Visit {
+            head,
+            address,
+            api,
+            pages: self.pages.clone(),
+        };
+        Box::pin(async move {
+            let result = visit.respond(body).await;
+            let response = result.unwrap_or_else(|refusal| login::refused(&visit, &refusal));
+            headers::secure(response, &visit.head.headers)
+        })
+    }
+}
+
+fn is_page(path: &str) -> bool {
+    matches!(path, "/" | "/ui") || path.starts_with("/ui/")
+}
+
+/// Why a request does not reach its page.
+#[derive(Debug)]
+struct Refusal {
+    status: StatusCode,
+    message: String,
+}
+
+impl Refusal {
+    fn new(status: StatusCode, message: impl ToString) -> Self {
+        let message = message.to_string();
+        Self { status, message }
+    }
+}
+
+/// A request whose caller is not yet known. Its URI excludes the base path.
+struct Visit {
+    head: Parts,
+    address: Address,
+    api: ApiConnection,
+    pages: Router,
+}
+
+impl Visit {
+    async fn respond(&self, body: Body) -> Result<Response, Refusal> {
+        let Parts {
+            method,
+            uri,
+            headers,
+            ..
+        } = &self.head;
+        let is_read = [Method::GET, Method::HEAD].contains(method);
+        // Browsers send `Origin` with every POST, so this exempts only scripts with a token.
+        let is_scripted_login = uri.path() == LOGIN_PATH
+            && !headers.contains_key("origin")
+            && !headers.contains_key("sec-fetch-site");
+        if !is_read && !is_scripted_login {
+            self.address.check_origin(headers)?;
+        }
+        match uri.path() {
+            LOGIN_PATH if is_read => login::show(self).await,
+            LOGIN_PATH => login::submit(self, body).await,
+            "/ui/logout" if !is_read => login::log_out(self).await,
+            path if path.starts_with("/ui/assets/") => Ok(self.page(self.head.clone(), body).await),
+            _ => match Session::find(self).await? {
+                Some(session) => {
+                    let mut head = self.head.clone();
+                    head.extensions.insert(session);
+                    Ok(self.page(head, body).await)
+                }
+                None => login::require(self, body).await,
+            },
+        }
+    }
+
+    fn page(&self, head: Parts, body: Body) -> BoxFuture<'static, Response> {
+        let request = Request::from_parts(head, body);
+        let response = TowerToHyperService::new(self.pages.clone()).call(request);
+        Box::pin(async move {
+            let Ok(response) = response.await;
+            response
+        })
+    }
+}

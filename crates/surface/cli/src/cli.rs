@@ -118,6 +118,8 @@ pub enum Command {
     /// Manage the certificate authority and block cluster members
     #[command(subcommand)]
     Ca(verb::ca::CaCommand),
+    /// Open the dashboard in a browser, logged in
+    Open(verb::open::OpenArgs),
     /// Show a summary of the cluster
     Info(verb::info::InfoArgs),
     /// Print or follow the event log
@@ -176,6 +178,7 @@ impl Command {
             }
             Self::Peer(c) => ("peer", true, c.about()),
             Self::Namespace(c) => ("namespace", true, c.about()),
+            Self::Open(_) => ("login link", false, (None, false)),
             Self::Backup(_) => ("backup", false, (None, false)),
             Self::Restore(_) => ("backup", false, (None, true)),
             Self::Server(c) => ("join token", false, (None, c.changes())),

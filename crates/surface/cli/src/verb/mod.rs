@@ -14,6 +14,7 @@ pub mod issue;
 pub mod job;
 pub mod namespace;
 pub mod node;
+pub mod open;
 pub mod peer;
 pub mod peer_key;
 pub mod recover;

@@ -1,0 +1,78 @@
+//! `open`: open the dashboard with a single-use login link.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use clap::Args;
+use prism_api::{LoginLink, Op};
+use prism_client::RawRequest;
+use serde_json::json;
+
+use crate::exit::{CliResult, Exit};
+use crate::output::{CliOutput, Format, Table};
+use crate::server::{Server, typed};
+
+/// Open the dashboard in a browser, logged in with your token's permissions.
+#[derive(Args, Debug)]
+pub struct OpenArgs {
+    /// Only print the single-use login link, without starting $BROWSER or xdg-open
+    #[arg(long)]
+    print: bool,
+}
+
+/// Prints a login link and opens it.
+///
+/// # Errors
+/// When the server refuses the link, or the output cannot be written.
+pub async fn run(args: &OpenArgs, server: &Server, out: &CliOutput) -> CliResult {
+    let link: LoginLink = typed(&server.ask(RawRequest::new(Op::LoginLinkCreate)).await?)?;
+    let url = absolute_url(&link, server.address());
+    out.close_to_others();
+    if out.format == Format::Table {
+        out.print(&format!("{url}\n"))?;
+    } else {
+        out.doc(&json!({"url": url, "expires": link.expires}), Table::fields)?;
+    }
+    if !args.print {
+        match launch(&url).await {
+            Ok(()) => out.note("opening this link in your browser; it works once"),
+            Err(error) => out.note(&format!(
+                "cannot start a browser: {error}; open the link yourself within 5 minutes"
+            )),
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// The result is passed to a local program, so the server can only choose a web address.
+fn absolute_url(link: &LoginLink, api: &str) -> String {
+    let is_web = |url: &String| url.starts_with("https://") || url.starts_with("http://");
+    let public = link.url.clone().filter(is_web);
+    public.unwrap_or_else(|| format!("{api}{}", link.path))
+}
+
+async fn launch(url: &str) -> io::Result<()> {
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let display = variable("DISPLAY").or(variable("WAYLAND_DISPLAY"));
+    let program = variable("BROWSER").or(display.map(|_| "xdg-open".to_owned()));
+    let program = program.ok_or_else(|| io::Error::other("no display is available"))?;
+    let mut child = Command::new(&program)
+        .arg(url)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()
+        .map_err(|error| io::Error::other(format!("{program}: {error}")))?;
+    // A newly started browser keeps running, so wait only for an early failure.
+    for _ in 0..50 {
+        match child.try_wait()? {
+            Some(status) if status.success() => break,
+            Some(status) => return Err(io::Error::other(format!("{program}: {status}"))),
+            None => tokio::time::sleep(Duration::from_millis(20)).await,
+        }
+    }
+    Ok(())
+}

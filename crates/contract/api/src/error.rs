@@ -1,5 +1,6 @@
 //! The error response body and the mapping from reasons to HTTP statuses.
 
+use prism_spec::{SpecError, locate_field};
 use prism_types::{FailureCause, Outcome, Reason, Rejection};
 use serde_json::Value;
 
@@ -43,6 +44,26 @@ impl ErrorBody {
             request_id: request_id.into(),
             details: Value::Object(details),
         }
+    }
+
+    /// Replaces the error's position in the request with the position of its field in the spec
+    /// file from which the request was built. Returns `None` if the error names no field.
+    pub fn locate_in(&self, file: &str, text: &[u8]) -> Option<SpecError> {
+        let details = &self.details;
+        let implied = (self.cause == Some(FailureCause::NodeTooSmall)).then_some("resources");
+        let field = details["field"].as_str().or(implied)?;
+        let position = format!("request:{}:{}: ", details["line"], details["column"]);
+        let mut message = self.message.as_str();
+        for prefix in [position, format!("{field}: ")] {
+            message = message.strip_prefix(prefix.as_str()).unwrap_or(message);
+        }
+        Some(SpecError {
+            file: file.to_owned(),
+            place: locate_field(file, text, field),
+            field: field.to_owned(),
+            message: message.to_owned(),
+            cause: None,
+        })
     }
 }
 

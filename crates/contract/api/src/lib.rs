@@ -10,11 +10,13 @@ mod submission;
 mod wire;
 mod access;
 mod cluster;
+mod counted_page;
 mod data;
 mod error;
 mod exec;
 mod files;
 mod job;
+mod job_progress;
 mod join;
 mod lenient;
 mod login;
@@ -41,6 +43,7 @@ pub use cluster::{
     MissingNode, NodeCounts, NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView,
     PeerView, RestoreView,
 };
+pub use counted_page::CountedPage;
 pub use data::{
     ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
     VaultSecretBody, VolumeCreate, VolumeView,
@@ -52,6 +55,7 @@ pub use files::{
     Stream, Written,
 };
 pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
+pub use job_progress::{JobNodeTasks, JobProgress};
 pub use join::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, DeniedView, JoinTokenCreate,
     JoinTokenCreated, JoinTokenView, JoinedView, MemberRole, RotationView,

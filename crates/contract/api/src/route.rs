@@ -354,6 +354,8 @@ NodeLabel,
     JobGet,
     /// `GET /jobs/{id}/tasks`
     JobTasks,
+    /// `GET /jobs/{id}/progress`
+    JobProgress,
     /// `GET /jobs/{id}/results`
     JobResults,
     /// `GET /jobs/{id}/logs`

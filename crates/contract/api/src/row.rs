@@ -52,6 +52,11 @@ pub(crate) const OFFSET: Param = param(
     ParamKind::Integer(u64::MAX),
     "Byte offset to start at",
 );
+pub(crate) const TAIL_BYTES: Param = param(
+    "tail_bytes",
+    ParamKind::Integer(u32::MAX as u64),
+    "Start at most this many bytes before the current end, also when resuming",
+);
 pub(crate) const STREAM: Param = param(
     "stream",
     ParamKind::Choice(&["stdout", "stderr"]),
@@ -167,6 +172,26 @@ pub(crate) const LIST_JOBS: &[Param] = &[
     OWNER,
     param("name", ParamKind::Text, "Filter by name"),
     param("group", ParamKind::Text, "Filter by group"),
+    param(
+        "search",
+        ParamKind::Text,
+        "Filter by part of the name, or by ID",
+    ),
+    param(
+        "failures",
+        ParamKind::Flag,
+        "Filter by whether any task has failed",
+    ),
+    param(
+        "sort",
+        ParamKind::Choice(&["created", "name", "finished", "tasks", "failed"]),
+        "The value that `order` applies to. Default: `created`",
+    ),
+    param(
+        "counts",
+        ParamKind::Flag,
+        "Include the number of items in each state",
+    ),
 ];
 
 pub(crate) const fn row(

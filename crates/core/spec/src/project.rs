@@ -118,6 +118,25 @@ pub fn is_beneath(path: &str) -> bool {
 }
 
 impl Manifest {
+    /// Lists a spec's inline files, for uploading them as a tree.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn of_files(files: Vec<crate::FileSpec>) -> Result<Self, String> {
+        let mut manifest = Self::default();
+        for file in files {
+            manifest.entries.push(ManifestEntry {
+                path: file.path,
+                sha256: Some(file.sha256),
+                size: file.size,
+                executable: file.mode & 0o100 != 0,
+                ..ManifestEntry::default()
+            });
+        }
+        manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
+        Self::parse(&manifest.to_bytes())
+    }
+
     /// Reads one that may be anybody's. Its entries can be made in their order without ever going through a link.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::http::{Response, StatusCode};
 use bytes::Bytes;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::api_error::{ApiError, ApiResult};
 
@@ -66,10 +67,12 @@ pub(crate) fn page_of_texts(
     items: impl Iterator<Item = String>,
     next: Option<String>,
 ) -> ApiResult<Response<Body>> {
-    let items = items
-        .map(serde_json::value::RawValue::from_string)
-        .collect::<Result<Vec<_>, _>>();
-    let items =
-        items.map_err(|why| ApiError::new(prism_types::Reason::Internal, why.to_string()))?;
+    let items = verbatim(items)?;
     json(&prism_api::Page { items, next })
+}
+
+/// Wraps JSON texts so that they are serialized unchanged.
+pub(crate) fn verbatim(items: impl Iterator<Item = String>) -> ApiResult<Vec<Box<RawValue>>> {
+    let items: Result<Vec<_>, _> = items.map(RawValue::from_string).collect();
+    items.map_err(|why| ApiError::new(prism_types::Reason::Internal, why.to_string()))
 }

@@ -331,6 +331,7 @@ pub(crate) async fn dispatch(
         Op::JobSubmit => boxed(|| submit::job(app, request)).await,
         Op::JobList => boxed(|| jobs::list(app, &request)).await,
         Op::JobGet => boxed(|| jobs::get(app, &request)).await,
+        Op::JobProgress => boxed(|| crate::job_progress::get(app, &request)).await,
         Op::JobTasks => boxed(|| tasks::list(app, &request)).await,
         Op::JobResults => boxed(|| results::stream(app, &request)).await,
         Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs => {

@@ -13,7 +13,7 @@ use prism_types::{JobId, JobState, TaskState};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::list::{Filter, Period, cursor, limit, page, tag};
+use crate::job_list::JobQuery;
 use crate::{answer, history, watch};
 
 pub(crate) fn no_tasks() -> TaskCounts {
@@ -111,65 +111,10 @@ fn shown_spec(job: &Job) -> Option<serde_json::Value> {
     Some(json)
 }
 
-/// Jobs that pass, one more than wanted; `read` makes the item while the state is held.
-pub(crate) async fn select<T: Send>(
-    app: &App,
-    request: &ApiRequest,
-    wanted: impl Fn(&Job) -> bool,
-    read: impl Fn(&State, &Job) -> T,
-) -> ApiResult<Vec<T>> {
-    let filter = Filter::of(request)?;
-    let after: Option<JobId> = cursor(request, &tag(request, "j", "asc"))?;
-    let take = limit(request)? + 1;
-    let finished = Period::of(request, "finished")?;
-    if !finished.has(None)
-        && !JobState::ALL
-            .iter()
-            .any(|state| state.is_final() && request.query.takes_state(state.as_str()))
-    {
-        return Err(ApiError::invalid(
-            "jobs in that state have not finished, so nothing can match",
-        )
-        .detail("field", "state"));
-    }
-    let name = request.query.text("name");
-    let group = request.query.text("group");
-    let passes = |job: &Job| {
-        let spec = job.spec();
-        wanted(job)
-            && filter.takes(&spec.labels, &spec.namespace)
-            && request.query.takes_state(job.record().state.as_str())
-            && filter.created.has(Some(job.record().created))
-            && finished.has(job.record().finished)
-            && name.is_none_or(|n| n == spec.name.as_str())
-            && group.is_none_or(|g| spec.group.as_ref().is_some_and(|own| own.as_str() == g))
-    };
-    let found = app
-        .control
-        .read(|s| {
-            let passing = |job: &&Job| passes(job) && filter.takes_owner(s, job.id().0);
-            let jobs: Box<dyn Iterator<Item = &Job>> = match (request.query.text("order"), after) {
-                (Some("asc"), _) => Box::new(s.jobs().skip_while(|job| Some(job.id()) <= after)),
-                (_, Some(id)) => Box::new(s.jobs_before(id).rev()),
-                (_, None) => Box::new(s.jobs().rev()),
-            };
-            jobs.filter(passing)
-                .take(take)
-                .map(|job| read(s, job))
-                .collect()
-        })
-        .await;
-    Ok(found)
-}
-
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let items = select(app, request, |_| true, |s, job| view(s, job, false)).await?;
-    answer::json(&page(
-        items,
-        limit(request)?,
-        &tag(request, "j", "asc"),
-        |j| j.id.to_string(),
-    ))
+    let query = JobQuery::of(request)?;
+    let page = |s: &State| query.page(s, |job| view(s, job, false));
+    answer::json(&app.control.read(page).await)
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

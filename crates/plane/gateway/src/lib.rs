@@ -38,6 +38,8 @@ mod heartbeat;
 mod history;
 mod idempotency;
 mod images;
+mod job_list;
+mod job_progress;
 mod jobs;
 mod join_tokens;
 mod leader_router;

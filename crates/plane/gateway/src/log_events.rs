@@ -343,7 +343,11 @@ impl LogFollower {
             .await;
         }
         if let bytes @ 1.. = offset.saturating_sub(self.number("offset")) {
-            let gap = json!({"message": format!("{bytes} bytes were dropped because of the log size limit"), "bytes": bytes});
+            let message = match self.request.query.text("tail_bytes") {
+                Some(_) => format!("{bytes} bytes of earlier output were skipped"),
+                None => format!("{bytes} bytes were dropped because of the log size limit"),
+            };
+            let gap = json!({"message": message, "bytes": bytes});
             send(sink, sse::event(&id(offset), "gap", &gap)).await;
         }
         let stream = if self.request.query.text("stream") == Some("stderr") {

@@ -34,6 +34,30 @@ impl LogSource {
             .await
     }
 
+    /// The offset of the last `bytes` bytes, but at least `from`. Nodes do not report the length
+    /// of an output, so this searches for it with one-byte reads.
+    pub(crate) async fn tail_offset(&self, from: u64, bytes: u64) -> Result<u64, NodeError> {
+        let (mut low, mut high) = (from, from);
+        for power in 16..48 {
+            if !self.extends_past(high.saturating_add(bytes)).await? {
+                break;
+            }
+            (low, high) = (high.saturating_add(1), high.saturating_add(1 << power));
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.extends_past(middle.saturating_add(bytes)).await? {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    async fn extends_past(&self, offset: u64) -> Result<bool, NodeError> {
+        Ok(!self.read(offset, 1, None).await?.data.is_empty())
+    }
+
     /// The reader that wanted what comes from `next` on is gone: a task need not wait for it. A command's reader comes back.
     pub(crate) async fn leave(&self, next: u64) {
         if matches!(self.of, LogOf::Task(_) | LogOf::Instance(_)) {

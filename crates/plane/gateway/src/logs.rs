@@ -41,11 +41,16 @@ fn stream_of(request: &ApiRequest) -> Stream {
 struct Source {
     log_source: LogSource,
     follow: bool,
+    tail_bytes: Option<u64>,
 }
 
 impl Source {
     /// Answers with the output; the first piece is read before the head goes out, so that errors have their status.
     async fn answer(mut self, app: &Arc<App>, offset: u64) -> ApiResult<Response<Body>> {
+        let offset = match self.tail_bytes {
+            Some(bytes) => self.log_source.tail_offset(offset, bytes).await?,
+            None => offset,
+        };
         let first = self
             .log_source
             .read(offset, app.streams.piece(), None)
@@ -221,6 +226,7 @@ pub(crate) async fn from_node(
             stream: stream_of(request),
         },
         follow: request.query.flag("follow"),
+        tail_bytes: request.query.number("tail_bytes"),
     };
     source
         .answer(app, request.query.number("offset").unwrap_or(0))
@@ -268,6 +274,7 @@ pub(crate) async fn job(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 stream: stream_of(request),
             },
             follow,
+            tail_bytes: request.query.number("tail_bytes"),
         };
         match source.answer(app, offset).await {
             Ok(mut response) => {

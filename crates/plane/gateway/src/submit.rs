@@ -199,8 +199,9 @@ pub(crate) async fn job(app: &Arc<App>, request: ApiRequest) -> ApiResult<Respon
 }
 
 pub(crate) async fn sweep(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let omit_beams = request.query.flag("summary");
     let id = submit(app, request, WireKind::Sweep).await?;
-    sweeps::by_id(app, id).await
+    sweeps::respond(app, id, omit_beams).await
 }
 
 pub(crate) async fn sandbox(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {

@@ -344,6 +344,28 @@ pub(crate) fn record_of(row: &TaskRow, records: &mut Records) -> Option<ResultRe
     (row.task.state.is_final() && record.attempt == row.task.attempt).then_some(record)
 }
 
+/// The `state` and `node` parameters of a task list.
+struct TaskFilter {
+    states: Vec<TaskState>,
+    node: Option<prism_types::NodeId>,
+}
+
+impl TaskFilter {
+    fn of(state: &prism_state::State, request: &ApiRequest) -> ApiResult<Self> {
+        let mut states = TaskState::ALL.to_vec();
+        states.retain(|state| request.query.takes_state(state.as_str()));
+        let node = request.query.text("node").map(|name| state.find_node(name));
+        Ok(Self {
+            states,
+            node: node.transpose()?.map(|node| node.record().id),
+        })
+    }
+
+    fn matches(&self, task: &prism_state::TaskView) -> bool {
+        self.states.contains(&task.state) && self.node.is_none_or(|id| task.node == Some(id))
+    }
+}
+
 /// `GET /jobs/{id}/tasks`
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
@@ -356,15 +378,27 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .await?;
     let limit = limit(request)?;
     let after: Option<u32> = cursor(request, "t")?;
-    let mut from = after.map_or(0, |index| index.saturating_add(1));
+    let filter = app.control.read(|s| TaskFilter::of(s, request)).await?;
+    let first = request.query.number("from").unwrap_or(0) as u32;
+    let mut from = after.map_or(first, |index| index.saturating_add(1));
     let mut views: Vec<(u32, String)> = Vec::new();
     let mut left = PAGE_BYTES;
     while from < total && views.len() <= limit && left > 0 {
         let end = ((from / BLOCK + 1) * BLOCK).min(total);
-        let rows = rows(app, id, from, usize::try_from(end - from).unwrap_or(0)).await;
+        let length = (end - from) as usize;
+        let has_match = |s: &prism_state::State| {
+            s.tasks(id, from)
+                .take(length)
+                .any(|task| filter.matches(&task))
+        };
+        if !app.control.read(has_match).await {
+            from = end;
+            continue;
+        }
+        let rows = rows(app, id, from, length).await;
         let picked: Vec<_> = rows
             .into_iter()
-            .filter(|row| request.query.takes_state(row.task.state.as_str()))
+            .filter(|row| filter.matches(&row.task))
             .take(limit + 1 - views.len())
             .collect();
         let mut records = if picked.iter().any(|row| row.task.state.is_final()) {

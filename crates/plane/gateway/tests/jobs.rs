@@ -1,5 +1,7 @@
 //! Tests the job, sweep, node and event routes with a real control plane and a fake node.
 
+mod browsing;
+
 use crate::harness;
 
 use harness::{Request, Server, server};

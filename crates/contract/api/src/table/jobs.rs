@@ -2,12 +2,19 @@
 
 use prism_types::Noun;
 
-use crate::route::{Method, Op, ParamKind, Payload, Route, json, lines};
+use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json, lines};
 use crate::row::{
     ACCESS_TOKEN, CURSOR, FIT, FOLLOW, INDEXES, INTO, LAST_EVENT, LIMIT, LIST_JOBS, OFFSET,
-    OUTPUT_FORMAT, STREAM, TASK_STATE, TASKS, WAIT, WITHIN, get, param, post, row,
+    OUTPUT_FORMAT, STREAM, TAIL_BYTES, TASK_STATE, TASKS, WAIT, WITHIN, get, param, post, row,
 };
-use crate::{JobView, Page, Role, TaskView};
+use crate::{CountedPage, JobProgress, JobView, Page, Role, TaskView};
+
+const FROM: Param = param(
+    "from",
+    ParamKind::Integer(u32::MAX as u64),
+    "First task index to return",
+);
+const NODE: Param = param("node", ParamKind::Text, "Filter by node name or ID");
 
 pub(super) const ROUTES: &[Route] = &[
     post(Op::JobSubmit, "/api/v1/jobs", Noun::Jobs, "Submit a job")
@@ -23,7 +30,7 @@ pub(super) const ROUTES: &[Route] = &[
         "List jobs and sweeps, newest first",
     )
     .query(LIST_JOBS)
-    .answers(json::<Page<JobView>>()),
+    .answers(json::<CountedPage<JobView>>()),
     get(
         Op::JobGet,
         "/api/v1/jobs/{id}",
@@ -46,8 +53,15 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Jobs,
         "List a job's tasks in index order",
     )
-    .query(&[WITHIN, LIMIT, CURSOR, TASK_STATE])
+    .query(&[WITHIN, LIMIT, CURSOR, TASK_STATE, FROM, NODE])
     .answers(json::<Page<TaskView>>()),
+    get(
+        Op::JobProgress,
+        "/api/v1/jobs/{id}/progress",
+        Noun::Jobs,
+        "Count a job's tasks by index range and by node",
+    )
+    .answers(json::<JobProgress>()),
     get(
         Op::JobResults,
         "/api/v1/jobs/{id}/results",
@@ -63,11 +77,7 @@ pub(super) const ROUTES: &[Route] = &[
             ParamKind::Choice(&["ndjson", "json", "sse"]),
             "JSON lines, a JSON array or server-sent events. Overrides `Accept`",
         ),
-        param(
-            "from",
-            ParamKind::Integer(u32::MAX as u64),
-            "First task index to return",
-        ),
+        FROM,
         LAST_EVENT,
         ACCESS_TOKEN,
     ])
@@ -101,6 +111,7 @@ pub(super) const ROUTES: &[Route] = &[
         ),
         STREAM,
         OFFSET,
+        TAIL_BYTES,
         FOLLOW,
         OUTPUT_FORMAT,
         LAST_EVENT,

@@ -4,7 +4,7 @@ use prism_types::Noun;
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, json};
 use crate::row::{FIT, INTO, LIST_JOBS, WAIT, WITHIN, get, param, post, row};
-use crate::{JobView, Page, Role, SweepSummary, SweepView};
+use crate::{CountedPage, JobView, Role, SweepSummary, SweepView};
 
 pub(super) const ROUTES: &[Route] = &[
     row(
@@ -21,7 +21,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sweeps,
         "Submit a sweep",
     )
-    .query(&[FIT, INTO])
+    .query(&[FIT, INTO, param("summary", ParamKind::Flag, "Omit the beams")])
     .large()
     .takes(Payload::Spec("sweep"))
     .created()
@@ -33,7 +33,7 @@ pub(super) const ROUTES: &[Route] = &[
         "List sweeps, newest first",
     )
     .query(LIST_JOBS)
-    .answers(json::<Page<SweepSummary>>()),
+    .answers(json::<CountedPage<SweepSummary>>()),
     get(
         Op::SweepGet,
         "/api/v1/sweeps/{id}",

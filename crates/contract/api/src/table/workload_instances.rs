@@ -6,7 +6,7 @@ use prism_types::Noun;
 use crate::route::{Op, Param, ParamKind, Payload, Route, json, lines};
 use crate::row::{
     ACCESS_TOKEN, CURSOR, EXEC_EOF, EXEC_STREAM, FOLLOW, LAST_EVENT, LIMIT, OFFSET, OUTPUT_FORMAT,
-    STREAM, WAIT, WITHIN, get, param, post,
+    STREAM, TAIL_BYTES, WAIT, WITHIN, get, param, post,
 };
 use crate::{ExecBody, ExecEvent, ExecView, InstanceView, Page, Role, SignalBody, TtySize};
 
@@ -59,6 +59,7 @@ pub(super) const ROUTES: &[Route] = &[
         INSTANCE,
         STREAM,
         OFFSET,
+        TAIL_BYTES,
         FOLLOW,
         OUTPUT_FORMAT,
         LAST_EVENT,

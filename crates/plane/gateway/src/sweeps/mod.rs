@@ -19,7 +19,7 @@ use whole::BeamReader;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::list::{limit, page};
+use crate::job_list::JobQuery;
 use crate::tasks::TaskRow;
 use crate::{answer, jobs, stream};
 
@@ -152,7 +152,16 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     if let Some(limit) = request.query.duration("wait") {
         crate::watch::job_end(app, request, id, limit).await?;
     }
-    if !request.query.flag("summary") {
+    respond(app, id, request.query.flag("summary")).await
+}
+
+/// The response for one sweep.
+pub(crate) async fn respond(
+    app: &Arc<App>,
+    id: JobId,
+    omit_beams: bool,
+) -> ApiResult<Response<Body>> {
+    if !omit_beams {
         return by_id(app, id).await;
     }
     let found = app.control.read(|s| frame(s, s.job(id)?)).await;
@@ -189,24 +198,22 @@ pub(crate) async fn by_id(app: &Arc<App>, id: JobId) -> ApiResult<Response<Body>
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let is_sweep = |job: &Job| job.spec().sweep().is_some();
+    let query = JobQuery::of(request)?;
     let exact = |s: &State, job: &Job| {
-        (
-            job.id(),
-            with_texts(
-                &summary(s, job),
-                &[("best", best_text(job).as_deref().unwrap_or("null"))],
-            ),
+        with_texts(
+            &summary(s, job),
+            &[("best", best_text(job).as_deref().unwrap_or("null"))],
         )
     };
-    let items = jobs::select(app, request, is_sweep, exact).await?;
-    let page = page(
-        items,
-        limit(request)?,
-        &crate::list::tag(request, "j", "asc"),
-        |(id, _)| id.to_string(),
-    );
-    answer::page_of_texts(page.items.into_iter().map(|(_, json)| json), page.next)
+    let page = app
+        .control
+        .read(|s| query.page(s, |job| exact(s, job)))
+        .await;
+    answer::json(&prism_api::CountedPage {
+        items: answer::verbatim(page.items.into_iter())?,
+        next: page.next,
+        counts: page.counts,
+    })
 }
 
 pub(crate) async fn act(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {

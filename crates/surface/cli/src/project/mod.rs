@@ -67,23 +67,12 @@ pub fn move_files_to_tree(
     directory: &Path,
     uploaded: &[String],
 ) -> Result<(), String> {
-    let mut manifest = Manifest::default();
-    for file in std::mem::take(&mut submission.spec.files) {
-        if uploaded.contains(&file.path) {
-            return Err(format!("{} is listed twice", file.path));
-        }
-        manifest.entries.push(ManifestEntry {
-            path: file.path,
-            sha256: Some(file.sha256),
-            size: file.size,
-            executable: file.mode & 0o100 != 0,
-            ..ManifestEntry::default()
-        });
+    let files = std::mem::take(&mut submission.spec.files);
+    if let Some(file) = files.iter().find(|file| uploaded.contains(&file.path)) {
+        return Err(format!("{} is listed twice", file.path));
     }
-    if !manifest.entries.is_empty() {
-        manifest.entries.sort_by(|a, b| a.path.cmp(&b.path));
-        let checked = Manifest::parse(&manifest.to_bytes())?;
-        add_tree(submission, directory, checked, TASK_DIR);
+    if !files.is_empty() {
+        add_tree(submission, directory, Manifest::of_files(files)?, TASK_DIR);
         submission.spec.project.trees.rotate_right(1);
     }
     Ok(())

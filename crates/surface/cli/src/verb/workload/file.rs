@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use prism_api::ErrorBody;
 use prism_client::{ApplyOptions, ClientError};
-use prism_spec::{SpecError, Submission, WorkloadSpec, limits, locate_field, parse_workload_draft};
+use prism_spec::{Submission, WorkloadSpec, limits, parse_workload_draft};
 use prism_types::{FailureCause, Outcome};
 
 use super::wait::TimeLimit;
@@ -123,7 +122,7 @@ impl WorkloadFile {
 
     fn refusal(&self, mut error: ClientError) -> Failure {
         if let ClientError::Api { body, .. } = &mut error
-            && let Some(located) = self.locate(body)
+            && let Some(located) = body.locate_in(&self.name, &self.text)
         {
             body.message = located.to_string();
         }
@@ -139,30 +138,12 @@ impl WorkloadFile {
             failure
         }
     }
-
-    /// Replaces an error's position in the request with the position of its field in the file.
-    fn locate(&self, body: &ErrorBody) -> Option<SpecError> {
-        let details = &body.details;
-        let implied = (body.cause == Some(FailureCause::NodeTooSmall)).then_some("resources");
-        let field = details["field"].as_str().or(implied)?;
-        let position = format!("request:{}:{}: ", details["line"], details["column"]);
-        let mut message = body.message.as_str();
-        for prefix in [position, format!("{field}: ")] {
-            message = message.strip_prefix(prefix.as_str()).unwrap_or(message);
-        }
-        Some(SpecError {
-            file: self.name.clone(),
-            place: locate_field(&self.name, &self.text, field),
-            field: field.to_owned(),
-            message: message.to_owned(),
-            cause: None,
-        })
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use prism_api::ErrorBody;
     use prism_types::{Reason, Rejection};
     use serde_json::json;
 
@@ -205,7 +186,7 @@ mod tests {
         for message in ["request:1:90: secrets[1]: no", "secrets[1]: no", "no"] {
             let mut body = ErrorBody::new(&Rejection::new(Reason::Invalid, message), "r1");
             body.details = json!({"field": "secrets[1]", "line": 1, "column": 90});
-            let text = file.locate(&body).unwrap().to_string();
+            let text = body.locate_in(&file.name, &file.text).unwrap().to_string();
             assert!(
                 text.ends_with("workload.yaml:5:3: secrets[1]: no"),
                 "{text}"

@@ -6,6 +6,7 @@
 
 pub mod chaos;
 pub mod cluster;
+pub mod dashboard;
 mod hostile;
 mod http;
 mod leftovers;

@@ -1,6 +1,7 @@
 //! Tests that a sweep file runs locally without a server and produces its aggregated result.
 
 mod again;
+mod analysis;
 mod answers;
 mod pipelines;
 

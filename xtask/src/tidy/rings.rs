@@ -47,6 +47,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ),
     ("prism-history", &["prism-control"]),
     ("prism-acme", &["prism-control"]),
+    ("prism-charts", &["prism-api"]),
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-driver", &["prism-runtime"]),
     ("prism-driver-kit", &["prism-driver"]),

@@ -28,6 +28,7 @@ mod sandbox;
 mod schedule;
 mod stack;
 mod sweep;
+mod sweep_analysis;
 mod table;
 mod webhook;
 mod workload;
@@ -74,6 +75,9 @@ pub use stack::{
 pub use sweep::{
     AggregateView, BeamStatus, BeamView, BestBeam, ObjectiveView, PendingBeam, RunnerOutput,
     SweepSummary, SweepView,
+};
+pub use sweep_analysis::{
+    BeamCurve, BeamField, BeamSample, BeamSummary, SweepAnalysis, SweepParameter,
 };
 pub use table::ROUTES;
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};

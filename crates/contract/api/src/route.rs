@@ -378,6 +378,10 @@ NodeLabel,
     SweepGet,
     /// `GET /sweeps/{id}/results`
     SweepResults,
+    /// `GET /sweeps/{id}/beams`
+    SweepBeams,
+    /// `GET /sweeps/{id}/analysis`
+    SweepAnalysis,
     /// `POST /sweeps/{id}/cancel`
     SweepCancel,
     /// `POST /sweeps/{id}/extend`

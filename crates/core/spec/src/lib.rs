@@ -84,7 +84,7 @@ pub use project::{
 };
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_spread};
-pub use results::{BeamRow, Columns, TooWide, csv_cell, row_json};
+pub use results::{BeamRow, Columns, TooWide, csv_cell, field_texts, row_json};
 pub use sandbox::SandboxSpec;
 pub use schedule::ScheduleSpec;
 pub use script::is_of_windows;

@@ -178,6 +178,12 @@ pub fn csv_cell(text: &str) -> String {
     }
 }
 
+/// The names and values of a JSON object. Strings lose their quotes; other values keep their spelling.
+pub fn field_texts(object: &str) -> Vec<(String, String)> {
+    let fields = fields(object).into_iter();
+    fields.map(|(name, json)| (name, plain(json))).collect()
+}
+
 /// A JSON value in a cell: texts without quotes, nothing for null, and all else as it is.
 fn cell(json: &str) -> String {
     match json {

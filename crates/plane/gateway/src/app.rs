@@ -71,6 +71,7 @@ pub(crate) struct App {
     common: Arc<GatewayShared>,
     /// Ends open streams when the server stops, or leads no more.
     pub(crate) stop: CancellationToken,
+    pub(crate) sweep_caches: sweeps::SweepCaches,
     since: std::time::Instant,
 }
 
@@ -92,6 +93,7 @@ impl App {
             control,
             common,
             stop,
+            sweep_caches: sweeps::SweepCaches::default(),
             since: std::time::Instant::now(),
         }
     }
@@ -344,6 +346,8 @@ pub(crate) async fn dispatch(
         Op::SweepSubmit => boxed(|| submit::sweep(app, request)).await,
         Op::SweepList => boxed(|| sweeps::list(app, &request)).await,
         Op::SweepGet => boxed(|| sweeps::get(app, &request)).await,
+        Op::SweepBeams => boxed(|| sweeps::beams(app, &request)).await,
+        Op::SweepAnalysis => boxed(|| sweeps::analysis(app, &request)).await,
         Op::SweepResults => boxed(|| sweeps::results(app, &request)).await,
         Op::SweepCancel | Op::SweepPause | Op::SweepResume => {
             boxed(|| sweeps::act(app, request)).await

@@ -1,7 +1,7 @@
 //! API calls for sweeps.
 
 use bytes::Bytes;
-use prism_api::{BeamView, Page, SweepSummary, SweepView};
+use prism_api::{BeamView, Page, SweepAnalysis, SweepSummary, SweepView};
 
 use crate::transport::Call;
 use crate::url::Target;
@@ -54,6 +54,24 @@ impl Sweeps<'_> {
     /// As the server says, or when it cannot be reached.
     pub async fn get(&self, id: &str) -> Result<SweepView> {
         self.0.answer(Call::get(Target::new(SWEEPS).push(id))).await
+    }
+
+    /// Data for its charts, thinned to `samples` beams. Curves not read within `curve_wait` are partial.
+    ///
+    /// # Errors
+    /// As the server says, or when it cannot be reached.
+    pub async fn analysis(
+        &self,
+        id: &str,
+        samples: u32,
+        curve_wait: std::time::Duration,
+    ) -> Result<SweepAnalysis> {
+        let target = Target::new(SWEEPS)
+            .push(id)
+            .push("analysis")
+            .query("samples", samples)
+            .query("curve_wait", format!("{}ms", curve_wait.as_millis()));
+        self.0.answer(Call::get(target)).await
     }
 
     /// Its finished beams.

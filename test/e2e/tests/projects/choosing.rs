@@ -33,7 +33,7 @@ same "$(cat prism-outputs/*/who)" steady
 prismctl sweep compare s s | grep -F '4 +/-1'
 prismctl sweep ls | grep way=steady
 prismctl sweep get s -o csv | tee /dev/stderr | sed -n 2p | grep -E 'steady,.*4(.0)?,1(.0)?,'
-prismctl sweep report s r.html; grep -q '<svg' r.html; ends 1 grep '<script>' r.html"#,
+prismctl sweep report s r.html; grep -q 'v by way</figcaption><prism-chart' r.html; ends 1 grep '<script>' r.html"#,
     );
 }
 

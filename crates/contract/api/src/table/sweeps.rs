@@ -3,8 +3,10 @@
 use prism_types::Noun;
 
 use crate::route::{Method, Op, ParamKind, Payload, Route, json};
-use crate::row::{FIT, INTO, LIST_JOBS, WAIT, WITHIN, get, param, post, row};
-use crate::{CountedPage, JobView, Role, SweepSummary, SweepView};
+use crate::row::{
+    CURSOR, FIT, INTO, LIMIT, LIST_JOBS, TASK_STATE, WAIT, WITHIN, get, param, post, row,
+};
+use crate::{BeamSummary, CountedPage, JobView, Role, SweepAnalysis, SweepSummary, SweepView};
 
 pub(super) const ROUTES: &[Route] = &[
     row(
@@ -62,6 +64,59 @@ pub(super) const ROUTES: &[Route] = &[
     ])
     .answers(json::<Vec<crate::BeamView>>())
     .or(Payload::Text("text/csv")),
+    get(
+        Op::SweepBeams,
+        "/api/v1/sweeps/{id}/beams",
+        Noun::Sweeps,
+        "List a sweep's beams, best first",
+    )
+    .query(&[
+        WITHIN,
+        LIMIT,
+        CURSOR,
+        TASK_STATE,
+        param(
+            "sort",
+            ParamKind::Text,
+            "`objective` (the default), `index`, `runner`, `time`, `point.NAME` or `result.FIELD`",
+        ),
+        param(
+            "order",
+            ParamKind::Choice(&["asc", "desc"]),
+            "Default: best first for the objective, otherwise `asc`",
+        ),
+    ])
+    .answers(json::<Page<BeamSummary>>()),
+    get(
+        Op::SweepAnalysis,
+        "/api/v1/sweeps/{id}/analysis",
+        Noun::Sweeps,
+        "Get a sweep's objective values and training curves, thinned for charts",
+    )
+    .query(&[
+        WITHIN,
+        param(
+            "samples",
+            ParamKind::Integer(5000),
+            "Number of beams to thin to. Default: 100 to 500, fewer with more parameters",
+        ),
+        param(
+            "best_percent",
+            ParamKind::Integer(100),
+            "Only this percentage of the ranked beams, starting with the best",
+        ),
+        param(
+            "beam",
+            ParamKind::Integer(u32::MAX as u64),
+            "Include the curve of the beam with this index",
+        ),
+        param(
+            "curve_wait",
+            ParamKind::Duration(30),
+            "How long to wait for output before returning partial curves. Default: `250ms`",
+        ),
+    ])
+    .answers(json::<SweepAnalysis>()),
     post(
         Op::SweepCancel,
         "/api/v1/sweeps/{id}/cancel",

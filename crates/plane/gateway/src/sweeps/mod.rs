@@ -1,19 +1,29 @@
 //! Handlers for `/sweeps`. A sweep and its beams (trials) are assembled from the underlying job,
 //! tasks and results.
 
+mod analysis;
+mod cache;
+mod column;
+mod curve;
+mod curves;
 mod extend;
+mod ranking;
+mod table;
 mod whole;
 
 use std::sync::Arc;
 
+pub(crate) use analysis::analysis;
 use axum::body::Body;
 use axum::http::Response;
+pub(crate) use cache::SweepCaches;
 use prism_api::{BeamStatus, BestBeam, ObjectiveView, Op, SweepSummary, SweepView};
 use prism_spec::Direction;
 use prism_state::{Job, State};
 use prism_types::{JobId, Reason, TaskState};
 use serde::Serialize;
 use serde_json::Value;
+pub(crate) use table::beams;
 use whole::BeamReader;
 
 use crate::api_error::{ApiError, ApiResult};

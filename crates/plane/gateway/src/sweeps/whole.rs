@@ -26,22 +26,22 @@ const BATCH: usize = 1 << 20;
 #[derive(Clone)]
 pub(super) struct BeamReader {
     app: Arc<App>,
-    id: JobId,
+    pub(super) id: JobId,
     _held: prism_control::JobHold,
-    spec: Arc<JobSpec>,
+    pub(super) spec: Arc<JobSpec>,
     tasks: u32,
-    withdrawn: Arc<BTreeSet<u32>>,
+    pub(super) withdrawn: Arc<BTreeSet<u32>>,
     next: u32,
     read: VecDeque<BeamEntry>,
 }
 
 /// One of them as it is now.
 #[derive(Clone)]
-struct BeamEntry {
-    row: TaskRow,
-    record: Option<ResultRecord>,
+pub(super) struct BeamEntry {
+    pub(super) row: TaskRow,
+    pub(super) record: Option<ResultRecord>,
     /// JSON.
-    result: Option<Arc<str>>,
+    pub(super) result: Option<Arc<str>>,
 }
 
 impl BeamReader {
@@ -58,7 +58,17 @@ impl BeamReader {
         }
     }
 
-    async fn next(&mut self) -> ApiResult<Option<BeamEntry>> {
+    /// A reader for only these tasks.
+    pub(super) fn range(&self, tasks: std::ops::Range<u32>) -> Self {
+        Self {
+            next: tasks.start,
+            tasks: tasks.end,
+            read: VecDeque::new(),
+            ..self.clone()
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> ApiResult<Option<BeamEntry>> {
         while self.read.is_empty() && self.next < self.tasks {
             self.read_more().await?;
         }
@@ -175,7 +185,7 @@ impl BeamReader {
 }
 
 /// The state of a task that is not over.
-fn word(row: &TaskRow) -> String {
+pub(super) fn word(row: &TaskRow) -> String {
     row.task.state.as_str().to_ascii_lowercase()
 }
 

@@ -3,6 +3,7 @@
 mod beams;
 mod compare;
 pub mod report;
+mod report_charts;
 mod seeds;
 mod show;
 mod warnings;

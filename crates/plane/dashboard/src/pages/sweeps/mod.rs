@@ -1,0 +1,78 @@
+//! Pages for sweeps. A beam is one trial; its page is that of the underlying job's task.
+
+mod beams;
+mod list;
+mod show;
+
+use axum::Router;
+use axum::routing::{get, post};
+use prism_api::{BestBeam, ObjectiveView, Op, TaskCounts};
+
+use crate::ui::{Cell, Tone};
+use crate::urls::segment;
+use crate::{PageContext, PageError, PageResult, format};
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/ui/sweeps", get(list::page))
+        .route("/ui/sweeps/{id}", get(show::page))
+        .route("/ui/sweeps/{id}/results.csv", get(download))
+        .route("/ui/sweeps/{id}/{action}", post(act))
+}
+
+async fn download(cx: PageContext) -> PageResult {
+    let id = cx.param("id");
+    let results = cx.api(Op::SweepResults, &[id]).query("format", "csv");
+    results.download(&format!("sweep-{id}.csv")).await
+}
+
+async fn act(cx: PageContext) -> PageResult {
+    let op = match cx.param("action") {
+        "pause" => Op::SweepPause,
+        "resume" => Op::SweepResume,
+        "finish" => Op::SweepFinish,
+        "cancel" => Op::SweepCancel,
+        "retry" => Op::JobRetry,
+        "delete" => Op::SweepRemove,
+        other => {
+            return Err(PageError::not_found(format!(
+                "sweeps have no action {other:?}"
+            )));
+        }
+    };
+    let id = cx.param("id");
+    cx.api(op, &[id]).send().await?;
+    let path = match op {
+        Op::SweepRemove => "/ui/sweeps".to_owned(),
+        _ => format!("/ui/sweeps/{}", segment(id)),
+    };
+    cx.redirect(&cx.url(&path))
+}
+
+fn progress(counts: &TaskCounts) -> Cell {
+    let parts = [
+        (Tone::Good, counts.completed),
+        (Tone::Bad, counts.failed),
+        (Tone::Muted, counts.cancelled),
+        (Tone::Active, counts.running),
+    ];
+    let label = format!(
+        "{} of {}",
+        format::count(counts.completed),
+        format::count(counts.total)
+    );
+    Cell::progress(&parts, counts.total, label)
+}
+
+/// The value that made a beam the best, which with `repeat` is the mean of its point.
+fn best_value(best: &BestBeam, objective: &ObjectiveView) -> Option<String> {
+    let Some(seeds) = &best.seeds else {
+        return prism_spec::number(&best.result, &objective.metric).map(format::number);
+    };
+    let (mean, spread) = prism_spec::mean_and_spread(seeds);
+    Some(format!(
+        "{} ± {}",
+        format::number(mean),
+        format::number(spread)
+    ))
+}

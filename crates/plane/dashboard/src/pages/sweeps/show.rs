@@ -1,0 +1,131 @@
+//! The page of one sweep.
+
+use askama::Template;
+use prism_api::{BeamSummary, Op, Page, SweepAnalysis, SweepView};
+use prism_charts::SweepCharts;
+use prism_types::JobState;
+
+use super::{beams, best_value, progress};
+use crate::ui::{Action, Badge, Cell, Explain, Facts, Layout, Table, Tabs};
+use crate::{PageContext, PageResult};
+
+#[derive(Template)]
+#[template(path = "sweeps/show.html")]
+struct SweepPage {
+    message: String,
+    explain: Explain,
+    facts: Facts,
+    best: Option<Facts>,
+    has_metric: bool,
+    range: Tabs,
+    charts: String,
+    notes: String,
+    csv_url: String,
+    beams: Table,
+}
+
+pub(super) async fn page(cx: PageContext) -> PageResult {
+    let call = cx.api(Op::SweepGet, &[cx.param("id")]);
+    let sweep: SweepView = call.query("summary", true).fetch().await?;
+    let id = sweep.id.to_string();
+    let call = cx.api(Op::SweepAnalysis, &[&id]);
+    let analysis: SweepAnalysis = call.forward(&["best_percent", "beam"]).fetch().await?;
+    let call = cx.api(Op::SweepBeams, &[&id]).paged();
+    let rows: Page<BeamSummary> = call.forward(&["sort", "order", "state"]).fetch().await?;
+    let explain = match sweep.status {
+        JobState::Completed => Explain::default(),
+        _ => Explain::fetch(&cx, &id).await?,
+    };
+    let beam_url = cx.url(&format!("/ui/jobs/{id}/tasks/{{beam}}"));
+    let charts = SweepCharts {
+        analysis: &analysis,
+        selected: cx.query("beam").and_then(|index| index.parse().ok()),
+        beam_url: Some(&beam_url),
+    };
+    let page = SweepPage {
+        message: sweep.message.clone().unwrap_or_default(),
+        explain,
+        facts: facts(&cx, &sweep),
+        best: best(&cx, &sweep, &analysis),
+        has_metric: analysis.curve_metric.is_some(),
+        range: Tabs::new("Beams in the charts")
+            .choice(&cx, "All beams", "best_percent", "")
+            .choice(&cx, "Best tenth", "best_percent", "10"),
+        charts: charts.html(),
+        notes: charts.notes().join(" "),
+        csv_url: cx.url(&format!("/ui/sweeps/{id}/results.csv")),
+        beams: beams::table(&cx, &sweep, rows, charts.has_curves()),
+    };
+    layout(&cx, &sweep).render(&cx, &page)
+}
+
+fn layout(cx: &PageContext, sweep: &SweepView) -> Layout {
+    let action = |op: Op, label: &str, name: &str| {
+        Action::new(
+            cx,
+            op,
+            label,
+            cx.url(&format!("/ui/sweeps/{}/{name}", sweep.id)),
+        )
+    };
+    let is_active = !sweep.status.is_final();
+    let is_paused = is_active && sweep.paused;
+    let state = if is_paused {
+        "PAUSED"
+    } else {
+        sweep.status.as_str()
+    };
+    let finish = action(Op::SweepFinish, "Finish", "finish")
+        .confirm("Stop all beams and keep their results so far?");
+    let cancel =
+        action(Op::SweepCancel, "Cancel", "cancel").confirm("Cancel all unfinished beams?");
+    let delete = action(Op::SweepRemove, "Delete", "delete")
+        .confirm("Delete this sweep with its results and logs?");
+    Layout::new(&sweep.name)
+        .subtitle(&sweep.task)
+        .badge(Badge::state(state))
+        .link("Tasks", cx.url(&format!("/ui/jobs/{}", sweep.id)))
+        .action(action(Op::SweepPause, "Pause", "pause").when(is_active && !is_paused))
+        .action(action(Op::SweepResume, "Resume", "resume").when(is_paused))
+        .action(action(Op::JobRetry, "Retry failed", "retry").when(sweep.counts.failed > 0))
+        .action(finish.when(is_active))
+        .action(cancel.when(is_active))
+        .action(delete.when(!is_active))
+        .asset("js/chart.js")
+        .live("jobs")
+}
+
+fn facts(cx: &PageContext, sweep: &SweepView) -> Facts {
+    let objective = sweep
+        .objective
+        .as_ref()
+        .map(|goal| format!("{} {}", goal.direction, goal.metric));
+    Facts::new()
+        .cell("Completed", progress(&sweep.counts))
+        .text("Objective", objective.unwrap_or_default())
+        .text("Namespace", &sweep.namespace)
+        .text("Owner", sweep.owner.as_deref().unwrap_or_default())
+        .cell("Submitted", Cell::time(cx, sweep.created))
+        .cell("Finished", Cell::time(cx, sweep.finished))
+        .cell("ID", Cell::code(sweep.id))
+}
+
+fn best(cx: &PageContext, sweep: &SweepView, analysis: &SweepAnalysis) -> Option<Facts> {
+    let (best, objective) = (sweep.best.as_ref()?, sweep.objective.as_ref()?);
+    let mean = sweep.repeat.map(|seeds| format!("mean of {seeds} seeds"));
+    let value = Cell::optional(best_value(best, objective)).note(mean.unwrap_or_default());
+    let mut facts = Facts::new()
+        .cell(&objective.metric, value)
+        .cell("Beam", beams::link(cx, sweep, best.index));
+    // Unlike `best.point`, a sample keeps the spelling of numbers.
+    if let Some(sample) = analysis
+        .samples
+        .iter()
+        .find(|sample| sample.index == best.index)
+    {
+        for (parameter, text) in analysis.parameters.iter().zip(&sample.point) {
+            facts = facts.text(&parameter.name, text.as_deref().unwrap_or_default());
+        }
+    }
+    Some(facts)
+}

@@ -14,6 +14,7 @@ mod repo;
 mod test;
 mod tidy;
 mod torture;
+mod vendored;
 
 use std::process::{Command, ExitCode};
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 /// Directories that hold nothing of ours.
-const SKIPPED: &[&str] = &["target", ".git", "__pycache__"];
+const SKIPPED: &[&str] = &["target", ".git", "__pycache__", "node_modules"];
 
 /// The checkout that this xtask was built from.
 pub struct Repo {
@@ -113,7 +113,8 @@ impl Repo {
     }
 }
 
-fn walk(directory: &Path, into: &mut Vec<PathBuf>) -> Result<()> {
+/// Collects the files under a directory.
+pub fn walk(directory: &Path, into: &mut Vec<PathBuf>) -> Result<()> {
     let entries = fs::read_dir(directory).with_context(|| format!("listing {directory:?}"))?;
     for entry in entries {
         let entry = entry?;

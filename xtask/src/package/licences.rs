@@ -36,6 +36,11 @@ pub fn of_libraries(repo: &Repo) -> Result<String> {
             }
         }
     }
+    for library in crate::vendored::libraries(repo)? {
+        let _never_fails = writeln!(all, "{}: {}", library.name, library.licence);
+        let names = texts.entry(library.licence_text).or_default();
+        names.insert(library.name);
+    }
     for (text, of) in texts {
         let of: Vec<String> = of.into_iter().collect();
         let _never_fails = write!(all, "\n{}\n{}\n\n{text}\n", "=".repeat(80), of.join(", "));

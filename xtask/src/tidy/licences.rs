@@ -36,6 +36,14 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             Some(_) => {}
         }
     }
+    for library in crate::vendored::libraries(repo)? {
+        if !permits(&library.licence, &allowed) {
+            problems.push(format!(
+                "{} has the licence {}, which deny.toml does not allow",
+                library.name, library.licence
+            ));
+        }
+    }
     Ok(problems)
 }
 

@@ -22,6 +22,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("sources", sources::check),
     ("docs", docs::check),
     ("licences", licences::check),
+    ("vendored", crate::vendored::check),
 ];
 
 /// Every problem of the tree.

@@ -65,6 +65,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-telemetry", &["prism-http"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),
+    ("prism-dashboard", &["prism-gateway"]),
     ("prism-grpc", &["prism-gateway"]),
     (
         "prism-cluster",

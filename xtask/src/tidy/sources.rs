@@ -7,6 +7,9 @@ use crate::repo::{Repo, TextFile};
 /// Longest file, in lines.
 const LINES: usize = 800;
 
+/// Templates, style sheets and scripts.
+const WEB_SOURCES: &[&str] = &[".html", ".css", ".js", ".mjs"];
+
 /// Longer files that are left for now, with their length. The list may only shrink.
 const LONG: &[(&str, usize)] = &[];
 
@@ -50,7 +53,7 @@ const IMPURE: &[&str] = &[
 pub fn check(repo: &Repo) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for text in repo.texts(&[])? {
-        if text.path == "Cargo.lock" {
+        if text.path == "Cargo.lock" || crate::vendored::directory_of(&text.path).is_some() {
             continue;
         }
         lines_with(
@@ -59,7 +62,11 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             "a machine's path or a registry's host",
             &mut problems,
         );
-        let code = [".rs", ".py", ".sh"].iter().any(|e| text.path.ends_with(e));
+        let is_web = WEB_SOURCES.iter().any(|e| text.path.ends_with(e));
+        if is_web {
+            length(&text, &mut problems);
+        }
+        let code = is_web || [".rs", ".py", ".sh"].iter().any(|e| text.path.ends_with(e));
         if code || text.path.starts_with("scripts/") || text.path.starts_with(".ci/") {
             lines_with(
                 &text,
@@ -88,7 +95,8 @@ fn rust(text: &TextFile, problems: &mut Vec<String>) {
     let word = concat!("un", "safe");
     if !text.path.starts_with("crates/engine/sys/") {
         for (at, line) in text.text.lines().enumerate() {
-            let words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
+            // A hyphenated word is not the keyword; content security policies have such words.
+            let words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '-');
             if !is_comment(line) && words.into_iter().any(|w| w == word) {
                 problems.push(format!(
                     "{}:{}: {word} outside crates/engine/sys",

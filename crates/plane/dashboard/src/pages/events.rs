@@ -1,0 +1,137 @@
+//! The event log, and the event table that other pages embed.
+
+use std::collections::BTreeSet;
+
+use askama::Template;
+use axum::Router;
+use axum::routing::get;
+use prism_api::{EventPage, EventView, Op};
+use prism_types::{EVENT_KINDS, Id};
+
+use crate::api::ApiCall;
+use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
+use crate::{PageContext, PageResult, format};
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/ui/events", get(list))
+}
+
+/// One page of a log, newest first.
+#[derive(Template)]
+#[template(path = "events/list.html")]
+pub(super) struct EventLog {
+    table: Table,
+    removed: Option<String>,
+}
+
+impl EventLog {
+    pub(super) async fn fetch(
+        cx: &PageContext,
+        call: ApiCall,
+        filters: Filters,
+        build: fn(&PageContext, &[EventView]) -> Table,
+    ) -> PageResult<Self> {
+        let call = call.query("order", "desc").forward(&["subject"]).paged();
+        let page: EventPage = match call.fetch().await {
+            // The filter names an unknown subject.
+            Err(error) if error.status.as_u16() == 404 => EventPage {
+                items: Vec::new(),
+                next: None,
+                removed: None,
+            },
+            result => result?,
+        };
+        Ok(Self {
+            table: build(cx, &page.items)
+                .filters(filters.search("subject", "Name or ID"))
+                .next(page.next),
+            removed: page.removed.map(|removed| format::count(removed.count)),
+        })
+    }
+}
+
+async fn list(cx: PageContext) -> PageResult {
+    let families: BTreeSet<&str> = EVENT_KINDS.iter().copied().map(family).collect();
+    // Naming every family leaves out audit events, which have their own page.
+    let all = Vec::from_iter(families.iter().copied()).join(",");
+    let call = cx
+        .api(Op::EventList, &[])
+        .query("kind", cx.query("kind").unwrap_or(&all));
+    let filters = Filters::new(&cx).select("kind", "Kind", families);
+    let log = EventLog::fetch(&cx, call, filters, table).await?;
+    Layout::new("Events").live("events").render(&cx, &log)
+}
+
+pub(crate) fn table(cx: &PageContext, events: &[EventView]) -> Table {
+    let columns = vec![
+        Column::text("Time"),
+        Column::text("Kind").secondary(),
+        Column::wide("Message"),
+    ];
+    let mut table = Table::new(cx, "Events", columns).empty("No events yet.");
+    for event in events {
+        let message = match subject_path(&event.kind, &event.subject) {
+            Some(path) => Cell::link(&event.message, cx.url(&path)),
+            None => Cell::text(&event.message),
+        };
+        let kind = Cell::text(&event.kind).tone(tone(&event.kind));
+        table.row(
+            event.seq,
+            vec![Cell::time(cx, event.at).tone(Tone::Muted), kind, message],
+        );
+    }
+    table
+}
+
+fn family(kind: &str) -> &str {
+    kind.split_once('.').map_or(kind, |(family, _)| family)
+}
+
+/// Colours only the events that need attention.
+fn tone(kind: &str) -> Tone {
+    match Tone::of_state(kind.rsplit('.').next().unwrap_or(kind)) {
+        _ if kind.ends_with("_failed") => Tone::Bad,
+        Tone::Good | Tone::Active => Tone::Muted,
+        tone => tone,
+    }
+}
+
+/// Returns the page of an event's subject, if it has one.
+fn subject_path(kind: &str, subject: &str) -> Option<String> {
+    let (id, task) = subject.split_once('.').unwrap_or((subject, ""));
+    let id: Id = id.parse().ok()?;
+    let section = match kind.split_once('.')? {
+        (_, "removed" | "deleted") => return None,
+        ("job" | "task", _) => "jobs",
+        ("sweep", _) => "sweeps",
+        ("node", _) => "nodes",
+        ("sandbox", _) => "sandboxes",
+        ("schedule", _) => "schedules",
+        ("workload" | "instance", _) => "workloads",
+        _ => return None,
+    };
+    Some(match task.parse::<u32>() {
+        Ok(index) => format!("/ui/jobs/{id}/tasks/{index}"),
+        Err(_) => format!("/ui/{section}/{id}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_links_to_its_subject_unless_that_was_removed() {
+        let id = prism_types::JobId::new(1, 1).to_string();
+        assert_eq!(
+            subject_path("task.failed", &format!("{id}.7")),
+            Some(format!("/ui/jobs/{id}/tasks/7"))
+        );
+        assert_eq!(
+            subject_path("job.failed", &id),
+            Some(format!("/ui/jobs/{id}"))
+        );
+        assert_eq!(subject_path("job.removed", &id), None);
+        assert_eq!(subject_path("cluster.created", "cluster"), None);
+    }
+}

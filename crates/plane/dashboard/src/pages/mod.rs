@@ -1,0 +1,38 @@
+//! The pages and their actions, one module for each area.
+
+mod audit;
+mod events;
+mod jobs;
+mod logs;
+mod namespaces;
+mod nodes;
+mod overview;
+mod sandboxes;
+mod schedules;
+mod stacks;
+mod submit;
+mod sweeps;
+mod terminal;
+mod tokens;
+mod workloads;
+
+use axum::Router;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .merge(audit::routes())
+        .merge(events::routes())
+        .merge(jobs::routes())
+        .merge(logs::routes())
+        .merge(namespaces::routes())
+        .merge(nodes::routes())
+        .merge(overview::routes())
+        .merge(sandboxes::routes())
+        .merge(schedules::routes())
+        .merge(stacks::routes())
+        .merge(submit::routes())
+        .merge(sweeps::routes())
+        .merge(terminal::routes())
+        .merge(tokens::routes())
+        .merge(workloads::routes())
+}

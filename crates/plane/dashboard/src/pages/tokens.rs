@@ -1,0 +1,157 @@
+//! Lists, creates and revokes tokens.
+
+use askama::Template;
+use axum::Router;
+use axum::routing::{get, post};
+use prism_api::{Op, Page, Role, TokenCreated, TokenView};
+use serde_json::{Value, json};
+
+use crate::ui::{Action, Cell, Column, Facts, Layout, Table, Tone};
+use crate::{FormData, PageContext, PageResult, format};
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/ui/tokens", get(list))
+        .route("/ui/tokens/new", get(blank_form).post(create))
+        .route("/ui/tokens/{id}/revoke", post(revoke))
+}
+
+#[derive(Template)]
+#[template(path = "tokens/new.html")]
+struct TokenForm {
+    form: FormData,
+    error: Option<String>,
+}
+
+impl TokenForm {
+    fn is_selected(&self, role: &str) -> bool {
+        self.form.get("role") == role
+    }
+}
+
+#[derive(Template)]
+#[template(path = "tokens/created.html")]
+struct CreatedPage {
+    secret: String,
+    facts: Facts,
+}
+
+async fn list(cx: PageContext) -> PageResult {
+    let page: Page<TokenView> = cx.api(Op::TokenList, &[]).paged().fetch().await?;
+    let columns = vec![
+        Column::text("Name"),
+        Column::text("Role"),
+        Column::wide("Limited to").secondary(),
+        Column::text("Created by").secondary(),
+        Column::number("Created").secondary(),
+        Column::number("Expires"),
+        Column::number(""),
+    ];
+    let mut table = Table::new(&cx, "Tokens", columns).next(page.next);
+    for token in &page.items {
+        table.row(token.id, cells(&cx, token));
+    }
+    let mut layout = Layout::new("Tokens").live("tokens");
+    if cx.can(Op::TokenCreate) {
+        layout = layout.link("New token", cx.url("/ui/tokens/new"));
+    }
+    layout.render(&cx, &table)
+}
+
+fn cells(cx: &PageContext, token: &TokenView) -> Vec<Cell> {
+    let limits = [
+        token.namespaces.as_ref().map(format::join),
+        token.resources.as_ref().map(format::join),
+        token.verbs.as_ref().map(format::join),
+    ];
+    let limits: Vec<String> = limits.into_iter().flatten().collect();
+    let (note, effect) = match token.id == cx.caller().token {
+        true => ("this session", "You will be logged out."),
+        false => ("", "It stops working immediately."),
+    };
+    let question = format!(
+        "Revoke {}? {effect} Unless it is a server's own token, the tokens it created are revoked too.",
+        token.name
+    );
+    let url = cx.url(&format!("/ui/tokens/{}/revoke", token.id));
+    vec![
+        Cell::text(&token.name).note(note),
+        Cell::text(token.role),
+        Cell::optional((!limits.is_empty()).then(|| limits.join(" · "))),
+        Cell::optional(token.owner.as_ref()),
+        Cell::ago(cx, token.created),
+        match token.expires {
+            Some(at) if at <= cx.now() => Cell::text("Expired").tone(Tone::Warning),
+            Some(at) => Cell::ago(cx, at),
+            None => Cell::text("Never").tone(Tone::Muted),
+        },
+        Cell::action(Action::new(cx, Op::TokenRevoke, "Revoke", url).confirm(question)),
+    ]
+}
+
+async fn blank_form(cx: PageContext) -> PageResult {
+    let form = FormData::default().with("namespaces", cx.namespace());
+    Layout::new("New token").render(&cx, &TokenForm { form, error: None })
+}
+
+async fn create(cx: PageContext, form: FormData) -> PageResult {
+    let call = cx.api(Op::TokenCreate, &[]).json(&request_body(&form));
+    let token: TokenCreated = match call.fetch().await {
+        Ok(token) => token,
+        Err(error) => {
+            let page = TokenForm {
+                form,
+                error: Some(error.message),
+            };
+            return Layout::new("New token")
+                .status(error.status)
+                .render(&cx, &page);
+        }
+    };
+    let page = CreatedPage {
+        secret: token.token.unwrap_or_default(),
+        facts: Facts::new()
+            .text("Name", token.name)
+            .text("Role", token.role)
+            .cell("ID", Cell::code(token.id))
+            .cell("Expires", Cell::time(&cx, token.expires)),
+    };
+    Layout::new("Token created").render(&cx, &page)
+}
+
+/// Leaves validation to the API. Only a blank field means no limit.
+fn request_body(form: &FormData) -> Value {
+    let text = |name: &str| Some(form.get(name).trim()).filter(|text| !text.is_empty());
+    let words = |name: &str| {
+        let words = text(name)?
+            .split([',', ' '])
+            .filter(|word| !word.is_empty());
+        Some(words.collect::<Vec<_>>())
+    };
+    json!({
+        "name": form.get("name").trim(),
+        "role": form.get("role"),
+        "namespaces": words("namespaces"),
+        "resources": words("resources"),
+        "verbs": words("verbs"),
+        "expires_in": text("expires_in"),
+    })
+}
+
+async fn revoke(cx: PageContext) -> PageResult {
+    cx.api(Op::TokenRevoke, &[cx.param("id")]).send().await?;
+    cx.redirect(&cx.url("/ui/tokens"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_blank_scope_is_unlimited() {
+        let body = request_body(&FormData::decode(b"namespaces=a,+b&resources=+&verbs=,").unwrap());
+        assert_eq!(body["namespaces"], json!(["a", "b"]));
+        assert_eq!(body["resources"], Value::Null);
+        assert_eq!(body["verbs"], json!([]));
+    }
+}

@@ -1,0 +1,83 @@
+//! Buttons that change something.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use prism_api::Op;
+
+use crate::PageContext;
+
+/// A form with one button. It renders as nothing if the user's token does not allow it.
+#[derive(Clone, Debug, Template)]
+#[template(path = "ui/action.html")]
+pub(crate) struct Action {
+    visible: bool,
+    label: String,
+    url: String,
+    primary: bool,
+    question: Option<String>,
+    hidden: Vec<(String, String)>,
+    numbers: Vec<NumberField>,
+}
+
+#[derive(Clone, Debug)]
+struct NumberField {
+    name: String,
+    label: String,
+    value: String,
+}
+
+impl HtmlSafe for Action {}
+
+impl Action {
+    pub(crate) fn new(cx: &PageContext, op: Op, label: impl ToString, url: String) -> Self {
+        Self {
+            visible: cx.can(op),
+            label: label.to_string(),
+            url,
+            primary: false,
+            question: None,
+            hidden: Vec::new(),
+            numbers: Vec::new(),
+        }
+    }
+
+    pub(crate) fn when(mut self, applies: bool) -> Self {
+        self.visible &= applies;
+        self
+    }
+
+    /// Asks before submitting.
+    pub(crate) fn confirm(mut self, question: impl ToString) -> Self {
+        self.question = Some(question.to_string());
+        self
+    }
+
+    pub(crate) fn hidden(mut self, name: &str, value: impl ToString) -> Self {
+        self.hidden.push((name.to_owned(), value.to_string()));
+        self
+    }
+
+    pub(crate) fn number(mut self, name: &str, label: &str, value: impl ToString) -> Self {
+        self.numbers.push(NumberField {
+            name: name.to_owned(),
+            label: label.to_owned(),
+            value: value.to_string(),
+        });
+        self
+    }
+
+    pub(crate) fn primary(mut self) -> Self {
+        self.primary = true;
+        self
+    }
+
+    /// Identifies the effect, so that a live update cannot turn an open confirmation into that of
+    /// another action.
+    fn id(&self) -> String {
+        let mut hasher = DefaultHasher::new();
+        (&self.label, &self.url, &self.hidden).hash(&mut hasher);
+        format!("action-{:x}", hasher.finish())
+    }
+}

@@ -1,0 +1,83 @@
+//! States and their colours.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+
+use crate::format;
+
+/// The meaning of a colour. Displays as its CSS class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Good,
+    Active,
+    Warning,
+    Bad,
+    Muted,
+}
+
+impl Tone {
+    /// Maps a state of any API resource, so that one word has one colour on all pages.
+    pub(crate) fn of_state(state: &str) -> Self {
+        match state.to_ascii_uppercase().as_str() {
+            "COMPLETE" | "COMPLETED" | "DONE" | "HEALTHY" | "READY" => Self::Good,
+            "ASSIGNED" | "FETCHING" | "HOOK" | "ROLLING" | "RUNNING" | "STARTING" | "UPDATING" => {
+                Self::Active
+            }
+            "CORDONED"
+            | "DEGRADED"
+            | "DISCONNECTED"
+            | "DRAINING"
+            | "PARTIALLY_COMPLETED"
+            | "PAUSED"
+            | "RESTARTING"
+            | "RETRYING"
+            | "ROLLED_BACK"
+            | "ROLLING_BACK"
+            | "SUSPECT" => Self::Warning,
+            "FAILED" | "OFFLINE" | "UNHEALTHY" => Self::Bad,
+            _ => Self::Muted,
+        }
+    }
+}
+
+impl std::fmt::Display for Tone {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Good => "good",
+            Self::Active => "active",
+            Self::Warning => "warning",
+            Self::Bad => "bad",
+            Self::Muted => "muted",
+        })
+    }
+}
+
+/// A state as a coloured word.
+#[derive(Clone, Debug, Template)]
+#[template(path = "ui/badge.html")]
+pub(crate) struct Badge {
+    label: String,
+    tone: Tone,
+    state: Option<String>,
+}
+
+impl HtmlSafe for Badge {}
+
+impl Badge {
+    pub(crate) fn new(label: impl ToString, tone: Tone) -> Self {
+        Self {
+            label: label.to_string(),
+            tone,
+            state: None,
+        }
+    }
+
+    pub(crate) fn state(state: impl ToString) -> Self {
+        let state = state.to_string();
+        Self {
+            label: format::state(&state),
+            tone: Tone::of_state(&state),
+            state: Some(state),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The sidebar: sections, the namespace menu and the user.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use prism_api::Op;
+
+use super::Link;
+use crate::PageContext;
+
+/// A section's label, its path and the operation that a user needs to see it.
+type Section = (&'static str, &'static str, Op);
+
+const GROUPS: &[&[Section]] = &[
+    &[
+        ("Overview", "/", Op::ClusterGet),
+        ("Nodes", "/ui/nodes", Op::NodeList),
+        ("Events", "/ui/events", Op::EventList),
+    ],
+    &[
+        ("Jobs", "/ui/jobs", Op::JobList),
+        ("Sweeps", "/ui/sweeps", Op::SweepList),
+        ("Schedules", "/ui/schedules", Op::ScheduleList),
+    ],
+    &[
+        ("Workloads", "/ui/workloads", Op::WorkloadList),
+        ("Stacks", "/ui/stacks", Op::StackList),
+        ("Sandboxes", "/ui/sandboxes", Op::SandboxList),
+    ],
+    &[
+        ("Namespaces", "/ui/namespaces", Op::NamespaceList),
+        ("Tokens", "/ui/tokens", Op::TokenList),
+        ("Audit", "/ui/audit", Op::TokenList),
+    ],
+];
+const SUBMIT: &str = "/ui/submit";
+const ALL_NAMESPACES: &str = "All namespaces";
+
+#[derive(Debug, Template)]
+#[template(path = "ui/navigation.html")]
+pub(super) struct Navigation {
+    base: String,
+    home: String,
+    namespace: String,
+    namespaces: Vec<Link>,
+    namespaces_url: Option<String>,
+    groups: Vec<Vec<Link>>,
+    submit_url: Option<String>,
+    user: String,
+    role: &'static str,
+}
+
+impl HtmlSafe for Navigation {}
+
+impl Navigation {
+    pub(super) fn new(cx: &PageContext) -> Self {
+        let current = section(cx).map(|(_, path, _)| path);
+        let groups = GROUPS.iter().map(|group| {
+            let allowed = group.iter().filter(|(_, _, op)| cx.can(*op));
+            allowed
+                .map(|&(label, path, _)| Link::new(label, cx.url(path), current == Some(path)))
+                .collect::<Vec<_>>()
+        });
+        let can_submit = [Op::JobSubmit, Op::SweepSubmit, Op::WorkloadApply]
+            .into_iter()
+            .any(|op| cx.can(op));
+        Self {
+            base: cx.location().base.clone(),
+            home: cx.url("/"),
+            namespace: cx.namespace().unwrap_or(ALL_NAMESPACES).to_owned(),
+            namespaces: namespace_links(cx),
+            namespaces_url: cx.can(Op::NamespaceList).then(|| cx.url("/ui/namespaces")),
+            groups: groups.filter(|links| !links.is_empty()).collect(),
+            submit_url: can_submit.then(|| cx.url(SUBMIT)),
+            user: cx.caller().name.clone(),
+            role: cx.caller().role.as_str(),
+        }
+    }
+}
+
+/// Links to the list that the current page belongs to, unless the page is that list.
+pub(super) fn parent(cx: &PageContext) -> Option<Link> {
+    let (label, path, _) = section(cx)?;
+    (cx.location().path != path).then(|| Link::new(label, cx.url(path), false))
+}
+
+fn section(cx: &PageContext) -> Option<Section> {
+    GROUPS
+        .iter()
+        .copied()
+        .flatten()
+        .copied()
+        .find(|(_, path, _)| is_under(cx, path))
+}
+
+fn is_under(cx: &PageContext, path: &str) -> bool {
+    let rest = cx.location().path.strip_prefix(path);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// A resource exists in one namespace, so switching leads to its section's list.
+fn namespace_links(cx: &PageContext) -> Vec<Link> {
+    let path = match section(cx) {
+        Some((_, path, _)) => path,
+        None if is_under(cx, SUBMIT) => SUBMIT,
+        None => "/",
+    };
+    let selected = cx.namespace().unwrap_or_default();
+    let link = |label: &str, name: &str| Link::new(label, cx.url_in(path, name), name == selected);
+    let mut links = vec![link(ALL_NAMESPACES, "")];
+    links.extend(
+        cx.menu_namespaces()
+            .iter()
+            .map(|name| link(name.as_str(), name.as_str())),
+    );
+    links
+}

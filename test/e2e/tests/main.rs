@@ -9,6 +9,7 @@ mod clock;
 mod cluster_example;
 mod cohort;
 mod compose_files;
+mod dashboard_jobs;
 mod dashboard_login;
 mod disk_faults;
 mod docker;

@@ -1,0 +1,144 @@
+//! Lists and downloads a job's output files and results.
+
+use prism_api::{JobView, Op, Page, TaskFiles};
+
+use super::{job_url, task_url};
+use crate::ui::{Cell, Column, Layout, Table, Tone};
+use crate::{PageContext, PageError, PageResult, format};
+
+/// Each listed task costs a request to its node.
+const TASKS_PER_PAGE: usize = 20;
+const FILES_PER_TASK: usize = 5;
+const FILES_PER_PAGE: usize = 100;
+
+pub(super) fn has_outputs(job: &JobView) -> bool {
+    job.spec
+        .as_ref()
+        .is_some_and(|spec| spec["project"]["outputs"]["paths"][0].is_string())
+}
+
+pub(super) async fn show(cx: PageContext) -> PageResult {
+    let job: JobView = cx.api(Op::JobGet, &[cx.param("id")]).fetch().await?;
+    let page: Page<TaskFiles> = cx
+        .api(Op::JobFiles, &[&job.id.to_string()])
+        .query("limit", TASKS_PER_PAGE)
+        .forward(&["cursor"])
+        .fetch()
+        .await?;
+    let mut table = empty_table(&cx)
+        .empty("The tasks on this page have saved no files.")
+        .next(page.next);
+    for task in &page.items {
+        add_rows(&cx, &job, &mut table, task, 0..FILES_PER_TASK);
+        if task.files.len() > FILES_PER_TASK {
+            let all = Cell::link(
+                format!("All {} files", task.files.len()),
+                task_url(&cx, &job, task.task) + "#task-files",
+            );
+            table.row(
+                format!("{}-all", task.task),
+                vec![all, Cell::empty(), Cell::text(task.task)],
+            );
+        }
+    }
+    Layout::new("Files")
+        .crumb(&job.name, job_url(&cx, &job, ""))
+        .render(&cx, &table)
+}
+
+/// One task's files. The page's cursor is a position in their list, which never changes.
+pub(super) async fn of_task(
+    cx: &PageContext,
+    job: &JobView,
+    index: u32,
+) -> Result<Table, PageError> {
+    let page: Page<TaskFiles> = cx
+        .api(Op::JobFiles, &[&job.id.to_string()])
+        .query("task", index)
+        .fetch()
+        .await?;
+    let mut table = empty_table(cx).empty("This task saved no files.");
+    let Some(task) = page.items.first() else {
+        return Ok(table);
+    };
+    let start: usize = cx
+        .query("cursor")
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(0);
+    let end = start.saturating_add(FILES_PER_PAGE);
+    add_rows(cx, job, &mut table, task, start..end);
+    Ok(table.next((end < task.files.len()).then(|| end.to_string())))
+}
+
+fn empty_table(cx: &PageContext) -> Table {
+    Table::new(
+        cx,
+        "Output files",
+        vec![
+            Column::wide("File"),
+            Column::number("Size"),
+            Column::number("Task"),
+        ],
+    )
+}
+
+fn add_rows(
+    cx: &PageContext,
+    job: &JobView,
+    table: &mut Table,
+    task: &TaskFiles,
+    shown: std::ops::Range<usize>,
+) {
+    let (path, index) = (format!("/ui/jobs/{}/file", job.id), task.task.to_string());
+    let link = || Cell::link(&index, task_url(cx, job, task.task));
+    for (row, file) in task
+        .files
+        .iter()
+        .enumerate()
+        .take(shown.end)
+        .skip(shown.start)
+    {
+        let href = cx.url_with(
+            &path,
+            &[("task", index.as_str()), ("path", file.path.as_str())],
+        );
+        table.row(
+            format!("{index}-{row}"),
+            vec![
+                Cell::link(&file.path, href),
+                Cell::text(format::bytes(file.size)),
+                link(),
+            ],
+        );
+    }
+    let missing =
+        (!task.missing.is_empty()).then(|| format!("Not written: {}", task.missing.join(", ")));
+    for (row, problem) in missing.iter().chain(&task.problem).enumerate() {
+        table.row(
+            format!("{index}-problem-{row}"),
+            vec![
+                Cell::text(problem).tone(Tone::Warning),
+                Cell::empty(),
+                link(),
+            ],
+        );
+    }
+}
+
+pub(super) async fn download(cx: PageContext) -> PageResult {
+    let path = cx.query("path").unwrap_or_default();
+    let name = path.rsplit('/').next().unwrap_or(path);
+    cx.api(Op::JobFile, &[cx.param("id")])
+        .forward(&["task", "path"])
+        .download(name)
+        .await
+}
+
+pub(super) async fn download_results(cx: PageContext) -> PageResult {
+    let job: JobView = cx.api(Op::JobGet, &[cx.param("id")]).fetch().await?;
+    let name = format!("{}-results.jsonl", job.name);
+    cx.api(Op::JobResults, &[&job.id.to_string()])
+        .query("format", "ndjson")
+        .download(&name)
+        .await
+}

@@ -1,0 +1,116 @@
+//! Reads the multipart form with a spec and its files.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use bytes::Bytes;
+use multer::{Constraints, Multipart, SizeLimit};
+use prism_compose::decode_text;
+use prism_spec::limits::{CONTENTS_MAX, FILES_MAX};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::SPEC_NAME;
+use super::problem::Problem;
+use crate::PageError;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Bounds the number of forms in memory.
+pub(super) fn reserve() -> Result<SemaphorePermit<'static>, PageError> {
+    static SLOTS: Semaphore = Semaphore::const_new(8);
+    SLOTS.try_acquire().map_err(|_| PageError {
+        status: StatusCode::TOO_MANY_REQUESTS,
+        ..PageError::invalid("too many submissions are in progress; reload to try again")
+    })
+}
+
+#[derive(Default)]
+pub(super) struct SpecForm {
+    pub(super) text: String,
+    /// The name and content of a file that replaces `text`.
+    pub(super) file: Option<(String, Bytes)>,
+    pub(super) attachments: BTreeMap<String, Bytes>,
+    pub(super) stack: String,
+}
+
+impl SpecForm {
+    pub(super) async fn read(request: Request) -> Result<Self, PageError> {
+        let (head, body) = request.into_parts();
+        let content_type = head
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok());
+        let boundary =
+            multer::parse_boundary(content_type.unwrap_or_default()).map_err(unreadable)?;
+        let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(CONTENTS_MAX));
+        let parts = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
+        tokio::time::timeout(READ_TIMEOUT, Self::read_parts(parts))
+            .await
+            .map_err(|_| PageError::invalid("the upload timed out; nothing was submitted"))?
+    }
+
+    async fn read_parts(mut parts: Multipart<'static>) -> Result<Self, PageError> {
+        let mut form = Self::default();
+        while let Some(part) = parts.next_field().await.map_err(unreadable)? {
+            let field = part.name().unwrap_or_default().to_owned();
+            // A file input without a selection sends an empty name.
+            let file_name = part
+                .file_name()
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned);
+            let content = part.bytes().await.map_err(unreadable)?;
+            match (field.as_str(), file_name) {
+                ("spec", _) => {
+                    form.text = decode_text(SPEC_NAME, &content).map_err(PageError::invalid)?
+                }
+                ("stack", _) => form.stack = String::from_utf8_lossy(&content).trim().to_owned(),
+                ("file", Some(name)) => form.file = Some((name, content)),
+                ("attachments", Some(name)) => form.attach(name, content)?,
+                _ => {}
+            }
+        }
+        Ok(form)
+    }
+
+    fn attach(&mut self, name: String, content: Bytes) -> Result<(), PageError> {
+        if self.attachments.len() == FILES_MAX {
+            return Err(PageError::invalid(format!(
+                "more than {FILES_MAX} files are attached; submit with prismctl"
+            )));
+        }
+        match self.attachments.insert(name.clone(), content) {
+            Some(_) => Err(PageError::invalid(format!(
+                "two attachments are named {name:?}; rename one"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces the text with the chosen file, if there is one.
+    pub(super) fn decode(&mut self) -> Result<(), Problem> {
+        if let Some((name, content)) = self.file.take() {
+            self.text = decode_text(&name, &content).map_err(Problem::new)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the spec has a top-level key. Also works for YAML that only the Compose parser accepts.
+    pub(super) fn has_key(&self, key: &str) -> bool {
+        let prefix = format!("{key}:");
+        self.text.lines().any(|line| line.starts_with(&prefix))
+            || prism_spec::locate_field(SPEC_NAME, self.text.as_bytes(), key).line > 0
+    }
+}
+
+fn unreadable(error: multer::Error) -> PageError {
+    PageError::invalid(match error {
+        multer::Error::StreamSizeExceeded { .. } => format!(
+            "the files exceed {} MiB; submit with prismctl",
+            CONTENTS_MAX >> 20
+        ),
+        error => format!("cannot read the form: {error}"),
+    })
+}

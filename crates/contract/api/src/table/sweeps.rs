@@ -6,7 +6,9 @@ use crate::route::{Method, Op, ParamKind, Payload, Route, json};
 use crate::row::{
     CURSOR, FIT, INTO, LIMIT, LIST_JOBS, TASK_STATE, WAIT, WITHIN, get, param, post, row,
 };
-use crate::{BeamSummary, CountedPage, JobView, Role, SweepAnalysis, SweepSummary, SweepView};
+use crate::{
+    BeamSummary, CountedPage, JobView, Page, Role, SweepAnalysis, SweepSummary, SweepView,
+};
 
 pub(super) const ROUTES: &[Route] = &[
     row(

@@ -7,6 +7,7 @@
 mod beside_parallel;
 mod beside_xargs;
 mod burst;
+mod dashboard;
 mod exhaustion;
 mod failover;
 mod fleet;
@@ -78,6 +79,11 @@ const BENCHES: &[Bench] = &[
         name: "burst",
         about: "starting and removing many concurrent sandboxes on one node",
         run: burst::run,
+    },
+    Bench {
+        name: "dashboard",
+        about: "page times and sizes with 5,000 nodes and 100,000 tasks; CPU cost of 20 change streams",
+        run: dashboard::run,
     },
     Bench {
         name: "exhaustion",

@@ -4,6 +4,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::Result;
+
+use crate::stats::round;
 
 /// Where cgroups are.
 const CGROUPS: &str = "/sys/fs/cgroup";
@@ -69,6 +74,46 @@ pub fn ticks(pid: u32) -> u64 {
             .unwrap_or(0)
     };
     field(11) + field(12)
+}
+
+/// Files that are open at once at most, here and in the server, which inherits the limit.
+const FILES: u64 = 65_536;
+
+/// Many sockets are open at once; as many as the host lets.
+pub fn raise_files() -> Result<()> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let limit = getrlimit(Resource::Nofile);
+    let to = |most: Option<u64>| Rlimit {
+        current: most,
+        maximum: most,
+    };
+    // Only root may have more than it was given.
+    let more = limit.maximum.map(|given| given.max(FILES));
+    let raised = setrlimit(Resource::Nofile, to(more));
+    Ok(raised.or_else(|_| setrlimit(Resource::Nofile, to(limit.maximum)))?)
+}
+
+/// Processor time of a process over a while, in percent of one processor.
+pub struct Meter {
+    pid: u32,
+    begin: Instant,
+    ticks: u64,
+}
+
+impl Meter {
+    pub fn start(pid: u32) -> Self {
+        Self {
+            pid,
+            begin: Instant::now(),
+            ticks: ticks(pid),
+        }
+    }
+
+    pub fn percent(&self) -> f64 {
+        let ticks = ticks(self.pid).saturating_sub(self.ticks) as f64;
+        let used = ticks / rustix::param::clock_ticks_per_second() as f64;
+        round(100.0 * used / self.begin.elapsed().as_secs_f64())
+    }
 }
 
 /// Resident memory in KiB.

@@ -35,7 +35,8 @@ pub struct Server {
     child: Child,
     /// Its API.
     pub client: Client,
-    api: String,
+    /// The URL of its API.
+    pub api: String,
     /// Its process.
     pub pid: u32,
     /// Where members come to.

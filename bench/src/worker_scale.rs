@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::Scale;
 use crate::plane::Plane;
 use crate::played::{ABREAST, HEARTBEAT, Played, there};
-use crate::procs;
+use crate::procs::{self, Meter, raise_files};
 use crate::servers::Server;
 use crate::stats::{block_on, median, per_s, round};
 
@@ -90,46 +90,6 @@ async fn sessions(scale: Scale, sizes: Vec<usize>, metrics: &mut Map<String, Val
     metrics.insert("curve".to_owned(), json!(curve));
     drop(played);
     server.stop()
-}
-
-/// Files that are open at once at most, here and in the server, which inherits the limit.
-const FILES: u64 = 65_536;
-
-/// Many sockets are open at once; as many as the host lets.
-fn raise_files() -> Result<()> {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let to = |most: Option<u64>| Rlimit {
-        current: most,
-        maximum: most,
-    };
-    // Only root may have more than it was given.
-    let more = limit.maximum.map(|given| given.max(FILES));
-    let raised = setrlimit(Resource::Nofile, to(more));
-    Ok(raised.or_else(|_| setrlimit(Resource::Nofile, to(limit.maximum)))?)
-}
-
-/// Processor time of a process over a while, in percent of one processor.
-struct Meter {
-    pid: u32,
-    begin: Instant,
-    ticks: u64,
-}
-
-impl Meter {
-    fn start(pid: u32) -> Self {
-        Self {
-            pid,
-            begin: Instant::now(),
-            ticks: procs::ticks(pid),
-        }
-    }
-
-    fn percent(&self) -> f64 {
-        let ticks = procs::ticks(self.pid).saturating_sub(self.ticks) as f64;
-        let used = ticks / rustix::param::clock_ticks_per_second() as f64;
-        round(100.0 * used / self.begin.elapsed().as_secs_f64())
-    }
 }
 
 /// What it takes to keep them.

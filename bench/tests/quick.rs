@@ -169,6 +169,20 @@ fn placement() {
 }
 
 #[test]
+fn dashboard() {
+    let result = check(
+        "dashboard",
+        &["page_ms", "page_kib", "baseline_cpu_percent"],
+        &[],
+    );
+    assert!(result["metrics"]["streams_cpu_percent"].is_number());
+    assert!(
+        result["metrics"]["page_kib"].as_f64() < Some(150.0),
+        "{result}"
+    );
+}
+
+#[test]
 fn worker_scale() {
     let metrics = [
         "tasks_per_s_1",

@@ -119,6 +119,7 @@ fn nothing_is_wider_than_80_columns() {
         "info",
         "node ls",
         "node top",
+        "top --once",
         "job ls",
         "job get half-of-it-fails",
         "job results half-of-it-fails",

@@ -336,6 +336,10 @@ wire! {
         pub last_heartbeat: Option<TimeMs>,
         /// Start of the current session; `null` while disconnected.
         pub connected: Option<TimeMs>,
+        /// Number of assigned and running tasks. Absent in responses of older servers.
+        pub tasks: Option<u32>,
+        /// Number of active sandboxes and workload instances. Absent in responses of older servers.
+        pub instances: Option<u32>,
     }
 
     /// Capacity and allocation of one node.

@@ -9,6 +9,7 @@ mod submission;
 #[macro_use]
 mod wire;
 mod access;
+mod changes;
 mod cluster;
 mod counted_page;
 mod data;
@@ -21,7 +22,9 @@ mod join;
 mod lenient;
 mod login;
 mod namespace;
+mod node_work;
 mod openapi;
+mod overview;
 mod route;
 mod row;
 mod sandbox;
@@ -38,6 +41,7 @@ pub use access::{
     ImageView, RECENT_TROUBLE, RemovedEvents, Role, TokenCreate, TokenCreated, TokenView,
     without_secret,
 };
+pub use changes::{ChangeNotice, ChangeTopic};
 pub use cluster::{
     ClusterInfo, ClusterResources, DrainBody, DrainView, DriverView, GossipHolderView,
     GossipKeyInstall, GossipKeyView, GossipKeysView, GossipState, LabelsBody, MemberView,
@@ -63,7 +67,12 @@ pub use join::{
 };
 pub use login::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
 pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView};
+pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
+pub use overview::{
+    ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewJob, OverviewJobs,
+    OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
+};
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
 pub use sandbox::{SandboxCreate, SandboxView, TimeoutBody};
 pub use schedule::{ScheduleRunView, ScheduleView};

@@ -336,6 +336,12 @@ ops! {
     NodeResources,
     /// `GET /nodes/{id}/health`
     NodeHealth,
+    /// List the work on a node.
+    NodeWorkList,
+    /// Get the cluster overview.
+    OverviewGet,
+    /// Stream change notices.
+    ChangeFeed,
     /// `POST /nodes/{id}/drain`
     NodeDrain,
 /// `POST /nodes/{id}/labels`

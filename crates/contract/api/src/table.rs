@@ -10,6 +10,7 @@ mod events;
 mod jobs;
 mod logins;
 mod nodes;
+mod overview;
 mod sandboxes;
 mod schedules;
 mod stacks;
@@ -20,6 +21,7 @@ mod workloads;
 
 const PARTS: &[&[Route]] = &[
     cluster::ROUTES,
+    overview::ROUTES,
     nodes::ROUTES,
     jobs::ROUTES,
     sweeps::ROUTES,

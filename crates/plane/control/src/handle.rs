@@ -54,6 +54,8 @@ pub(crate) struct ControlShared {
     pub(crate) volumes_released: Notify,
     /// Locked after the state and before the sessions.
     pub(crate) services: Mutex<crate::services::ServicePublisher>,
+    pub(crate) activity: Mutex<crate::activity::ActivityLog>,
+    pub(crate) change_feed: Mutex<crate::change_feed::ChangeFeed>,
     pub(crate) clock: Clock,
     pub(crate) numbers: Counters,
     pub(crate) traces: TraceTable,

@@ -148,6 +148,8 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         revisions_changed: Notify::new(),
         volumes_released: Notify::new(),
         services: std::sync::Mutex::default(),
+        activity: crate::activity::ActivityLog::new(clock.steady()).into(),
+        change_feed: std::sync::Mutex::default(),
         clock,
         numbers: Counters::default(),
         traces: Default::default(),
@@ -276,6 +278,7 @@ impl Leader {
             background.spawn(volume_removal::run(self.control.clone()));
             background.spawn(services::announce_addresses(self.control.clone()));
             background.spawn(certificates::run(self.control.clone()));
+            background.spawn(crate::activity::run(self.control.clone()));
             let result = self.run_rounds(shutdown).await;
             background.shutdown().await;
             result
@@ -432,6 +435,7 @@ impl Leader {
                 }
             }
             committed?;
+            self.control.record_activity(&state, &round.changes);
             self.control
                 .change_services(|p| p.after_commit(&state, &round.changes, &round.actions));
         }

@@ -5,9 +5,11 @@
 #![forbid(unsafe_code)]
 
 mod act;
+mod activity;
 mod autoscaler;
 mod backup;
 mod certificates;
+mod change_feed;
 mod clock;
 mod cpu_meter;
 mod data_format;
@@ -32,6 +34,9 @@ mod volume_removal;
 mod waits;
 mod worker_requests;
 
+pub use activity::{
+    ActivityInterval, DurationHistogram, ResourceLevel, ResourceSamples, TaskActivity,
+};
 pub use certificates::{
     AcmeHost, CertificateState, CertificateStatus, IssuedCertificate, PublishedChallenge,
     ValidityPeriod,

@@ -51,6 +51,13 @@ impl ApiRequest {
         caller.is_none_or(|caller| caller.scope.sees(namespace))
     }
 
+    /// Whether the caller's role and scope allow another operation.
+    pub(crate) fn may_call(&self, op: prism_api::Op) -> bool {
+        self.caller
+            .as_ref()
+            .is_some_and(|caller| Route::of(op).admits(caller.role, &caller.scope).is_ok())
+    }
+
     pub(crate) fn is_admin_everywhere(&self) -> bool {
         let may_all = |by: &Caller| by.role == Role::Admin && by.scope.is_everywhere();
         self.caller.as_ref().is_some_and(may_all)

@@ -322,7 +322,10 @@ pub(crate) async fn dispatch(
         }
         Op::ClusterResources => boxed(|| cluster::resources(app)).await,
         Op::ClusterBackup | Op::ClusterRestore => boxed(|| backups::act(app, &request)).await,
-        Op::NodeList => boxed(|| nodes::list(app, &request)).await,
+        Op::OverviewGet => boxed(|| crate::overview::get(app, &request)).await,
+        Op::ChangeFeed => Ok(crate::changes::serve(app, &request)),
+        Op::NodeList => boxed(|| nodes::list_nodes(app, &request)).await,
+        Op::NodeWorkList => boxed(|| nodes::list_work(app, &request)).await,
         Op::NodeGet => boxed(|| nodes::get(app, &request)).await,
         Op::NodeResources => boxed(|| nodes::resources(app, &request)).await,
         Op::NodeHealth => boxed(|| nodes::health(app, &request)).await,

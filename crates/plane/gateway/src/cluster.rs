@@ -30,7 +30,7 @@ fn totals(state: &State) -> (Resources, Resources) {
         )
 }
 
-fn count(state: &State) -> NodeCounts {
+pub(crate) fn count(state: &State) -> NodeCounts {
     let of = |wanted| {
         let nodes = state.nodes().filter(|n| n.record().state == wanted);
         u32::try_from(nodes.count()).unwrap_or(u32::MAX)

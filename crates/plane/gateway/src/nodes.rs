@@ -1,5 +1,8 @@
 //! Handlers for `/nodes`.
 
+mod listing;
+mod work;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -14,10 +17,13 @@ use prism_protocol::{NodeFacts, Readings};
 use prism_state::{Command, DrainStage, IdempotencyKey, Node, State, answered};
 use prism_types::{Millis, NodeOffers, NodeState, Reason, parse_duration};
 
+use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+
+pub(crate) use listing::list_nodes;
+pub(crate) use work::list_work;
 
 pub(crate) const FAILING: &str = "tasks of several jobs failed here and completed on other nodes";
 
@@ -107,6 +113,8 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
             .last_heard(record.id)
             .or_else(|| (record.state == NodeState::Offline).then_some(record.since)),
         connected: live.as_ref().map(|l| l.since),
+        tasks: Some(node.tasks()),
+        instances: u32::try_from(node.instances().len()).ok(),
         drivers: Some(drivers(&record.offers)),
         facts: live.map(|l| facts(l.facts)),
     }
@@ -123,33 +131,6 @@ pub(crate) fn resources_view(control: &Control, node: &Node) -> NodeResources {
             .readings(node.record().id)
             .map(|l| readings(&l.readings)),
     }
-}
-
-pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let filter = list::Filter::of(request)?;
-    let limit = list::limit(request)?;
-    let after: Option<String> = list::cursor(request, "n")?;
-    let page = |s: &State| -> Vec<NodeView> {
-        let mut nodes: Vec<(&str, &Node)> = s
-            .nodes()
-            .filter(|n| {
-                filter.takes_node(n.record())
-                    && request.query.takes_state(n.record().state.as_str())
-            })
-            .map(|n| (n.record().name.as_str(), n))
-            .filter(|(name, _)| after.as_ref().is_none_or(|after| *name > after.as_str()))
-            .collect();
-        // Of thousands only the page is put in order, and only what is on it is looked at.
-        if nodes.len() > limit {
-            nodes.select_nth_unstable_by_key(limit, |(name, _)| *name);
-            nodes.truncate(limit + 1);
-        }
-        nodes.sort_unstable_by_key(|(name, _)| *name);
-        let views = nodes.into_iter().map(|(_, n)| view(&app.control, s, n));
-        views.collect()
-    };
-    let found = app.control.read(page).await;
-    answer::json(&list::page(found, limit, "n", |n| n.name.clone()))
 }
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -10,6 +10,7 @@ mod hostile;
 mod jobs;
 mod matrix;
 mod outcome;
+mod overview;
 mod repeated;
 mod sandboxes;
 mod schedules;

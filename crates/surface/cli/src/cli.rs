@@ -122,6 +122,8 @@ pub enum Command {
     Open(verb::open::OpenArgs),
     /// Show a summary of the cluster
     Info(verb::info::InfoArgs),
+    /// Show resource use, throughput, failures and recent events
+    Top(verb::top::TopArgs),
     /// Print or follow the event log
     Events(verb::events::EventsArgs),
     /// Explain the state of a job, task, sandbox, workload or node, or an error code
@@ -184,7 +186,7 @@ impl Command {
             Self::Server(c) => ("join token", false, (None, c.changes())),
             Self::Ca(c) => ("node", true, (None, c.changes())),
             Self::Explain(_) => ("job", true, (None, false)),
-            Self::Info(_) | Self::Events(_) => ("job", false, (None, false)),
+            Self::Info(_) | Self::Top(_) | Self::Events(_) => ("job", false, (None, false)),
             Self::Doctor(_) | Self::Context(_) | Self::Completion(_) | Self::Example(_) => {
                 ("context", false, (None, false))
             }
@@ -375,6 +377,7 @@ mod tests {
         "peer key remove 0a0b0c0d",
         "server bootstrap-token",
         "info",
+        "top --window 6h --once",
         "events --follow",
         "explain PRISM-T003",
         "doctor -o json",

@@ -393,6 +393,7 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
         Command::Secret(args) => verb::secret::run(args, Some(server), out).await,
         Command::Node(command) => verb::node::run(command, server, out).await,
         Command::Peer(command) => verb::peer::run(command, server, out).await,
+        Command::Top(args) => verb::top::run(&args, server, out).await,
         Command::Info(args) => verb::info::run(&args, server, out).await,
         Command::Events(args) => verb::events::run(&args, server, out).await,
         Command::Explain(args) => verb::explain::run(&args, server, out).await,

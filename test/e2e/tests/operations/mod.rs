@@ -8,6 +8,7 @@ mod secrets;
 mod servers;
 mod tasks;
 mod teams;
+mod top;
 mod worker_away;
 mod workers;
 

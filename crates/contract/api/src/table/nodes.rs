@@ -4,14 +4,16 @@ use prism_types::Noun;
 
 use crate::route::{Method, Op, ParamKind, Route, json};
 use crate::row::{CURSOR, LIMIT, NAMESPACE, get, param, post, row};
-use crate::{DrainBody, LabelsBody, NodeHealth, NodeResources, NodeView, Page, Role};
+use crate::{
+    CountedPage, DrainBody, LabelsBody, NodeHealth, NodeResources, NodeView, NodeWork, Page, Role,
+};
 
 pub(super) const ROUTES: &[Route] = &[
     get(
         Op::NodeList,
         "/api/v1/nodes",
         Noun::Nodes,
-        "List nodes, sorted by name",
+        "List nodes, sorted by name by default",
     )
     .query(&[
         LIMIT,
@@ -23,8 +25,36 @@ pub(super) const ROUTES: &[Route] = &[
             ParamKind::Choices(&["HEALTHY", "SUSPECT", "OFFLINE"]),
             "Filter by state",
         ),
+        param(
+            "search",
+            ParamKind::Text,
+            "Filter by part of the name, or by ID",
+        ),
+        param(
+            "sort",
+            ParamKind::Choice(&["name", "state", "tasks", "instances", "cpu", "memory"]),
+            "Sort key; `cpu` and `memory` are the allocated amounts. Default: `name`",
+        ),
+        param(
+            "order",
+            ParamKind::Choice(&["asc", "desc"]),
+            "Sort order. Default: `asc`",
+        ),
+        param(
+            "counts",
+            ParamKind::Flag,
+            "Count the matching nodes by state, ignoring `state` and paging",
+        ),
     ])
-    .answers(json::<Page<NodeView>>()),
+    .answers(json::<CountedPage<NodeView>>()),
+    get(
+        Op::NodeWorkList,
+        "/api/v1/nodes/{id}/work",
+        Noun::Nodes,
+        "List the jobs and instances on a node, oldest first",
+    )
+    .query(&[LIMIT, CURSOR, NAMESPACE])
+    .answers(json::<Page<NodeWork>>()),
     get(
         Op::NodeGet,
         "/api/v1/nodes/{id}",

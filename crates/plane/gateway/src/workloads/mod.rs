@@ -47,6 +47,10 @@ pub(crate) fn with_specs(state: &State) -> impl Iterator<Item = (&WorkloadRecord
         .filter_map(|record| Some((record, &**state.workload_spec(record.id)?)))
 }
 
+pub(crate) fn state_of(state: &State, workload: &WorkloadRecord) -> WorkloadState {
+    status::summarize(state, workload).state
+}
+
 fn with_id(state: &State, text: &str, visibility: &Visibility) -> Option<WorkloadId> {
     let record = state.workload(text.parse().ok()?)?;
     visibility.sees(&record.namespace).then_some(record.id)

@@ -27,6 +27,7 @@ pub mod server;
 pub mod stack;
 pub mod sweep;
 pub mod token;
+pub mod top;
 pub mod volume;
 pub mod webhook;
 pub mod workload;

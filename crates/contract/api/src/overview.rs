@@ -1,0 +1,152 @@
+//! API types for the cluster overview and its time series.
+
+use prism_types::{JobId, JobState, Name, TimeMs};
+
+use crate::{NodeCounts, TaskCounts};
+
+/// The values of the overview's `window` parameter. The first is the default.
+pub const OVERVIEW_WINDOWS: &[&str] = &["15m", "6h", "7d"];
+/// The `kind` filter for the events that clients show beside the overview.
+pub const OVERVIEW_EVENT_KINDS: &str =
+    "job,task,sweep,workload,instance,stack,sandbox,schedule,node";
+
+wire! {
+    /// Amounts of one resource on the nodes that are not offline.
+    pub struct ResourceUse {
+        /// The schedulable amount.
+        pub capacity: f64,
+        /// The amount allocated to work.
+        pub allocated: f64,
+        /// Measured use of the hosts, including other programs; `null` if not measured.
+        pub used: Option<f64>,
+    }
+
+    /// Resource levels of the whole cluster.
+    pub struct ClusterUse {
+        /// Number of CPUs.
+        pub cpu: ResourceUse,
+        /// Memory in bytes.
+        pub memory: ResourceUse,
+        /// Number of GPUs.
+        pub gpu: ResourceUse,
+    }
+
+    /// Percentiles of a duration, rounded down by at most 7%.
+    pub struct Percentiles {
+        /// Median in milliseconds.
+        pub p50_ms: u64,
+        /// 99th percentile in milliseconds.
+        pub p99_ms: u64,
+    }
+
+    /// Throughput and latency in a period.
+    pub struct Throughput {
+        /// Number of tasks that completed.
+        pub completed: u64,
+        /// Number of tasks that failed with no retries left.
+        pub failed: u64,
+        /// Run time of those tasks; `null` if there were none.
+        pub run_time: Option<Percentiles>,
+        /// Time from submission to first placement, for jobs without `after`; `null` if none started.
+        pub queue_time: Option<Percentiles>,
+    }
+
+    /// One interval of the overview's time series.
+    pub struct OverviewPoint {
+        /// Start of the interval.
+        pub at: TimeMs,
+        /// Length in milliseconds. The first and last intervals may be shorter than the others.
+        pub length_ms: u64,
+        /// Mean resource levels; `null` if the interval has no sample.
+        pub resources: Option<ClusterUse>,
+        /// Mean number of running tasks; `null` if the interval has no sample.
+        pub running: Option<f64>,
+        /// Mean number of queued, assigned and retrying tasks; `null` if the interval has no sample.
+        pub waiting: Option<f64>,
+        /// Throughput and latency in the interval.
+        pub throughput: Throughput,
+    }
+
+    /// The progress of a job or sweep.
+    pub struct OverviewJob {
+        /// Unique ID.
+        pub id: JobId,
+        /// Job name.
+        pub name: Name,
+        /// Namespace.
+        pub namespace: Name,
+        /// Whether the job is a sweep.
+        pub sweep: bool,
+        /// Job state.
+        pub status: JobState,
+        /// Tasks by state.
+        pub counts: TaskCounts,
+    }
+
+    /// A set of jobs and sweeps.
+    pub struct OverviewJobs {
+        /// Number of jobs.
+        pub total: u64,
+        /// The tasks of all these jobs, by state.
+        pub tasks: TaskCounts,
+        /// The five newest that the caller may read.
+        pub newest: Vec<OverviewJob>,
+    }
+
+    /// Workloads by health.
+    pub struct WorkloadCounts {
+        /// All workloads.
+        pub total: u64,
+        /// Workloads in state `DEGRADED`.
+        pub degraded: u64,
+        /// Workloads in state `FAILED`.
+        pub failed: u64,
+    }
+
+    /// The cluster's state and recent activity. Nodes and resources cover the whole cluster; work
+    /// covers the selected namespaces.
+    pub struct Overview {
+        /// The server's clock.
+        pub now: TimeMs,
+        /// Length of the requested window in milliseconds.
+        pub window_ms: u64,
+        /// Nodes by state.
+        pub nodes: NodeCounts,
+        /// Current resource levels.
+        pub resources: ClusterUse,
+        /// Active jobs.
+        pub active: OverviewJobs,
+        /// Retained jobs with failed tasks that are active or finished within the window.
+        pub failing: OverviewJobs,
+        /// Workloads by health.
+        pub workloads: WorkloadCounts,
+        /// Number of active sandboxes.
+        pub sandboxes: u64,
+        /// Totals of the series, including jobs that were removed since.
+        pub throughput: Throughput,
+        /// Intervals, oldest first. The series restarts when the leader restarts or changes.
+        pub series: Vec<OverviewPoint>,
+    }
+}
+
+impl Overview {
+    /// The start of the series, if it covers only part of the window.
+    pub fn partial_since(&self) -> Option<TimeMs> {
+        let start = self.series.first().map_or(self.now, |point| point.at);
+        (self.now.since(start).0 < self.window_ms).then_some(start)
+    }
+
+    /// Number of queued, assigned and retrying tasks.
+    pub fn waiting_tasks(&self) -> u64 {
+        let tasks = &self.active.tasks;
+        tasks.queued + tasks.assigned + tasks.retrying
+    }
+}
+
+impl OverviewPoint {
+    /// Converts a count to a rate. An interval counts as at least five seconds, so that one task
+    /// in a new interval causes no spike.
+    pub fn per_minute(&self, count: u64) -> f64 {
+        count as f64 * 60_000.0 / self.length_ms.max(5_000) as f64
+    }
+}

@@ -1,0 +1,98 @@
+//! Records the last commit that changed each resource type, by namespace. A reader keeps only a
+//! position, so a slow reader needs no queue and the leader's cost does not grow with readers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
+
+use prism_state::{Change, State, Visibility};
+use prism_types::{JobId, Name, Noun};
+
+use crate::Control;
+
+#[derive(Default)]
+pub(crate) struct ChangeFeed {
+    position: u64,
+    /// Changes without a known namespace reach every reader.
+    last_change: BTreeMap<(Noun, Option<Name>), u64>,
+}
+
+impl ChangeFeed {
+    pub(crate) fn record(&mut self, state: &State, changes: &[Change]) {
+        let mut changed: BTreeSet<(Noun, Option<&Name>)> = BTreeSet::new();
+        for change in changes {
+            match change {
+                // The record is gone, so its parent is unknown.
+                Change::InstanceRemoved(_) => {
+                    changed.extend([(Noun::Sandboxes, None), (Noun::Workloads, None)]);
+                }
+                other => changed.extend(subject(state, other)),
+            }
+        }
+        self.position += 1;
+        for (noun, namespace) in &changed {
+            self.last_change
+                .insert((*noun, namespace.cloned()), self.position);
+        }
+        if changed.contains(&(Noun::Namespaces, None)) {
+            self.last_change.retain(|(_, namespace), _| {
+                namespace
+                    .as_ref()
+                    .is_none_or(|name| state.namespace(name).is_some())
+            });
+        }
+    }
+}
+
+fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a Name>)> {
+    let of_job = |id: JobId| (Noun::Jobs, state.job(id).map(|job| &job.spec().namespace));
+    Some(match change {
+        Change::JobAdded(record, _) | Change::Job(record) => of_job(record.id),
+        Change::Block { job, .. }
+        | Change::Spec(job, _)
+        | Change::Sweep(job, _)
+        | Change::Beam(job, ..) => of_job(*job),
+        Change::JobRemoved(_) => (Noun::Jobs, None),
+        Change::Node(_) | Change::NodeRemoved(_) => (Noun::Nodes, None),
+        Change::Instance(record) if record.is_sandbox() => {
+            (Noun::Sandboxes, Some(&record.spec.namespace))
+        }
+        Change::Instance(record) => (Noun::Workloads, Some(&record.spec.namespace)),
+        Change::Workload(record) => (Noun::Workloads, Some(&record.namespace)),
+        Change::WorkloadRemoved(_) => (Noun::Workloads, None),
+        Change::Stack(record) => (Noun::Workloads, Some(&record.namespace)),
+        Change::StackRemoved(namespace, _) => (Noun::Workloads, Some(namespace)),
+        Change::Schedule(record) => (Noun::Schedules, Some(&record.namespace)),
+        Change::ScheduleRemoved(_) => (Noun::Schedules, None),
+        Change::Token(_) | Change::TokenRemoved(_) => (Noun::Tokens, None),
+        Change::Namespace(_) | Change::NamespaceRemoved(_) => (Noun::Namespaces, None),
+        Change::Event(event) => (Noun::Events, event.namespace.as_ref()),
+        _ => return None,
+    })
+}
+
+impl Control {
+    /// Returns the resource types that changed after `position`, and advances it. Start at 0.
+    /// Sweeps count as jobs, and stacks as workloads.
+    pub fn changes_after(&self, position: &mut u64, visibility: &Visibility) -> BTreeSet<Noun> {
+        let feed = self.change_feed();
+        let seen = std::mem::replace(position, feed.position);
+        let mut nouns = BTreeSet::new();
+        for ((noun, namespace), changed) in &feed.last_change {
+            if *changed > seen
+                && namespace
+                    .as_ref()
+                    .is_none_or(|name| visibility.looks_in(name))
+            {
+                nouns.insert(*noun);
+            }
+        }
+        nouns
+    }
+
+    pub(crate) fn change_feed(&self) -> MutexGuard<'_, ChangeFeed> {
+        self.shared
+            .change_feed
+            .lock()
+            .expect("no holder of this lock panics")
+    }
+}

@@ -1,0 +1,171 @@
+//! The overview page: headline numbers, charts, current jobs and recent events.
+
+mod charts;
+mod stats;
+
+use askama::Template;
+use axum::Router;
+use axum::routing::get;
+use prism_api::{
+    EventPage, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Op, Overview, OverviewJob, OverviewJobs,
+};
+
+use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone};
+use crate::{PageContext, PageResult, format};
+
+const RECENT_EVENTS: u32 = 10;
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/", get(show))
+}
+
+#[derive(Template)]
+#[template(path = "overview/show.html")]
+struct OverviewPage {
+    stats: Vec<stats::Stat>,
+    windows: Tabs,
+    /// Rendered and escaped HTML.
+    charts: Vec<String>,
+    partial_since: Option<String>,
+    has_namespace: bool,
+    job_sections: Vec<JobSection>,
+    events: Option<Table>,
+    events_url: String,
+}
+
+struct JobSection {
+    title: &'static str,
+    summary: String,
+    table: Table,
+}
+
+async fn show(cx: PageContext) -> PageResult {
+    let overview: Overview = cx
+        .api(Op::OverviewGet, &[])
+        .forward(&["window"])
+        .fetch()
+        .await?;
+    let events: Option<EventPage> = cx
+        .api(Op::EventList, &[])
+        .query("kind", OVERVIEW_EVENT_KINDS)
+        .query("order", "desc")
+        .query("limit", RECENT_EVENTS)
+        .optional()
+        .await?;
+    Layout::new("Overview")
+        .live("jobs nodes workloads sandboxes events")
+        .asset("js/chart.js")
+        .render(&cx, &page(&cx, &overview, events))
+}
+
+fn page(cx: &PageContext, overview: &Overview, events: Option<EventPage>) -> OverviewPage {
+    let selected = cx.query("window").unwrap_or(OVERVIEW_WINDOWS[0]);
+    let windows = OVERVIEW_WINDOWS
+        .iter()
+        .fold(Tabs::new("Period"), |tabs, &window| {
+            tabs.tab(window, cx.here(&[("window", window)]), window == selected)
+        });
+    let sections = [
+        ("Jobs with failures", &overview.failing),
+        ("Active jobs", &overview.active),
+    ];
+    OverviewPage {
+        stats: stats::headline(cx, overview, selected),
+        windows,
+        charts: charts::render(overview, cx.time_zone()),
+        partial_since: overview.partial_since().map(|start| cx.time(start)),
+        has_namespace: cx.namespace().is_some(),
+        job_sections: sections
+            .into_iter()
+            .filter(|(_, jobs)| !jobs.newest.is_empty())
+            .map(|(title, jobs)| job_section(cx, title, jobs))
+            .collect(),
+        events: events.map(|events| super::events::table(cx, &events.items)),
+        events_url: cx.url("/ui/events"),
+    }
+}
+
+fn job_section(cx: &PageContext, title: &'static str, jobs: &OverviewJobs) -> JobSection {
+    let columns = vec![
+        Column::text("Name"),
+        Column::text("State"),
+        Column::text("Completed").secondary(),
+        Column::number("Failed"),
+    ];
+    let mut table = Table::new(cx, title, columns);
+    for job in &jobs.newest {
+        table.row(job.id, job_row(cx, job));
+    }
+    let shown = jobs.newest.len() as u64;
+    let summary = if shown < jobs.total {
+        format!("Newest {shown} of {}", format::count(jobs.total))
+    } else {
+        String::new()
+    };
+    JobSection {
+        title,
+        summary,
+        table,
+    }
+}
+
+fn job_row(cx: &PageContext, job: &OverviewJob) -> Vec<Cell> {
+    let (id, counts) = (job.id, &job.counts);
+    let area = if job.sweep { "sweeps" } else { "jobs" };
+    let parts = [
+        (Tone::Good, counts.completed),
+        (Tone::Bad, counts.failed),
+        (Tone::Active, counts.running),
+    ];
+    let progress = format!(
+        "{} / {}",
+        format::count(counts.completed),
+        format::count(counts.total)
+    );
+    let failed = match counts.failed {
+        0 => Cell::empty(),
+        count => Cell::count(count)
+            .tone(Tone::Bad)
+            .href(cx.url_with(&format!("/ui/jobs/{id}"), &[("state", "FAILED")])),
+    };
+    vec![
+        Cell::link(&job.name, cx.url(&format!("/ui/{area}/{id}"))),
+        Cell::state(job.status),
+        Cell::progress(&parts, counts.total, progress),
+        failed,
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_api::Described;
+
+    use super::*;
+
+    fn html(overview: &Overview) -> String {
+        page(&PageContext::for_test("/"), overview, None).to_string()
+    }
+
+    #[test]
+    fn failure_counts_link_to_the_failures_under_the_base_path() {
+        let overview = Overview::sample();
+        let html = html(&overview);
+        let job = overview.failing.newest[0].id;
+        assert!(
+            html.contains(r#"class="stat bad" href="/prism/ui/jobs?failures=true""#),
+            "{html}"
+        );
+        assert!(
+            html.contains(&format!("/prism/ui/jobs/{job}?state=FAILED")),
+            "{html}"
+        );
+    }
+
+    #[test]
+    fn a_series_shorter_than_the_window_is_explained() {
+        let mut overview = Overview::sample();
+        assert!(html(&overview).contains("Recorded since"));
+        overview.now.0 += overview.window_ms;
+        assert!(!html(&overview).contains("Recorded since"));
+    }
+}

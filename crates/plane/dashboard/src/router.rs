@@ -33,7 +33,8 @@ async fn with_context(request: Request, next: Next) -> Response {
 }
 
 async fn changes(cx: PageContext) -> PageResult {
-    cx.api(Op::ChangeFeed, &[]).events().await
+    let feed = cx.api(Op::ChangeFeed, &[]).query("follow", true);
+    feed.events().await
 }
 
 async fn home(cx: PageContext) -> PageResult {

@@ -49,6 +49,9 @@ wire! {
         pub path: String,
         /// Directory entries, or a single entry if the path is a file.
         pub entries: Vec<FileEntryView>,
+        /// Value to pass as `cursor` for the next page; omitted on the last page.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub next: Option<String>,
     }
 
     /// Result of writing a file or creating a directory.

@@ -147,6 +147,16 @@ pub(crate) const EXEC_STREAM: Param = param(
     ParamKind::Flag,
     "Stream the output and then the exit status, one JSON event per line",
 );
+pub(crate) const STDOUT_OFFSET: Param = param(
+    "stdout_offset",
+    ParamKind::Integer(u64::MAX),
+    "Byte offset at which to resume standard output",
+);
+pub(crate) const STDERR_OFFSET: Param = param(
+    "stderr_offset",
+    ParamKind::Integer(u64::MAX),
+    "Byte offset at which to resume standard error",
+);
 pub(crate) const EXEC_EOF: Param =
     param("eof", ParamKind::Flag, "Close standard input after writing");
 pub(crate) const LIST: &[Param] = &[LIMIT, CURSOR, LABEL, NAMESPACE];

@@ -288,6 +288,8 @@ fn streamed(
         bulk: api_request
             .header("accept")
             .is_some_and(|types| types.contains(prism_api::BULK_LINES)),
+        stdout_offset: api_request.query.number("stdout_offset").unwrap_or(0),
+        stderr_offset: api_request.query.number("stderr_offset").unwrap_or(0),
         request_id: api_request.request_id,
     };
     let stop = app.stop.clone();
@@ -307,6 +309,8 @@ struct Streamer {
     exec: String,
     /// See [`prism_api::BULK_LINES`].
     bulk: bool,
+    stdout_offset: u64,
+    stderr_offset: u64,
     request_id: String,
 }
 
@@ -351,8 +355,8 @@ impl Streamer {
         };
         sink.send(answer::line(&first)).await?;
         let (out, err) = futures::join!(
-            self.copy(Stream::Stdout, sink),
-            self.copy(Stream::Stderr, sink)
+            self.copy(Stream::Stdout, self.stdout_offset, sink),
+            self.copy(Stream::Stderr, self.stderr_offset, sink)
         );
         out?;
         err?;
@@ -373,14 +377,14 @@ impl Streamer {
     }
 
     /// One stream to its end, or to the end of the exec.
-    async fn copy(&self, stream: Stream, sink: &Sink) -> Result<(), ExecStreamEnd> {
+    async fn copy(&self, stream: Stream, offset: u64, sink: &Sink) -> Result<(), ExecStreamEnd> {
         let log_source = LogSource {
             node: self.node.clone(),
             of: LogOf::Exec(self.instance, self.exec.clone()),
             stream: output::link_stream(stream),
         };
         // What is read from there on follows what is held: the beginning of a character.
-        let (mut next, mut held) = (0, Bytes::new());
+        let (mut next, mut held) = (offset, Bytes::new());
         let mut patience = WAIT;
         loop {
             let most = if self.bulk {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{FileList, Written};
+use prism_api::{FileList, Page, Written};
+use prism_protocol::FileEntry;
 use prism_spec::TASK_DIR;
 use prism_state::Subject;
 use prism_types::{Endpoint, Reason};
@@ -15,7 +16,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::channels::Channel;
 use crate::sandboxes::place;
-use crate::{answer, output, stream};
+use crate::{answer, list, output, stream};
 
 /// Longest path, bytes.
 const PATH_MAX: usize = 4096;
@@ -129,8 +130,23 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         };
         return Ok(stream::answer(app, "application/octet-stream", copy));
     };
-    let entries = listed.into_iter().map(output::file).collect();
-    answer::json(&FileList { path, entries })
+    let Page { items, next } = requested_page(request, listed)?;
+    let entries = items.into_iter().map(output::file).collect();
+    answer::json(&FileList {
+        path,
+        entries,
+        next,
+    })
+}
+
+/// Unlike other lists, a directory is returned whole unless the request asks for a page.
+fn requested_page(request: &ApiRequest, mut items: Vec<FileEntry>) -> ApiResult<Page<FileEntry>> {
+    if request.query.number("limit").is_none() && request.query.text("cursor").is_none() {
+        return Ok(Page { items, next: None });
+    }
+    // The node sorts by bytes, which differs for names that are not UTF-8.
+    items.sort_by(|a, b| a.name.cmp(&b.name));
+    list::slice(request, items, "dir", |entry| entry.name.clone())
 }
 
 pub(crate) async fn put(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {

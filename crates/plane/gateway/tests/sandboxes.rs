@@ -301,3 +301,46 @@ async fn a_snapshot_is_made_once_for_a_key_and_listed() {
         .json();
     assert_eq!(list["items"], json!([first.json()]));
 }
+
+#[tokio::test]
+async fn exec_events_resume_at_the_given_offsets() {
+    let server = server().await;
+    let token = server.token(Role::Submitter).await;
+    make(&server, &token).await;
+    let body = json!({"id": "e1", "argv": ["say", "hello", "oh", "0"]});
+    let start = Request::post(&format!("{ALL}/box/exec"), body.to_string());
+    server.ask(start.token(&token)).await.ok();
+    let path = format!("{ALL}/box/execs/e1/events?stdout_offset=3&stderr_offset=1");
+    let lines = events(
+        &server
+            .ask(Request::get(&path).token(&token))
+            .await
+            .ok()
+            .text(),
+    );
+    assert!(lines.contains(&json!({"stream": "stdout", "offset": 3, "text": "lo"})));
+    assert!(lines.contains(&json!({"stream": "stderr", "offset": 1, "text": "h"})));
+}
+
+#[tokio::test]
+async fn a_directory_is_listed_in_pages_on_request() {
+    let server = server().await;
+    let token = server.token(Role::Submitter).await;
+    make(&server, &token).await;
+    for name in ["c", "a", "b"] {
+        let put = Request::put(&format!("{ALL}/box/files?path={name}"), "x");
+        server.ask(put.token(&token)).await.ok();
+    }
+    let page = |cursor: &str| {
+        Request::get(&format!("{ALL}/box/entries?path=.&limit=2&cursor={cursor}")).token(&token)
+    };
+    let first = server.ask(page("")).await.ok().json();
+    assert_eq!(first["entries"].as_array().unwrap().len(), 2);
+    let second = server
+        .ask(page(first["next"].as_str().unwrap()))
+        .await
+        .ok()
+        .json();
+    assert_eq!(second["entries"][0]["name"], "c");
+    assert_eq!(second["next"], Value::Null);
+}

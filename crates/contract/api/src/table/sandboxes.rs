@@ -2,16 +2,22 @@
 
 use prism_types::{Noun, Verb};
 
-use crate::route::{Method, Op, ParamKind, Payload, Route, json, lines};
+use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json, lines};
 use crate::row::{
     ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, EXEC_EOF, EXEC_STREAM, FOLLOW, LABEL,
-    LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, PATH, STREAM, WITHIN, get, param,
-    post, row,
+    LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, PATH, STDERR_OFFSET, STDOUT_OFFSET,
+    STREAM, WITHIN, get, param, post, row,
 };
 use crate::{
     ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FileList, Page, Role,
     SandboxView, SignalBody, SnapshotView, TimeoutBody, TtySize, Written,
 };
+
+const ENTRY_LIMIT: Param = param(
+    "limit",
+    LIMIT.kind,
+    "Maximum number of entries. Default: all",
+);
 
 pub(super) const ROUTES: &[Route] = &[
     post(
@@ -207,7 +213,7 @@ pub(super) const ROUTES: &[Route] = &[
         "List a directory",
     )
     .role(Role::Submitter)
-    .query(&[WITHIN, PATH])
+    .query(&[WITHIN, PATH, ENTRY_LIMIT, CURSOR])
     .answers(json::<FileList>()),
     row(
         Method::Put,
@@ -274,8 +280,9 @@ pub(super) const ROUTES: &[Route] = &[
         Op::ExecEvents,
         "/api/v1/sandboxes/{id}/execs/{exec}/events",
         Noun::Sandboxes,
-        "Stream an exec's output from the start and then its exit status, one JSON event per line",
+        "Stream an exec's output and then its exit status, one JSON event per line",
     )
+    .query(&[WITHIN, STDOUT_OFFSET, STDERR_OFFSET])
     .answers(lines::<ExecEvent>()),
     get(
         Op::ArchiveGet,

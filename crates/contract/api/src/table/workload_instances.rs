@@ -6,7 +6,7 @@ use prism_types::Noun;
 use crate::route::{Op, Param, ParamKind, Payload, Route, json, lines};
 use crate::row::{
     ACCESS_TOKEN, CURSOR, EXEC_EOF, EXEC_STREAM, FOLLOW, LAST_EVENT, LIMIT, OFFSET, OUTPUT_FORMAT,
-    STREAM, TAIL_BYTES, WAIT, WITHIN, get, param, post,
+    STDERR_OFFSET, STDOUT_OFFSET, STREAM, TAIL_BYTES, WAIT, WITHIN, get, param, post,
 };
 use crate::{ExecBody, ExecEvent, ExecView, InstanceView, Page, Role, SignalBody, TtySize};
 
@@ -89,10 +89,10 @@ pub(super) const ROUTES: &[Route] = &[
         Op::WorkloadExecEvents,
         "/api/v1/workloads/{name}/execs/{exec}/events",
         Noun::Workloads,
-        "Stream an exec's output from the start and then its exit status",
+        "Stream an exec's output and then its exit status",
     )
     .role(Role::Submitter)
-    .query(&[WITHIN, INSTANCE])
+    .query(&[WITHIN, INSTANCE, STDOUT_OFFSET, STDERR_OFFSET])
     .answers(lines::<ExecEvent>()),
     post(
         Op::WorkloadExecInput,

@@ -11,6 +11,7 @@ mod cohort;
 mod compose_files;
 mod dashboard_jobs;
 mod dashboard_login;
+mod dashboard_services;
 mod disk_faults;
 mod docker;
 mod errors;

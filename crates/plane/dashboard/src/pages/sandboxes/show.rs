@@ -1,0 +1,70 @@
+//! A sandbox's details page.
+
+use askama::Template;
+use prism_api::{Op, SandboxView};
+use prism_types::InstanceState;
+
+use super::{layout, sandbox_url, title};
+use crate::pages::workloads::cells;
+use crate::ui::{Action, Badge, Cell, Explain, Facts};
+use crate::{PageContext, PageResult};
+
+#[derive(Template)]
+#[template(path = "sandboxes/show.html")]
+struct SandboxPage {
+    explain: Explain,
+    facts: Facts,
+}
+
+pub(super) async fn show(cx: PageContext) -> PageResult {
+    let sandbox: SandboxView = cx.api(Op::SandboxGet, &[cx.param("id")]).fetch().await?;
+    let page = SandboxPage {
+        explain: Explain::fetch(&cx, &sandbox.id.to_string()).await?,
+        facts: facts(&cx, &sandbox),
+    };
+    let (name, is_kept) = (title(&sandbox), sandbox.kept == Some(true));
+    let action = |op: Op, label: &str, suffix: &str| {
+        Action::new(&cx, op, label, sandbox_url(&cx, &sandbox, suffix))
+    };
+    let stop = action(Op::SandboxStop, "Stop", "/stop")
+        .confirm(format!("Stop all processes in {name}? Its files are kept."))
+        .when(sandbox.status == InstanceState::Running);
+    let delete = action(Op::SandboxDelete, "Delete", "/delete")
+        .confirm(format!("Delete {name} and its files?"))
+        .when(is_kept || !sandbox.status.is_final());
+    layout(&cx, &sandbox, "")
+        .badge(Badge::state(sandbox.status))
+        .action(
+            action(Op::SandboxStart, "Start", "/start")
+                .when(is_kept)
+                .primary(),
+        )
+        .action(stop)
+        .action(delete)
+        .live("sandboxes")
+        .render(&cx, &page)
+}
+
+fn facts(cx: &PageContext, sandbox: &SandboxView) -> Facts {
+    let facts = Facts::new()
+        .cell("ID", Cell::code(sandbox.id))
+        .text("Image", &sandbox.image)
+        .text("Snapshot", sandbox.snapshot.as_deref().unwrap_or_default())
+        .text("Resources", cells::resources(&sandbox.resources))
+        .cell(
+            "Node",
+            cells::node(cx, sandbox.node_id, sandbox.node.as_deref()),
+        )
+        .text("Namespace", &sandbox.namespace)
+        .text("Owner", sandbox.owner.as_deref().unwrap_or_default())
+        .text("Labels", cells::labels(&sandbox.labels))
+        .cell("Created", Cell::time(cx, sandbox.created));
+    match (sandbox.finished, sandbox.expires) {
+        (Some(at), _) => facts.cell("Finished", Cell::time(cx, at)).text(
+            "Files kept until",
+            sandbox.kept_until.map(|at| cx.time(at)).unwrap_or_default(),
+        ),
+        (None, Some(at)) => facts.cell("Expires", Cell::time(cx, at).note(cx.ago(at))),
+        (None, None) => facts.text("Expires", "Never"),
+    }
+}

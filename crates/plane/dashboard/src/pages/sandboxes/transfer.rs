@@ -1,0 +1,96 @@
+//! Downloads files from a sandbox and uploads files to it.
+
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use bytes::Bytes;
+use multer::{Constraints, Multipart, SizeLimit};
+use prism_api::{BODY_MAX_LARGE, Op};
+
+use super::files::{child_path, components, files_url, requested_path};
+use crate::{PageContext, PageError, PageResult, format};
+
+/// Allowance for the boundaries and headers of a multipart body, in bytes.
+const FORM_OVERHEAD: u64 = 16 << 10;
+
+fn base_name(path: &str) -> &str {
+    components(path).last().unwrap_or("files")
+}
+
+pub(super) async fn download(cx: PageContext) -> PageResult {
+    let path = requested_path(&cx);
+    let call = cx.api(Op::FileGet, &[cx.param("id")]).query("path", path);
+    call.download(base_name(path)).await
+}
+
+pub(super) async fn archive(cx: PageContext) -> PageResult {
+    let path = requested_path(&cx);
+    let call = cx
+        .api(Op::ArchiveGet, &[cx.param("id")])
+        .query("path", path);
+    let name = format!("{}.tar", base_name(path));
+    call.download(&name).await
+}
+
+/// Opens a symbolic link. A listing does not report whether the link's target is a directory.
+pub(super) async fn follow_link(cx: PageContext) -> PageResult {
+    let path = requested_path(&cx);
+    let call = cx
+        .api(Op::FileEntries, &[cx.param("id")])
+        .query("path", path);
+    let is_directory = call.query("limit", 1).send().await.is_ok();
+    cx.redirect(&files_url(
+        &cx,
+        if is_directory { "" } else { "/download" },
+        path,
+    ))
+}
+
+pub(super) async fn upload(cx: PageContext, request: Request) -> PageResult {
+    let (name, content) = read_file(request).await?;
+    let directory = requested_path(&cx);
+    let call = cx
+        .api(Op::FilePut, &[cx.param("id")])
+        .query("path", child_path(directory, &name));
+    call.bytes("application/octet-stream", content)
+        .send()
+        .await?;
+    cx.redirect(&files_url(&cx, "", directory))
+}
+
+/// The name and content of the upload form's only field.
+async fn read_file(request: Request) -> Result<(String, Bytes), PageError> {
+    let (head, body) = request.into_parts();
+    let content_type = head
+        .headers
+        .get(CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
+    let boundary = multer::parse_boundary(content_type.unwrap_or_default()).map_err(form_error)?;
+    let limit = SizeLimit::new().whole_stream(BODY_MAX_LARGE as u64 + FORM_OVERHEAD);
+    let mut form = Multipart::with_constraints(
+        body.into_data_stream(),
+        boundary,
+        Constraints::new().size_limit(limit),
+    );
+    let missing = || PageError::invalid("Choose a file to upload.");
+    let field = form
+        .next_field()
+        .await
+        .map_err(form_error)?
+        .ok_or_else(missing)?;
+    let name = field
+        .file_name()
+        .and_then(|path| components(path).last())
+        .ok_or_else(missing)?
+        .to_owned();
+    Ok((name, field.bytes().await.map_err(form_error)?))
+}
+
+fn form_error(error: multer::Error) -> PageError {
+    PageError::invalid(match error {
+        multer::Error::StreamSizeExceeded { .. } => format!(
+            "The file is larger than {}. Copy it with prismctl sandbox cp.",
+            format::bytes(BODY_MAX_LARGE as u64)
+        ),
+        other => format!("Cannot read the upload: {other}."),
+    })
+}

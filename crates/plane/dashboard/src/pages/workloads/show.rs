@@ -1,0 +1,117 @@
+//! A workload's page: state, rollout, instances, endpoints and history.
+
+use askama::Template;
+use prism_api::{ExplainView, Op, Page, RevisionView, WorkloadState, WorkloadView};
+
+use super::{cells, history, instance_url, instances, network, workload_url};
+use crate::ui::{Action, Cell, Explain, Facts, Layout, Table};
+use crate::{PageContext, PageResult};
+
+#[derive(Template)]
+#[template(path = "workloads/show.html")]
+struct WorkloadPage {
+    explain: Explain,
+    failure: Option<String>,
+    failure_log: Option<String>,
+    stale_secrets: String,
+    facts: Facts,
+    scale: Action,
+    instances: Table,
+    endpoints: Option<Table>,
+    history: Table,
+}
+
+pub(super) async fn show(cx: PageContext) -> PageResult {
+    let workload: WorkloadView = cx.api(Op::WorkloadGet, &[cx.param("name")]).fetch().await?;
+    let id = workload.id.to_string();
+    let explanation: ExplainView = cx.api(Op::WorkloadExplain, &[id.as_str()]).fetch().await?;
+    let revisions: Page<RevisionView> = cx
+        .api(Op::WorkloadRevisions, &[id.as_str()])
+        .fetch()
+        .await?;
+    let instances = instances::fetch_table(&cx, &workload).await?;
+    let failure = workload.rollout.failure.as_ref();
+    let page = WorkloadPage {
+        explain: Explain::new(&explanation),
+        failure: failure
+            .map(|failure| format!("Revision {} failed: {}", failure.revision, failure.message)),
+        failure_log: failure
+            .and_then(|failure| failure.instance)
+            .map(|instance| instance_url(&cx, &workload, "logs", instance)),
+        stale_secrets: workload.stale_secrets.join(", "),
+        facts: facts(&cx, &workload),
+        scale: Action::new(
+            &cx,
+            Op::WorkloadScale,
+            "Scale",
+            workload_url(&cx, &workload, "/scale"),
+        )
+        .number("replicas", "Replicas", workload.replicas)
+        .when(!workload.per_node && workload.status != WorkloadState::Deleting),
+        instances,
+        endpoints: network::table(&cx, &[&workload]),
+        history: history::table(&cx, &workload, &revisions.items),
+    };
+    layout(&cx, &workload).render(&cx, &page)
+}
+
+fn layout(cx: &PageContext, workload: &WorkloadView) -> Layout {
+    let name = &workload.name;
+    let action = |op: Op, label: &str, suffix: &str, applies: bool| {
+        Action::new(cx, op, label, workload_url(cx, workload, suffix))
+            .when(applies && workload.status != WorkloadState::Deleting)
+    };
+    let restart = action(
+        Op::WorkloadRestart,
+        "Restart",
+        "/restart",
+        !workload.stopped,
+    );
+    let stop = action(Op::WorkloadStop, "Stop", "/stop", !workload.stopped);
+    let delete = action(Op::WorkloadDelete, "Delete", "/delete", true);
+    Layout::new(name)
+        .subtitle(workload.id)
+        .badge(cells::state(workload))
+        .action(action(Op::WorkloadStart, "Start", "/start", workload.stopped).primary())
+        .action(restart.confirm(format!("Replace every instance of {name}?")))
+        .action(stop.confirm(format!("Stop every instance of {name}?")))
+        .action(delete.confirm(format!("Delete {name} and its logs? Its volumes are kept.")))
+        .live("workloads")
+}
+
+fn facts(cx: &PageContext, workload: &WorkloadView) -> Facts {
+    let scaling = match &workload.scale {
+        Some(scale) => format!("{} to {} replicas", scale.min, scale.max),
+        None if workload.per_node => "One replica on each node".to_owned(),
+        None => String::new(),
+    };
+    let progress = format!(
+        "{} of {} up to date",
+        workload.up_to_date, workload.replicas
+    );
+    let facts = Facts::new()
+        .cell("Ready", cells::readiness(workload))
+        .cell(
+            "Rollout",
+            Cell::state(workload.rollout.phase).note(progress),
+        )
+        .cell("Last progress", Cell::ago(cx, workload.rollout.progressed))
+        .text("Waiting", workload.waiting.as_deref().unwrap_or_default())
+        .text("Revision", workload.revision)
+        .text("Scaling", scaling)
+        .text("Kind", &workload.kind)
+        .text("Image", workload.image.as_deref().unwrap_or_default())
+        .text("Each instance", cells::resources(&workload.resources))
+        .text("DNS name", workload.dns_name.as_deref().unwrap_or_default())
+        .text("Namespace", &workload.namespace)
+        .text("Owner", workload.owner.as_deref().unwrap_or_default())
+        .text("Labels", cells::labels(&workload.labels))
+        .cell("Created", Cell::time(cx, workload.created));
+    match &workload.stack {
+        Some(stack) => {
+            let url = cx.url_in(&format!("/ui/stacks/{stack}"), &workload.namespace);
+            facts.cell("Stack", Cell::link(stack, url))
+        }
+        None => facts,
+    }
+}

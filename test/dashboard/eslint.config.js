@@ -18,5 +18,6 @@ export default [
       "prefer-const": "error",
     },
   },
+  { files: ["crates/contract/charts/**/*.js"], languageOptions: { globals: { uPlot: "readonly" } } },
   { files: ["test/**/*.js"], languageOptions: { globals: globals.node } },
 ];

@@ -11,10 +11,17 @@ const TRACES_PATH: &str = "/v1/traces";
 const MAX_RESPONSE: u64 = 64 << 10;
 
 /// The destination of spans.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Collector {
     pub(super) url: Url,
     headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+/// Hides the URL, which may contain credentials.
+impl std::fmt::Debug for Collector {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Collector").finish_non_exhaustive()
+    }
 }
 
 impl Collector {
@@ -73,6 +80,12 @@ mod tests {
             let url = Collector::new(given).map(|collector| collector.url.to_string());
             assert_eq!(url.as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn credentials_in_the_url_are_never_printed() {
+        let collector = Collector::new("https://a:s3cret@c/?key=s3cret").expect("a valid URL");
+        assert!(!format!("{collector:?}").contains("s3cret"));
     }
 
     #[test]

@@ -152,6 +152,11 @@ fn browser_time_zone(headers: &HeaderMap) -> Option<TimeZone> {
 
 #[cfg(test)]
 impl PageContext {
+    pub(crate) fn with_role(mut self, role: prism_api::Role) -> Self {
+        Arc::make_mut(&mut self.0).caller.role = role;
+        self
+    }
+
     /// An administrator's request behind the base path `/prism`.
     pub(crate) fn for_test(uri: &str) -> Self {
         Self(Arc::new(RequestState {

@@ -3,10 +3,8 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use axum::body::to_bytes;
 use axum::extract::{FromRequest, Request};
 use percent_encoding::percent_decode;
-use prism_api::BODY_MAX;
 
 use crate::{PageError, PageResult};
 
@@ -56,13 +54,7 @@ impl<S: Sync> FromRequest<S> for FormData {
     type Rejection = PageError;
 
     async fn from_request(request: Request, _: &S) -> PageResult<Self> {
-        let body = to_bytes(request.into_body(), BODY_MAX)
-            .await
-            .map_err(|error| {
-                PageError::invalid(format!(
-                    "cannot read the form (at most {BODY_MAX} bytes): {error}"
-                ))
-            })?;
+        let body = crate::body::read(request.into_body()).await?;
         Self::decode(&body)
     }
 }

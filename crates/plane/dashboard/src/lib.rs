@@ -6,6 +6,7 @@
 mod api;
 mod assets;
 mod auth;
+mod body;
 mod context;
 mod error;
 mod form;

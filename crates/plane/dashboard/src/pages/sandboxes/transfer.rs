@@ -1,6 +1,7 @@
 //! Downloads files from a sandbox and uploads files to it.
 
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use multer::{Constraints, Multipart, SizeLimit};
@@ -46,7 +47,14 @@ pub(super) async fn follow_link(cx: PageContext) -> PageResult {
 }
 
 pub(super) async fn upload(cx: PageContext, request: Request) -> PageResult {
-    let (name, content) = read_file(request).await?;
+    if !cx.can(Op::FilePut) {
+        return Err(PageError {
+            status: StatusCode::FORBIDDEN,
+            ..PageError::invalid("Your token cannot upload files.")
+        });
+    }
+    let _slot = crate::body::reserve_upload()?;
+    let (name, content) = crate::body::with_timeout(read_file(request)).await?;
     let directory = requested_path(&cx);
     let call = cx
         .api(Op::FilePut, &[cx.param("id")])
@@ -93,4 +101,29 @@ fn form_error(error: multer::Error) -> PageError {
         ),
         other => format!("Cannot read the upload: {other}."),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_api::Role;
+
+    use super::*;
+
+    async fn refusal(role: Role) -> StatusCode {
+        let cx = PageContext::for_test("/ui/sandboxes/a/files").with_role(role);
+        upload(cx, Request::default()).await.unwrap_err().status
+    }
+
+    #[tokio::test]
+    async fn a_viewer_is_refused_before_the_file_is_read() {
+        assert_eq!(refusal(Role::Viewer).await, StatusCode::FORBIDDEN);
+    }
+
+    #[tokio::test]
+    async fn an_upload_needs_a_free_slot() {
+        let slots: Vec<_> = std::iter::from_fn(|| crate::body::reserve_upload().ok()).collect();
+        assert_eq!(refusal(Role::Admin).await, StatusCode::TOO_MANY_REQUESTS);
+        drop(slots);
+        assert_eq!(refusal(Role::Admin).await, StatusCode::BAD_REQUEST);
+    }
 }

@@ -129,7 +129,7 @@ fn command_job(form: &FormData) -> Value {
 
 async fn submit_spec(cx: PageContext, request: Request) -> PageResult {
     require_submitter(&cx)?;
-    let _slot = upload::reserve()?;
+    let _slot = crate::body::reserve_upload()?;
     let mut form = SpecForm::read(request).await?;
     let parse = move || (spec::prepare(&mut form), form);
     let (prepared, form) = tokio::task::spawn_blocking(parse)
@@ -158,7 +158,7 @@ async fn submit_spec(cx: PageContext, request: Request) -> PageResult {
 /// Decodes a file for the editor. A browser would silently replace bytes that are not UTF-8.
 async fn decode_file(cx: PageContext, request: Request) -> PageResult {
     require_submitter(&cx)?;
-    let _slot = upload::reserve()?;
+    let _slot = crate::body::reserve_upload()?;
     let mut form = SpecForm::read(request).await?;
     let body = match form.decode() {
         Ok(()) => json!({"text": form.text}),

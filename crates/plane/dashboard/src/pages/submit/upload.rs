@@ -1,31 +1,17 @@
 //! Reads the multipart form with a spec and its files.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use multer::{Constraints, Multipart, SizeLimit};
 use prism_compose::decode_text;
 use prism_spec::limits::{CONTENTS_MAX, FILES_MAX};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::SPEC_NAME;
 use super::problem::Problem;
 use crate::PageError;
-
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Bounds the number of forms in memory.
-pub(super) fn reserve() -> Result<SemaphorePermit<'static>, PageError> {
-    static SLOTS: Semaphore = Semaphore::const_new(8);
-    SLOTS.try_acquire().map_err(|_| PageError {
-        status: StatusCode::TOO_MANY_REQUESTS,
-        ..PageError::invalid("too many submissions are in progress; reload to try again")
-    })
-}
 
 #[derive(Default)]
 pub(super) struct SpecForm {
@@ -47,9 +33,7 @@ impl SpecForm {
             multer::parse_boundary(content_type.unwrap_or_default()).map_err(unreadable)?;
         let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(CONTENTS_MAX));
         let parts = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
-        tokio::time::timeout(READ_TIMEOUT, Self::read_parts(parts))
-            .await
-            .map_err(|_| PageError::invalid("the upload timed out; nothing was submitted"))?
+        crate::body::with_timeout(Self::read_parts(parts)).await
     }
 
     async fn read_parts(mut parts: Multipart<'static>) -> Result<Self, PageError> {

@@ -1,10 +1,10 @@
 //! Relays a terminal's requests to the exec API, which does not accept the session cookie.
 
+use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use bytes::Bytes;
 use prism_api::{ExecBody, Op, SignalBody, TtySize};
 use prism_types::Labels;
 
@@ -109,10 +109,11 @@ async fn events(cx: PageContext, Extension(exec): Extension<ExecRoutes>) -> Page
     call.header("accept", "application/x-ndjson").send().await
 }
 
-async fn input(cx: PageContext, Extension(exec): Extension<ExecRoutes>, body: Bytes) -> PageResult {
+async fn input(cx: PageContext, Extension(exec): Extension<ExecRoutes>, body: Body) -> PageResult {
     let key = cx
         .query("key")
         .ok_or_else(|| PageError::invalid("Terminal input needs an idempotency key."))?;
+    let body = crate::body::read(body).await?;
     let call = exec.call(&cx, exec.input).header("idempotency-key", key);
     acknowledge(call.bytes("application/octet-stream", body)).await
 }

@@ -1,0 +1,51 @@
+//! Bounds request bodies. Pages read them before the API's own limits apply.
+
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::StatusCode;
+use prism_api::BODY_MAX;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::{PageError, PageResult};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Bounds the number of uploads in memory.
+pub(crate) fn reserve_upload() -> PageResult<SemaphorePermit<'static>> {
+    static SLOTS: Semaphore = Semaphore::const_new(8);
+    SLOTS.try_acquire().map_err(|_| PageError {
+        status: StatusCode::TOO_MANY_REQUESTS,
+        ..PageError::invalid("too many uploads are in progress; reload to try again")
+    })
+}
+
+/// Stops a stalled client from holding memory and a connection.
+pub(crate) async fn with_timeout<T>(read: impl Future<Output = PageResult<T>>) -> PageResult<T> {
+    tokio::time::timeout(READ_TIMEOUT, read)
+        .await
+        .map_err(|_| PageError::invalid("the upload timed out; nothing was changed"))?
+}
+
+/// Reads a body that contains no files.
+pub(crate) async fn read(body: Body) -> PageResult<Bytes> {
+    with_timeout(async move {
+        to_bytes(body, BODY_MAX).await.map_err(|error| {
+            PageError::invalid(format!(
+                "cannot read the request (at most {BODY_MAX} bytes): {error}"
+            ))
+        })
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_over_the_limit_is_refused() {
+        assert!(read(Body::from(vec![0_u8; BODY_MAX])).await.is_ok());
+        assert!(read(Body::from(vec![0_u8; BODY_MAX + 1])).await.is_err());
+    }
+}

@@ -55,6 +55,15 @@ impl Visitor {
         self.send("POST", path, &[("origin", origin.as_str())], form)
     }
 
+    /// Sends a multipart form from the dashboard's own origin.
+    #[track_caller]
+    pub fn post_multipart(&self, path: &str, boundary: &str, form: &str) -> Answer {
+        let origin = format!("http://{}", self.api.address);
+        let content_type = format!("multipart/form-data; boundary={boundary}");
+        let headers = [("origin", &*origin), ("content-type", &*content_type)];
+        self.send("POST", path, &headers, form)
+    }
+
     /// Sends a request whose `headers` override the defaults.
     #[track_caller]
     pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {

@@ -12,8 +12,7 @@ fn submit(visitor: &Visitor, spec: &str, script: &str) -> (u16, String) {
     let body = format!(
         "{part}\"spec\"\r\n\r\n{spec}\r\n{part}\"attachments\"; filename=\"run.sh\"\r\n\r\n{script}\r\n--cut--\r\n"
     );
-    let headers = [("content-type", "multipart/form-data; boundary=cut")];
-    let answer = visitor.send("POST", "/ui/submit", &headers, &body);
+    let answer = visitor.post_multipart("/ui/submit", "cut", &body);
     (answer.status, answer.text())
 }
 

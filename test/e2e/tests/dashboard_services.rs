@@ -38,14 +38,7 @@ fn an_uploaded_page_is_downloaded_as_an_attachment() {
     let visitor = Visitor::log_in(server.api());
     let files = format!("/ui/sandboxes/{}/files", server.sandbox());
     let form = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"../a.html\"\r\n\r\n<h1>\r\n--b--\r\n";
-    visitor
-        .send(
-            "POST",
-            &files,
-            &[("content-type", "multipart/form-data; boundary=b")],
-            form,
-        )
-        .expect(303);
+    visitor.post_multipart(&files, "b", form).expect(303);
     assert!(visitor.get(&files).expect(200).text().contains("a.html"));
     let download = visitor
         .get(&format!("{files}/download?path=/work/a.html"))

@@ -131,7 +131,7 @@ fn data_lost_during_an_outage_is_listed_as_gaps() {
         });
         // 9 MB of results push the job out of the store's retained revisions.
         let command = ["printf", r#"{"a": "%060000d"}\n"#, "0"];
-        server.finished(&server.submit(&json!({"command": command, "array": 150})));
+        server.finished(&server.submit(&json!({"job": "large", "command": command, "array": 150})));
 
         postgres.start();
         postgres.wait_for(

@@ -11,7 +11,7 @@
  * @typedef {{x: number, y: number, left: number, top: number, beam: number | undefined}} Hit
  */
 
-const PLOT_HEIGHT = 200;
+const PLOT_HEIGHT = 176;
 const DAY_MS = 86_400_000;
 const WHOLE_STEPS = Array.from({ length: 16 }, (_, power) => [1, 2, 5].map((n) => n * 10 ** power)).flat();
 const BYTE_STEPS = Array.from({ length: 60 }, (_, power) => 2 ** power);
@@ -26,9 +26,9 @@ styles.replaceSync(`
   .u-over, .u-under, .u-axis, .marker { position: absolute; }
   canvas { display: block; width: 100%; height: 100%; }
   .marker { width: 8px; height: 8px; margin: -6px; border: 2px solid; border-radius: 50%; pointer-events: none; }
-  .legend { display: flex; flex-wrap: wrap; gap: 0 12px; min-height: 24px; line-height: 24px; }
-  i { display: inline-block; width: 12px; margin-right: 5px; border-top: 2px solid; vertical-align: middle; }
-  .dashed { border-top-style: dashed; }
+  .legend { display: flex; flex-wrap: wrap; gap: 0 8px; min-height: 20px; font-size: 11px; line-height: 20px; }
+  i { display: inline-block; width: 10px; margin-right: 3px; border-top: 2px solid; vertical-align: middle; }
+  .dashed { border-top-style: dotted; }
   .dots { width: 0; border: 4px solid; border-radius: 50%; }
   .active { color: var(--chart-active, #0b66c3); }
   .good { color: var(--chart-good, #1a7f37); }
@@ -95,7 +95,10 @@ function axisRange(axis, values) {
   const low = known.reduce((a, b) => Math.min(a, b));
   const high = known.reduce((a, b) => Math.max(a, b));
   if (axis.unit === "time") return [Math.min(low, high - 60_000), high];
-  if (axis.from_zero) return [0, Math.max(high * 1.08, axis.unit === "count" ? 1 : 0) || 1];
+  if (axis.from_zero) {
+    const top = Math.max(high * 1.08, axis.unit === "count" ? 1 : 0) || 1;
+    return [top * -0.025, top]; // The margin keeps dots at zero whole.
+  }
   const isConstant = high - low <= Math.abs(high) * 1e-12;
   const margin = isConstant ? Math.abs(high) * 0.1 || 1 : (high - low) * 0.05;
   return [low - margin, high + margin];
@@ -136,10 +139,10 @@ function labelWidth(labels) {
 /** @param {Series} series @param {string} colour @returns {uPlot.Series} */
 function seriesOptions(series, colour) {
   const isBackground = series.tone === "muted" && series.beams.length > 0;
-  const stroke = isBackground ? faded(colour, 55) : colour;
+  const stroke = isBackground ? faded(colour, 75) : colour;
   const facets = [{ scale: "x" }, { scale: "y" }];
   if (series.mark === "dots" || series.y.filter((y) => y !== null).length === 1) {
-    const radius = (series.mark === "dots" && !isBackground ? 4.5 : 3) * devicePixelRatio;
+    const radius = (series.mark === "dots" && series.beams.length > 0 && !isBackground ? 4.5 : 3) * devicePixelRatio;
     return { facets, fill: stroke, width: 0, paths: (plot, index) => ({ fill: dotsPath(plot, index, radius) }) };
   }
   return {
@@ -177,6 +180,7 @@ function createPlot(chart, target, colourOf) {
     ms: 1,
     width: target.clientWidth,
     height: PLOT_HEIGHT,
+    padding: [8, null, 0, null],
     tzDate: (time) => uPlot.tzDate(new Date(time), chart.time_zone ?? "UTC"),
     legend: { show: false },
     cursor: { show: false },

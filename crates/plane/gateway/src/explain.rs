@@ -348,7 +348,7 @@ async fn recent_trouble(app: &App, id: NodeId) -> ApiResult<Vec<String>> {
     if ended.failed > 0 {
         let (failed, completed) = (ended.failed, ended.completed);
         trouble.push(format!(
-            "in the last hour, {failed} tasks failed on this node and {completed} completed"
+            "in the last hour, {failed} attempts failed on this node and {completed} completed"
         ));
     }
     Ok(trouble)

@@ -76,6 +76,6 @@ prismctl job logs command --all 2>&1 >/dev/null | grep 'No such file'"#,
 fn a_node_tells_of_the_tasks_that_failed_on_it() {
     Server::start().bash(
         r#"ends 1 prismctl run --array 2 -- false
-prismctl node info "$(prismctl node ls | awk 'NR == 2 {print $1}')" 2>&1 | grep '2 tasks failed on this node'"#,
+prismctl node info "$(prismctl node ls | awk 'NR == 2 {print $1}')" 2>&1 | grep '2 attempts failed on this node'"#,
     );
 }

@@ -43,7 +43,9 @@ async fn list(cx: PageContext) -> PageResult {
     for namespace in &page.items {
         table.row(&namespace.name, cells(&cx, namespace));
     }
-    let mut layout = Layout::new("Namespaces").live("namespaces jobs sandboxes workloads");
+    let mut layout = Layout::new("Namespaces")
+        .subtitle("Usage adds up the limits of active work, so it can exceed the nodes' capacity.")
+        .live("namespaces jobs sandboxes workloads");
     if cx.can(Op::NamespacePut) {
         layout = layout.link("New namespace", cx.url("/ui/namespaces/new"));
     }

@@ -40,7 +40,11 @@ pub(crate) async fn analysis(app: &Arc<App>, request: &ApiRequest) -> ApiResult<
         Some(_) => sweep.column(app, &BeamColumn::Objective).await?,
         None => Vec::new(),
     };
-    let started = sweep.beams(|cell| cell.attempt > 0);
+    // An assigned beam has its attempt number while it still waits on the node.
+    let started = sweep.beams(|cell| match cell.state {
+        TaskState::Assigned => cell.attempt > 1,
+        _ => cell.attempt > 0,
+    });
     let (mut ranking, diverged) = rank(&started, &values, sweep.maximizes());
     let ranked = ranking.beams.len() as u32;
     if let Some(percent) = request.query.number("best_percent") {

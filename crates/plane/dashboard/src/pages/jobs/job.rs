@@ -134,7 +134,7 @@ fn layout(cx: &PageContext, job: &JobView) -> Layout {
 
 fn facts(cx: &PageContext, job: &JobView) -> Facts {
     Facts::new()
-        .cell("Finished tasks", progress_cell(&job.counts))
+        .cell("Completed tasks", progress_cell(&job.counts))
         .cell("Submitted", Cell::time(cx, job.created))
         .text(
             "Finished",

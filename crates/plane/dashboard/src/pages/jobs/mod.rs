@@ -92,7 +92,7 @@ fn progress_cell(counts: &TaskCounts) -> Cell {
     ];
     let label = format!(
         "{} / {}",
-        format::count(counts.done()),
+        format::count(counts.completed),
         format::count(counts.total)
     );
     Cell::progress(&parts, counts.total, label)

@@ -37,7 +37,7 @@ pub(super) async fn page(cx: PageContext) -> PageResult {
         Column::text("State").sort("state"),
         Column::text("CPUs allocated").sort("cpu").secondary(),
         Column::text("Memory allocated").sort("memory").secondary(),
-        Column::number("Tasks").sort("tasks"),
+        Column::number("Tasks assigned").sort("tasks"),
         Column::number("Instances").sort("instances").secondary(),
         Column::text("Kinds").secondary(),
         Column::number("Heartbeat"),

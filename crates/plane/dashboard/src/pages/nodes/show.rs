@@ -95,9 +95,9 @@ fn work_table(cx: &PageContext, node: &NodeView, work: Page<NodeWork>) -> Table 
         Column::text("Type").secondary(),
         Column::text("Namespace").secondary(),
         Column::text("State"),
-        Column::number("Tasks"),
-        Column::number("CPUs").secondary(),
-        Column::number("Memory").secondary(),
+        Column::number("Tasks assigned"),
+        Column::number("CPUs allocated").secondary(),
+        Column::number("Memory allocated").secondary(),
     ];
     let empty = if node.tasks.max(node.instances) > Some(0) {
         "The work on this node is outside the selected namespace or your token's scope."

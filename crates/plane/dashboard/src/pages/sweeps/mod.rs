@@ -57,7 +57,7 @@ fn progress(counts: &TaskCounts) -> Cell {
         (Tone::Active, counts.running),
     ];
     let label = format!(
-        "{} of {}",
+        "{} / {}",
         format::count(counts.completed),
         format::count(counts.total)
     );

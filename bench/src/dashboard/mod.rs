@@ -17,8 +17,8 @@ use crate::stats::{block_on, percentile_ms, round};
 use crate::{Scale, procs};
 use visitor::Visitor;
 
-/// Leaves time to start and stop the server within two minutes.
-const TIME_LIMIT: Duration = Duration::from_secs(110);
+/// Bounds the waits for nodes and placement.
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 const SERVER: &str = "server";
 const WORKER: &str = "w0";
 /// Enough to fill a page of the job list.

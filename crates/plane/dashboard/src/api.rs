@@ -125,6 +125,7 @@ impl ApiCall {
             .connection()
             .ok_or_else(|| PageError::internal("there is no API connection"))?;
         let response = connection.send(request).await;
+        self.cx.record_trace_id(response.headers());
         let status = response.status();
         if status.is_success() {
             return Ok(response);

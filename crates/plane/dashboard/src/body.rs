@@ -1,4 +1,4 @@
-//! Bounds request bodies. Pages read them before the API's own limits apply.
+//! Reads and bounds request bodies. Pages read them before the API's own limits apply.
 
 use std::time::Duration;
 
@@ -39,9 +39,31 @@ pub(crate) async fn read(body: Body) -> PageResult<Bytes> {
     .await
 }
 
+/// The name of an uploaded file, or `None` for a file input without a selection.
+pub(crate) fn file_name(field: &multer::Field<'_>) -> Option<String> {
+    let name = field.file_name().filter(|name| !name.is_empty())?;
+    // Browsers escape only these three characters, and not the percent sign itself.
+    Some(
+        name.replace("%22", "\"")
+            .replace("%0D", "\r")
+            .replace("%0A", "\n"),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_the_browsers_escapes_are_decoded_in_a_file_name() {
+        let body = Body::from(concat!(
+            "--x\r\nContent-Disposition: form-data; name=\"file\"; ",
+            "filename=\"a%22b%0D%0A%20%2F.txt\"\r\n\r\ntext\r\n--x--\r\n"
+        ));
+        let mut form = multer::Multipart::new(body.into_data_stream(), "x");
+        let field = form.next_field().await.unwrap().unwrap();
+        assert_eq!(file_name(&field).unwrap(), "a\"b\r\n%20%2F.txt");
+    }
 
     #[tokio::test]
     async fn a_body_over_the_limit_is_refused() {

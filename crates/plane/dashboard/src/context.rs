@@ -1,11 +1,11 @@
 //! The context of one request: its user, address and time zone.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::extract::{FromRequestParts, RawPathParams};
-use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, COOKIE};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use prism_api::{CallerView, NamespaceView, Op, Page};
@@ -20,6 +20,7 @@ use crate::{PageError, format};
 const TIME_ZONE_COOKIE: &str = "prism_time_zone=";
 /// Most namespaces in the namespace menu.
 const MENU_NAMESPACES: u32 = 30;
+const TRACE_HEADER: &str = "x-trace-id";
 
 /// Everything that a page needs to call the API and to write links and times.
 #[derive(Clone, Debug)]
@@ -36,6 +37,8 @@ struct RequestState {
     now: TimeMs,
     is_navigation: bool,
     namespaces: Vec<Name>,
+    /// The trace of the last API request that had one.
+    trace_id: Arc<Mutex<Option<HeaderValue>>>,
 }
 
 impl PageContext {
@@ -60,6 +63,7 @@ impl PageContext {
             now: TimeMs(Timestamp::now().as_millisecond().unsigned_abs()),
             is_navigation: accept.is_some_and(|types| types.contains("text/html")),
             namespaces: Vec::new(),
+            trace_id: Arc::default(),
         }));
         if cx.is_navigation() {
             let namespaces = cx.list_namespaces().await;
@@ -83,6 +87,21 @@ impl PageContext {
 
     pub(crate) fn connection(&self) -> Option<&ApiConnection> {
         self.0.connection.as_ref()
+    }
+
+    /// Keeps the trace id of an API response for the page's response.
+    pub(crate) fn record_trace_id(&self, headers: &HeaderMap) {
+        if let Some(id) = headers.get(TRACE_HEADER)
+            && let Ok(mut last) = self.0.trace_id.lock()
+        {
+            *last = Some(id.clone());
+        }
+    }
+
+    pub(crate) fn add_trace_id(&self, headers: &mut HeaderMap) {
+        if let Some(id) = self.0.trace_id.lock().ok().and_then(|mut last| last.take()) {
+            headers.insert(TRACE_HEADER, id);
+        }
     }
 
     pub(crate) fn caller(&self) -> &CallerView {
@@ -152,11 +171,6 @@ fn browser_time_zone(headers: &HeaderMap) -> Option<TimeZone> {
 
 #[cfg(test)]
 impl PageContext {
-    pub(crate) fn with_role(mut self, role: prism_api::Role) -> Self {
-        Arc::make_mut(&mut self.0).caller.role = role;
-        self
-    }
-
     /// An administrator's request behind the base path `/prism`.
     pub(crate) fn for_test(uri: &str) -> Self {
         Self(Arc::new(RequestState {
@@ -174,6 +188,7 @@ impl PageContext {
             now: TimeMs(1_800_000_000_000),
             is_navigation: true,
             namespaces: Vec::new(),
+            trace_id: Arc::default(),
         }))
     }
 
@@ -185,8 +200,6 @@ impl PageContext {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
-
     use super::*;
 
     #[test]

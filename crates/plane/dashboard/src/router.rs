@@ -26,10 +26,12 @@ async fn with_context(request: Request, next: Next) -> Response {
     };
     head.extensions.insert(cx.clone());
     let mut response = next.run(Request::from_parts(head, body)).await;
-    match response.extensions_mut().remove::<PageError>() {
+    response = match response.extensions_mut().remove::<PageError>() {
         Some(error) if cx.is_navigation() => error.page(&cx).into_response(),
         _ => response,
-    }
+    };
+    cx.add_trace_id(response.headers_mut());
+    response
 }
 
 async fn changes(cx: PageContext) -> PageResult {

@@ -51,7 +51,15 @@ impl PageContext {
 
     /// The selected namespace. Without one, lists show all that the user can see.
     pub(crate) fn namespace(&self) -> Option<&str> {
-        self.query("namespace")
+        self.query("namespace").or(self.only_namespace())
+    }
+
+    /// The namespace of a token that is limited to one.
+    pub(crate) fn only_namespace(&self) -> Option<&str> {
+        match self.caller().namespaces.as_deref() {
+            Some([name]) => Some(name.as_str()),
+            _ => None,
+        }
     }
 
     /// Links to a page in the selected namespace.

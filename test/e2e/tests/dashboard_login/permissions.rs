@@ -93,6 +93,32 @@ fn a_session_has_the_scope_of_its_token() {
     visitor.get("/ui/nodes").expect(403);
 }
 
+fn log_in_with_new_token(api: &prism_e2e::Api, token: &serde_json::Value) -> Visitor {
+    let created = api.post("/api/v1/tokens", token).expect(201).json();
+    Visitor::log_in(&api.with_token(created["token"].as_str()))
+}
+
+#[test]
+fn a_token_with_one_namespace_submits_to_it() {
+    let server = SERVER.get();
+    server.ctl(&["namespace", "create", "single"]).expect(0);
+    let token = json!({"name": "single", "role": "submitter", "namespaces": ["single"]});
+    let visitor = log_in_with_new_token(server.api(), &token);
+    visitor
+        .post("/ui/submit/command", "command=true")
+        .expect(303);
+    let jobs = server.api().get("/api/v1/jobs?namespace=single").json();
+    assert_eq!(jobs["items"][0]["namespace"], "single");
+}
+
+#[test]
+fn the_root_leads_to_the_first_allowed_page() {
+    let server = SERVER.get();
+    let token = json!({"name": "jobs-only", "role": "submitter", "resources": ["jobs"]});
+    let root = log_in_with_new_token(server.api(), &token).get("/");
+    assert_eq!(root.expect(303).header("location"), Some("/ui/jobs"));
+}
+
 #[test]
 fn pages_and_errors_have_a_strict_policy() {
     let server = SERVER.get();

@@ -121,6 +121,20 @@ fn a_large_job_exports_few_spans_and_an_unsampled_job_none() {
 }
 
 #[test]
+fn a_dashboard_action_returns_its_trace_id() {
+    let place = Place::new();
+    let (receiver, endpoint) = Receiver::start(&place);
+    let mut server = Server::start_with(&[ROOM, endpoint.as_str()]);
+    let visitor = prism_e2e::dashboard::Visitor::log_in(server.api());
+    let answer = visitor
+        .post("/ui/submit/command", "command=true")
+        .expect(303);
+    let trace = answer.header("x-trace-id").expect("a trace id");
+    until("the action's spans", || receiver.spans(trace).pop());
+    server.stop().expect(0);
+}
+
+#[test]
 fn a_collector_that_never_responds_blocks_neither_work_nor_shutdown() {
     let collector = TcpListener::bind("127.0.0.1:0").expect("a free port");
     collector.set_nonblocking(true).expect("an open socket");

@@ -12,7 +12,7 @@ type Section = (&'static str, &'static str, Op);
 
 const GROUPS: &[&[Section]] = &[
     &[
-        ("Overview", "/", Op::ClusterGet),
+        ("Overview", "/", Op::OverviewGet),
         ("Nodes", "/ui/nodes", Op::NodeList),
         ("Events", "/ui/events", Op::EventList),
     ],
@@ -60,9 +60,6 @@ impl Navigation {
                 .map(|&(label, path, _)| Link::new(label, cx.url(path), current == Some(path)))
                 .collect::<Vec<_>>()
         });
-        let can_submit = [Op::JobSubmit, Op::SweepSubmit, Op::WorkloadApply]
-            .into_iter()
-            .any(|op| cx.can(op));
         Self {
             base: cx.location().base.clone(),
             home: cx.url("/"),
@@ -70,11 +67,26 @@ impl Navigation {
             namespaces: namespace_links(cx),
             namespaces_url: cx.can(Op::NamespaceList).then(|| cx.url("/ui/namespaces")),
             groups: groups.filter(|links| !links.is_empty()).collect(),
-            submit_url: can_submit.then(|| cx.url(SUBMIT)),
+            submit_url: can_submit(cx).then(|| cx.url(SUBMIT)),
             user: cx.caller().name.clone(),
             role: cx.caller().role.as_str(),
         }
     }
+}
+
+fn can_submit(cx: &PageContext) -> bool {
+    [Op::JobSubmit, Op::SweepSubmit, Op::WorkloadApply]
+        .into_iter()
+        .any(|op| cx.can(op))
+}
+
+/// The path of the first page that the user's token allows.
+pub(crate) fn first_allowed_page(cx: &PageContext) -> Option<&'static str> {
+    let mut sections = GROUPS.iter().copied().flatten().copied();
+    sections
+        .find(|(_, _, op)| cx.can(*op))
+        .map(|(_, path, _)| path)
+        .or(can_submit(cx).then_some(SUBMIT))
 }
 
 /// Links to the list that the current page belongs to, unless the page is that list.
@@ -106,7 +118,10 @@ fn namespace_links(cx: &PageContext) -> Vec<Link> {
     };
     let selected = cx.namespace().unwrap_or_default();
     let link = |label: &str, name: &str| Link::new(label, cx.url_in(path, name), name == selected);
-    let mut links = vec![link(ALL_NAMESPACES, "")];
+    let mut links = Vec::new();
+    if cx.only_namespace().is_none() {
+        links.push(link(ALL_NAMESPACES, ""));
+    }
     links.extend(
         cx.menu_namespaces()
             .iter()

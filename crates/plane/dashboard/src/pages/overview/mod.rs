@@ -10,7 +10,7 @@ use prism_api::{
     EventPage, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Op, Overview, OverviewJob, OverviewJobs,
 };
 
-use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone};
+use crate::ui::{Cell, Column, Layout, Table, Tabs, Tone, first_allowed_page};
 use crate::{PageContext, PageResult, format};
 
 const RECENT_EVENTS: u32 = 10;
@@ -40,6 +40,9 @@ struct JobSection {
 }
 
 async fn show(cx: PageContext) -> PageResult {
+    if let Some(path) = first_allowed_page(&cx).filter(|path| *path != "/") {
+        return cx.redirect(&cx.url(path));
+    }
     let overview: Overview = cx
         .api(Op::OverviewGet, &[])
         .forward(&["window"])

@@ -85,8 +85,8 @@ async fn read_file(request: Request) -> Result<(String, Bytes), PageError> {
         .await
         .map_err(form_error)?
         .ok_or_else(missing)?;
-    let name = field
-        .file_name()
+    let name = crate::body::file_name(&field)
+        .as_deref()
         .and_then(|path| components(path).last())
         .ok_or_else(missing)?
         .to_owned();

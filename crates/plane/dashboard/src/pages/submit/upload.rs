@@ -40,11 +40,7 @@ impl SpecForm {
         let mut form = Self::default();
         while let Some(part) = parts.next_field().await.map_err(unreadable)? {
             let field = part.name().unwrap_or_default().to_owned();
-            // A file input without a selection sends an empty name.
-            let file_name = part
-                .file_name()
-                .filter(|name| !name.is_empty())
-                .map(str::to_owned);
+            let file_name = crate::body::file_name(&part);
             let content = part.bytes().await.map_err(unreadable)?;
             match (field.as_str(), file_name) {
                 ("spec", _) => {

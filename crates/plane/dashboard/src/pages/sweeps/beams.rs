@@ -1,6 +1,6 @@
 //! The table of a sweep's beams.
 
-use prism_api::{BeamField, BeamSummary, Page, SweepView};
+use prism_api::{BeamField, BeamStatus, BeamSummary, Page, SweepView};
 
 use crate::ui::{Cell, Column, Filters, Table, Tabs};
 use crate::{PageContext, format};
@@ -51,7 +51,8 @@ pub(super) fn table(
             .reason
             .map(|reason| reason.as_str())
             .filter(|reason| *reason != beam.status);
-        let state = Cell::state(&beam.status).note(reason.unwrap_or_default().replace('_', " "));
+        let state = Cell::state(shown_state(&beam.status))
+            .note(reason.unwrap_or_default().replace('_', " "));
         let mut cells = vec![link(cx, sweep, beam.index), state];
         cells.extend(metric.map(|metric| cell(&beam.result, metric)));
         cells.extend(has_runners.then(|| Cell::text(&beam.runner)));
@@ -62,6 +63,15 @@ pub(super) fn table(
         table.row(beam.index, cells);
     }
     table
+}
+
+/// Names a completed beam as its filter and its task's page do.
+fn shown_state(status: &str) -> &str {
+    if status == BeamStatus::Done.as_str() {
+        "COMPLETED"
+    } else {
+        status
+    }
 }
 
 fn state_tabs(cx: &PageContext) -> Tabs {
@@ -133,6 +143,12 @@ fn shortened(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_done_beam_is_shown_as_completed() {
+        assert_eq!(format::state(shown_state("done")), "Completed");
+        assert_eq!(shown_state("early_stopped"), "early_stopped");
+    }
 
     #[test]
     fn only_long_fractions_are_rounded() {

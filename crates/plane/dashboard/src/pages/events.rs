@@ -31,6 +31,12 @@ impl EventLog {
         filters: Filters,
         build: fn(&PageContext, &[EventView]) -> Table,
     ) -> PageResult<Self> {
+        // A token with one namespace cannot deselect it, and some events have no namespace.
+        let call = if cx.namespace() == cx.only_namespace() {
+            call.query("namespace", "")
+        } else {
+            call
+        };
         let call = call.query("order", "desc").forward(&["subject"]).paged();
         let page: EventPage = match call.fetch().await {
             // The filter names an unknown subject.

@@ -1,11 +1,13 @@
 // Runs all browser tests in one process, so that they share a server and a browser.
 
+import "./pages/checks.js";
 import "./pages/login.js";
 import "./pages/submit.js";
 import "./pages/jobs.js";
 import "./pages/logs.js";
 import "./pages/sweeps.js";
 import "./pages/workloads.js";
+import "./pages/stacks.js";
 import "./pages/sandboxes.js";
 import "./pages/live.js";
 import "./pages/administration.js";

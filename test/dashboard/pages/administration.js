@@ -55,3 +55,18 @@ browserTest("a namespace is created, selected and deleted", async (tab) => {
   await tab.confirm("Delete", tab.row("research"));
   assert.equal(await tab.row("research").count(), 0);
 });
+
+browserTest("a quota is edited, and a bad value keeps the form", async (tab) => {
+  await server.api("/namespaces/limited", { memory: "1Gi" }, "PUT");
+  await tab.open("/ui/namespaces");
+  await tab.follow("Edit quota", tab.row("limited"));
+  await tab.fill("Concurrent tasks", "7");
+  await tab.fill("CPUs", MARKUP);
+  tab.expectError(/status of 4(00|22)/);
+  await tab.press("Save");
+  await tab.see("[role=alert]", "cpu");
+  assert.equal(await tab.main.getByLabel("CPUs").inputValue(), MARKUP);
+  await tab.fill("CPUs", "3");
+  await tab.press("Save");
+  assert.deepEqual(await tab.row("limited").locator(".note").allTextContents(), ["of 3", "of 1 GiB", "of 7"]);
+});

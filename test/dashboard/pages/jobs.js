@@ -35,6 +35,8 @@ browserTest("filters, sorting and paging are kept in the URL", async (tab) => {
   await tab.follow("Next page");
   await tab.page.reload();
   assert.deepEqual(await tab.main.getByRole("link", { name: "batch-" }).allTextContents(), names.slice(50));
+  await tab.follow("First page");
+  assert.deepEqual(await tab.main.getByRole("link", { name: "batch-" }).allTextContents(), names.slice(0, 50));
 });
 
 browserTest("an output file downloads instead of rendering", async (tab) => {

@@ -7,7 +7,7 @@ import { browserTest, proxy, server } from "../support/fixture.js";
 browserTest("a page reports a lost connection, then catches up and keeps typed text", async (tab) => {
   await tab.open("/ui/jobs");
   await tab.see("#connection[data-state=live]");
-  await tab.fill("Name or ID", "half-typed");
+  await tab.page.keyboard.type("/half-typed");
   tab.expectError(/net::ERR_/);
   proxy.cut();
   await tab.see("[role=status]", "Connection lost");
@@ -32,4 +32,28 @@ browserTest("a hidden tab closes its stream, then catches up and keeps open deta
   await setHidden(false);
   await tab.seeState("Cancelled");
   await tab.see("#job-spec[open]");
+});
+
+browserTest("a confirmation stays open across an update, and can be declined", async (tab) => {
+  const job = await server.submit("spared", "exec sleep 600");
+  await tab.open(`/ui${job}`);
+  await tab.button("Cancel").click();
+  await server.api(`${job}/pause`, {});
+  await tab.seeState("Paused");
+  await tab.button("Go back").click();
+  await tab.main.getByRole("alertdialog").waitFor({ state: "hidden" });
+  assert.equal((await server.api(job)).counts.cancelled, 0);
+  await server.api(`${job}/cancel`, {});
+});
+
+browserTest("a page reports an ended session and offers to log in", async (tab) => {
+  await tab.open("/ui/jobs?search=later");
+  await tab.see("#connection[data-state=live]");
+  tab.expectError(/status of 401/);
+  await tab.page.context().clearCookies();
+  await server.submit("later", "true");
+  await tab.see("[role=status]", "session has ended");
+  await tab.follow("Log in");
+  await tab.logIn(server.token);
+  await tab.see("tbody", "later");
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { MARKUP, browserTest, server } from "../support/fixture.js";
+import { MARKUP, browserTest, proxy, server } from "../support/fixture.js";
 import { until } from "../support/wait.js";
 
 browserTest("logs show colours and progress bars, and markup stays text", async (tab) => {
@@ -27,5 +27,21 @@ browserTest("a log follows only while it is scrolled to the end", async (tab) =>
   assert.equal(await log.evaluate((pane) => pane.scrollTop), 100);
   await tab.button("Jump to end").click();
   await until("the log to follow again", isAtEnd);
+  await server.api(`${job}/cancel`, {});
+});
+
+browserTest("a log resumes after a lost connection with each line once", async (tab) => {
+  const job = await server.submit("steady", "for n in $(seq 2000); do echo $n; sleep 0.1; done");
+  await tab.open(`/ui${job}/tasks/0`);
+  const lines = tab.main.getByRole("log").locator("div");
+  await lines.nth(2).waitFor();
+  tab.expectError(/net::ERR_/);
+  proxy.cut();
+  await tab.see(".log-viewer[data-state=reconnecting]");
+  const shown = await lines.count();
+  proxy.restore();
+  await lines.nth(shown + 10).waitFor();
+  const numbers = await lines.allTextContents();
+  assert.deepEqual(numbers, numbers.map((_, index) => String(index + 1)));
   await server.api(`${job}/cancel`, {});
 });

@@ -20,6 +20,9 @@ browserTest("the page and its charts use the browser's time zone", async (tab) =
   await tab.open("/");
   await tab.see("#time-zone", "Asia/Tokyo");
   await tab.see('#chart-cpu [data-chart*="Asia/Tokyo"]');
+  await tab.follow("7d");
+  await tab.see("#activity [aria-current]", "7d");
+  await tab.see("#chart-cpu canvas");
 }, { timezoneId: "Asia/Tokyo" });
 
 browserTest("the keyboard reaches the content and follows a link", async (tab) => {

@@ -19,6 +19,7 @@ browserTest("a sandbox keeps an uploaded file across a stop", async (tab) => {
   await tab.press("Start");
   await tab.follow("Files");
   assert.equal(await tab.download(MARKUP), "kept");
+  assert.match(await tab.download("Download as tar"), /ustar.*\0kept\0/s);
   await tab.follow("Details");
   await tab.confirm("Delete");
   await server.waitFor("/sandboxes", ({ items }) => items.every(({ status }) => status !== "RUNNING"));
@@ -48,4 +49,9 @@ browserTest("a terminal keeps its shell across a reload and a lost connection", 
   await tab.inspect("terminal");
   await tab.button("Close shell").click();
   await tab.see("#terminal[data-state=closed]");
+  await tab.button("New shell").click();
+  await run("echo fourth-${n:-unset}", "fourth-unset");
+  await tab.page.keyboard.press("Control+m");
+  await tab.page.keyboard.press("Space");
+  await tab.see(".xterm-accessibility-tree", "fourth-unset");
 });

@@ -39,3 +39,14 @@ browserTest("a spec error is shown at its line, and a dropped file replaces the 
   await tab.press("Submit");
   await tab.see("h1", "dropped");
 });
+
+browserTest("a chosen spec file runs its attached script", async (tab) => {
+  const file = (name, text) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+  await tab.open("/ui/submit");
+  await tab.main.getByLabel("Load a file").setInputFiles(file("job.yaml", "job: attached\ncommand: [sh, greet.sh]\nfiles: [greet.sh]\n"));
+  await tab.main.getByLabel("Attachments").setInputFiles(file("greet.sh", "echo hello; echo careful >&2\n"));
+  await tab.press("Submit");
+  await tab.see(".log-lines", "hello");
+  await tab.follow("stderr");
+  await tab.see(".log-lines", "careful");
+});

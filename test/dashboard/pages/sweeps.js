@@ -23,6 +23,10 @@ browserTest("a sweep shows its charts and best beam, also as an offline report",
   await tab.see("#best", "63");
   await tab.inspect("sweep");
   assert.equal((await tab.download("Download CSV")).trim().split("\n").length, 13);
+  await tab.follow(/^noise/, tab.main.getByRole("columnheader"));
+  await tab.see("th[aria-sort]", "noise");
+  await tab.follow("Show", tab.main.locator("#beams tbody tr").nth(5));
+  await tab.see("#chart-curves .legend", /beam \d/i);
   await tab.follow("Best tenth");
   await tab.see("#chart-curves canvas");
 
@@ -50,4 +54,16 @@ browserTest("a running sweep shows curves, and can be paused, finished or cancel
   await tab.seeState("Cancelled");
   await tab.confirm("Delete");
   assert.equal(await tab.row("abandoned").count(), 0);
+});
+
+browserTest("a failed beam is retried, and its point in a chart opens its task", async (tab) => {
+  const command = ["sh", "-c", `[ "$PRISM_TASK_ATTEMPT" -gt 1 ] && echo '{"loss": 5}'`, "train", "{depth}"];
+  const { id } = await server.api("/sweeps", { sweep: "flaky", command, space: { depth: [1] }, retries: 0, resources, objective: { minimize: "loss" } });
+  await tab.open(`/ui/sweeps/${id}`);
+  await tab.seeState("Failed");
+  await tab.press("Retry failed");
+  await tab.seeState("Completed");
+  // A chart's only point is at its centre.
+  await tab.navigate(tab.main.locator("#chart-progress .u-over"));
+  await tab.see("#task-result", "loss");
 });

@@ -1,7 +1,6 @@
-// Workloads and stacks.
+// Workloads and their instances.
 
 import { browserTest, server } from "../support/fixture.js";
-import { loadBusybox } from "../support/image.js";
 import { resources } from "../support/server.js";
 
 const WEB = "/workloads/web";
@@ -40,19 +39,4 @@ browserTest("a workload is rolled back, scaled, restarted, stopped and deleted",
   await server.waitFor(WEB, (web) => web.ready === 2);
   await tab.confirm("Delete");
   await server.waitFor("/workloads", ({ items }) => items.every(({ name }) => name !== "web"));
-});
-
-browserTest("a pasted Compose file becomes a stack, which can be deleted", async (tab) => {
-  await loadBusybox(server, "tools");
-  await tab.open("/ui/submit");
-  await tab.fill("Spec", 'services:\n  api:\n    image: tools\n    command: [/busybox, sleep, "600"]\n    ports: ["8000"]\n');
-  await tab.fill("Stack name", "shop");
-  await tab.press("Submit");
-  await tab.see("table[aria-label=Services]", "Running");
-  await tab.inspect("stack");
-  await tab.follow("Stacks");
-  await tab.inspect("stacks");
-  await tab.follow("shop");
-  await tab.confirm("Delete");
-  await server.waitFor("/stacks", ({ items }) => items.length === 0);
 });

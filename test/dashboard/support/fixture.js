@@ -48,9 +48,9 @@ export function browserTest(name, body, { direct = false, loggedIn = true, ...co
       }
       await body(tab);
     } catch (error) {
-      const text = await tab.page.locator("body").innerText();
+      const text = await tab.page.locator("body").innerText().catch(String);
       t.diagnostic([tab.page.url(), text.replace(/\s+/g, " ").slice(0, 1500), ...tab.problems].join("\n"));
-      await tab.screenshot(`failed-${name.replace(/\W+/g, "-")}`);
+      await tab.screenshot(`failed-${name.replace(/\W+/g, "-")}`).catch((cause) => t.diagnostic(String(cause)));
       throw error;
     } finally {
       proxy.restore();

@@ -52,16 +52,17 @@ pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> 
     let not_well = |state: &State| {
         let known = state.job(job)?;
         let counts = known.counts();
-        let tasks = || state.tasks(job, 0).take(COUNTED);
-        let failed = || tasks().find(|task| task.state == TaskState::Failed);
+        let tasks = || known.cells(0).take(COUNTED);
+        let failed = || tasks().find(|(_, task)| task.state == TaskState::Failed);
         let again = || {
-            tasks().find(|task| {
+            tasks().find(|(_, task)| {
                 task.failures > 0 && task.state != TaskState::Completed
                     || task.losses > 0 && !task.state.is_final()
             })
         };
         let any = counts.of(TaskState::Failed) > 0;
-        let task = any.then(failed).flatten().or_else(again)?;
+        let (index, _) = any.then(failed).flatten().or_else(again)?;
+        let task = state.task(job, index)?;
         let item = tasks::item(known.spec(), task.index)
             .or_else(|| Some(format!("named {}", tasks::name(known.spec(), task.index)?)));
         Some((task, item))
@@ -171,8 +172,16 @@ pub(crate) fn ended(
     jobs: impl Iterator<Item = JobId>,
 ) -> BTreeMap<NodeId, FinishedTasks> {
     let mut found: BTreeMap<NodeId, FinishedTasks> = BTreeMap::new();
-    for task in jobs.flat_map(|job| state.tasks(job, 0)).take(COUNTED) {
-        let Some(node) = task.node else { continue };
+    let cells = jobs
+        .filter_map(|job| state.job(job))
+        .flat_map(|job| job.cells(0));
+    for (_, task) in cells
+        .take(COUNTED)
+        .filter(|(_, task)| task.state.is_final())
+    {
+        let Some(node) = task.node().and_then(|number| state.node_id(number)) else {
+            continue;
+        };
         let on = found.entry(node).or_default();
         match task.state {
             TaskState::Completed => on.completed += 1,
@@ -185,6 +194,9 @@ pub(crate) fn ended(
 
 /// Where all tasks failed while others completed, as a sentence.
 pub(crate) fn bad_nodes(state: &State, job: JobId) -> Option<String> {
+    if state.job(job)?.counts().of(TaskState::Failed) == 0 {
+        return None;
+    }
     let ended = ended(state, std::iter::once(job));
     let completed: u32 = ended.values().map(|on| on.completed).sum();
     let bad = ended

@@ -29,10 +29,17 @@ fn progress(state: &State, job: &Job) -> JobProgress {
     let range_size = range_size(tasks);
     let mut ranges = vec![no_tasks(); tasks.div_ceil(range_size) as usize];
     let mut by_node = BTreeMap::new();
+    // Consecutive tasks are usually on one node, so keep its entry instead of looking it up again.
+    let mut current: Option<(_, &mut TaskCounts)> = None;
     for (index, cell) in job.cells(0) {
         count(&mut ranges[(index / range_size) as usize], cell.state);
         if let Some(node) = cell.node() {
-            count(by_node.entry(node).or_insert_with(no_tasks), cell.state);
+            let counts = match current {
+                Some((previous, counts)) if previous == node => counts,
+                _ => by_node.entry(node).or_insert_with(no_tasks),
+            };
+            count(counts, cell.state);
+            current = Some((node, counts));
         }
     }
     let mut nodes: Vec<JobNodeTasks> = by_node

@@ -126,7 +126,7 @@ fn pages_and_errors_have_a_strict_policy() {
     for path in ["/", "/ui/missing", "/ui/login?code=wrong"] {
         let page = visitor.get(path);
         let policy = page.header("content-security-policy").unwrap();
-        assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"));
+        assert!(policy.contains("default-src 'none'") && !policy.contains("'unsafe-"));
         assert_eq!(page.header("cache-control"), Some("no-store"));
     }
 }

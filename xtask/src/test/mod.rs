@@ -73,9 +73,9 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
             report.add(group.name, started.elapsed(), outcome);
         }
     };
-    // Several emulated VMs miss their own timeouts when they share the CPUs with other tests.
-    let (last, concurrent): (Vec<_>, Vec<_>) = in_phase(GroupPhase::Concurrent)
-        .partition(|group| session.options.long && group.name == "machines");
+    // An emulated VM misses its own timeouts when it shares the CPUs with other tests.
+    let (last, concurrent): (Vec<_>, Vec<_>) =
+        in_phase(GroupPhase::Concurrent).partition(|group| group.name == "machines");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             machines::make_disks(session);

@@ -93,7 +93,7 @@ pub fn raise_files() -> Result<()> {
     Ok(raised.or_else(|_| setrlimit(Resource::Nofile, to(limit.maximum)))?)
 }
 
-/// Processor time of a process over a while, in percent of one processor.
+/// Measures a process's CPU use over an interval, in percent of one CPU.
 pub struct Meter {
     pid: u32,
     begin: Instant,

@@ -58,7 +58,7 @@ pub fn run(scale: Scale) -> Result<Value> {
     })
 }
 
-/// All sides in turn: the bare loop and `xargs`, then plain and sandboxed with as many tasks at once as processors, and with twice as many.
+/// Alternates the bare loop, `xargs`, and unsandboxed and sandboxed jobs with one and two tasks per CPU.
 async fn measure(bed: &Bed, count: u64, rounds: u32) -> Result<([Duration; 2], [Duration; 4])> {
     let body = |isolation: &str, cpu: &str, count: u64| {
         json!({

@@ -35,7 +35,7 @@ pub struct TaskCommand<'a> {
     pub env: Env,
     /// Where it runs.
     pub cwd: String,
-    /// Files sent along, to be put beneath [`TASK_DIR`].
+    /// Uploaded files, to be placed under [`TASK_DIR`].
     pub files: Vec<&'a FileSpec>,
     /// Small files made for this task. The caller adds `results.json` to an aggregate's.
     pub inline_files: Vec<InlineFile>,

@@ -5,7 +5,7 @@ use prism_api::NodeView;
 use crate::ui::{Badge, Cell, Column, Facts, Table, Tone};
 use crate::{PageContext, format};
 
-/// What keeps new work off the node, apart from its lease.
+/// Conditions that block scheduling on the node, apart from its lease.
 pub(super) fn restriction(node: &NodeView) -> Option<&'static str> {
     match &node.drain {
         Some(drain) if drain.phase == "done" => Some("Drained"),

@@ -6,6 +6,7 @@
 pub mod byte_string;
 mod container;
 mod files;
+pub mod guest_net;
 mod inode_placement;
 mod own_group;
 mod readers;
@@ -22,6 +23,7 @@ pub use readers::{first_wanted, readers_file, readers_text};
 pub use service_link::{ServiceLink, member_address};
 pub use volume::Volume;
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -152,6 +154,13 @@ pub struct WorkloadOptions {
     pub container: Box<ContainerSettings>,
 }
 
+/// Settings of a sandbox that contains a virtual machine monitor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MonitorOptions {
+    /// Whether to create the link that [`guest_net`] describes.
+    pub tap: bool,
+}
+
 /// A request to start a task or a sandbox. A sandbox has no main program and runs until stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Launch {
@@ -205,6 +214,10 @@ pub struct Launch {
     /// its job. The earlier task then has none after it exits.
     #[serde(default)]
     pub reuses_scratch: bool,
+    /// Set if the main program runs a virtual machine. The sandbox is then never reused, and a stop
+    /// signals only that program, which shuts the guest down.
+    #[serde(default)]
+    pub monitor: Option<MonitorOptions>,
 }
 
 impl Launch {
@@ -213,6 +226,13 @@ impl Launch {
         self.program
             .as_ref()
             .is_some_and(|program| prism_types::split_user(&program.argv).0.is_some())
+    }
+
+    /// The signal for the main program, if a stop signals only that program.
+    pub fn stop_signal(&self) -> Option<i32> {
+        const SIGTERM: i32 = 15;
+        let stated = self.workload.as_ref().map(|options| options.stop_signal);
+        stated.or(self.monitor.map(|_| SIGTERM))
     }
 
     /// The container settings, if the run is a workload.
@@ -466,6 +486,12 @@ pub trait Runtime: Send + Sync + 'static {
 
 /// Command-line argument that starts this program as a run's network relay.
 pub const RELAY: &str = "network-relay";
+
+/// A run's own address on the relay's interface.
+pub const RELAY_RUN_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 2);
+
+/// The source address with which a run's connections reach the relay's listener.
+pub const RELAY_TRANSLATED_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 4);
 
 /// Directory of Prism's helper programs inside a sandbox. It is first on `PATH`.
 pub const TOOLS: &str = "/run/prism/bin";

@@ -106,6 +106,7 @@ impl NativeHost {
             logs: staged.logs.dir,
             lanes: 0,
             reuses_scratch: false,
+            monitor: None,
             lease: None,
         };
         Ok((launch, pinned_image))

@@ -35,9 +35,9 @@ const fn v6(last: u16) -> IpAddr {
 
 pub(crate) const RESOLVER: IpAddr = v4(1);
 pub(crate) const V4: Addresses = Addresses {
-    run: v4(2),
+    run: IpAddr::V4(prism_runtime::RELAY_RUN_ADDRESS),
     host: IpAddr::V4(prism_runtime::HOST_GATEWAY),
-    translated: v4(4),
+    translated: IpAddr::V4(prism_runtime::RELAY_TRANSLATED_ADDRESS),
 };
 pub(crate) const V6: Addresses = Addresses {
     run: v6(2),

@@ -8,6 +8,7 @@
 //! user owns.
 
 mod conntrack;
+mod guest_link;
 mod holder;
 pub mod join;
 mod link;
@@ -22,6 +23,7 @@ mod unix;
 use std::io;
 use std::net::Ipv4Addr;
 
+pub use guest_link::GuestLink;
 pub use holder::{HOLDER, maybe_holder, run_holder, shutdown};
 pub use join::{JOIN_NETWORK, maybe_join_network};
 pub use router::{Router, RouterListeners};

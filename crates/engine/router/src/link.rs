@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::net::netdevice::{index_to_name, name_to_index};
 
 use crate::netlink::{NetlinkMessage, NetlinkSocket, find_attribute};
-use crate::{GATEWAY, LOOPBACK_SOURCE, NETWORK, PREFIX_LENGTH, cannot, tolerate};
+use crate::{GATEWAY, GuestLink, LOOPBACK_SOURCE, NETWORK, PREFIX_LENGTH, cannot, tolerate};
 
 const MEMBER_INTERFACE: &str = "svc0";
 const LOOPBACK_INDEX: u32 = 1;
@@ -109,6 +109,25 @@ pub(crate) fn activate(
     await_carrier(member, name_to_index(member, MEMBER_INTERFACE)?)
 }
 
+/// Configures a guest's tap device, and lets every device of its namespace forward.
+pub(crate) fn set_up_tap(netlink: &NetlinkSocket, link: &GuestLink<'_>) -> io::Result<()> {
+    let tap = name_to_index(netlink, link.tap)?;
+    disable_ipv6_addresses(netlink, tap)?;
+    let up = link_message(libc::RTM_SETLINK, tap, libc::IFF_UP);
+    netlink.request(up.attribute(libc::IFLA_ADDRESS, &link.gateway_mac))?;
+    netlink.request(address_message(libc::RTM_NEWADDR, tap, link.gateway))?;
+    netlink.request(route_message(tap, (link.guest, 32), link.gateway, None))?;
+    // A new namespace numbers its devices in order of creation.
+    (LOOPBACK_INDEX + 1..=tap).try_for_each(|index| {
+        let forward = family_settings(index, libc::AF_INET, |settings| {
+            settings.nested(IFLA_INET_CONF, |values| {
+                values.native_u32(IPV4_DEVCONF_FORWARDING, 1)
+            })
+        });
+        tolerate(libc::ENODEV, netlink.request(forward))
+    })
+}
+
 /// Deletes both ends, if they exist.
 pub(crate) fn delete(netlink: &NetlinkSocket, index: u32) -> io::Result<()> {
     tolerate(
@@ -153,16 +172,20 @@ fn describe_end(message: NetlinkMessage, name: &str, namespace: BorrowedFd<'_>) 
         .native_u32(libc::IFLA_NUM_RX_QUEUES, 1)
 }
 
+fn disable_ipv6_addresses(netlink: &NetlinkSocket, index: u32) -> io::Result<()> {
+    let no_ipv6 = family_settings(index, libc::AF_INET6, |settings| {
+        settings.attribute(IFLA_INET6_ADDR_GEN_MODE, &[IN6_ADDR_GEN_MODE_NONE])
+    });
+    tolerate(libc::EAFNOSUPPORT, netlink.request(no_ipv6))
+}
+
 fn bring_up(
     netlink: &NetlinkSocket,
     index: u32,
     neighbour: Ipv4Addr,
     forwards: bool,
 ) -> io::Result<()> {
-    let no_ipv6 = family_settings(index, libc::AF_INET6, |settings| {
-        settings.attribute(IFLA_INET6_ADDR_GEN_MODE, &[IN6_ADDR_GEN_MODE_NONE])
-    });
-    tolerate(libc::EAFNOSUPPORT, netlink.request(no_ipv6))?;
+    disable_ipv6_addresses(netlink, index)?;
     netlink.request(family_settings(index, libc::AF_INET, |settings| {
         settings.nested(IFLA_INET_CONF, |values| {
             values

@@ -28,6 +28,7 @@ pub mod termination;
 pub mod tun;
 pub mod unforked;
 pub mod vfork;
+pub mod virtualization;
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Creates TUN devices.
+//! Creates TUN and tap devices.
 
 use std::fs::File;
 use std::io;
@@ -12,6 +12,21 @@ use crate::check;
 /// # Errors
 /// The kernel's.
 pub fn open(name: &str) -> io::Result<File> {
+    create(name, libc::IFF_TUN)
+}
+
+/// Creates a tap device that lasts as long as this thread's network namespace. Any process in that
+/// namespace can attach to it.
+///
+/// # Errors
+/// If `/dev/net/tun` cannot be opened, or the thread lacks `CAP_NET_ADMIN`.
+pub fn create_tap(name: &str) -> io::Result<()> {
+    let file = create(name, libc::IFF_TAP)?;
+    // SAFETY: TUNSETPERSIST takes a flag by value.
+    check(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETPERSIST, 1_usize) }).map(drop)
+}
+
+fn create(name: &str, kind: i32) -> io::Result<File> {
     let file = File::options()
         .read(true)
         .write(true)
@@ -25,7 +40,7 @@ pub fn open(name: &str) -> io::Result<File> {
     {
         *to = libc::c_char::from_ne_bytes([from]);
     }
-    request.ifr_ifru.ifru_flags = i16::try_from(libc::IFF_TUN | libc::IFF_NO_PI).expect("low bits");
+    request.ifr_ifru.ifru_flags = i16::try_from(kind | libc::IFF_NO_PI).expect("low bits");
     // SAFETY: TUNSETIFF reads and writes an ifreq, which this is.
     check(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })?;
     Ok(file)

@@ -276,6 +276,7 @@ pub(crate) fn task(
         id,
         lanes,
         reuses_scratch: isolation == Isolation::Plain && !spec.has_outputs(),
+        monitor: None,
         lease,
         workload: None,
     })

@@ -1,6 +1,7 @@
 //! The router's ruleset. No rule names a member, so joining needs no commit.
 
 mod batch;
+mod guest_nat;
 mod rule;
 mod uapi;
 
@@ -9,6 +10,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use batch::NftablesBatch;
+pub(crate) use guest_nat::install_guest_nat;
 use rule::PacketField::{
     ConntrackState, Counter, Destination, DestinationPort, Protocol, ReversePath, Source,
 };

@@ -68,6 +68,10 @@ impl RuleBuilder {
         self.expression("notrack", |empty| empty)
     }
 
+    pub fn masquerade(self) -> Self {
+        self.expression("masq", |empty| empty)
+    }
+
     pub fn dnat(mut self, address: Ipv4Addr, port: Option<u16>) -> Self {
         self = self.constant(FIRST_REGISTER, &address.octets());
         if let Some(port) = port {

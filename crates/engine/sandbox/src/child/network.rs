@@ -8,8 +8,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-use prism_router::join;
-use prism_runtime::ServiceLink;
+use prism_router::{GuestLink, join};
+use prism_runtime::{RELAY_RUN_ADDRESS, RELAY_TRANSLATED_ADDRESS, ServiceLink, guest_net};
 use prism_sys::{mounts, process};
 
 use super::{Context, SetupResult, SlotHandles, StepContext};
@@ -50,8 +50,9 @@ pub fn enter(
 ) -> SetupResult<Option<Ipv4Addr>> {
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
+    let gets_tap = launch.monitor.is_some_and(|monitor| monitor.tap);
     // An interface in the pooled namespace would pass to the next run.
-    let gets_interface = launch.network.is_some() || launch.service.is_some();
+    let gets_interface = gets_tap || launch.network.is_some() || launch.service.is_some();
     if gets_interface || SocketCounter::here().is_ok_and(|sockets| sockets.linger()) {
         super::unshare(ctx, libc::CLONE_NEWNET)?;
         mounts::loopback_up().step("bring the loopback up")?;
@@ -68,6 +69,17 @@ pub fn enter(
         .step("join the service network")?;
     if let Some(dir) = &launch.network {
         crate::relay::join(dir, &launch.id).step("network")?;
+    }
+    if gets_tap {
+        let link = GuestLink {
+            tap: guest_net::TAP,
+            gateway: guest_net::GATEWAY,
+            gateway_mac: guest_net::GATEWAY_MAC,
+            guest: guest_net::GUEST,
+            forwarded: address.into_iter().chain([RELAY_RUN_ADDRESS]).collect(),
+            exempt_source: RELAY_TRANSLATED_ADDRESS,
+        };
+        link.create().step("connect the guest")?;
     }
     Ok(address)
 }

@@ -299,6 +299,10 @@ impl Supervisor {
             RunKind::Task if run.is_instance() => return self.terminate_sandbox(index),
             RunKind::Task | RunKind::Plain => {}
         }
+        if let Some(signal) = run.stop_signal {
+            self.signal_all(&procfs::children(run.pid), signal);
+            return;
+        }
         let mut all = procfs::descendants(run.pid);
         if run.kind == RunKind::Task {
             self.signal_all(&all, libc::SIGTERM);

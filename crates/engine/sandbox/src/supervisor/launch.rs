@@ -211,7 +211,7 @@ impl Supervisor {
         }
         run.apart = apart;
         run.uses_host_files = child::uses_host_files(launch);
-        run.stop_signal = launch.workload.as_ref().map(|options| options.stop_signal);
+        run.stop_signal = launch.stop_signal();
         run.process_settings = launch.container().map(|it| Box::new(it.process.clone()));
         if launch.lanes > 0 && run.kind == RunKind::Task {
             self.in_lanes.push(index);

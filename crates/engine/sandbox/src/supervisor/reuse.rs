@@ -107,6 +107,7 @@ impl Supervisor {
     pub(super) fn may_reuse(&self, launch: &Launch) -> bool {
         child::is_silent(launch) && launch.network.is_none() && launch.devices.is_empty()
             && launch.service.is_none()
+            && launch.monitor.is_none()
             // A reused sandbox starts its tasks as root, and writes their files where they start.
             && !launch.selects_user()
             && launch.program.as_ref().is_some_and(|it| matches!(&*it.cwd, "" | "/work"))

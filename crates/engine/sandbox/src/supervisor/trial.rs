@@ -396,6 +396,7 @@ fn launch(at: &Path, on_disk: bool) -> Result<Launch, String> {
         logs: at.join("logs"),
         lanes: 0,
         reuses_scratch: false,
+        monitor: None,
         lease: None,
     })
 }

@@ -365,6 +365,7 @@ mod tests {
             logs: "/".into(),
             lanes,
             reuses_scratch: false,
+            monitor: None,
             lease: None,
         }
     }

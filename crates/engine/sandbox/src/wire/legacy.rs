@@ -58,6 +58,7 @@ impl<'a> LegacyLaunch<'a> {
             logs,
             lanes,
             reuses_scratch: _,
+            monitor: _,
             lease,
         } = launch;
         let mut layers = layers.clone();

@@ -63,6 +63,7 @@ fn launch() -> Launch {
         logs: "/o".into(),
         lanes: 8,
         reuses_scratch: false,
+        monitor: None,
         lease: Some(BootMs(9)),
     }
 }

@@ -136,6 +136,7 @@ impl Node {
         Launch {
             lanes: 0,
             reuses_scratch: false,
+            monitor: None,
             lease: None,
             id: id(name),
             isolation: Isolation::Sandboxed,

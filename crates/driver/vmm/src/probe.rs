@@ -1,0 +1,198 @@
+//! Finds out which monitors can run on this host. Blocking.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+use prism_sys::virtualization::{time_stamp_counter, try_kvm};
+use prism_vm_protocol::machine::MonitorKind;
+
+/// All monitors, in order of preference.
+pub const MONITORS: [MonitorKind; 3] = [
+    MonitorKind::Firecracker,
+    MonitorKind::CloudHypervisor,
+    MonitorKind::Qemu,
+];
+const SYSTEM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/local/sbin", "/usr/bin", "/usr/sbin"];
+const HELPER: &str = "prism-vm";
+
+/// A monitor that can start guests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InstalledMonitor {
+    /// The monitor.
+    pub kind: MonitorKind,
+    /// The canonical path of its program.
+    pub path: PathBuf,
+    /// Its version, such as `7.2.22`.
+    pub version: String,
+    /// Whether it emulates the CPU.
+    pub emulated: bool,
+}
+
+/// Checks that KVM works, or returns the reason.
+pub fn kvm() -> Result<(), String> {
+    try_kvm().map_err(|e| match e.kind() {
+        ErrorKind::NotFound => "/dev/kvm does not exist".to_owned(),
+        ErrorKind::PermissionDenied => {
+            "this account cannot open /dev/kvm (add it to the group kvm)".to_owned()
+        }
+        _ => format!("/dev/kvm cannot create a virtual machine: {e}"),
+    })?;
+    match fs::read_to_string("/proc/cpuinfo") {
+        Ok(cpuinfo) if lacks_virtualization(&cpuinfo) => {
+            Err("/dev/kvm exists, but the CPU has no hardware virtualisation".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn lacks_virtualization(cpuinfo: &str) -> bool {
+    let flags = cpuinfo.lines().find(|line| line.starts_with("flags"));
+    flags.is_some_and(|line| {
+        !line
+            .split_whitespace()
+            .any(|flag| matches!(flag, "vmx" | "svm"))
+    })
+}
+
+/// Returns whether guests are emulated, or the reason why none can run.
+pub fn accelerator(allow_emulation: bool) -> Result<bool, String> {
+    if !cfg!(target_arch = "x86_64") {
+        return Err("virtual machines need an x86-64 host".to_owned());
+    }
+    match kvm() {
+        Ok(()) => Ok(false),
+        Err(_) if allow_emulation => Ok(true),
+        Err(reason) => Err(format!(
+            "{reason}; enable KVM, or accept slow guests with --allow-emulation (PRISM_ALLOW_EMULATION=true)"
+        )),
+    }
+}
+
+/// Finds a monitor, or returns the reason why it cannot start guests.
+pub fn monitor(kind: MonitorKind, allow_emulation: bool) -> Result<InstalledMonitor, String> {
+    let name = match kind {
+        MonitorKind::Firecracker => "firecracker",
+        MonitorKind::CloudHypervisor => "cloud-hypervisor",
+        MonitorKind::Qemu => "qemu-system-x86_64",
+    };
+    let path = find_program(name).and_then(|path| path.canonicalize().ok());
+    let path = path.ok_or_else(|| format!("{name} is not installed"))?;
+    if kind != MonitorKind::Qemu {
+        kvm().map_err(|reason| format!("{name} needs KVM: {reason}"))?;
+    }
+    let emulated = accelerator(allow_emulation)?;
+    let output = Command::new(&path).arg("--version").output();
+    let output = output.map_err(|e| format!("cannot run {}: {e}", path.display()))?;
+    let version = parse_version(&String::from_utf8_lossy(&output.stdout)).ok_or_else(|| {
+        format!(
+            "`{} --version` printed no version ({})",
+            path.display(),
+            output.status
+        )
+    })?;
+    Ok(InstalledMonitor {
+        kind,
+        path,
+        version,
+        emulated,
+    })
+}
+
+fn parse_version(output: &str) -> Option<String> {
+    let mut words = output
+        .split_whitespace()
+        .map(|word| word.trim_start_matches('v'));
+    words
+        .find(|word| word.starts_with(|c: char| c.is_ascii_digit()))
+        .map(str::to_owned)
+}
+
+/// Searches `PATH`, then the system's directories.
+pub fn find_program(name: &str) -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let dirs = env::split_paths(&path).filter(|dir| dir.is_absolute());
+    find_in(dirs.chain(SYSTEM_DIRS.map(PathBuf::from)), name)
+}
+
+fn find_in(dirs: impl Iterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
+    dirs.map(|dir| dir.join(name)).find(|path| {
+        path.metadata()
+            .is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
+    })
+}
+
+/// Finds `prism-vm` beside this executable or in `PRISM_BIN_DIR`.
+pub fn helper() -> Result<PathBuf, String> {
+    let mut dir = env::current_exe().map_err(|e| format!("cannot locate this program: {e}"))?;
+    dir.pop();
+    // Cargo puts test programs one level down.
+    let parent = dir
+        .parent()
+        .filter(|_| dir.ends_with("deps"))
+        .map(Path::to_owned);
+    let dirs = [
+        Some(dir.clone()),
+        env::var_os("PRISM_BIN_DIR").map(PathBuf::from),
+        parent,
+    ];
+    find_in(dirs.into_iter().flatten(), HELPER).ok_or_else(|| {
+        format!(
+            "{HELPER} is not in {}; install it from the same release",
+            dir.display()
+        )
+    })
+}
+
+/// The rate of the time stamp counter. An emulated guest cannot calibrate it reliably.
+pub fn tsc_khz() -> Option<u64> {
+    static RATE: LazyLock<Option<u64>> = LazyLock::new(|| {
+        let (start, first) = sample_counter()?;
+        std::thread::sleep(Duration::from_millis(20));
+        let (end, last) = sample_counter()?;
+        let ticks = u128::from(last.checked_sub(first)?);
+        u64::try_from(ticks * 1_000_000 / (end - start).as_nanos()).ok()
+    });
+    *RATE
+}
+
+/// Reads the clock and the counter together. The quickest of several tries was not preempted.
+fn sample_counter() -> Option<(Instant, u64)> {
+    let tries = (0..16).filter_map(|_| {
+        let (at, ticks) = (Instant::now(), time_stamp_counter()?);
+        Some((at.elapsed(), at, ticks))
+    });
+    tries.min().map(|(_, at, ticks)| (at, ticks))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cpu_needs_vmx_or_svm() {
+        assert!(lacks_virtualization(
+            "model : 1\nflags : fpu hypervisor svm_lock\n"
+        ));
+        assert!(!lacks_virtualization("flags : fpu vmx\n"));
+        assert!(!lacks_virtualization("flags : svm fpu\n"));
+    }
+
+    #[test]
+    fn the_version_is_the_first_number() {
+        for (output, version) in [
+            (
+                "QEMU emulator version 7.2.22 (Debian 1:7.2)",
+                Some("7.2.22"),
+            ),
+            ("Firecracker v1.16.1\n", Some("1.16.1")),
+            ("unknown option", None),
+        ] {
+            assert_eq!(parse_version(output).as_deref(), version);
+        }
+    }
+}

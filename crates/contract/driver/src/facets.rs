@@ -1,13 +1,14 @@
 //! The optional parts of a driver. Their methods block, so async callers use blocking threads.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
 use prism_spec::{ImageRef, InstanceSpec};
-use prism_types::{Endpoint, InstanceId, Millis};
+use prism_types::{DiskSnapshot, Endpoint, InstanceId, Millis, Name};
 
-use crate::{DriverResult, LogTarget, StagedEnv};
+use crate::{DriverError, DriverResult, LogTarget, StagedEnv};
 
 /// A command to run inside an instance.
 #[derive(Clone, Debug)]
@@ -125,4 +126,45 @@ pub trait FilesFacet: Send + Sync {
 pub trait SnapshotFacet: Send + Sync {
     /// Archives the disk of a running or stopped instance. A failure leaves no partial archive.
     fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<SnapshotSize>;
+
+    /// Archives the disk and memory of a run, which stays running or paused as it was. A run from
+    /// this archive continues the processes, unpaused and with its own clock, entropy and identity.
+    fn save_memory(&self, _id: InstanceId, _archive: &Path) -> DriverResult<SnapshotSize> {
+        let problem = "this sandbox's driver cannot save memory; create the sandbox with `isolation: microvm`";
+        Err(DriverError::Unsupported(problem.to_owned()))
+    }
+}
+
+/// Freezes runs. A paused run keeps its memory, counts as running, and stays paused across daemon
+/// restarts. [`crate::Driver::stop`] must work on it.
+pub trait PauseFacet: Send + Sync {
+    /// Returns once the run is frozen. Idempotent; `NotFound` if the instance is not running.
+    fn pause(&self, id: InstanceId) -> DriverResult<()>;
+
+    /// Returns once the run continues with the right time. Idempotent; `NotFound` as for `pause`.
+    fn resume(&self, id: InstanceId) -> DriverResult<()>;
+}
+
+/// Attaches to serial consoles.
+pub trait ConsoleFacet: Send + Sync {
+    /// Returns a non-blocking stream socket that carries input and new output. Closing it detaches.
+    /// A socket that is not read must block neither the instance nor a later attachment.
+    fn attach(&self, id: InstanceId) -> DriverResult<OwnedFd>;
+}
+
+/// Named snapshots that are stored with an instance's disks and restored in place. The instance
+/// may be running or released, and the daemon may have restarted since its last `prepare`.
+pub trait DiskSnapshotFacet: Send + Sync {
+    /// Snapshots all writable disks. The caller has checked that the name is free.
+    fn create(&self, id: InstanceId, name: &Name) -> DriverResult<DiskSnapshot>;
+
+    /// Lists the snapshots, oldest first.
+    fn list(&self, id: InstanceId) -> DriverResult<Vec<DiskSnapshot>>;
+
+    /// Reverts the disks and keeps all snapshots. `Busy` while the instance has a run, and
+    /// `NotFound` for an unknown name. A concurrent `prepare` must wait for it.
+    fn restore(&self, id: InstanceId, name: &Name) -> DriverResult<()>;
+
+    /// Deletes a snapshot; `NotFound` for an unknown name.
+    fn remove(&self, id: InstanceId, name: &Name) -> DriverResult<()>;
 }

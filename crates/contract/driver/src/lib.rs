@@ -20,11 +20,14 @@ use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{DriverStatus, InstanceId, Millis, ResolvedImage};
 
 pub use event::{DriverEvent, EventSink};
-pub use facets::{ExecCommand, ExecFacet, FilesFacet, SnapshotFacet};
+pub use facets::{
+    ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, PauseFacet, SnapshotFacet,
+};
 pub use prism_lifecycle::{InventoryEntry, ObservedRun};
 pub use prism_runtime::{
     Entry, EntryKind, OpenedChannel, RuntimeError as DriverError, SnapshotSize, Usage, Volume,
 };
+pub use prism_types::DiskSnapshot;
 pub use staged::{DiskSource, LogTarget, StagedEnv, StagedInstance};
 
 /// The result of a driver call.
@@ -139,7 +142,22 @@ pub trait Driver: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Disk snapshots, if supported.
+    /// Pausing and resuming, if supported.
+    fn pausing(&self) -> Option<&dyn PauseFacet> {
+        None
+    }
+
+    /// The serial console, if there is one.
+    fn console(&self) -> Option<&dyn ConsoleFacet> {
+        None
+    }
+
+    /// Snapshots that are restored in place, if supported.
+    fn disk_snapshots(&self) -> Option<&dyn DiskSnapshotFacet> {
+        None
+    }
+
+    /// Snapshot archives, if supported.
     fn snapshots(&self) -> Option<&dyn SnapshotFacet> {
         None
     }

@@ -11,7 +11,7 @@ use prism_types::Env;
 pub enum DiskSource {
     /// A new disk, replacing any earlier one.
     Empty,
-    /// A new disk from an archive that [`crate::SnapshotFacet::save`] wrote.
+    /// A new disk from an archive that the [`crate::SnapshotFacet`] wrote, perhaps with memory.
     Snapshot(PathBuf),
     /// The disk of the previous run.
     Existing,

@@ -5,6 +5,7 @@
 
 mod attempt;
 mod cause;
+mod disk_snapshot;
 mod egress;
 mod env;
 mod event_kinds;
@@ -39,6 +40,7 @@ mod workload;
 
 pub use attempt::AttemptCause;
 pub use cause::FailureCause;
+pub use disk_snapshot::DiskSnapshot;
 pub use egress::{
     Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_host_name, is_private,
 };

@@ -1,5 +1,6 @@
 //! The resources that the worker provides for a run.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use prism_runtime::{ServiceLink, Volume};
@@ -75,6 +76,9 @@ pub struct StagedInstance {
     /// Mount points of the writable managed volumes. The driver fills an empty one with the image's
     /// files, owner and mode at that path, or gives it to the program's user if the image lacks it.
     pub seed: Vec<PathBuf>,
+    /// A directory in a storage pool for each disk, by name. The directories belong to the
+    /// workload's slot and outlive the instance, whatever `disk` says. The worker removes them.
+    pub disks: BTreeMap<String, PathBuf>,
 }
 
 impl StagedInstance {
@@ -93,6 +97,7 @@ impl StagedInstance {
             env: StagedEnv::default(),
             replica: None,
             seed: Vec::new(),
+            disks: BTreeMap::new(),
         }
     }
 }

@@ -12,6 +12,7 @@ mod event_kinds;
 mod fair;
 mod fault;
 mod grace;
+mod guest;
 mod id;
 mod image;
 mod inside;
@@ -49,6 +50,7 @@ pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
+pub use guest::{GuestDisk, GuestStatus};
 pub use id::{
     Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef, TokenId,
     WorkloadId, fence_of,

@@ -45,6 +45,10 @@ pub struct DriverStatus {
     pub privileged: bool,
     /// The hexadecimal IDs of the runtime's images that no registry has.
     pub local_images: BTreeSet<String>,
+    /// Whether guests run on an emulated CPU.
+    pub emulated: bool,
+    /// The version of each usable virtual machine monitor, by name.
+    pub monitors: BTreeMap<String, String>,
 }
 
 impl NodeOffers {

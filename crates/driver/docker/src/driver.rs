@@ -30,6 +30,7 @@ impl Driver for DockerDriver {
                 error: None,
                 privileged: self.host.config.allow_privileged,
                 local_images: self.host.local_images(&engine).await?,
+                ..DriverStatus::default()
             };
             Ok(Fingerprint {
                 kinds: BTreeSet::from_iter(self.kinds()),

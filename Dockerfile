@@ -5,7 +5,7 @@
 # To run workloads on the host's Docker engine, which gives Prism root access to the host:
 #   docker run -d -v prism:/var/lib/prism -v /var/run/docker.sock:/var/run/docker.sock prism --docker-driver
 
-# To skip the build, set PROGRAMS to an image that has both binaries in /out/bin.
+# To skip the build, set PROGRAMS to an image that has the binaries in /out/bin.
 ARG PROGRAMS=build
 ARG BASE=debian:13-slim
 

@@ -84,6 +84,8 @@ fn run() -> Result<ExitCode> {
                     "--bin",
                     "prismctl",
                     "--bin",
+                    "prism-vm",
+                    "--bin",
                     "prism-bench",
                 ])
                 .status();

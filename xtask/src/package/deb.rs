@@ -24,6 +24,7 @@ pub fn package(repo: &Repo, version: &str, files: &[PackageFile]) -> Result<(Str
          Installed-Size: {size}\n\
          Depends: libc6 (>= 2.31), libgcc-s1, procps, ca-certificates\n\
          Recommends: uidmap, git\n\
+         Suggests: qemu-system-x86, qemu-utils, e2fsprogs, ovmf\n\
          Section: admin\n\
          Priority: optional\n\
          Description: jobs, sweeps and sandboxes on machines you own\n \

@@ -21,7 +21,8 @@ pub fn of_libraries(repo: &Repo) -> Result<String> {
     );
     let metadata = repo.metadata(&["--locked", &host])?;
     let mut texts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    let mut all = String::from("Libraries in prismctl and prismd, and their licences:\n\n");
+    let mut all =
+        String::from("Libraries in prismctl, prismd and prism-vm, and their licences:\n\n");
     for package in linked(&metadata)? {
         let field = |name: &str| package[name].as_str().unwrap_or_default();
         let name = format!("{} {}", field("name"), field("version"));

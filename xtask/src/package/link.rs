@@ -10,8 +10,8 @@ use super::sysroot;
 use crate::profile::Profile;
 use crate::repo::Repo;
 
-/// The two of them.
-pub const PROGRAMS: [&str; 2] = ["prismctl", "prismd"];
+/// The installed programs.
+pub const PROGRAMS: [&str; 3] = ["prismctl", "prismd", "prism-vm"];
 /// The newest version of glibc that they may ask for.
 const NEWEST: (u32, u32) = (2, 31);
 

@@ -11,8 +11,15 @@ use crate::repo::Repo;
 
 /// The name of each crate's one integration test program.
 pub const INTEGRATION: &str = "integration";
-/// Crates whose tests start `prismd` or `prismctl`.
-const NEED_BINARIES: &[&str] = &["prism-bench", "prism-e2e", "prism-fuzz"];
+/// Crates whose tests start Prism's programs.
+const NEED_BINARIES: &[&str] = &[
+    "prism-bench",
+    "prism-driver-microvm",
+    "prism-driver-vm",
+    "prism-shim",
+    "prism-e2e",
+    "prism-fuzz",
+];
 
 /// A test program that cargo built.
 #[derive(Clone)]

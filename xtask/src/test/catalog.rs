@@ -18,6 +18,7 @@ pub enum Suite {
     EndToEnd,
     Etcd,
     Grpc,
+    Guests,
     Networks,
     Observability,
     Programs,
@@ -59,6 +60,7 @@ impl TestRun {
     /// The suite that this run belongs to.
     pub fn suite(&self) -> Suite {
         match (self.program.package.as_str(), self.module()) {
+            (_, "guests") => Suite::Guests,
             ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
             ("prism-e2e", "docker") => Suite::Docker,
             ("prism-driver-docker", _) if self.is_integration() => Suite::Docker,

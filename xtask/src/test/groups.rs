@@ -30,8 +30,10 @@ pub enum GroupPhase {
     Lint,
     /// First, one group at a time: these measure the host or use every CPU.
     Serial,
-    /// Last, all groups at once, sharing the test slots.
+    /// Next, all groups at once, sharing the test slots.
     Concurrent,
+    /// Last, one group at a time: an emulated guest misses its timeouts on busy CPUs.
+    Emulated,
 }
 
 /// What a group runs.
@@ -229,9 +231,17 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Check(checks::reference),
     },
     Group {
+        name: "guests",
+        about: "VMs and microVMs on QEMU and libvirt",
+        phase: GroupPhase::Emulated,
+        long_only: false,
+        skip_reason: host::guests,
+        work: GroupWork::Tests(Suite::Guests, RunAs::Caller),
+    },
+    Group {
         name: "machines",
         about: "the package in a Debian 13 VM; with --long also 11 and 12",
-        phase: GroupPhase::Concurrent,
+        phase: GroupPhase::Emulated,
         long_only: false,
         skip_reason: |_| machines::unavailable(),
         work: GroupWork::Check(machines::run),

@@ -19,6 +19,23 @@ pub fn missing(programs: &[&str]) -> Option<String> {
     })
 }
 
+/// Requires QEMU, libvirt and the guests of `test/guests/build.sh`.
+pub fn guests(session: &Session<'_>) -> Option<String> {
+    const IMAGE: &str = "/opt/prism-test/guests/debian.qcow2";
+    root(session)
+        .or_else(|| {
+            missing(&[
+                "qemu-system-x86_64",
+                "qemu-img",
+                "libvirtd",
+                "virsh",
+                "ssh",
+                IMAGE,
+            ])
+        })
+        .or_else(|| networks(session))
+}
+
 /// Requires root.
 pub fn root(_: &Session<'_>) -> Option<String> {
     (!is_root()).then(|| "not root".to_owned())

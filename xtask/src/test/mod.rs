@@ -73,20 +73,17 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
             report.add(group.name, started.elapsed(), outcome);
         }
     };
-    // An emulated VM misses its own timeouts when it shares the CPUs with other tests.
-    let (last, concurrent): (Vec<_>, Vec<_>) =
-        in_phase(GroupPhase::Concurrent).partition(|group| group.name == "machines");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             machines::make_disks(session);
             in_phase(GroupPhase::Lint).for_each(run);
         });
         in_phase(GroupPhase::Serial).for_each(run);
-        for group in concurrent {
+        for group in in_phase(GroupPhase::Concurrent) {
             scope.spawn(move || run(group));
         }
     });
-    last.into_iter().for_each(run);
+    in_phase(GroupPhase::Emulated).for_each(run);
     report.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -11,9 +11,13 @@ use super::session::{RunAs, Session, at_home, command_as};
 
 /// Runs all of `runs` and sums their results.
 pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: RunAs) -> Result<Outcome> {
-    // Sandbox tests count the host's cgroups, mounts and memory, so they run one at a time.
-    let is_serial = runs.iter().any(|run| run.suite() == Suite::Sandbox);
-    let threads = if is_serial { 1 } else { session.slots.capacity };
+    let threads = match runs.first().map(|run| run.suite()) {
+        // These count the host's cgroups, mounts and memory.
+        Some(Suite::Sandbox) => 1,
+        // An emulated guest keeps a CPU busy.
+        Some(Suite::Guests) => std::thread::available_parallelism().map_or(1, usize::from),
+        _ => session.slots.capacity,
+    };
     let next = AtomicUsize::new(0);
     let work = || -> Result<Outcome> {
         let mut outcome = Outcome::empty();

@@ -106,7 +106,7 @@ impl<'a> Session<'a> {
         files.dedup();
         files.push(self.repo.root.join("examples"));
         if built.binaries.is_dir() {
-            files.extend(["prismd", "prismctl"].map(|name| built.binaries.join(name)));
+            files.extend(["prismd", "prismctl", "prism-vm"].map(|name| built.binaries.join(name)));
         }
         let copied = self.run(Command::new("cp").arg("-r").args(files).arg(&self.stage))?;
         ensure!(copied.ok, "copying the programs: {}", copied.output);

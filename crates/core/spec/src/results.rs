@@ -166,12 +166,13 @@ fn line(cells: &[String]) -> String {
 /// A text as a cell of CSV: in quotes if it has a comma, quote or line end, and behind an apostrophe if a spreadsheet would run it.
 pub fn csv_cell(text: &str) -> String {
     // Numbers and flags begin with a sign too, and call nothing.
-    let calls = text.starts_with(['+', '-', '@']) && text.contains(['(', '|', '!']);
-    let mark = if calls || text.starts_with('=') {
-        "'"
-    } else {
-        ""
+    let is_formula = match text.trim_start().chars().next() {
+        Some('=') => true,
+        Some('+') => text.trim().parse::<f64>().is_err(),
+        Some('-' | '@') => text.contains(['(', '|', '!']),
+        _ => false,
     };
+    let mark = if is_formula { "'" } else { "" };
     match text.contains([',', '"', '\r', '\n']) {
         true => format!("\"{mark}{}\"", text.replace('"', "\"\"")),
         false => format!("{mark}{text}"),
@@ -205,4 +206,23 @@ pub fn row_json(row: &BeamRow) -> String {
         row.result.as_deref().unwrap_or("null"),
         reason.map_or(String::new(), |reason| format!(",\"reason\":{reason}")),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::csv_cell;
+
+    #[test]
+    fn formulas_are_marked_as_text() {
+        for formula in ["=1", "\t=1", " =A1", "+A1", "-SUM(A1)", "@SUM(A1)"] {
+            assert_eq!(csv_cell(formula), format!("'{formula}"));
+        }
+    }
+
+    #[test]
+    fn numbers_and_flags_are_unchanged() {
+        for text in ["+1.5", "-3", "--fast", "a=b"] {
+            assert_eq!(csv_cell(text), text);
+        }
+    }
 }

@@ -145,13 +145,41 @@ pub enum ImageRef {
 }
 
 /// How strictly a task is kept apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IsolationSpec {
     /// Everything that the host offers.
+    #[default]
     Sandbox,
     /// A plain child process; only on nodes that allow it.
     None,
+    /// A microVM with its own kernel.
+    #[serde(rename = "microvm")]
+    MicroVm,
+}
+
+impl IsolationSpec {
+    /// The value of `isolation` in spec files.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Sandbox => "sandbox",
+            Self::None => "none",
+            Self::MicroVm => "microvm",
+        }
+    }
+
+    /// Whether the work has its own root file system and network.
+    pub fn is_isolated(self) -> bool {
+        self != Self::None
+    }
+
+    /// The resources that work with these limits reserves on its node.
+    pub fn reserves(self, limits: Resources) -> Resources {
+        match self {
+            Self::MicroVm => crate::with_monitor_overhead(limits),
+            Self::Sandbox | Self::None => limits,
+        }
+    }
 }
 
 /// One task of a listed job.
@@ -327,6 +355,16 @@ impl JobSpec {
             Some(own) if self.sweep().is_some_and(|s| s.is_aggregate(index)) => own,
             _ => &self.resources,
         }
+    }
+
+    /// The resources that each task except the aggregate reserves on its node.
+    pub fn reserves(&self) -> Resources {
+        self.isolation.reserves(self.resources)
+    }
+
+    /// The resources that one task reserves on its node.
+    pub fn reserves_of(&self, index: u32) -> Resources {
+        self.isolation.reserves(*self.resources_of(index))
     }
 
     /// The sweep, if it is one.

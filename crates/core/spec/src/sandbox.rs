@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prism_types::{Labels, Millis, Name, Resources};
 use serde::{Deserialize, Serialize};
 
-use crate::ImageRef;
+use crate::{ImageRef, IsolationSpec};
 
 /// An isolated Linux that lives until it is deleted or its time is over.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,12 @@ pub struct SandboxSpec {
     pub timeout: Option<Millis>,
     /// For finding it again.
     pub labels: Labels,
+    /// `Sandbox` or `MicroVm`.
+    #[serde(default, with = "prism_types::named::only")]
+    pub isolation: IsolationSpec,
+    /// Boots a microVM from the snapshot's disk and ignores its memory.
+    #[serde(default, with = "prism_types::named::only")]
+    pub cold_boot: bool,
     /// What it gets from outside.
     #[serde(default)]
     pub attached: prism_types::Detached<crate::Attachments>,
@@ -46,7 +52,7 @@ impl SandboxSpec {
     pub fn reserves(&self) -> Resources {
         Resources {
             cpu: prism_types::MilliCpu(0),
-            ..self.resources
+            ..self.isolation.reserves(self.resources)
         }
     }
 }

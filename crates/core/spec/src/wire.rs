@@ -3,6 +3,7 @@
 pub(crate) mod instance;
 mod search;
 pub(crate) mod service;
+mod vm;
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::cursor::Cursor;
 use crate::draft::{Submission, UnresolvedJob};
 use crate::error::{SpecError, TextPosition};
-use crate::job::{FileSpec, ImageRef, IsolationSpec, JobSpec, Work};
+use crate::job::{FileSpec, ImageRef, JobSpec, Work};
 use crate::sandbox::SandboxSpec;
 use crate::sweep::{Direction, EarlyStop, SweepWork};
 use crate::tree::{self, Language};
@@ -205,17 +206,13 @@ pub(crate) fn image(image: &ImageRef) -> &str {
 }
 
 fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
-    let isolation = match spec.isolation {
-        IsolationSpec::Sandbox => "sandbox",
-        IsolationSpec::None => "none",
-    };
     let fields = json!({
         "namespace": spec.namespace,
         "group": spec.group,
         "task": spec.task,
         "env": spec.env,
         "image": image(&spec.image),
-        "isolation": isolation,
+        "isolation": spec.isolation,
         "resources": spec.resources,
         "pids": spec.pids,
         "retries": spec.retries,
@@ -259,6 +256,10 @@ pub(crate) fn attachments(
     for volume in &mut written.volumes {
         (volume.subpath, volume.no_copy, volume.sync) = (None, false, None);
     }
+    // A request names this secret under `login`.
+    written
+        .secrets
+        .retain(|secret| secret.env.as_deref() != Some(crate::VmLogin::PASSWORD_VARIABLE));
     let volumes: Vec<Value> = paths
         .iter()
         .map(|v| json!(v))
@@ -318,6 +319,11 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
     });
     if let Value::Object(fields) = &mut body {
         attachments(&spec.attached, &spec.attached.paths, fields);
+        // Older servers refuse these fields.
+        fields.extend(instance::without_nulls(json!({
+            "isolation": said(&spec.isolation),
+            "cold_boot": said(&spec.cold_boot),
+        })));
     }
     body
 }

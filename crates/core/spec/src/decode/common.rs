@@ -157,14 +157,18 @@ pub(super) fn image(top: &Cursor<'_>) -> Result<ImageRef, SpecError> {
     }
 }
 
-fn isolation(top: &Cursor<'_>) -> Result<IsolationSpec, SpecError> {
+pub(super) fn isolation(top: &Cursor<'_>) -> Result<IsolationSpec, SpecError> {
     let Some(c) = top.get("isolation") else {
         return Ok(IsolationSpec::Sandbox);
     };
-    match c.text("sandbox or none", 64)? {
+    match c.text("sandbox, microvm or none", 64)? {
         "sandbox" => Ok(IsolationSpec::Sandbox),
+        "microvm" => Ok(IsolationSpec::MicroVm),
         "none" => Ok(IsolationSpec::None),
-        other => Err(c.error(format!("expected sandbox or none, found {}", quoted(other)))),
+        other => Err(c.error(format!(
+            "expected sandbox, microvm or none, found {}",
+            quoted(other)
+        ))),
     }
 }
 

@@ -17,6 +17,8 @@ const FIELDS: &[&str] = &[
     "user",
     "workdir",
     "snapshot",
+    "isolation",
+    "cold_boot",
     "resources",
     "pids",
     "env",
@@ -46,7 +48,20 @@ pub(super) fn sandbox(
         (Some(c), None) | (None, Some(c)) => Some(c.name()?),
         (None, None) => None,
     };
+    let isolation = common::isolation(top)?;
+    if !isolation.is_isolated() {
+        top.refuse(
+            &["isolation"],
+            "a sandbox is always isolated; use sandbox or microvm",
+        )?;
+    }
+    let cold_boot = top.optional("cold_boot", |c| c.truth())?.unwrap_or(false);
+    if cold_boot && top.get("snapshot").is_none() {
+        top.refuse(&["cold_boot"], "needs a `snapshot`")?;
+    }
     Ok(SandboxSpec {
+        isolation,
+        cold_boot,
         name,
         namespace: common::namespace(top)?,
         image: common::image(top)?,
@@ -59,11 +74,7 @@ pub(super) fn sandbox(
             Some(c) if c.is_null() => None,
             Some(c) => Some(c.duration()?).filter(|t| t.0 > 0),
         },
-        attached: prism_types::Detached(super::attachments::attachments(
-            top,
-            crate::IsolationSpec::Sandbox,
-            None,
-        )?),
+        attached: prism_types::Detached(super::attachments::attachments(top, isolation, None)?),
         labels: common::labels(top)?,
     })
 }

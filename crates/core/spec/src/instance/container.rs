@@ -4,10 +4,10 @@ use prism_types::{Detached, is_default};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ContainerOptions, InstanceSpec, KindSpec, ProgramSpec, ResolvedInputs, RestartPolicy,
-    ServiceSpec,
+    ContainerOptions, InstanceSpec, KindSpec, MicroVmSpec, ProgramSpec, ResolvedInputs,
+    RestartPolicy, ServiceSpec,
 };
-use crate::{ImageRef, Project, SandboxSpec};
+use crate::{ImageRef, IsolationSpec, Project, SandboxSpec};
 
 /// A container on Prism's own engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +32,12 @@ impl ContainerSpec {
 
 impl From<&SandboxSpec> for InstanceSpec {
     fn from(sandbox: &SandboxSpec) -> Self {
+        let container = ContainerSpec {
+            image: sandbox.image.clone(),
+            snapshot: sandbox.snapshot.clone(),
+            pids: sandbox.pids,
+            program: None,
+        };
         Self {
             name: sandbox.name.clone(),
             namespace: sandbox.namespace.clone(),
@@ -50,12 +56,14 @@ impl From<&SandboxSpec> for InstanceSpec {
             mounts: Vec::new(),
             fetch_only: false,
             resolved: ResolvedInputs::default(),
-            kind: KindSpec::Container(ContainerSpec {
-                image: sandbox.image.clone(),
-                snapshot: sandbox.snapshot.clone(),
-                pids: sandbox.pids,
-                program: None,
-            }),
+            kind: match sandbox.isolation {
+                IsolationSpec::MicroVm => KindSpec::MicroVm(MicroVmSpec {
+                    container,
+                    monitor: None,
+                    cold_boot: sandbox.cold_boot,
+                }),
+                IsolationSpec::Sandbox | IsolationSpec::None => KindSpec::Container(container),
+            },
         }
     }
 }
@@ -63,14 +71,22 @@ impl From<&SandboxSpec> for InstanceSpec {
 impl InstanceSpec {
     /// Whether this describes a sandbox: a container without a main program.
     pub fn is_sandbox(&self) -> bool {
-        matches!(&self.kind, KindSpec::Container(container) if container.program.is_none())
+        self.kind
+            .container()
+            .is_some_and(|container| container.program.is_none())
+    }
+
+    /// The `isolation` of a sandbox of this kind.
+    pub fn isolation(&self) -> IsolationSpec {
+        match self.kind {
+            KindSpec::MicroVm(_) => IsolationSpec::MicroVm,
+            _ => IsolationSpec::Sandbox,
+        }
     }
 
     /// The sandbox spec that this was converted from, or `None` if this is not a sandbox.
     pub fn to_sandbox(&self) -> Option<SandboxSpec> {
-        let KindSpec::Container(container) = &self.kind else {
-            return None;
-        };
+        let container = self.kind.container()?;
         self.is_sandbox().then(|| SandboxSpec {
             name: self.name.clone(),
             namespace: self.namespace.clone(),
@@ -81,6 +97,8 @@ impl InstanceSpec {
             env: self.env.clone(),
             timeout: self.timeout,
             labels: self.labels.clone(),
+            isolation: self.isolation(),
+            cold_boot: matches!(&self.kind, KindSpec::MicroVm(microvm) if microvm.cold_boot),
             attached: Detached(self.attached.clone()),
         })
     }

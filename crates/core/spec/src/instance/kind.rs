@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, CustomSpec, DockerSpec, ProcessSpec};
+use super::{ContainerSpec, CustomSpec, DockerSpec, MicroVmSpec, ProcessSpec, VmSpec};
 
 /// The part of an instance spec that its driver interprets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +16,11 @@ pub enum KindSpec {
     Docker(DockerSpec),
     /// A kind whose driver is registered by an embedding program.
     Custom(CustomSpec),
+    /// A virtual machine that boots from a disk.
+    Vm(VmSpec),
+    /// A container with its own kernel.
+    #[serde(rename = "microvm")]
+    MicroVm(MicroVmSpec),
 }
 
 impl KindSpec {
@@ -26,6 +31,17 @@ impl KindSpec {
             Self::Container(_) => ContainerSpec::KIND,
             Self::Docker(_) => DockerSpec::KIND,
             Self::Custom(custom) => &custom.kind,
+            Self::Vm(_) => VmSpec::KIND,
+            Self::MicroVm(_) => MicroVmSpec::KIND,
+        }
+    }
+
+    /// The container of the kinds `container` and `microvm`.
+    pub fn container(&self) -> Option<&ContainerSpec> {
+        match self {
+            Self::Container(container) => Some(container),
+            Self::MicroVm(microvm) => Some(&microvm.container),
+            Self::Process(_) | Self::Docker(_) | Self::Custom(_) | Self::Vm(_) => None,
         }
     }
 }

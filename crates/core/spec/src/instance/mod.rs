@@ -9,6 +9,7 @@ mod derived;
 mod docker;
 mod health;
 mod kind;
+mod microvm;
 mod mounts;
 mod options;
 mod order;
@@ -17,6 +18,9 @@ mod program;
 mod resolved;
 mod restart;
 mod service;
+mod vm;
+mod vm_disk;
+mod vm_network;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -33,6 +37,9 @@ pub use custom::CustomSpec;
 pub use docker::{DockerHostOptions, DockerSpec};
 pub use health::{HealthCheck, HealthProbe, HealthSchedule};
 pub use kind::KindSpec;
+pub use microvm::{
+    MicroVmSpec, MonitorChoice, monitor_overhead, vcpu_count, with_monitor_overhead,
+};
 pub use mounts::{ContentMount, ContentSource};
 pub use options::{
     ContainerOptions, FileAccess, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources,
@@ -44,6 +51,9 @@ pub use resolved::ResolvedInputs;
 pub(crate) use resolved::absolute;
 pub use restart::{RestartMode, RestartPolicy};
 pub use service::{DependencyCondition, ServicePort, ServiceSpec, StackMember, WorkloadDependency};
+pub use vm::{VmFirmware, VmLogin, VmSpec};
+pub use vm_disk::{DiskFormat, DiskLocation, ImageDigest, VmDisk, VmImage};
+pub use vm_network::{MacAddress, VmNetwork};
 pub use volumes::{image_volume_name, is_image_volume_of};
 
 /// Everything needed to schedule and run an instance.
@@ -61,7 +71,7 @@ pub struct InstanceSpec {
     /// Resource limits.
     #[serde(default)]
     pub resources: Resources,
-    /// Resources reserved on the node.
+    /// Resources reserved on the node, including the overhead of a guest's monitor.
     #[serde(default)]
     pub requests: Resources,
     /// Environment of the main program and of every exec.
@@ -109,27 +119,23 @@ impl InstanceSpec {
     /// use that store returns `Host`, which every node has.
     pub fn image(&self) -> &ImageRef {
         static HOST: ImageRef = ImageRef::Host;
-        match &self.kind {
-            KindSpec::Container(container) => {
-                self.resolved.image.as_ref().unwrap_or(&container.image)
-            }
-            KindSpec::Process(_) | KindSpec::Docker(_) | KindSpec::Custom(_) => &HOST,
+        match self.kind.container() {
+            Some(container) => self.resolved.image.as_ref().unwrap_or(&container.image),
+            None => &HOST,
         }
     }
 
     /// The snapshot that the instance's disk is created from.
     pub fn snapshot(&self) -> Option<&str> {
-        match &self.kind {
-            KindSpec::Container(container) => container.snapshot.as_deref(),
-            KindSpec::Process(_) | KindSpec::Docker(_) | KindSpec::Custom(_) => None,
-        }
+        self.kind.container()?.snapshot.as_deref()
     }
 
     /// Whether the node must be able to create sandboxes.
     pub fn needs_isolation(&self) -> bool {
         match self.kind {
-            KindSpec::Process(_) | KindSpec::Container(_) => true,
-            KindSpec::Docker(_) | KindSpec::Custom(_) => false,
+            KindSpec::Process(_) | KindSpec::Container(_) | KindSpec::MicroVm(_) => true,
+            // A VM needs no sandbox under libvirt.
+            KindSpec::Vm(_) | KindSpec::Docker(_) | KindSpec::Custom(_) => false,
         }
     }
 
@@ -175,6 +181,7 @@ impl InstanceSpec {
         let is_docker = matches!(self.kind, KindSpec::Docker(_));
         self.privileged_setting()
             .or(is_docker.then_some("`kind: docker`"))
+            .or_else(|| self.vm()?.host_file_setting())
     }
 
     /// The kind that a node must offer. Older nodes offer `container` for sandboxes only, so a
@@ -182,6 +189,10 @@ impl InstanceSpec {
     pub fn required_kind(&self) -> &str {
         match &self.kind {
             KindSpec::Container(container) if container.program.is_some() => ProcessSpec::KIND,
+            KindSpec::MicroVm(MicroVmSpec {
+                monitor: Some(monitor),
+                ..
+            }) => monitor.offered_kind(),
             kind => kind.name(),
         }
     }

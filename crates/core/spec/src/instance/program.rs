@@ -98,13 +98,14 @@ impl ProgramSpec {
 }
 
 impl InstanceSpec {
-    /// The settings of the main program; `None` for sandboxes and custom kinds.
+    /// The settings of the main program; `None` for sandboxes, VMs and custom kinds.
     pub fn program(&self) -> Option<&ProgramSpec> {
         match &self.kind {
             KindSpec::Process(process) => Some(&process.program),
             KindSpec::Container(container) => container.program.as_ref(),
             KindSpec::Docker(docker) => Some(&docker.program),
-            KindSpec::Custom(_) => None,
+            KindSpec::MicroVm(microvm) => microvm.container.program.as_ref(),
+            KindSpec::Vm(_) | KindSpec::Custom(_) => None,
         }
     }
 
@@ -114,7 +115,8 @@ impl InstanceSpec {
             KindSpec::Process(process) => Some(&mut process.program),
             KindSpec::Container(container) => container.program.as_mut(),
             KindSpec::Docker(docker) => Some(&mut docker.program),
-            KindSpec::Custom(_) => None,
+            KindSpec::MicroVm(microvm) => microvm.container.program.as_mut(),
+            KindSpec::Vm(_) | KindSpec::Custom(_) => None,
         }
     }
 

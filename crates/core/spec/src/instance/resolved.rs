@@ -27,16 +27,21 @@ pub struct ResolvedInputs {
 }
 
 impl InstanceSpec {
-    /// The image as the spec names it; `None` without an image.
+    /// The OCI image as the spec names it; `None` without one.
     pub fn written_image(&self) -> Option<&str> {
         match &self.kind {
-            KindSpec::Container(container) => match &container.image {
+            KindSpec::Docker(docker) => Some(&docker.image),
+            kind => match &kind.container()?.image {
                 ImageRef::Named(name) => Some(name),
                 ImageRef::Host => None,
             },
-            KindSpec::Docker(docker) => Some(&docker.image),
-            KindSpec::Process(_) | KindSpec::Custom(_) => None,
         }
+    }
+
+    /// The image to display: an OCI name, or the URL of a VM's image.
+    pub fn shown_image(&self) -> Option<&str> {
+        self.written_image()
+            .or_else(|| Some(self.vm()?.image.as_ref()?.url.as_str()))
     }
 
     /// Pins the image and stores its settings, with normalised and sorted paths.

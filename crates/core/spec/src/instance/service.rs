@@ -158,7 +158,10 @@ impl InstanceSpec {
         match &self.kind {
             _ if self.fetch_only || self.service.isolated => false,
             _ if self.is_sandbox() => !self.attached.services.is_empty(),
-            KindSpec::Process(_) | KindSpec::Container(_) => true,
+            KindSpec::Process(_)
+            | KindSpec::Container(_)
+            | KindSpec::Vm(_)
+            | KindSpec::MicroVm(_) => true,
             KindSpec::Docker(docker) => !docker.host.network,
             KindSpec::Custom(_) => self.uses_services(),
         }

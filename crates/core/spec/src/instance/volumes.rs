@@ -63,7 +63,9 @@ impl InstanceSpec {
 
     /// Whether the instance writes data that its replacement needs, and that stays on the node.
     pub fn has_node_data(&self) -> bool {
-        self.has_shared_writable_volume() || !self.image_volumes().is_empty()
+        self.has_shared_writable_volume()
+            || !self.image_volumes().is_empty()
+            || (self.vm().is_some() && !self.fetch_only)
     }
 }
 

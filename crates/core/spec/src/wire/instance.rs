@@ -76,6 +76,10 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
             "cpu_shares": docker.cpu_shares,
         }),
         KindSpec::Custom(custom) => json!({"config": custom.config}),
+        KindSpec::Vm(vm) => super::vm::fields(vm),
+        KindSpec::MicroVm(microvm) => {
+            json!({"pids": microvm.container.pids, "monitor": microvm.monitor})
+        }
     }));
     body.extend(without_nulls(json!({
         "resources": resources,
@@ -136,6 +140,6 @@ fn health(check: &HealthCheck) -> Value {
     fields
 }
 
-fn duration(length: Millis) -> Value {
+pub(super) fn duration(length: Millis) -> Value {
     Value::String(format!("{}ms", length.0))
 }

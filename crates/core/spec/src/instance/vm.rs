@@ -1,0 +1,93 @@
+//! The `vm` kind. CPUs and memory are in [`InstanceSpec::resources`].
+
+use prism_types::{Millis, is_default};
+use serde::{Deserialize, Serialize};
+
+use super::{InstanceSpec, KindSpec, VmDisk, VmImage, VmNetwork};
+
+/// A virtual machine that boots from a disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VmSpec {
+    /// The initial content of the first disk. Without it, the first disk has a path.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image: Option<VmImage>,
+    /// All disks, ordered by device. The guest boots from the first.
+    pub disks: Vec<VmDisk>,
+    /// Network interfaces. An empty list means one interface with DHCP.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub networks: Vec<VmNetwork>,
+    /// The account that cloud-init creates.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub login: Option<VmLogin>,
+    /// User data for cloud-init, as text with LF line ends.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cloud_init: Option<String>,
+    /// The firmware that boots the disk.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub firmware: VmFirmware,
+    /// The time that the guest has to become ready.
+    pub ready_timeout: Millis,
+}
+
+impl VmSpec {
+    /// The name of this kind.
+    pub const KIND: &str = "vm";
+    /// The default of `ready_timeout`.
+    pub const READY_TIMEOUT: Millis = Millis(600_000);
+
+    /// The setting that opens a file of the node, which needs the same right as a host volume.
+    pub fn host_file_setting(&self) -> Option<&'static str> {
+        if self.disks.iter().any(|disk| disk.path().is_some()) {
+            return Some("a disk's `path`");
+        }
+        self.image.as_ref()?.file_path().map(|_| "a file:// image")
+    }
+}
+
+/// The credentials of an account in the guest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct VmLogin {
+    /// `None` is the image's default user.
+    #[serde(skip_serializing_if = "is_default")]
+    pub user: Option<String>,
+    /// Public keys, as lines of `authorized_keys`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ssh_keys: Vec<String>,
+    /// The name of the secret that holds the password.
+    #[serde(skip_serializing_if = "is_default")]
+    pub password_secret: Option<String>,
+}
+
+impl VmLogin {
+    /// The password is staged like any secret, as this variable. Drivers must keep it out of the
+    /// guest's environment.
+    pub const PASSWORD_VARIABLE: &str = "PRISM_LOGIN_PASSWORD";
+}
+
+/// The firmware of a VM.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VmFirmware {
+    /// A legacy BIOS.
+    #[default]
+    Bios,
+    /// UEFI, with variables that last as long as the disks.
+    Uefi,
+}
+
+impl InstanceSpec {
+    /// The settings of a `vm`; `None` for other kinds.
+    pub fn vm(&self) -> Option<&VmSpec> {
+        match &self.kind {
+            KindSpec::Vm(vm) => Some(vm),
+            _ => None,
+        }
+    }
+
+    /// Whether the instance has its own kernel.
+    pub fn is_guest(&self) -> bool {
+        matches!(self.kind, KindSpec::Vm(_) | KindSpec::MicroVm(_))
+    }
+}

@@ -1,0 +1,56 @@
+//! The request form of a VM's settings.
+
+use serde_json::{Value, json};
+
+use super::instance::{duration, without_nulls};
+use super::said;
+use super::service::list;
+use crate::{VmDisk, VmImage, VmLogin, VmNetwork, VmSpec};
+
+pub(super) fn fields(vm: &VmSpec) -> Value {
+    json!({
+        "image": vm.image.as_ref().map(image),
+        "disks": list(&vm.disks, disk),
+        "networks": list(&vm.networks, network),
+        "login": vm.login.as_ref().map(login),
+        "cloud_init": vm.cloud_init,
+        "firmware": vm.firmware,
+        "ready_timeout": duration(vm.ready_timeout),
+    })
+}
+
+fn image(image: &VmImage) -> Value {
+    Value::Object(without_nulls(json!({
+        "url": image.url,
+        "digest": image.digest.to_string(),
+        "format": image.format,
+    })))
+}
+
+fn disk(disk: &VmDisk) -> Value {
+    Value::Object(without_nulls(json!({
+        "name": disk.name,
+        "device": disk.device,
+        "pool": disk.pool(),
+        "path": disk.path(),
+        "size": disk.size,
+        "format": disk.format,
+        "read_only": said(&disk.read_only),
+    })))
+}
+
+fn network(network: &VmNetwork) -> Value {
+    Value::Object(without_nulls(json!({
+        "network": network.network,
+        "mac_address": network.mac_address.map(|mac| mac.to_string()),
+        "ip_address": network.ip_address,
+    })))
+}
+
+fn login(login: &VmLogin) -> Value {
+    Value::Object(without_nulls(json!({
+        "user": login.user,
+        "ssh_keys": said(&login.ssh_keys),
+        "password": login.password_secret.as_ref().map(|name| json!({"secret": name})),
+    })))
+}

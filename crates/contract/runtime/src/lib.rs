@@ -72,6 +72,8 @@ pub enum Isolation {
     Sandboxed,
     /// An unsandboxed child in its own process group. The node must allow this.
     Plain,
+    /// A guest with its own kernel. Only the microVM driver starts such runs.
+    MicroVm,
 }
 
 /// Hard limits. 0 means unlimited unless a field documents otherwise.

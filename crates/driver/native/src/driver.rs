@@ -6,12 +6,31 @@ use std::sync::Arc;
 
 use prism_driver::{
     DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet,
-    Fingerprint, InventoryEntry, ObservedRun, SnapshotFacet, StagedInstance, Usage,
+    Fingerprint, InventoryEntry, ObservedRun, OpenedChannel, SnapshotFacet, StagedInstance, Usage,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
 use prism_types::{Endpoint, InstanceId, Millis, RunId};
 
 use crate::{NativeDriver, NativeHost};
+
+/// Runs a driver call on a blocking thread.
+pub fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> DriverResult<T> + Send + 'static,
+) -> DriverFuture<'static, T> {
+    Box::pin(async move {
+        let done = tokio::task::spawn_blocking(work).await;
+        done.unwrap_or_else(|e| Err(DriverError::Unavailable(format!("internal error: {e}"))))
+    })
+}
+
+/// Converts the result of opening [`Endpoint::Connect`] to that of [`Driver::connect`].
+pub fn connected_socket(opened: DriverResult<OpenedChannel>) -> DriverResult<OwnedFd> {
+    match opened {
+        // The engine reports a refused connection as an invalid endpoint.
+        Err(DriverError::Invalid(why)) => Err(DriverError::NotFound(why)),
+        opened => Ok(opened?.socket),
+    }
+}
 
 impl NativeDriver {
     fn blocking<T: Send + 'static>(
@@ -19,10 +38,7 @@ impl NativeDriver {
         work: impl FnOnce(&NativeHost) -> DriverResult<T> + Send + 'static,
     ) -> DriverFuture<'_, T> {
         let host = Arc::clone(&self.host);
-        Box::pin(async move {
-            let done = tokio::task::spawn_blocking(move || work(&host)).await;
-            done.unwrap_or_else(|e| Err(DriverError::Unavailable(format!("internal error: {e}"))))
-        })
+        blocking(move || work(&host))
     }
 }
 
@@ -63,7 +79,7 @@ impl Driver for NativeDriver {
     }
 
     fn inventory(&self) -> DriverFuture<'_, Option<BTreeMap<InstanceId, InventoryEntry>>> {
-        self.blocking(|host| host.runtime.observe().map(crate::events::inventory))
+        self.blocking(|host| Ok(host.router.inventory(host.runtime.observe()?)))
     }
 
     fn prepare<'a>(
@@ -79,7 +95,8 @@ impl Driver for NativeDriver {
         let (spec, staged) = (spec.clone(), staged.clone());
         let work = move |host: &NativeHost| -> DriverResult<Option<ImageRef>> {
             let disk = staged.disk.clone();
-            let (launch, pinned_image) = host.build_launch(id, &spec, staged)?;
+            let dir = (!host.config.in_memory).then(|| host.scratch_dir(id));
+            let (launch, pinned_image) = host.builder().build_launch(id, &spec, staged, dir)?;
             if !host.router.has_run(id) {
                 host.prepare_disk(id, &spec, &disk)?;
                 host.router.set_prepared(id, launch);
@@ -122,11 +139,7 @@ impl Driver for NativeDriver {
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {
         self.blocking(move |host| {
             let (run, disk) = (RunId::sandbox(id), (host.scratch_dir(id), 0));
-            match host.files.open(&run, Endpoint::Connect(port), disk) {
-                // The engine reports a refused connection as an invalid endpoint.
-                Err(DriverError::Invalid(why)) => Err(DriverError::NotFound(why)),
-                opened => Ok(opened?.socket),
-            }
+            connected_socket(host.files.open(&run, Endpoint::Connect(port), disk))
         })
     }
 

@@ -29,9 +29,21 @@ struct TrackedInstance {
     finished: Option<TimeMs>,
 }
 
-/// Routes a runtime's events to a [`crate::NativeDriver`] or to the worker's task loop.
+/// Another driver whose instances are runs of the same runtime. Called on the runtime's thread.
+pub trait InstanceOwner: Send + Sync {
+    /// Whether the instance and its execs belong to this driver.
+    fn owns(&self, id: InstanceId) -> bool;
+
+    /// Adds what the runtime cannot know to the report of an instance or of one of its execs.
+    fn amend(&self, id: InstanceId, exec: Option<&str>, report: &mut RunReport);
+}
+
+/// Routes a runtime's events to one driver, to its branches or to the worker's task loop.
 #[derive(Default)]
 pub struct EventRouter {
+    /// Set on a branch. The root has all instances that no branch owns.
+    owner: Option<Arc<dyn InstanceOwner>>,
+    branches: Mutex<Vec<Arc<Self>>>,
     instances: Mutex<BTreeMap<InstanceId, TrackedInstance>>,
     /// Events before recovery are dropped, because recovery lists all runs.
     sink: Mutex<Option<EventSink>>,
@@ -65,19 +77,58 @@ impl EventRouter {
         self.runtime.get_or_init(|| Arc::downgrade(runtime));
     }
 
+    /// Returns the router for another driver's instances. Call this before any driver recovers.
+    pub fn branch(&self, runtime: &Arc<dyn Runtime>, owner: Arc<dyn InstanceOwner>) -> Arc<Self> {
+        let branch = Arc::new(Self {
+            owner: Some(owner),
+            ..Self::default()
+        });
+        branch.attach(runtime);
+        lock(&self.branches).push(Arc::clone(&branch));
+        branch
+    }
+
+    fn owns(&self, id: InstanceId) -> bool {
+        match &self.owner {
+            Some(owner) => owner.owns(id),
+            None => !lock(&self.branches).iter().any(|branch| branch.owns(id)),
+        }
+    }
+
+    /// The event for one of this router's instances or execs.
+    fn to_event(
+        &self,
+        run_id: &RunId,
+        since: TimeMs,
+        exit: Option<&RunReport>,
+    ) -> Option<DriverEvent> {
+        let (id, exec) = parse_run(run_id).filter(|(id, _)| self.owns(*id))?;
+        let mut exit = exit.cloned();
+        if let (Some(owner), Some(report)) = (&self.owner, &mut exit) {
+            owner.amend(id, exec, report);
+        }
+        let run = exit.map_or(ObservedRun::Running { since }, ObservedRun::Exited);
+        Some(match exec.map(str::to_owned) {
+            Some(exec) => DriverEvent::Exec { id, exec, run },
+            None => DriverEvent::Instance { id, run },
+        })
+    }
+
     /// Returns false if the task loop needs the event.
     fn consume(self: &Arc<Self>, event: &RunEvent) -> bool {
-        let event = match event {
-            RunEvent::Started { id, at, .. } => to_event(id, *at, None),
-            RunEvent::Exited { id, report } => to_event(id, report.started, Some(report)),
+        let own = match event {
+            RunEvent::Started { id, at, .. } => self.to_event(id, *at, None),
+            RunEvent::Exited { id, report } => self.to_event(id, report.started, Some(report)),
             RunEvent::Returned { .. } => None,
             RunEvent::Restarted => {
                 self.on_restarted();
                 None
             }
         };
-        let Some(event) = event else {
-            return false;
+        let Some(event) = own else {
+            return lock(&self.branches)
+                .iter()
+                .any(|branch| branch.consume(event));
         };
         if let DriverEvent::Instance {
             id,
@@ -102,7 +153,7 @@ impl EventRouter {
     }
 
     /// See [`prism_driver::Driver::recover`]. Blocking.
-    pub(crate) fn recover(
+    pub fn recover(
         &self,
         runtime: &dyn Runtime,
         sink: EventSink,
@@ -110,7 +161,7 @@ impl EventRouter {
         *lock(&self.sink) = Some(sink);
         let mut runs = BTreeMap::new();
         for found in runtime.observe()? {
-            match to_event(&found.id, found.started, found.exited.as_ref()) {
+            match self.to_event(&found.id, found.started, found.exited.as_ref()) {
                 Some(DriverEvent::Instance { id, run }) => {
                     let mut instances = lock(&self.instances);
                     let instance = instances.entry(id).or_default();
@@ -129,28 +180,31 @@ impl EventRouter {
     }
 
     /// Whether a run was launched and is not yet released.
-    pub(crate) fn has_run(&self, id: InstanceId) -> bool {
+    pub fn has_run(&self, id: InstanceId) -> bool {
         let instances = lock(&self.instances);
         let state = instances.get(&id).map(|instance| &instance.state);
         matches!(state, Some(RunState::Active(_) | RunState::Exited))
     }
 
-    pub(crate) fn set_prepared(&self, id: InstanceId, launch: Launch) {
+    /// Stores the request for the next [`Self::launch`].
+    pub fn set_prepared(&self, id: InstanceId, launch: Launch) {
         lock(&self.instances).entry(id).or_default().state = RunState::Prepared(Box::new(launch));
     }
 
-    pub(crate) fn set_released(&self, id: InstanceId) {
+    /// Forgets a run that has finished or was only prepared.
+    pub fn set_released(&self, id: InstanceId) {
         if let Some(instance) = lock(&self.instances).get_mut(&id) {
             instance.state = RunState::Released;
         }
     }
 
-    pub(crate) fn remove(&self, id: InstanceId) {
+    /// Forgets a destroyed instance.
+    pub fn remove(&self, id: InstanceId) {
         lock(&self.instances).remove(&id);
     }
 
     /// Launches the prepared run, unless it is launched already.
-    pub(crate) fn launch(&self, runtime: &dyn Runtime, id: InstanceId) -> DriverResult<()> {
+    pub fn launch(&self, runtime: &dyn Runtime, id: InstanceId) -> DriverResult<()> {
         let mut sequence = lock(&self.launches);
         if self.has_run(id) {
             return Ok(());
@@ -235,44 +289,39 @@ impl EventRouter {
             self.emit(DriverEvent::Instance { id, run });
         }
     }
-}
 
-/// The runs of instances, or `None` while one is queued: it is neither running nor missing.
-pub(crate) fn inventory(runs: Vec<RunObservation>) -> Option<BTreeMap<InstanceId, InventoryEntry>> {
-    let mut entries = BTreeMap::new();
-    for found in runs {
-        let event = to_event(&found.id, found.started, found.exited.as_ref());
-        if let Some(DriverEvent::Instance { id, run }) = event {
-            if found.pid == 0 && found.exited.is_none() {
-                return None;
+    /// The runs of instances, or `None` while one is queued: it is neither running nor missing.
+    pub fn inventory(
+        &self,
+        runs: Vec<RunObservation>,
+    ) -> Option<BTreeMap<InstanceId, InventoryEntry>> {
+        let mut entries = BTreeMap::new();
+        for found in runs {
+            let event = self.to_event(&found.id, found.started, found.exited.as_ref());
+            if let Some(DriverEvent::Instance { id, run }) = event {
+                if found.pid == 0 && found.exited.is_none() {
+                    return None;
+                }
+                entries.insert(
+                    id,
+                    InventoryEntry {
+                        run,
+                        generation: None,
+                    },
+                );
             }
-            entries.insert(
-                id,
-                InventoryEntry {
-                    run,
-                    generation: None,
-                },
-            );
         }
+        Some(entries)
     }
-    Some(entries)
 }
 
-/// The event for the run of an instance or an exec; `None` for a task.
-fn to_event(run_id: &RunId, since: TimeMs, exit: Option<&RunReport>) -> Option<DriverEvent> {
-    let run = || {
-        exit.cloned()
-            .map_or(ObservedRun::Running { since }, ObservedRun::Exited)
-    };
-    if let Some(id) = instance_of(run_id.as_str()) {
-        return Some(DriverEvent::Instance { id, run: run() });
+/// The instance and the exec that a run belongs to; `None` for a task.
+fn parse_run(run: &RunId) -> Option<(InstanceId, Option<&str>)> {
+    if let Some(id) = instance_of(run.as_str()) {
+        return Some((id, None));
     }
-    let (id, exec) = run_id.as_str().strip_prefix("e.")?.split_once('.')?;
-    Some(DriverEvent::Exec {
-        id: id.parse().ok()?,
-        exec: exec.to_owned(),
-        run: run(),
-    })
+    let (id, exec) = run.as_str().strip_prefix("e.")?.split_once('.')?;
+    Some((id.parse().ok()?, Some(exec)))
 }
 
 /// Parses the name of an instance's run or scratch directory.

@@ -7,27 +7,31 @@ use prism_driver::{
     DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet, OpenedChannel,
     SnapshotFacet, SnapshotSize,
 };
-use prism_runtime::Exec;
 use prism_spec::InstanceSpec;
 use prism_types::{Endpoint, InstanceId, RunId};
 
 use crate::disks::disk_limit;
 use crate::{NativeHost, lock};
 
-fn exec_run(id: InstanceId, exec: &str) -> DriverResult<RunId> {
+/// The run of an exec, or `Invalid` for a malformed ID.
+pub fn exec_run(id: InstanceId, exec: &str) -> DriverResult<RunId> {
     RunId::exec(id, exec).map_err(|e| DriverError::Invalid(e.to_string()))
+}
+
+/// Implements [`FilesFacet::link_disk`] for a disk in `dir`.
+pub fn link_directory(dir: &Path, link: &Path) -> io::Result<()> {
+    // A relative link survives a move of the data directory.
+    let base = link.parent().and_then(Path::parent);
+    match base.and_then(|base| dir.strip_prefix(base).ok()) {
+        Some(relative) => std::os::unix::fs::symlink(Path::new("..").join(relative), link),
+        None => std::os::unix::fs::symlink(dir, link),
+    }
 }
 
 impl ExecFacet for NativeHost {
     fn spawn(&self, id: InstanceId, spec: &InstanceSpec, command: ExecCommand) -> DriverResult<()> {
-        self.runtime.exec(Exec {
-            id: exec_run(id, &command.id)?,
-            inside: RunId::sandbox(id),
-            timeout: command.timeout,
-            logs: command.logs.dir.clone(),
-            log_bytes: command.logs.max_bytes,
-            program: self.build_program(spec, command)?,
-        })
+        self.runtime
+            .exec(self.builder().build_exec(id, spec, command)?)
     }
 
     fn input(&self, id: InstanceId, exec: &str, bytes: &[u8], eof: bool) -> DriverResult<()> {
@@ -106,13 +110,7 @@ impl FilesFacet for NativeHost {
     }
 
     fn link_disk(&self, id: InstanceId, link: &Path) -> io::Result<()> {
-        let dir = self.scratch_dir(id);
-        // A relative link survives a move of the data directory.
-        let base = link.parent().and_then(Path::parent);
-        match base.and_then(|base| dir.strip_prefix(base).ok()) {
-            Some(relative) => std::os::unix::fs::symlink(Path::new("..").join(relative), link),
-            None => std::os::unix::fs::symlink(&dir, link),
-        }
+        link_directory(&self.scratch_dir(id), link)
     }
 }
 

@@ -1,12 +1,12 @@
 //! Converts instance specs and commands to runtime requests.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use prism_driver::{DriverError, DriverResult, ExecCommand, StagedInstance};
 use prism_runtime::{
-    ContainerSettings, Image, ImageInfo, Isolation, Launch, Program, Scratch, ServiceLink, TOOLS,
-    WorkloadOptions,
+    ContainerSettings, Exec, HostFiles, Image, ImageInfo, Isolation, Launch, Program, Runtime,
+    Scratch, ServiceLink, TOOLS, WorkloadOptions,
 };
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, of_its_share};
 use prism_types::{
@@ -14,8 +14,8 @@ use prism_types::{
     with_user,
 };
 
-use crate::NativeHost;
 use crate::disks::disk_limit;
+use crate::facets::exec_run;
 use crate::options::{container_settings, enforced_limits};
 
 /// Rows and columns of a main program's terminal.
@@ -45,14 +45,29 @@ fn apply_start_settings(
     start.user
 }
 
-impl NativeHost {
+/// Builds the runtime requests of `process`, `container` and `microvm` instances.
+pub struct LaunchBuilder<'a> {
+    /// Determines which features are available.
+    pub runtime: &'a dyn Runtime,
+    /// Provides the images.
+    pub files: &'a dyn HostFiles,
+}
+
+impl std::fmt::Debug for LaunchBuilder<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LaunchBuilder").finish_non_exhaustive()
+    }
+}
+
+impl LaunchBuilder<'_> {
     /// Returns the launch request and its image as `name@digest`. The disk holds changes on top of
-    /// that exact image, and the name may be reassigned.
-    pub(crate) fn build_launch(
+    /// that exact image, and the name may be reassigned. Without `disk_dir`, files stay in memory.
+    pub fn build_launch(
         &self,
         id: InstanceId,
         spec: &InstanceSpec,
         mut staged: StagedInstance,
+        disk_dir: Option<PathBuf>,
     ) -> DriverResult<(Launch, Option<ImageRef>)> {
         if staged.service.is_some() && !self.runtime.supports_workloads() {
             return Err(DriverError::Unsupported(
@@ -70,7 +85,7 @@ impl NativeHost {
             }
         };
         let limits = enforced_limits(spec, pids, staged.logs.max_bytes);
-        let scratch = self.scratch(id, spec, limits.memory);
+        let scratch = Self::scratch(disk_dir, spec, limits.memory);
         let container = container_settings(spec)?;
         if program.is_none() && container != ContainerSettings::default() {
             return Err(DriverError::Unsupported(
@@ -90,7 +105,10 @@ impl NativeHost {
         };
         let launch = Launch {
             id: RunId::sandbox(id),
-            isolation: Isolation::Sandboxed,
+            isolation: match spec.kind {
+                KindSpec::MicroVm(_) => Isolation::MicroVm,
+                _ => Isolation::Sandboxed,
+            },
             image,
             layers: staged.layers,
             volumes: staged.volumes,
@@ -112,13 +130,27 @@ impl NativeHost {
         Ok((launch, pinned_image))
     }
 
-    fn scratch(&self, id: InstanceId, spec: &InstanceSpec, memory: Bytes) -> Scratch {
+    /// The request for a command inside an instance.
+    pub fn build_exec(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        command: ExecCommand,
+    ) -> DriverResult<Exec> {
+        Ok(Exec {
+            id: exec_run(id, &command.id)?,
+            inside: RunId::sandbox(id),
+            timeout: command.timeout,
+            logs: command.logs.dir.clone(),
+            log_bytes: command.logs.max_bytes,
+            program: self.build_program(spec, command)?,
+        })
+    }
+
+    fn scratch(disk_dir: Option<PathBuf>, spec: &InstanceSpec, memory: Bytes) -> Scratch {
         let bytes = disk_limit(spec);
-        if !self.config.in_memory {
-            return Scratch::Disk {
-                dir: self.scratch_dir(id),
-                bytes,
-            };
+        if let Some(dir) = disk_dir {
+            return Scratch::Disk { dir, bytes };
         }
         let limits = [bytes, Bytes(memory.0 / 2)]
             .into_iter()
@@ -135,13 +167,13 @@ impl NativeHost {
         staged: &StagedInstance,
     ) -> DriverResult<(Option<Program>, u32)> {
         let supported = self.runtime.supports_workloads();
-        let pids = match &spec.kind {
-            KindSpec::Container(container) if container.program.is_none() => {
+        let pids = match (&spec.kind, spec.kind.container()) {
+            (_, Some(container)) if container.program.is_none() => {
                 return Ok((None, container.pids));
             }
-            KindSpec::Container(container) if supported => container.pids,
-            KindSpec::Process(process) if supported => process.pids,
-            other => {
+            (_, Some(container)) if supported => container.pids,
+            (KindSpec::Process(process), _) if supported => process.pids,
+            (other, _) => {
                 return Err(DriverError::Unsupported(format!(
                     "this node's supervisor cannot run the kind {:?}",
                     other.name()
@@ -168,7 +200,7 @@ impl NativeHost {
     }
 
     /// Variables take effect in this order: defaults, image, spec, staged, command.
-    pub(crate) fn build_program(
+    fn build_program(
         &self,
         spec: &InstanceSpec,
         mut command: ExecCommand,

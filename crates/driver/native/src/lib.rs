@@ -1,7 +1,8 @@
 //! The driver for the `process` and `container` kinds, on Prism's own sandbox runtime.
 //!
 //! An instance is the run `s.<id>`, with its disk in `scratch/s.<id>`. The runtime also runs the
-//! worker's tasks, so it must be opened with the sink of [`EventRouter::new`].
+//! worker's tasks, so it must be opened with the sink of [`EventRouter::new`]. Drivers
+//! for guests share that runtime through [`EventRouter::branch`].
 
 #![forbid(unsafe_code)]
 
@@ -21,7 +22,10 @@ use prism_driver::{DriverError, DriverResult};
 use prism_runtime::{HostFiles, Runtime};
 use prism_types::InstanceId;
 
-pub use events::EventRouter;
+pub use driver::{blocking, connected_socket};
+pub use events::{EventRouter, InstanceOwner};
+pub use facets::{exec_run, link_directory};
+pub use launch::LaunchBuilder;
 use spares::SparePool;
 
 /// Settings of a [`NativeDriver`].
@@ -60,6 +64,15 @@ struct NativeHost {
     spares: SparePool,
     /// A channel's helper may outlive the instance, so these disks are never reused.
     had_channel: Mutex<BTreeSet<InstanceId>>,
+}
+
+impl NativeHost {
+    fn builder(&self) -> LaunchBuilder<'_> {
+        LaunchBuilder {
+            runtime: &*self.runtime,
+            files: &*self.files,
+        }
+    }
 }
 
 impl NativeDriver {

@@ -95,6 +95,7 @@ fn isolation(config: &Config, spec: &JobSpec) -> Result<(Isolation, bool), Runti
         PlainInstead::All => true,
     };
     match spec.isolation {
+        IsolationSpec::MicroVm => Ok((Isolation::MicroVm, false)),
         IsolationSpec::Sandbox if !plain_instead => Ok((Isolation::Sandboxed, false)),
         _ if spec.image != ImageRef::Host => refuse(
             "an image needs a sandbox, but this task would run unsandboxed; run `prismctl doctor` to check sandbox support on this node",
@@ -121,6 +122,7 @@ fn scratch_of(
             Scratch::DEFAULT_DISK
         }
         (Isolation::Sandboxed, Bytes(0)) => return Scratch::Memory { bytes: memory },
+        (Isolation::MicroVm, Bytes(0)) => Scratch::DEFAULT_DISK,
         // Without a number a plain process writes as much as it may, on the person's own disk.
         (_, disk) => disk,
     };
@@ -180,7 +182,7 @@ fn usual_env(isolation: Isolation) -> impl Iterator<Item = (&'static str, &'stat
     let in_sandbox = IN_SANDBOX
         .iter()
         .chain(of_account)
-        .filter(move |_| isolation == Isolation::Sandboxed);
+        .filter(move |_| isolation != Isolation::Plain);
     in_sandbox.chain(UNBOUND).copied()
 }
 

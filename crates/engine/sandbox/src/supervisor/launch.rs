@@ -436,8 +436,8 @@ impl Supervisor {
 fn kind_of(launch: &Launch) -> RunKind {
     match (launch.isolation, &launch.program) {
         (Isolation::Plain, _) => RunKind::Plain,
-        (Isolation::Sandboxed, Some(_)) => RunKind::Task,
-        (Isolation::Sandboxed, None) => RunKind::Sandbox,
+        (_, Some(_)) => RunKind::Task,
+        (_, None) => RunKind::Sandbox,
     }
 }
 
@@ -503,6 +503,9 @@ pub(super) fn fresh(
 }
 
 fn check(launch: &Launch) -> Result<(), String> {
+    if launch.isolation == Isolation::MicroVm {
+        return Err("`isolation: microvm` needs the microVM driver".into());
+    }
     if let Some(program) = &launch.program {
         check_program(program)?;
     } else if launch.isolation == Isolation::Plain {

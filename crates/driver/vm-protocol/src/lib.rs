@@ -1,0 +1,4 @@
+//! The protocols between the daemon, a shim and its guest.
+
+pub mod guest;
+pub mod mux;

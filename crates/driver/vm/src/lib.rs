@@ -1,0 +1,3 @@
+//! The driver for the `vm` kind.
+
+pub mod backend;

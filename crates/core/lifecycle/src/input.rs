@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{ImageRef, InstanceOrder};
-use prism_types::{BootMs, InstanceId, RunReport, TimeMs};
+use prism_types::{BootMs, GuestStatus, InstanceId, RunReport, TimeMs};
 
 /// The current time on both of a node's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,6 +103,13 @@ pub enum Input {
         id: InstanceId,
         /// The state of its run.
         run: ObservedRun,
+    },
+    /// A driver has reported on the guest of the current run.
+    Guest {
+        /// The instance.
+        id: InstanceId,
+        /// The state of its guest.
+        status: GuestStatus,
     },
     /// A health probe has finished.
     Probed {

@@ -8,8 +8,8 @@ use prism_spec::{
     image_volume_name,
 };
 use prism_types::{
-    DesiredState, Health, InstanceId, InstancePhase, InstanceStatus, RunReport, TimeMs,
-    WorkloadReason,
+    DesiredState, GuestStatus, Health, InstanceId, InstancePhase, InstanceStatus, RunReport,
+    TimeMs, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +65,9 @@ pub struct SavedInstance {
     /// Set while a dependency delays the next start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<DependencyWait>,
+    /// The guest of the current run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) guest: Option<Box<GuestStatus>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +97,7 @@ impl SavedInstance {
             run_abandoned: false,
             exit_unconfirmed: false,
             waiting: None,
+            guest: None,
         }
     }
 
@@ -116,6 +120,7 @@ impl SavedInstance {
             health: self.health,
             health_detail: self.health_detail.clone(),
             cause: self.cause,
+            guest: self.guest.clone().filter(|_| self.is_running()),
         })
     }
 
@@ -229,9 +234,15 @@ impl SavedInstance {
         self.health == Health::Unhealthy && self.is_running()
     }
 
+    /// Whether this is a VM whose guest has not been ready in the current run.
+    pub(crate) fn is_booting(&self) -> bool {
+        self.spec.ready_timeout().is_some() && self.guest.as_ref().is_none_or(|guest| !guest.ready)
+    }
+
     pub(crate) fn reset_health(&mut self) {
         self.health = match self.spec.health_check() {
             Some(_) => Health::Starting,
+            None if self.is_booting() => Health::Starting,
             None => Health::Unchecked,
         };
         self.health_detail.clear();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{
-    Bytes, DesiredState, Health, InstanceId, InstanceRole, InstanceState, Millis, NodeId, Reason,
-    TimeMs, WorkloadId, WorkloadReason, is_default,
+    Bytes, DesiredState, GuestStatus, Health, InstanceId, InstanceRole, InstanceState, Millis,
+    NodeId, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
 };
 use serde::{Deserialize, Serialize};
 
@@ -143,6 +143,9 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// The address of a replica or hook on the service network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address: Option<Ipv4Addr>,
+    /// The guest of a running VM or microVM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guest: Option<Box<GuestStatus>>,
 }
 
 impl InstanceRecord {

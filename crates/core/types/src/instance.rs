@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{RunReport, TimeMs, WorkloadReason};
+use crate::{GuestStatus, RunReport, TimeMs, WorkloadReason};
 
 /// The state that the leader wants an instance to reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub enum Health {
     /// The instance has no health check.
     #[default]
     Unchecked,
-    /// No probe of the current run has passed yet.
+    /// No probe of the current run has passed yet, or its VM is still booting.
     Starting,
     /// A probe has passed, and the failure limit has not been reached since.
     Healthy,
@@ -106,6 +106,9 @@ pub struct InstanceStatus {
     /// Why the last run finished or failed to start.
     #[serde(default)]
     pub cause: Option<WorkloadReason>,
+    /// The guest of a running VM or microVM.
+    #[serde(default)]
+    pub guest: Option<Box<GuestStatus>>,
 }
 
 impl InstanceStatus {
@@ -118,6 +121,7 @@ impl InstanceStatus {
             health: Health::Unchecked,
             health_detail: String::new(),
             cause: None,
+            guest: None,
         }
     }
 }

@@ -182,6 +182,9 @@ impl Worker {
                         DriverEvent::Drift(report) => {
                             self.instances.reports.push(ToControl::Drift(report))
                         }
+                        DriverEvent::Guest { id, status } => {
+                            self.step_instances(sim, Input::Guest { id, status })
+                        }
                         DriverEvent::Exec { .. } => {}
                     }
                 }

@@ -2,6 +2,7 @@
 //! the effects from that state.
 
 mod drift;
+mod guest;
 mod operations;
 mod orders;
 mod recovery;

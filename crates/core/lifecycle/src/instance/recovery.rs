@@ -45,6 +45,7 @@ impl ManagedInstance {
 
     fn recover_without_run(&mut self, now: NodeTime) {
         self.record.run_abandoned = false;
+        self.record.guest = None;
         match self.record.phase {
             // The greeting omits the instance. The leader then records it as lost, or repeats the
             // order if it never saw the start.

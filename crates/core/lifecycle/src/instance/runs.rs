@@ -56,13 +56,22 @@ impl ManagedInstance {
             self.record.phase = phase;
             self.record.reset_health();
         }
-        let check = self.record.spec.health_check();
+        self.reset_monitor(age, now);
+    }
+
+    pub(super) fn reset_monitor(&mut self, age: Millis, now: NodeTime) {
+        let check = self
+            .record
+            .spec
+            .health_check()
+            .filter(|_| self.can_answer_probes());
         self.monitor = check.map(|check| Box::new(HealthMonitor::new(check, age, now.boot)));
     }
 
     pub(super) fn finish_run(&mut self, mut report: RunReport, now: NodeTime) {
         self.run = RunState::Finished;
         self.run_since = None;
+        self.record.guest = None;
         self.monitor = None;
         self.reset_attempts();
         let stable_at = self.stable_at.take();

@@ -104,6 +104,9 @@ impl InstanceManager {
             Input::Observed { id, run } => {
                 self.update(id, now, |instance| instance.on_observed(run, now));
             }
+            Input::Guest { id, status } => {
+                self.update(id, now, |instance| instance.on_guest(status, now));
+            }
             Input::Probed { id, token, result } => {
                 self.update(id, now, |instance| {
                     instance.on_probed(token, result, now.boot)

@@ -48,7 +48,11 @@ impl InstanceManager {
         };
         for instance in self.instances.values_mut() {
             instance.ordered = false;
-            instance.reported = instance.record.status();
+            // The handshake's digest leaves out guests, so their status is sent again.
+            instance.reported = instance
+                .record
+                .status()
+                .filter(|status| status.guest.is_none());
         }
     }
 

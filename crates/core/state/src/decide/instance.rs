@@ -50,6 +50,7 @@ pub(super) fn pending(
         ready_since: None,
         cause: None,
         placement_note: String::new(),
+        guest: None,
         address: None,
     }
 }
@@ -63,6 +64,12 @@ pub(super) fn accept(d: &mut ChangeBuilder<'_>, record: InstanceRecord) {
 pub(super) fn store(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord) {
     let is_ready = !record.is_sandbox() && record.is_ready();
     record.ready_since = is_ready.then_some(record.ready_since.unwrap_or(d.now));
+    if !matches!(
+        record.state,
+        InstanceState::Running | InstanceState::Stopping
+    ) {
+        record.guest = None;
+    }
     d.changes.push(Change::Instance(record));
 }
 

@@ -108,6 +108,7 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
         restarts: status.restarts,
         health: status.health,
         cause: status.cause.or(old.cause),
+        guest: status.guest.clone(),
         reason: None,
         message: String::new(),
         ..old.clone()
@@ -123,7 +124,9 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
     }
     match &status.phase {
         InstancePhase::Running { .. } => {
-            if !status.health_detail.is_empty() {
+            if let Some(reason) = new.guest.as_ref().and_then(|guest| guest.waiting_reason()) {
+                new.message = reason;
+            } else if !status.health_detail.is_empty() {
                 new.message = failing();
             }
             if is_new_run {

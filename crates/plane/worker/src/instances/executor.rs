@@ -193,6 +193,7 @@ impl InstanceExecutor {
                 self.step(Input::Observed { id, run });
                 self.stop_if_suspended(id);
             }
+            DriverEvent::Guest { id, status } => self.step(Input::Guest { id, status }),
             DriverEvent::Drift(report) => self.report_drift(report),
             DriverEvent::Exec { id, exec, run } => match run {
                 ObservedRun::Running { since } => self.shared.table.exec_started(id, &exec, since),

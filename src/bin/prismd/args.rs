@@ -146,6 +146,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) drivers: crate::drivers::DriverArgs,
     #[command(flatten)]
+    pub(crate) guests: crate::guests::GuestArgs,
+    #[command(flatten)]
     pub(crate) services: crate::services::ServiceArgs,
     /// Serve the gRPC node service on this address with mutual TLS, such as 0.0.0.0:50051; servers only. Clients need a certificate from `prismctl ca issue`
     #[arg(long, global = true, env = "PRISM_GRPC", value_name = "ADDRESS")]

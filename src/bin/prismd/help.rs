@@ -7,6 +7,7 @@ pub(crate) const CLUSTER: &str = "Cluster";
 pub(crate) const API: &str = "HTTP API";
 pub(crate) const TASKS: &str = "Tasks and data";
 pub(crate) const WORKLOADS: &str = "Workloads";
+pub(crate) const GUESTS: &str = "Virtual machines";
 pub(crate) const ROUTES: &str = "Published ports and routes";
 pub(crate) const IMAGES: &str = "Images";
 pub(crate) const LOGGING: &str = "Logging";

@@ -12,6 +12,7 @@ mod container_init;
 mod drivers;
 mod end;
 mod etcd;
+mod guests;
 mod help;
 mod history;
 mod issuer;
@@ -245,6 +246,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.tls = settings.tls.clone();
     config.grpc = settings.grpc;
     config.drivers = settings.drivers.clone();
+    config.guests = settings.guests.clone();
     config.services = settings.services.clone();
     config.history = settings.history.clone();
     config.retention = settings.retention;

@@ -107,7 +107,10 @@ pub(crate) struct OfferArgs {
     max_image_size: Option<Bytes>,
 }
 
-fn named(flag: &str, text: &str) -> Result<(Name, PathBuf, Option<std::fs::FileType>), String> {
+pub(crate) fn named(
+    flag: &str,
+    text: &str,
+) -> Result<(Name, PathBuf, Option<std::fs::FileType>), String> {
     let wrong = |why: &dyn std::fmt::Display| format!("{flag} {text}: {why}");
     let (name, path) = text
         .split_once('=')

@@ -236,7 +236,7 @@ impl SavedInstance {
 
     /// Whether this is a VM whose guest has not been ready in the current run.
     pub(crate) fn is_booting(&self) -> bool {
-        self.spec.ready_timeout().is_some() && self.guest.as_ref().is_none_or(|guest| !guest.ready)
+        self.spec.vm().is_some() && self.guest.as_ref().is_none_or(|guest| !guest.ready)
     }
 
     pub(crate) fn reset_health(&mut self) {

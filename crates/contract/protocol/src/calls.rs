@@ -2,8 +2,8 @@
 //! compatible.
 
 use bytes::Bytes as Blob;
-use prism_spec::ImageRef;
-use prism_types::{Endpoint, Id, InstanceId, Millis, Name};
+use prism_spec::{ImageRef, IsolationSpec};
+use prism_types::{DiskSnapshot, Endpoint, Id, InstanceId, Millis, Name, Resources};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotInfo;
@@ -22,6 +22,8 @@ pub enum ChannelCall {
     Write(u64, Blob, bool),
     /// Closes the channel and returns any error from the sandbox side.
     Close(u64),
+    /// Opens a channel to the serial console. Since protocol version 10.
+    OpenConsole,
 }
 
 /// Response to a [`ChannelCall`].
@@ -54,6 +56,11 @@ pub enum SnapshotCall {
     EnableBucket(Id),
     /// Lists the snapshots in the bucket, or those unused for this time. Since protocol version 10.
     ListBucket(Option<Millis>),
+    /// Like `Take`, with the memory. Since protocol version 10.
+    TakeMemory(InstanceId, Option<Name>),
+    /// Creates an unlisted memory snapshot, which the node removes if the caller does not. Since
+    /// protocol version 10.
+    TakeForFork(InstanceId),
 }
 
 /// A snapshot and the metadata that outlives its sandbox.
@@ -74,4 +81,41 @@ pub struct SnapshotOrigin {
     pub namespace: Name,
     /// Image of the source sandbox.
     pub image: ImageRef,
+    /// Isolation of the source sandbox, which determines the archive's format.
+    #[serde(default, with = "prism_types::named::only")]
+    pub isolation: IsolationSpec,
+    /// Resources of the source sandbox, if the snapshot includes its memory.
+    #[serde(default, with = "prism_types::named::only")]
+    pub memory: Option<Resources>,
+}
+
+/// An operation that only some drivers support. Since protocol version 10.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InstanceCall {
+    /// Pauses (`true`) or resumes a sandbox. The node also reports the result as a status.
+    SetPaused(bool),
+    /// Manages the snapshots that are stored with the instance's disks.
+    DiskSnapshots(DiskSnapshotCall),
+}
+
+/// An operation on disk snapshots.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskSnapshotCall {
+    /// Creates a snapshot.
+    Create(Name),
+    /// Lists all snapshots.
+    List,
+    /// Reverts the disks of a stopped instance.
+    Restore(Name),
+    /// Deletes a snapshot.
+    Remove(Name),
+}
+
+/// Response to an [`InstanceCall`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InstanceAnswer {
+    /// Success with no data.
+    Done,
+    /// The listed or affected snapshots.
+    DiskSnapshots(Vec<DiskSnapshot>),
 }

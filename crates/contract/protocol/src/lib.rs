@@ -12,7 +12,10 @@ mod readings;
 pub mod resume;
 mod table_keys;
 
-pub use calls::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall, SnapshotOrigin};
+pub use calls::{
+    ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, Snapshot,
+    SnapshotCall, SnapshotOrigin,
+};
 pub use data::{
     ContentQuery, DataAnswer, DataCall, DataRequest, InstanceUsage, RedactedBytes, RetainedInputs,
 };

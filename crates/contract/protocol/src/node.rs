@@ -9,7 +9,7 @@ use bytes::Bytes as Blob;
 use prism_types::{InstanceId, Reason, Rejection, RunReport, TaskRef, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChannelAnswer, ChannelCall, Snapshot, SnapshotCall};
+use crate::{ChannelAnswer, ChannelCall, InstanceAnswer, InstanceCall, Snapshot, SnapshotCall};
 
 /// A boxed future, which keeps the trait object safe.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -246,6 +246,14 @@ pub trait NodeRpc: Send + Sync + 'static {
         &self,
         _call: SnapshotCall,
     ) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
+        Box::pin(async { Err(too_old()) })
+    }
+    /// Pauses or resumes an instance, or manages its disk snapshots.
+    fn instance_call(
+        &self,
+        _id: InstanceId,
+        _call: InstanceCall,
+    ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
         Box::pin(async { Err(too_old()) })
     }
     /// Whether a sandbox is stopped. Fails with `not_found` if its files are not on this node.

@@ -39,6 +39,8 @@ pub struct RunDigest {
     pub backoff: bool,
     /// Result of the health check.
     pub health: Health,
+    /// Whether the run is paused.
+    pub paused: bool,
 }
 
 impl RunDigest {
@@ -49,7 +51,7 @@ impl RunDigest {
             Health::Healthy => 2,
             Health::Unhealthy => 3,
         };
-        (health << 1) | u32::from(self.backoff)
+        (u32::from(self.paused) << 3) | (health << 1) | u32::from(self.backoff)
     }
 }
 
@@ -79,6 +81,7 @@ impl SyncItem {
             restarts: status.restarts,
             backoff: phase == SyncPhase::Waiting,
             health: status.health,
+            paused: status.paused,
         };
         Self::Instance(id, phase, run)
     }

@@ -212,6 +212,7 @@ fn every_part_of_an_item_counts() {
             InstanceId(t.job.0),
             phase,
             RunDigest {
+                paused: false,
                 restarts,
                 backoff,
                 health,
@@ -290,4 +291,20 @@ fn a_sandbox_keeps_its_released_hash() {
         let released = [&[7_u8; 16][..], &[1, 8], &[0; 23], &[byte]].concat();
         assert_eq!(summary.sum[..], Sha256::digest(released)[..16]);
     }
+}
+
+#[test]
+fn a_missed_pause_changes_the_summary() {
+    let summary = |paused| {
+        let status = InstanceStatus::new(1, InstancePhase::Running { since: TimeMs(1) });
+        let inventory = WorkerInventory {
+            instances: vec![(
+                InstanceId::new(1, 1),
+                Some(InstanceStatus { paused, ..status }),
+            )],
+            ..WorkerInventory::default()
+        };
+        ReportedInventory::new([0; 16], inventory).summary()
+    };
+    assert_ne!(summary(true), summary(false));
 }

@@ -40,6 +40,8 @@ pub enum Effect {
         /// Time before the run is killed.
         grace: Millis,
     },
+    /// Operation: pause (`true`) or resume the run. A failure is not retried.
+    SetPaused(InstanceId, bool),
     /// Operation: after a run or a failed start, free its GPUs, secrets and channels, and let the
     /// driver forget the run. The disk stays.
     Release(InstanceId),

@@ -130,6 +130,9 @@ pub enum Input {
     /// The current run has lost its link to the service network. Restarts a workload's instance
     /// whatever its restart policy.
     LinkLost(InstanceId),
+    /// Asks to pause (`true`) or resume the current run. The request is finished when the record
+    /// has no `pause_target`.
+    SetPaused(InstanceId, bool),
     /// Fires the timers that are due.
     Tick,
 }

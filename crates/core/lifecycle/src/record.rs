@@ -35,6 +35,12 @@ pub struct SavedInstance {
     /// The workload, slot and revision of a workload's instance.
     #[serde(default)]
     pub replica: Option<ReplicaIdentity>,
+    /// Whether the driver has paused the current run.
+    #[serde(default)]
+    pub paused: bool,
+    /// The value of `paused` that a request waits for. Recovery repeats the driver call.
+    #[serde(default)]
+    pub pause_target: Option<bool>,
     /// The generation that the latest run was started with.
     #[serde(default)]
     pub(crate) run_generation: Option<u64>,
@@ -86,6 +92,8 @@ impl SavedInstance {
             has_disk: false,
             pinned_image: None,
             replica: None,
+            paused: false,
+            pause_target: None,
             run_generation: None,
             cause: None,
             phase: None,
@@ -120,6 +128,7 @@ impl SavedInstance {
             health: self.health,
             health_detail: self.health_detail.clone(),
             cause: self.cause,
+            paused: self.paused,
             guest: self.guest.clone().filter(|_| self.is_running()),
         })
     }

@@ -9,6 +9,7 @@ mod events;
 mod health;
 mod node;
 mod orders;
+mod pausing;
 mod properties;
 mod recovery;
 mod restarts;

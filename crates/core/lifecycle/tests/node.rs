@@ -86,7 +86,9 @@ impl TestNode {
                     assert_eq!(self.run, None, "the last run was not released");
                     self.begin(&effect);
                 }
-                Effect::Stop { .. } | Effect::Release(_) => self.begin(&effect),
+                Effect::Stop { .. } | Effect::SetPaused(..) | Effect::Release(_) => {
+                    self.begin(&effect)
+                }
                 Effect::CancelStart(_)
                 | Effect::MarkUnknown(_)
                 | Effect::RemoveOrphan(_)

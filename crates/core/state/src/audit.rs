@@ -213,6 +213,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
             (Subject::Sandbox(*id), Some(spec.namespace.clone()))
         }
         Command::DeleteSandbox { id }
+        | Command::ForkSandbox { id, .. }
         | Command::StopSandbox { id }
         | Command::StartSandbox { id }
         | Command::SetSandboxTimeout { id, .. } => sandbox(*id),

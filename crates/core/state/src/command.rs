@@ -243,6 +243,15 @@ pub enum Command {
         /// The node.
         node: NodeId,
     },
+    /// Creates unnamed copies of a sandbox on its node. The reply names the last copy.
+    ForkSandbox {
+        /// The original.
+        id: InstanceId,
+        /// The snapshot that exactly these copies start from.
+        snapshot: String,
+        /// Distinct IDs for the copies.
+        copies: Vec<InstanceId>,
+    },
     /// Ends a sandbox and keeps its files.
     StopSandbox {
         /// The sandbox.

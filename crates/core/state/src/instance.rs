@@ -81,6 +81,13 @@ pub struct LastExit {
     pub message: String,
 }
 
+/// Marks a paused sandbox, whose lifetime does not advance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SandboxPause {
+    /// Replaces `expires` until the pause ends. `None` if the lifetime is unlimited.
+    pub lifetime_left: Option<Millis>,
+}
+
 /// One long-lived thing on one node. `Spec` differs only in the stored form, which may omit it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
@@ -140,6 +147,9 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// Why the scheduler chose the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement_note: String,
+    /// Set while the node reports a running sandbox as paused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pause: Option<SandboxPause>,
     /// The address of a replica or hook on the service network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address: Option<Ipv4Addr>,

@@ -87,7 +87,7 @@ pub use fit::{
     unmet_constraint,
 };
 pub use history::{HistoryRecord, RemovedEvents};
-pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent};
+pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent, SandboxPause};
 pub use job::Job;
 pub use job_dependencies::{ResolvedAfter, SelectedJob};
 pub use job_stats::JobStats;

@@ -17,6 +17,7 @@ mod logins;
 mod members;
 mod namespaces;
 mod offers;
+mod pause_and_fork;
 mod preemption;
 mod random;
 mod restore;

@@ -106,6 +106,9 @@ pub struct InstanceStatus {
     /// Why the last run finished or failed to start.
     #[serde(default)]
     pub cause: Option<WorkloadReason>,
+    /// Whether the current run is paused.
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub paused: bool,
     /// The guest of a running VM or microVM.
     #[serde(default)]
     pub guest: Option<Box<GuestStatus>>,
@@ -121,6 +124,7 @@ impl InstanceStatus {
             health: Health::Unchecked,
             health_detail: String::new(),
             cause: None,
+            paused: false,
             guest: None,
         }
     }

@@ -96,6 +96,7 @@ fn digest_item(record: &InstanceRecord) -> SyncItem {
         restarts: record.restarts,
         backoff,
         health: record.health,
+        paused: record.pause.is_some(),
     };
     SyncItem::Instance(record.id, phase, run)
 }

@@ -169,6 +169,7 @@ async fn carry_out(node: &dyn NodeRpc, request: Request, version: u16) -> Vec<u8
         SnapshotCall { call } => encode(version, node.snapshot_call(call).await),
         IsStopped { sandbox } => encode(version, node.is_stopped(sandbox).await),
         Data { call } => encode(version, node.data(call).await),
+        Instance { id, call } => encode(version, node.instance_call(id, call).await),
         Images => encode(version, node.images().await),
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes as Blob;
 use prism_protocol::{
-    BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, LogOf,
-    NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
+    BoxFuture, ChannelAnswer, ChannelCall, Chunk, ExecInfo, ExecRequest, FileEntry, InstanceAnswer,
+    InstanceCall, LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream, too_old,
 };
 use prism_types::{InstanceId, Reason, Rejection};
 use serde::de::DeserializeOwned;
@@ -313,6 +313,14 @@ impl NodeRpc for RemoteNode {
 
     fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
         Box::pin(self.ask(Request::SnapshotCall { call }))
+    }
+
+    fn instance_call(
+        &self,
+        id: InstanceId,
+        call: InstanceCall,
+    ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
+        Box::pin(self.ask(Request::Instance { id, call }))
     }
 
     fn is_stopped(&self, sandbox: InstanceId) -> BoxFuture<'_, Result<bool, NodeError>> {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes as Blob;
-use prism_protocol::{ChannelCall, DataCall, ExecRequest, LogOf, SnapshotCall, Stream};
+use prism_protocol::{
+    ChannelCall, DataCall, ExecRequest, InstanceCall, LogOf, SnapshotCall, Stream,
+};
 use prism_types::InstanceId;
 use serde::{Deserialize, Serialize};
 
@@ -101,6 +103,10 @@ pub(crate) enum Request {
     Data {
         call: DataCall,
     },
+    Instance {
+        id: InstanceId,
+        call: InstanceCall,
+    },
 }
 
 impl Request {
@@ -112,7 +118,16 @@ impl Request {
                     DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_),
             } => versions::NAMED,
             Self::SnapshotCall {
-                call: SnapshotCall::EnableBucket(_) | SnapshotCall::ListBucket(_),
+                call:
+                    SnapshotCall::EnableBucket(_)
+                    | SnapshotCall::ListBucket(_)
+                    | SnapshotCall::TakeMemory(..)
+                    | SnapshotCall::TakeForFork(_),
+            } => versions::NAMED,
+            Self::Instance { .. }
+            | Self::Channel {
+                call: ChannelCall::OpenConsole,
+                ..
             } => versions::NAMED,
             Self::Data { .. }
             | Self::Channel { .. }

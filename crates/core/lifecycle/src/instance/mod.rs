@@ -94,6 +94,7 @@ impl ManagedInstance {
         effects: &mut Vec<Effect>,
     ) {
         self.drop_unwanted_start();
+        self.drop_stale_pause();
         let probe = self.poll_health(now.boot);
         self.wake = self.monitor.as_ref().map(|monitor| monitor.due);
         let operation = self.begin_operation(default_grace, now);
@@ -115,6 +116,14 @@ impl ManagedInstance {
     pub(crate) fn on_probe_skipped(&mut self, token: u64, now: BootMs) {
         if let Some(monitor) = &mut self.monitor {
             monitor.on_skipped(self.record.health, token, now);
+        }
+    }
+
+    /// A pause belongs to one run, and a stop takes precedence over it.
+    fn drop_stale_pause(&mut self) {
+        self.record.paused &= self.record.is_running();
+        if !self.record.is_running() || self.must_stop() {
+            self.record.pause_target = None;
         }
     }
 

@@ -12,6 +12,7 @@ use crate::{Effect, NodeTime, StartRequest, backoff};
 pub(super) enum DriverOperation {
     Start { cancelled: bool },
     Stop,
+    SetPaused(bool),
     Release,
     Destroy,
 }
@@ -51,6 +52,7 @@ impl ManagedInstance {
                 id,
                 grace: self.record.spec.grace.unwrap_or(default_grace),
             },
+            DriverOperation::SetPaused(paused) => Effect::SetPaused(id, paused),
             DriverOperation::Release => {
                 self.run = RunState::Idle;
                 Effect::Release(id)
@@ -70,6 +72,7 @@ impl ManagedInstance {
         }
         let operation = match self.run {
             RunState::Active if self.must_stop() => DriverOperation::Stop,
+            RunState::Active => DriverOperation::SetPaused(self.record.pause_target?),
             RunState::Finished => DriverOperation::Release,
             RunState::Idle if self.must_destroy() => DriverOperation::Destroy,
             RunState::Idle if self.record.is_active() && !self.start_blocked => {
@@ -124,6 +127,10 @@ impl ManagedInstance {
                 self.finish_run(report, now);
             }
             DriverOperation::Start { .. } => self.record.has_disk = true,
+            DriverOperation::SetPaused(paused) => {
+                self.record.paused = paused;
+                self.record.pause_target.take_if(|target| *target == paused);
+            }
             DriverOperation::Stop if self.has_run() => self.run = RunState::Stopping,
             DriverOperation::Stop | DriverOperation::Release => {}
             DriverOperation::Destroy => {
@@ -138,6 +145,9 @@ impl ManagedInstance {
         match operation {
             DriverOperation::Start { .. } if self.has_run() && self.stable_at.is_none() => {
                 self.finish_run(RunReport::not_started(now.wall, error), now);
+            }
+            DriverOperation::SetPaused(paused) => {
+                self.record.pause_target.take_if(|target| *target == paused);
             }
             // In these two cases, a driver event has already shown the real outcome.
             DriverOperation::Start { .. } => {}

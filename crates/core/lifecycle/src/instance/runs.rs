@@ -54,6 +54,7 @@ impl ManagedInstance {
         // An adopted run keeps its health.
         if self.record.phase != phase {
             self.record.phase = phase;
+            self.record.paused = false;
             self.record.reset_health();
         }
         self.reset_monitor(age, now);

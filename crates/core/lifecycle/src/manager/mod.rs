@@ -123,6 +123,11 @@ impl InstanceManager {
             Input::DriverRecovered { kinds, runs } => self.on_driver_recovered(&kinds, runs, now),
             Input::Inventory { kinds, runs } => self.on_inventory(kinds, &runs, now),
             Input::LinkLost(id) => self.update(id, now, |instance| instance.on_link_lost(now)),
+            Input::SetPaused(id, paused) => {
+                self.update(id, now, |instance| {
+                    instance.record.pause_target = Some(paused)
+                });
+            }
             Input::Tick => self.on_tick(now),
         }
         std::mem::take(&mut self.effects)

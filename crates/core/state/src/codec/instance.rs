@@ -72,6 +72,7 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         ready_since: record.ready_since,
         cause: record.cause,
         placement_note: record.placement_note,
+        pause: record.pause,
         guest: record.guest,
         address: record.address,
     }

@@ -92,6 +92,7 @@ pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         ready_since: None,
         cause: None,
         placement_note: String::new(),
+        pause: None,
         guest: None,
         address: None,
     })

@@ -50,6 +50,7 @@ pub(super) fn pending(
         ready_since: None,
         cause: None,
         placement_note: String::new(),
+        pause: None,
         guest: None,
         address: None,
     }
@@ -172,6 +173,7 @@ fn begin_stop(
     reason: Option<Reason>,
     why: &str,
 ) {
+    super::pause::restart_lifetime(&mut record, d.now);
     record.message = why.to_owned();
     if record.node.is_none() || record.disconnected {
         record.node = record.node.or(record.disk_node.take());
@@ -201,6 +203,7 @@ pub(super) fn end(
         true => with_desired(d, instance, DesiredState::Stopped),
         false => instance.clone(),
     };
+    super::pause::restart_lifetime(&mut record, d.now);
     record.state = state;
     record.disconnected = false;
     record.reason = reason;

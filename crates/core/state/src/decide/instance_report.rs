@@ -84,6 +84,8 @@ fn apply_status(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &Instan
                 old.message.clone(),
             );
         }
+    } else if super::pause::has_changed(d, old, status) {
+        super::pause::record_change(d, old);
     } else if old.is_sandbox() {
         apply_to_sandbox(d, old, &status.phase);
     } else {

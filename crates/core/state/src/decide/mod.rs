@@ -15,6 +15,7 @@ mod extend;
 mod finish;
 mod finish_sweep;
 mod forget;
+mod fork;
 mod gossip;
 mod group;
 mod instance;
@@ -27,6 +28,7 @@ mod login;
 mod namespace;
 mod node;
 mod objective;
+mod pause;
 mod preempt;
 mod progress;
 mod recover;
@@ -164,6 +166,11 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::Tick => Ok(tick::tick(d)),
         Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec, None),
         Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),
+        Command::ForkSandbox {
+            id,
+            snapshot,
+            copies,
+        } => fork::fork(d, *id, snapshot, copies),
         Command::StopSandbox { id } => sandbox::park(d, *id),
         Command::StartSandbox { id } => sandbox::start(d, *id),
         Command::DeleteSandbox { id } => sandbox::delete(d, *id),

@@ -29,14 +29,7 @@ pub(super) fn create(
     let spec = Arc::new(InstanceSpec::from(spec));
     super::token::may_start(d, &spec)?;
     admit(d, &spec)?;
-    if d.state.index.instances.sandbox_count >= INSTANCES_MAX {
-        return Err(Rejection::retryable(
-            Reason::Overloaded,
-            format!(
-                "the limit of {INSTANCES_MAX} sandboxes has been reached; delete some or try again later"
-            ),
-        ));
-    }
+    check_record_limit(d, 1)?;
     let record = instance::pending(d, id, Parent::Sandbox, spec);
     instance::accept(d, record.clone());
     if let Some(node) = on {
@@ -45,9 +38,21 @@ pub(super) fn create(
     Ok(Reply::SandboxCreated { id })
 }
 
+pub(super) fn check_record_limit(d: &ChangeBuilder<'_>, more: usize) -> Result<(), Rejection> {
+    if d.state.index.instances.sandbox_count + more > INSTANCES_MAX {
+        return Err(Rejection::retryable(
+            Reason::Overloaded,
+            format!(
+                "the limit of {INSTANCES_MAX} sandboxes has been reached; delete some or try again later"
+            ),
+        ));
+    }
+    Ok(())
+}
+
 /// Whether its namespace takes one more, of that name.
 fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
-    let namespace = super::namespace::admit(d.state, &spec.namespace, &spec.resources, 0)?;
+    super::namespace::admit(d.state, &spec.namespace, &spec.resources, 0)?;
     let named = spec
         .name
         .as_ref()
@@ -63,8 +68,20 @@ fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
             format!("the name is taken by the {how} sandbox {other}; delete it or use another"),
         ));
     }
+    check_count_quota(d, spec, 1)
+}
+
+pub(super) fn check_count_quota(
+    d: &ChangeBuilder<'_>,
+    spec: &InstanceSpec,
+    more: usize,
+) -> Result<(), Rejection> {
+    let limit = d
+        .state
+        .namespace(&spec.namespace)
+        .and_then(|namespace| namespace.quota.sandboxes);
     let living = d.state.usage(&spec.namespace).sandboxes;
-    if let Some(most) = namespace.quota.sandboxes.filter(|most| living >= *most) {
+    if let Some(most) = limit.filter(|most| living as usize + more > *most as usize) {
         // Released clients match the start of this message.
         return Err(Rejection::retryable(
             Reason::Overloaded,
@@ -148,7 +165,7 @@ pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
     Ok(Reply::Ok)
 }
 
-fn wrong_state(sandbox: &InstanceRecord, then: &str) -> Rejection {
+pub(super) fn wrong_state(sandbox: &InstanceRecord, then: &str) -> Rejection {
     Rejection::new(
         Reason::WrongState,
         format!("sandbox {} is {}; {then}", sandbox.id, sandbox.state),
@@ -227,16 +244,23 @@ pub(super) fn set_timeout(
     if !sandbox.holds_name() {
         return Err(wrong_state(sandbox, "its lifetime cannot be extended"));
     }
-    if sandbox.expires != until {
-        d.changes.push(Change::Instance(InstanceRecord {
-            expires: until,
-            ..sandbox.clone()
-        }));
+    let mut record = InstanceRecord {
+        expires: until,
+        ..sandbox.clone()
+    };
+    if record.pause.is_some() {
+        super::pause::stop_lifetime(&mut record, d.now);
+    }
+    if record != *sandbox {
+        d.changes.push(Change::Instance(record));
     }
     Ok(Reply::Ok)
 }
 
-fn known<'a>(d: &ChangeBuilder<'a>, id: InstanceId) -> Result<&'a InstanceRecord, Rejection> {
+pub(super) fn known<'a>(
+    d: &ChangeBuilder<'a>,
+    id: InstanceId,
+) -> Result<&'a InstanceRecord, Rejection> {
     let sandbox = d.state.sandbox(id);
     sandbox.ok_or_else(|| Rejection::new(Reason::NotFound, format!("there is no sandbox {id}")))
 }

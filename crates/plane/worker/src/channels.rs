@@ -186,6 +186,9 @@ pub(crate) async fn call(
                 .await
                 .map_err(|e| broken(e.into()))?
         }
+        ChannelCall::OpenConsole => spawn_blocking(move || open_console(&shared, sandbox))
+            .await
+            .map_err(|e| broken(e.into()))?,
         ChannelCall::Accept(number) => {
             let listener = all.socket(sandbox, number, false)?;
             let next = listener.async_io(Interest::READABLE, |fd| {
@@ -233,12 +236,7 @@ pub(crate) async fn call(
     }
 }
 
-fn open(
-    shared: &WorkerShared,
-    sandbox: InstanceId,
-    to: Endpoint,
-) -> Result<ChannelAnswer, NodeError> {
-    let spec = running(shared, sandbox)?.spec;
+fn check_limit(shared: &WorkerShared, sandbox: InstanceId) -> Result<(), NodeError> {
     if shared.channels.is_full(sandbox) {
         return Err(Rejection::retryable(
             Reason::Overloaded,
@@ -247,6 +245,27 @@ fn open(
             ),
         ));
     }
+    Ok(())
+}
+
+fn open_console(shared: &WorkerShared, id: InstanceId) -> Result<ChannelAnswer, NodeError> {
+    let spec = running(shared, id)?.spec;
+    check_limit(shared, id)?;
+    let console = shared.drivers.console(&spec).map_err(rejection)?;
+    let opened = OpenedChannel {
+        socket: console.attach(id).map_err(rejection)?,
+        outcome: Box::new(|| Ok(())),
+    };
+    shared.channels.add(id, opened, None)
+}
+
+fn open(
+    shared: &WorkerShared,
+    sandbox: InstanceId,
+    to: Endpoint,
+) -> Result<ChannelAnswer, NodeError> {
+    let spec = running(shared, sandbox)?.spec;
+    check_limit(shared, sandbox)?;
     let files = shared.drivers.files(&spec).map_err(rejection)?;
     let listens = match to {
         Endpoint::Listen(port) => Some(port),

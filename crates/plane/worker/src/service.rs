@@ -11,25 +11,29 @@ use prism_driver::{Entry, EntryKind, ExecCommand, ExecFacet, FilesFacet};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::{
     BoxFuture, ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest,
-    FileEntry, FileKind, LogOf, NodeError, NodeRpc, Snapshot, SnapshotCall, SnapshotInfo, Stream,
-    not_found,
+    FileEntry, FileKind, InstanceAnswer, InstanceCall, LogOf, NodeError, NodeRpc, Snapshot,
+    SnapshotCall, SnapshotInfo, Stream, not_found,
 };
 use prism_runtime::RuntimeError;
 use prism_spec::InstanceSpec;
 use prism_types::{DesiredState, FailureCause, InstanceId, Millis, Reason, Rejection};
 
-use crate::instances::{ExecRecord, base_command};
+use crate::instances::{ExecRecord, ExecutorInbox, base_command};
 use crate::session::{WorkerShared, now};
 
 mod changes;
 mod data;
 mod followers;
+mod fork_snapshots;
+mod instance_calls;
 mod output;
 mod snapshot_bucket;
 mod snapshots;
 mod workloads;
 
+pub(crate) use fork_snapshots::sweep_forks;
 pub(crate) use snapshot_bucket::SnapshotBucket;
+use snapshots::SnapshotKind;
 pub(crate) use snapshots::{snapshot_image, sweep_snapshots, unpinned, use_snapshot};
 pub(crate) use workloads::ImageLookups;
 
@@ -43,6 +47,7 @@ const INPUT_LOOK: Duration = Duration::from_millis(20);
 /// Answers for one node.
 pub(crate) struct Service {
     shared: Arc<WorkerShared>,
+    executor: ExecutorInbox,
     /// Readers that look for output often.
     readers: output::FastPollers,
     /// Wakes readers of commands.
@@ -90,9 +95,10 @@ fn entry(e: Entry) -> FileEntry {
 }
 
 impl Service {
-    pub(crate) fn new(shared: Arc<WorkerShared>) -> Self {
+    pub(crate) fn new(shared: Arc<WorkerShared>, executor: ExecutorInbox) -> Self {
         Self {
             shared,
+            executor,
             readers: output::FastPollers::default(),
             followers: Arc::default(),
             changes: changes::ChangeNotifier::default(),
@@ -189,7 +195,23 @@ fn gone(sandbox: InstanceId) -> NodeError {
     )
 }
 
-pub(crate) fn running(
+/// The record of an instance that can serve a request.
+pub(crate) fn running(shared: &WorkerShared, id: InstanceId) -> Result<SavedInstance, NodeError> {
+    refuse_paused(shared, id)?;
+    running_or_paused(shared, id)
+}
+
+fn refuse_paused(shared: &WorkerShared, id: InstanceId) -> Result<(), NodeError> {
+    match shared.table.get(id) {
+        Some(record) if record.paused || record.pause_target == Some(true) => Err(Rejection::new(
+            Reason::WrongState,
+            format!("sandbox {id} is paused; resume it with: prismctl sandbox resume {id}"),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn running_or_paused(
     shared: &WorkerShared,
     sandbox: InstanceId,
 ) -> Result<SavedInstance, NodeError> {
@@ -341,6 +363,7 @@ impl NodeRpc for Service {
 
     fn exec_signal(&self, sandbox: InstanceId, exec: String, signal: i32) -> NodeFuture<'_, ()> {
         self.blocking(move |s| {
+            refuse_paused(s, sandbox)?;
             exec_facet(s, sandbox, &exec)?
                 .signal(sandbox, &exec, signal)
                 .map_err(rejection)
@@ -355,6 +378,7 @@ impl NodeRpc for Service {
         columns: u16,
     ) -> NodeFuture<'_, ()> {
         self.blocking(move |s| {
+            refuse_paused(s, sandbox)?;
             exec_facet(s, sandbox, &exec)?
                 .resize(sandbox, &exec, rows, columns)
                 .map_err(rejection)
@@ -422,7 +446,7 @@ impl NodeRpc for Service {
     }
 
     fn snapshot(&self, sandbox: InstanceId) -> NodeFuture<'_, SnapshotInfo> {
-        self.blocking(move |s| Ok(snapshots::take(s, sandbox, None)?.info))
+        self.blocking(move |s| Ok(snapshots::take(s, sandbox, None, SnapshotKind::Disk)?.info))
     }
 
     fn snapshots(&self, sandbox: Option<InstanceId>) -> NodeFuture<'_, Vec<SnapshotInfo>> {
@@ -438,7 +462,15 @@ impl NodeRpc for Service {
 
     fn snapshot_call(&self, call: SnapshotCall) -> NodeFuture<'_, Vec<Snapshot>> {
         self.blocking(move |s| match call {
-            SnapshotCall::Take(sandbox, name) => Ok(vec![snapshots::take(s, sandbox, name)?]),
+            SnapshotCall::Take(sandbox, name) => {
+                Ok(vec![snapshots::take(s, sandbox, name, SnapshotKind::Disk)?])
+            }
+            SnapshotCall::TakeMemory(id, name) => {
+                Ok(vec![snapshots::take(s, id, name, SnapshotKind::Memory)?])
+            }
+            SnapshotCall::TakeForFork(id) => {
+                Ok(vec![snapshots::take(s, id, None, SnapshotKind::Fork)?])
+            }
             SnapshotCall::Unused(age) => snapshots::unused(s, age),
             SnapshotCall::List => snapshots::list(s),
             SnapshotCall::EnableBucket(cluster) => {
@@ -454,6 +486,15 @@ impl NodeRpc for Service {
 
     fn channel(&self, sandbox: InstanceId, call: ChannelCall) -> NodeFuture<'_, ChannelAnswer> {
         Box::pin(crate::channels::call(self.shared.clone(), sandbox, call))
+    }
+
+    fn instance_call(&self, id: InstanceId, call: InstanceCall) -> NodeFuture<'_, InstanceAnswer> {
+        match call {
+            InstanceCall::SetPaused(paused) => Box::pin(self.set_paused(id, paused)),
+            InstanceCall::DiskSnapshots(call) => self.blocking(move |s| {
+                instance_calls::disk_snapshots(s, id, call).map(InstanceAnswer::DiskSnapshots)
+            }),
+        }
     }
 
     fn is_stopped(&self, sandbox: InstanceId) -> NodeFuture<'_, bool> {

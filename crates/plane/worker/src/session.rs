@@ -327,7 +327,10 @@ impl Worker {
 
     /// What answers the gateway about this node.
     pub fn service(&self) -> Arc<dyn NodeRpc> {
-        Arc::new(service::Service::new(self.shared.clone()))
+        Arc::new(service::Service::new(
+            self.shared.clone(),
+            self.instances.inbox(),
+        ))
     }
 
     /// Removes scratch directories and half-written inputs that belong to nothing that lives or is kept.

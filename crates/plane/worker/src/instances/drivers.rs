@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use prism_driver::{
-    Driver, DriverError, DriverFuture, DriverResult, ExecFacet, FilesFacet, Fingerprint,
-    SnapshotFacet,
+    ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult, ExecFacet,
+    FilesFacet, Fingerprint, PauseFacet, SnapshotFacet,
 };
 use prism_spec::InstanceSpec;
 use prism_telemetry::{catalog, global};
@@ -215,6 +215,29 @@ impl DriverSet {
     pub(crate) fn files(&self, spec: &InstanceSpec) -> DriverResult<&dyn FilesFacet> {
         let facet = self.find(spec)?.driver.files();
         facet.ok_or_else(|| unsupported(spec, "file access"))
+    }
+
+    pub(crate) fn pausing(&self, spec: &InstanceSpec) -> DriverResult<&dyn PauseFacet> {
+        let facet = self.find(spec)?.ready()?.pausing();
+        facet.ok_or_else(|| {
+            unsupported(
+                spec,
+                "pausing; create the sandbox with `isolation: microvm`",
+            )
+        })
+    }
+
+    pub(crate) fn console(&self, spec: &InstanceSpec) -> DriverResult<&dyn ConsoleFacet> {
+        let facet = self.find(spec)?.ready()?.console();
+        facet.ok_or_else(|| unsupported(spec, "a console; use prismctl workload exec"))
+    }
+
+    pub(crate) fn disk_snapshots(
+        &self,
+        spec: &InstanceSpec,
+    ) -> DriverResult<&dyn DiskSnapshotFacet> {
+        let facet = self.find(spec)?.ready()?.disk_snapshots();
+        facet.ok_or_else(|| unsupported(spec, "disk snapshots"))
     }
 
     pub(crate) fn snapshots(&self, spec: &InstanceSpec) -> DriverResult<&dyn SnapshotFacet> {

@@ -1,5 +1,6 @@
 //! Feeds the instance manager and dispatches its effects.
 
+mod pausing;
 mod reconcile;
 mod services;
 
@@ -43,6 +44,7 @@ pub(super) struct InstanceExecutor {
     volume_kills: BTreeMap<InstanceId, String>,
     /// Stops that the manager did not order.
     forced_stops: BTreeMap<InstanceId, JoinHandle<()>>,
+    pause_requests: Vec<pausing::PauseRequest>,
     /// Events of the drivers that have not recovered yet, by driver index.
     held_events: BTreeMap<usize, Vec<DriverEvent>>,
     /// Drift reports that wait for a session.
@@ -91,8 +93,9 @@ impl InstanceExecutor {
     }
 
     fn on_upkeep(&mut self) {
-        // Keeps a pool thread alive. Without one, `spawn_blocking` panics at the process limit.
-        tokio::task::spawn_blocking(|| {});
+        let shared = self.shared.clone();
+        // Also keeps a pool thread alive. Without one, `spawn_blocking` panics at the process limit.
+        tokio::task::spawn_blocking(move || crate::service::sweep_forks(&shared));
         self.shared.table.maintain();
         if self.manager.has_unknown() {
             for id in unknown::take_expired(&self.shared.config.data_dir) {
@@ -134,6 +137,7 @@ impl InstanceExecutor {
                 self.step(Input::SessionOpened);
                 drop(reply.send(self.manager.holdings()));
             }
+            ExecutorMessage::SetPaused(id, paused, reply) => self.request_pause(id, paused, reply),
             ExecutorMessage::VolumeFull(id, why) => self.stop_for_volume(id, why),
             ExecutorMessage::Recovered(index, runs) => self.on_recovered(index, runs),
             ExecutorMessage::Inventory(index, runs, reply) => {
@@ -226,9 +230,11 @@ impl InstanceExecutor {
     }
 
     fn step(&mut self, input: Input) {
+        self.note_pause_error(&input);
         for effect in self.manager.step(input, node_time()) {
             self.execute(effect);
         }
+        self.answer_pause_requests();
     }
 
     fn execute(&mut self, effect: Effect) {
@@ -249,6 +255,7 @@ impl InstanceExecutor {
                     operations::stop(shared, record, grace)
                 });
             }
+            Effect::SetPaused(id, paused) => self.begin_pause(id, paused),
             Effect::Release(id) => {
                 self.volume_kills.remove(&id);
                 // A stop that is still draining must not reach the next run.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use prism_driver::{DriverError, DriverEvent, DriverResult};
 use prism_lifecycle::{Input, InventoryEntry};
-use prism_protocol::ToControl;
+use prism_protocol::{NodeError, ToControl};
 use prism_spec::ImageRef;
 use prism_types::{InstanceId, InstanceStatus};
 use tokio::sync::{mpsc, oneshot};
@@ -26,6 +26,8 @@ const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// The instances that a greeting lists.
 pub(crate) type InstanceHoldings = Vec<(InstanceId, Option<InstanceStatus>)>;
+
+pub(super) type PauseReply = oneshot::Sender<Result<(), NodeError>>;
 
 pub(super) enum ExecutorMessage {
     Input(Input),
@@ -48,12 +50,14 @@ pub(super) enum ExecutorMessage {
     OpenSession(mpsc::Sender<ToControl>, oneshot::Sender<InstanceHoldings>),
     /// Stop a run that overfills a volume, with this explanation.
     VolumeFull(InstanceId, String),
+    /// Pause (`true`) or resume a run.
+    SetPaused(InstanceId, bool, PauseReply),
     /// Stop all runs, and start none until the next handshake.
     Suspend,
 }
 
 #[derive(Clone)]
-pub(super) struct ExecutorInbox(mpsc::Sender<ExecutorMessage>);
+pub(crate) struct ExecutorInbox(mpsc::Sender<ExecutorMessage>);
 
 impl ExecutorInbox {
     pub(super) fn send(&self, message: ExecutorMessage) {
@@ -62,6 +66,16 @@ impl ExecutorInbox {
                 "the instance executor is stuck and has lost a message; restart prismd"
             );
         }
+    }
+
+    pub(crate) fn set_paused(
+        &self,
+        id: InstanceId,
+        paused: bool,
+    ) -> oneshot::Receiver<Result<(), NodeError>> {
+        let (reply, result) = oneshot::channel();
+        self.send(ExecutorMessage::SetPaused(id, paused, reply));
+        result
     }
 
     pub(super) fn input(&self, input: Input) {
@@ -129,6 +143,10 @@ impl ExecutorHandle {
             thread,
         };
         recovered.recv().map_err(start_failed)?.map(|()| handle)
+    }
+
+    pub(crate) fn inbox(&self) -> ExecutorInbox {
+        self.inbox.clone()
     }
 
     pub(crate) fn input(&self, input: Input) {

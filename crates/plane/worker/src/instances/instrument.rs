@@ -13,6 +13,7 @@ use super::operations::OperationError;
 pub(super) enum OperationKind {
     Start,
     Stop,
+    SetPaused(bool),
     Release,
     Destroy,
 }
@@ -39,6 +40,8 @@ impl OperationMeter {
             OperationKind::Start if record.spec.fetch_only => "prefetch",
             OperationKind::Start => "start",
             OperationKind::Stop => "stop",
+            OperationKind::SetPaused(true) => "pause",
+            OperationKind::SetPaused(false) => "resume",
             OperationKind::Release => "release",
             OperationKind::Destroy => "destroy",
         };

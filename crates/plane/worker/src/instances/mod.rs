@@ -21,7 +21,7 @@ use prism_types::InstanceId;
 
 pub(crate) use drivers::{DriverSet, with_timeout};
 pub(crate) use execs::base_command;
-pub(crate) use handle::{ExecutorHandle, InstanceHoldings};
+pub(crate) use handle::{ExecutorHandle, ExecutorInbox, InstanceHoldings};
 pub(crate) use readers::Readers;
 pub(crate) use table::{ExecRecord, InstanceTable};
 

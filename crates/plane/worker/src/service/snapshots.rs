@@ -10,8 +10,9 @@ use prism_spec::ImageRef;
 use prism_types::{Id, InstanceId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
+use super::fork_snapshots::FORK_DIR;
 use super::snapshot_bucket::{SnapshotBucket, bucket_error};
-use super::{disk_error, gone, rejection};
+use super::{disk_error, gone, rejection, running_or_paused};
 use crate::session::{WorkerShared, now};
 
 /// A record as JSON; earlier versions wrote, and read, `info` alone.
@@ -47,8 +48,10 @@ impl From<Record> for Snapshot {
 /// The archive of a snapshot, if it is here.
 pub(crate) fn snapshot_file(data_dir: &Path, id: &str) -> Option<PathBuf> {
     let id: Id = id.parse().ok()?;
-    let path = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
-    path.exists().then_some(path)
+    ["snapshots", FORK_DIR]
+        .into_iter()
+        .map(|dir| data_dir.join(dir).join(format!("{id}.tar.zst")))
+        .find(|path| path.exists())
 }
 
 /// Returns a snapshot's archive and resets its age, which counts from the last time that an
@@ -75,10 +78,19 @@ pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<ImageRef> {
     Some(record.origin?.image)
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SnapshotKind {
+    Disk,
+    Memory,
+    /// Includes the memory, and lasts until the copies have started.
+    Fork,
+}
+
 pub(super) fn take(
     shared: &WorkerShared,
     sandbox: InstanceId,
     name: Option<Name>,
+    kind: SnapshotKind,
 ) -> Result<Snapshot, NodeError> {
     let reading = shared.readers.begin(sandbox);
     let instance = shared.table.get(sandbox).filter(|record| record.has_disk);
@@ -91,9 +103,19 @@ pub(super) fn take(
     let filled = rustix::rand::getrandom(&mut entropy, rustix::rand::GetRandomFlags::empty());
     filled.map_err(|e| disk_error("generate an id", &e.into()))?;
     let id = Id::new(now().0, u128::from_le_bytes(entropy));
-    let data_dir = &shared.config.data_dir;
-    let archive = data_dir.join("snapshots").join(format!("{id}.tar.zst"));
-    let saved = facet.save(sandbox, &archive).map_err(rejection)?;
+    let is_fork = kind == SnapshotKind::Fork;
+    let dir = if is_fork { FORK_DIR } else { "snapshots" };
+    let dir = shared.config.data_dir.join(dir);
+    if is_fork {
+        prism_content::private_dir(&dir).map_err(|e| disk_error("store the snapshot", &e))?;
+    }
+    let archive = dir.join(format!("{id}.tar.zst"));
+    let saved = if kind == SnapshotKind::Disk {
+        facet.save(sandbox, &archive).map_err(rejection)?
+    } else {
+        running_or_paused(shared, sandbox)?;
+        facet.save_memory(sandbox, &archive).map_err(rejection)?
+    };
     let info = SnapshotInfo {
         id: id.to_string(),
         sandbox,
@@ -106,6 +128,8 @@ pub(super) fn take(
         name,
         namespace: instance.spec.namespace.clone(),
         image: instance.image().clone(),
+        isolation: instance.spec.isolation(),
+        memory: (kind != SnapshotKind::Disk).then_some(instance.spec.resources),
     });
     let record = Record {
         info,
@@ -114,7 +138,7 @@ pub(super) fn take(
     };
     keep_record(&archive, &record).map_err(|e| disk_error("save the snapshot record", &e))?;
     drop(reading);
-    if let Some(bucket) = SnapshotBucket::open(&shared.config) {
+    if !is_fork && let Some(bucket) = SnapshotBucket::open(&shared.config) {
         bucket.upload(id);
     }
     Ok(record.into())

@@ -40,6 +40,7 @@ impl InstanceExecutor {
             starts: BTreeMap::new(),
             volume_kills: BTreeMap::new(),
             forced_stops: BTreeMap::new(),
+            pause_requests: Vec::new(),
             held_events: (0..drivers.len())
                 .map(|index| (index, Vec::new()))
                 .collect(),

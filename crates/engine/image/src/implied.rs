@@ -21,7 +21,7 @@ use super::stream::hex;
 /// Changes when the same layers are to give another result.
 const VERSION: &str = "directories 1";
 /// An unpacked owner is one of these, wherever the files were moved since.
-const ID_BITS: u32 = 0xffff;
+pub(super) const ID_BITS: u32 = 0xffff;
 
 /// Paths within a layer, without a `/` before them.
 type Paths = BTreeSet<Vec<u8>>;

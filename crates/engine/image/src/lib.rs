@@ -25,6 +25,7 @@ mod stream;
 mod tar;
 mod unpack;
 
+pub mod ext4;
 pub mod snapshot;
 
 pub use disk::usable_space;

@@ -40,6 +40,7 @@ mod template;
 mod wire;
 mod work_paths;
 
+pub mod executable;
 pub mod files;
 pub mod transfer;
 

@@ -83,7 +83,7 @@ impl DockerHost {
             if is_pod {
                 std::fs::copy(RESOLV_CONF, resolver)?;
             }
-            program::interpreter(&std::fs::File::open(executable)?)
+            prism_sandbox::executable::interpreter(&std::fs::File::open(executable)?)
         });
         if let Some(at) = interpreter.await? {
             mounts.push(location.bind(&loader, &at, true)?);

@@ -17,6 +17,8 @@ use crate::wire;
 
 /// Follows the supervisor's word on the command line.
 pub(crate) const WORD: &str = "--files";
+/// In place of a namespace's path: create one in which this account is root.
+const NEW_NAMESPACE: &str = "new";
 
 /// Does operations where the users of the files are known.
 #[derive(Debug, Default)]
@@ -43,6 +45,19 @@ impl Helpers {
         }
         let helper = Helper::start(users).map_err(failed)?;
         self.ask(helper, op)
+    }
+
+    /// Like [`Self::run`], but an account without subordinate IDs also sees its files as root's.
+    ///
+    /// # Errors
+    /// Those of [`Self::run`].
+    pub fn run_as_root(
+        &self,
+        users: Option<&Path>,
+        op: &FileOp<'_>,
+    ) -> Result<FileOutcome, RuntimeError> {
+        let new = (!super::knows_users()).then_some(Path::new(NEW_NAMESPACE));
+        self.run(users.or(new), op)
     }
 
     fn take(&self) -> Option<Helper> {
@@ -115,6 +130,11 @@ impl Drop for Helper {
 /// The life of a helper: enters the namespace, then does what it is told until its standard input ends.
 pub(crate) fn serve(users: &str) -> ! {
     let entered = SingleThread::prove().and_then(|proof| {
+        if users == NEW_NAMESPACE {
+            let (uid, gid) = (rustix::process::geteuid(), rustix::process::getegid());
+            process::unshare(proof, libc::CLONE_NEWUSER)?;
+            return crate::slots::map_own(0, uid.as_raw(), 0, gid.as_raw());
+        }
         let users = File::open(users)?;
         process::join(proof, users.as_fd(), libc::CLONE_NEWUSER)
     });

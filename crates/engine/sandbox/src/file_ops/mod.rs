@@ -99,6 +99,13 @@ pub enum FileOp<'a> {
     RemoveImage(PathBuf, String),
     /// Makes all in a directory that nobody writes to any more the account's own, and readable.
     Reclaim(PathBuf),
+    /// Merges image layers into an ext4 disk image. Needs [`Helpers::run_as_root`].
+    PackLayers {
+        /// The layers, topmost first.
+        layers: Vec<PathBuf>,
+        /// The disk image to create.
+        target: PathBuf,
+    },
 }
 
 /// What came of it.
@@ -181,6 +188,7 @@ impl FileOp<'_> {
                 .map_err(|e| not_removed(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
             Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
+            Self::PackLayers { layers, target } => pack_layers(layers, target),
             Self::LoadImage {
                 store,
                 from,
@@ -246,6 +254,12 @@ fn remove_image(store: &Path, name: &str) -> Result<FileOutcome, ImageError> {
     store
         .collect_garbage(&store.replaced_layers()?)
         .map(|_| FileOutcome::Yes)
+}
+
+fn pack_layers(layers: &[PathBuf], target: &Path) -> Result<FileOutcome, RuntimeError> {
+    prism_image::ext4::pack_layers(layers, target)
+        .map(|()| FileOutcome::Yes)
+        .map_err(|e| RuntimeError::Unavailable(format!("cannot convert the image to a disk: {e}")))
 }
 
 fn reclaim(top: &Path) -> io::Result<FileOutcome> {

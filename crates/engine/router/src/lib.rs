@@ -26,6 +26,7 @@ use std::net::Ipv4Addr;
 pub use guest_link::GuestLink;
 pub use holder::{HOLDER, maybe_holder, run_holder, shutdown};
 pub use join::{JOIN_NETWORK, maybe_join_network};
+pub use link::{set_hardware_address, set_up_interface};
 pub use router::{Router, RouterListeners};
 pub use shortcuts::ShortcutPorts;
 

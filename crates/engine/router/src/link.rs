@@ -128,6 +128,30 @@ pub(crate) fn set_up_tap(netlink: &NetlinkSocket, link: &GuestLink<'_>) -> io::R
     })
 }
 
+/// Brings an interface up with a static address and a default route.
+pub fn set_up_interface(
+    name: &str,
+    (address, prefix_length): (Ipv4Addr, u8),
+    gateway: Ipv4Addr,
+) -> io::Result<()> {
+    let netlink = NetlinkSocket::route()?;
+    let index = name_to_index(&netlink, name)?;
+    disable_ipv6_addresses(&netlink, index)?;
+    netlink.request(link_message(libc::RTM_SETLINK, index, libc::IFF_UP))?;
+    let header = [[INET, prefix_length, 0, 0], index.to_ne_bytes()].concat();
+    let assign = NetlinkMessage::new(libc::RTM_NEWADDR, 0, &header);
+    netlink.request(assign.attribute(libc::IFA_LOCAL, &address.octets()))?;
+    let everything = (Ipv4Addr::UNSPECIFIED, 0);
+    netlink.request(route_message(index, everything, address, Some(gateway)))
+}
+
+/// Changes an interface's MAC address.
+pub fn set_hardware_address(name: &str, address: [u8; 6]) -> io::Result<()> {
+    let netlink = NetlinkSocket::route()?;
+    let change = link_message(libc::RTM_SETLINK, name_to_index(&netlink, name)?, 0);
+    netlink.request(change.attribute(libc::IFLA_ADDRESS, &address))
+}
+
 /// Deletes both ends, if they exist.
 pub(crate) fn delete(netlink: &NetlinkSocket, index: u32) -> io::Result<()> {
     tolerate(

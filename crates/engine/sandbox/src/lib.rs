@@ -46,6 +46,7 @@ pub mod transfer;
 
 pub use cgroup::leave_service;
 pub use channel::open_channel;
+pub use child::guest;
 pub use client::{Config, ProcessRuntime};
 pub use container::{goes_with_container, in_container};
 pub use file_ops::{FileOp, FileOutcome, Helpers, image_error};

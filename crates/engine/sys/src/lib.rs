@@ -11,6 +11,7 @@ pub mod creds;
 pub mod datagram;
 pub mod filter;
 pub mod first;
+pub mod guest;
 pub mod init;
 pub mod interrupt;
 pub mod landlock;

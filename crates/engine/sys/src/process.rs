@@ -1,4 +1,4 @@
-//! Creates and reaps processes and joins namespaces. Only for the single-threaded supervisor.
+//! Creates and reaps processes and joins namespaces. Most calls need a single-threaded process.
 
 use std::ffi::{CString, c_void};
 use std::io;
@@ -107,6 +107,23 @@ pub fn fork(_proof: SingleThread, flags: u64, cgroup: Option<BorrowedFd<'_>>) ->
         .ok()
         .filter(|pid| *pid != 0)
         .map_or(Fork::Child, Fork::Parent))
+}
+
+/// Runs `child` in a fork of a process that may have threads, and returns the child's PID. The
+/// child exits with status 127 if `child` returns. It may allocate, but it deadlocks on any other
+/// lock that a thread held during the fork.
+///
+/// # Errors
+/// EAGAIN or ENOMEM.
+pub fn fork_threaded(child: impl FnOnce(SingleThread)) -> io::Result<u32> {
+    // SAFETY: glibc and musl keep their allocators consistent across `fork`. The child has one
+    // thread, and it never returns or unwinds into the caller.
+    let pid = check(unsafe { libc::fork() })?;
+    if pid == 0 {
+        let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| child(SingleThread(()))));
+        exit(127);
+    }
+    Ok(pid.cast_unsigned())
 }
 
 /// What a program needs to be started with [`spawn`]. Everything is allocated beforehand.

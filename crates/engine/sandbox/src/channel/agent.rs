@@ -44,11 +44,15 @@ pub(crate) fn serve() -> ! {
 }
 
 fn tell(node: &mut UnixStream, outcome: io::Result<()>) -> io::Result<()> {
-    let outcome = outcome.map_err(|e| match e.kind() {
+    node.write_all(&wire::frame(&outcome.map_err(channel_error), Vec::new())?)
+}
+
+/// Converts a channel's error for its client.
+pub fn channel_error(e: io::Error) -> RuntimeError {
+    match e.kind() {
         io::ErrorKind::NotFound => RuntimeError::NotFound(e.to_string()),
         _ => RuntimeError::Invalid(e.to_string()),
-    });
-    node.write_all(&wire::frame(&outcome, Vec::new())?)
+    }
 }
 
 /// Becomes root of the sandbox, and nothing more. Answers how many bytes it may write there.
@@ -80,7 +84,9 @@ fn enter(order: &AgentRequest) -> io::Result<u64> {
     Ok(room)
 }
 
-fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
+/// Opens an endpoint in this process. Returns its socket and the transfer to run, which may write
+/// up to `room` bytes.
+pub fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
     match to {
         Endpoint::Connect(port) => Ok((connect(port)?.into(), Box::new(|| Ok(())))),
         Endpoint::Listen(port) => match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {

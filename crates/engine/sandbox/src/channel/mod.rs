@@ -1,7 +1,7 @@
 //! Byte streams between the node and a running sandbox. A short-lived helper ([`agent`]) opens each
 //! one from inside, with the sandbox's view of paths and only its root user's privileges.
 
-mod agent;
+pub(crate) mod agent;
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};

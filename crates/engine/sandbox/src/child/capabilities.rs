@@ -13,19 +13,28 @@ const AVAILABLE: u64 = DEFAULT | CapabilitySet::AUDIT_WRITE.bits() | CapabilityS
 
 /// The capabilities of the workload's root user, as a bit mask.
 pub fn select(settings: &ProcessSettings) -> Result<u64, String> {
+    select_from(settings, DEFAULT, AVAILABLE)
+}
+
+/// Applies `cap_drop` and `cap_add` to the mask `default`.
+pub fn select_from(
+    settings: &ProcessSettings,
+    default: u64,
+    available: u64,
+) -> Result<u64, String> {
     let bits = |key: &str, name: &str| match name {
         "ALL" => Ok(u64::MAX),
         _ => CapabilitySet::from_name(name)
             .map(|set| set.bits())
             .ok_or_else(|| format!("{key}: unknown capability {name:?}")),
     };
-    let mut kept = DEFAULT;
+    let mut kept = default;
     for name in &settings.cap_drop {
         kept &= !bits("cap_drop", name)?;
     }
     for name in &settings.cap_add {
         kept |= bits("cap_add", name)?;
-        if kept & !AVAILABLE != 0 {
+        if kept & !available != 0 {
             return Err(format!(
                 "cap_add: Prism's engine cannot grant {name}; run this workload on Docker"
             ));

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::{fs, io};
 
-use prism_runtime::{ContainerSettings, Launch};
+use prism_runtime::{ContainerSettings, WorkloadOptions};
 use prism_types::service_net;
 
 const LOCALHOST: &str = "127.0.0.1 localhost\n::1 localhost\n";
@@ -38,16 +38,21 @@ fn appended(text: &str) -> Option<&str> {
 
 /// Writes the file into the upper layer. A workload gets a new one at each start, as in Docker. A
 /// sandbox keeps its user's edits, also when it is restored from a snapshot under another name.
-pub fn write(etc: &Path, launch: &Launch, address: Option<Ipv4Addr>) -> io::Result<()> {
+pub fn write(
+    etc: &Path,
+    hostname: &str,
+    workload: Option<&WorkloadOptions>,
+    address: Option<Ipv4Addr>,
+) -> io::Result<()> {
     // An earlier run may have replaced either path with a link that leads out of the root.
     if !fs::symlink_metadata(etc).is_ok_and(|meta| meta.is_dir()) {
         return Ok(());
     }
     let file = etc.join("hosts");
-    let mut text = render(&launch.hostname, address, launch.container());
+    let mut text = render(hostname, address, workload.map(|it| &*it.container));
     match fs::symlink_metadata(&file) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-        Ok(meta) if launch.workload.is_some() && !meta.is_dir() => fs::remove_file(&file)?,
+        Ok(meta) if workload.is_some() && !meta.is_dir() => fs::remove_file(&file)?,
         Ok(meta) if meta.is_file() && meta.len() < MAX_BYTES => {
             let old = fs::read_to_string(&file).unwrap_or_default();
             let Some(lines) = appended(&old) else {

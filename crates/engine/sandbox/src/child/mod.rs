@@ -5,6 +5,7 @@
 mod capabilities;
 mod devices;
 mod driver_modules;
+pub mod guest;
 mod harden;
 mod hosts;
 mod mount_paths;

@@ -9,6 +9,7 @@ const MAX_LINKS: usize = 40;
 /// Resolves mount paths to paths relative to `root`.
 #[derive(Clone, Copy, Debug)]
 pub struct MountPaths<'a> {
+    /// The root directory.
     pub root: &'a Path,
     /// Whether to follow symbolic links within the root, as Docker does.
     pub follow_links: bool,

@@ -108,7 +108,9 @@ pub fn build(
         .step("access files as the sandbox's root user")?;
     scratch(place, launch, sources)?;
     upper(launch)?;
-    hosts::write(Path::new("upper/etc"), launch, address).step("write /etc/hosts")?;
+    let workload = launch.workload.as_ref();
+    hosts::write(Path::new("upper/etc"), &launch.hostname, workload, address)
+        .step("write /etc/hosts")?;
     overlay(ctx, place, launch, sources)?;
     if launch.image == Image::Host {
         for dir in &ctx.template.host_dirs {

@@ -71,8 +71,14 @@ pub fn apply(limits: &[ResourceLimit]) -> SetupResult<()> {
     limits.iter().try_for_each(|limit| {
         let resource = resource(&limit.name)?;
         let ceiling = getrlimit(resource).maximum.unwrap_or(u64::MAX);
-        let [current, maximum] = [limit.soft, limit.hard].map(|value| finite(value.min(ceiling)));
-        setrlimit(resource, Rlimit { current, maximum })
-            .step(format_args!("ulimits: set {}", limit.name))
+        let [soft, hard] = [limit.soft, limit.hard].map(|value| value.min(ceiling));
+        set(&limit.name, soft, hard)
     })
+}
+
+/// Sets one limit.
+pub fn set(name: &str, soft: u64, hard: u64) -> SetupResult<()> {
+    let [current, maximum] = [soft, hard].map(finite);
+    setrlimit(resource(name)?, Rlimit { current, maximum })
+        .step(format_args!("ulimits: set {name}"))
 }

@@ -111,7 +111,8 @@ fn number(text: &str, what: &str) -> SetupResult<u32> {
     text.parse::<u16>().map(u32::from).map_err(|_| format!("the sandbox has no {what} {text:?}; add it with {what}add, or give a number up to 65535").into())
 }
 
-pub(super) fn is_mounted(path: &Path) -> bool {
+/// Whether `path` is a mount point.
+pub fn is_mounted(path: &Path) -> bool {
     use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
     statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
         .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))

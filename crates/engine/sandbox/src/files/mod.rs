@@ -8,4 +8,4 @@ mod root;
 
 pub use change::WriteOptions;
 pub use error::FileError;
-pub use root::{Entry, FileKind, FileReader, Listing, RootDir};
+pub use root::{Entry, FileKind, FileReader, Listing, RootDir, allow_fuse};

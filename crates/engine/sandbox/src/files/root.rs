@@ -7,6 +7,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
+use std::sync::OnceLock;
 
 use prism_sys::beneath::{open_in_root, reopen};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
@@ -16,6 +17,14 @@ use super::error::FileError;
 const PATH_MAX: usize = 4096;
 /// The most entries one listing returns, whatever the caller asks for.
 const LIST_MAX: usize = 100_000;
+
+const FUSE: u64 = 0x6573_5546;
+static ALLOWS_FUSE: OnceLock<()> = OnceLock::new();
+
+/// Lets this process treat FUSE as storage. A guest's init needs that for virtiofs volumes.
+pub fn allow_fuse() {
+    ALLOWS_FUSE.get_or_init(|| ());
+}
 
 /// File systems that hold files rather than the kernel's controls.
 const STORAGE: [u64; 14] = [
@@ -243,7 +252,7 @@ fn storage(path: &OsStr, handle: &OwnedFd) -> Result<(), FileError> {
     let statfs = rustix::fs::fstatfs(handle)
         .map_err(|error| failed(path, "cannot stat its file system", error))?;
     let magic = u64::try_from(statfs.f_type).unwrap_or_default() & 0xffff_ffff;
-    if STORAGE.contains(&magic) {
+    if STORAGE.contains(&magic) || magic == FUSE && ALLOWS_FUSE.get().is_some() {
         return Ok(());
     }
     Err(FileError::NotStorage {

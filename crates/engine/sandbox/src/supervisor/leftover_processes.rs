@@ -102,7 +102,8 @@ impl Supervisor {
     }
 }
 
-fn told(rest: &[u32]) -> String {
+/// Describes the processes that a program left running.
+pub fn told(rest: &[u32]) -> String {
     let mut names: Vec<String> = rest.iter().filter_map(|pid| procfs::name(*pid)).collect();
     names.sort();
     names.dedup();

@@ -164,7 +164,8 @@ impl Supervisor {
     }
 }
 
-fn start_notes(kind: StartErrorKind) -> RunNotes {
+/// The notes for a failed start.
+pub fn start_notes(kind: StartErrorKind) -> RunNotes {
     match kind {
         StartErrorKind::ProgramAbsent | StartErrorKind::ProgramUnresolved => {
             RunNote::ProgramNotFound.into()
@@ -189,7 +190,8 @@ fn own_peak(outcome: CgroupOutcome, largest: u64, limit: u64) -> u64 {
     }
 }
 
-fn exit_status(raw: i32) -> ExitStatus {
+/// Converts a raw wait status.
+pub fn exit_status(raw: i32) -> ExitStatus {
     if libc::WIFEXITED(raw) {
         ExitStatus::Code(libc::WEXITSTATUS(raw))
     } else if libc::WIFSIGNALED(raw) {

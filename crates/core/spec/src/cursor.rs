@@ -121,6 +121,15 @@ impl<'p> Cursor<'p> {
         SpecError::new(self.file, self.node.at, self.to_string(), message)
     }
 
+    /// An error at a dotted path below this table, or at the part of the path that exists.
+    pub(crate) fn error_below(&self, path: &str, message: String) -> SpecError {
+        let (key, rest) = path.split_once('.').unwrap_or((path, ""));
+        match self.get(key) {
+            Some(child) => child.error_below(rest, message),
+            None => self.error(message),
+        }
+    }
+
     /// An error at a field's name.
     fn error_at(&self, at: TextPosition, message: String) -> SpecError {
         SpecError::new(self.file, at, self.to_string(), message)

@@ -20,6 +20,7 @@ mod service;
 mod space;
 mod spaced;
 mod sweep;
+mod vm;
 mod volumes;
 mod workload;
 

@@ -6,9 +6,9 @@ use crate::cursor::Cursor;
 use crate::decode::{self, DecodedSpec};
 use crate::draft::{RequiredFile, Submission, UnresolvedJob};
 use crate::error::{SpecError, TextPosition};
-use crate::limits;
 use crate::sandbox::SandboxSpec;
 use crate::tree::{self, Language};
+use crate::{limits, no_break_space};
 
 /// What a file holds.
 #[derive(Debug)]
@@ -55,41 +55,9 @@ pub(crate) fn with_file<T>(
     }
     let text = tree::text_of(name, bytes)?;
     let language = Language::of(name, text);
-    let add_hint = |mut error: SpecError| {
-        if language == Language::Yaml
-            && let Some(line) = no_break_space_near(text, error.place)
-        {
-            error.message += &format!(
-                " (line {line} has a no-break space, U+00A0, after a key; use a normal space)"
-            );
-        }
-        error
-    };
+    let add_hint = |error| no_break_space::add_hint(error, text, language);
     let node = tree::read(name, text, language, limits::FILE_VALUES_MAX).map_err(add_hint)?;
     read(&Cursor::root(name, false, &node)).map_err(add_hint)
-}
-
-/// The number of the line with a no-break space after a key. YAML reads that character as text,
-/// so the error at `at` can be on the next line with content.
-fn no_break_space_near(text: &str, at: TextPosition) -> Option<u32> {
-    let ends_with_key = |before: &str| {
-        let rest = before.trim_end_matches(|c: char| c.is_alphanumeric() || "_-./".contains(c));
-        rest.trim_end().is_empty() || rest.trim_end().ends_with(['{', ',', '-'])
-    };
-    let is_affected = |line: &str| {
-        let mut splits = [":\u{a0}", "\u{a0}:"]
-            .into_iter()
-            .filter_map(|s| line.split_once(s));
-        splits.any(|(before, _)| ends_with_key(before))
-    };
-    let mut nearest = [(0, ""); 2];
-    for (number, line) in (1..=at.line).zip(text.lines()) {
-        if !line.trim().is_empty() && !line.trim().starts_with('#') {
-            nearest = [(number, line), nearest[0]];
-        }
-    }
-    let (number, _) = nearest.into_iter().find(|(_, line)| is_affected(line))?;
-    Some(number)
 }
 
 /// Finds a field such as `volumes[1].size` in a file, or else its closest parent. Returns line 0

@@ -21,6 +21,7 @@ mod instance;
 mod job;
 pub mod limits;
 mod lines;
+mod no_break_space;
 mod output;
 mod paths;
 mod pieces;
@@ -66,8 +67,8 @@ pub use instance::{
     InstanceOrder, InstanceSpec, KindSpec, MacAddress, MicroVmSpec, MonitorChoice, ProcessSpec,
     ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy, ServicePort,
     ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources, VmDisk,
-    VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec, WorkloadDependency, image_volume_name,
-    is_image_volume_of, monitor_overhead, vcpu_count, with_monitor_overhead,
+    VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec, WorkloadDependency, check_guest,
+    image_volume_name, is_image_volume_of, monitor_overhead, vcpu_count, with_monitor_overhead,
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;

@@ -1,6 +1,6 @@
 //! Limits on user input, which error messages quote.
 
-use prism_types::{MilliCpu, Millis};
+use prism_types::{Bytes, MilliCpu, Millis};
 
 /// Largest request body in bytes.
 pub const BODY_MAX: usize = 24 << 20;
@@ -76,7 +76,7 @@ pub const RUNNERS_MAX: usize = 64;
 pub const PIDS_MAX: u32 = 100_000;
 
 /// The memory of what asks for none.
-pub const MEMORY_USUAL: prism_types::Bytes = prism_types::Bytes::mib(256);
+pub const MEMORY_USUAL: Bytes = Bytes::mib(256);
 /// Most files of an uploaded folder, and of a task's outputs.
 pub const TREE_FILES_MAX: usize = 500_000;
 /// Largest list of them, in bytes.
@@ -107,3 +107,17 @@ pub const MOUNTS_MAX: usize = 128;
 pub const MOUNT_TEXT_MAX: usize = 256 << 10;
 /// Largest sum of a service's Docker-only settings, in bytes.
 pub const DOCKER_OPTIONS_MAX: usize = 128 << 10;
+/// Least memory of a VM or microVM.
+pub const GUEST_MEMORY_MIN: Bytes = Bytes::mib(64);
+/// Most virtual CPUs of a VM or microVM.
+pub const VCPUS_MAX: u32 = 255;
+/// Most disks of a VM, including its root disk.
+pub const VM_DISKS_MAX: usize = 16;
+/// Largest disk of a VM, in GiB.
+pub const VM_DISK_GIB_MAX: u32 = 64 << 10;
+/// Most network interfaces of a VM.
+pub const VM_NETWORKS_MAX: usize = 4;
+/// Most SSH keys of a VM's `login`.
+pub const SSH_KEYS_MAX: usize = 32;
+/// Largest cloud-init user data after decoding, in bytes. Every revision stores it.
+pub const CLOUD_INIT_MAX: usize = 256 << 10;

@@ -3,7 +3,7 @@
 pub(crate) mod instance;
 mod search;
 pub(crate) mod service;
-mod vm;
+pub(crate) mod vm;
 
 use std::sync::Arc;
 

@@ -91,7 +91,7 @@ fn errors_name_the_file_line_and_field() {
         ("replica: 2", "", "did you mean"),
         ("config: {a: b}", "", "unknown field"),
         ("replicas: 20001", "replicas", "0 to 20000"),
-        ("kind: vm", "kind", "not supported"),
+        ("kind: vm", "command", "cloud_init"),
         ("kind: toy", "kind", "unknown kind"),
         ("image: a\nkind: process", "image", "kind: container"),
         ("workdir: app", "workdir", "absolute"),
@@ -276,5 +276,31 @@ fn a_no_break_space_after_a_key_is_named() {
 #[test]
 fn a_no_break_space_in_a_value_is_not_blamed() {
     let error = file("env: {A: 'total:\u{a0}1'}\nreplicas: many").unwrap_err();
+    assert!(!error.message.contains("no-break"), "{error}");
+}
+
+#[test]
+fn a_no_break_space_outside_quotes_is_named_in_toml_and_json() {
+    for (name, text) in [
+        ("w.toml", "workload = 'a' # it's\nreplicas\u{a0}= 2"),
+        ("w.toml", "workload = ''\nreplicas =\u{a0}2"),
+        ("w.toml", "command = \"\\\"\"\n\u{a0}replicas = 2"),
+        ("w.toml", "workload = 'a'\nresources = {cpu\u{a0}= 1}"),
+        ("-", "\nworkload\u{a0}= 'a'"),
+        ("w.json", "{\n\"workload\":\u{a0}\"a\"}"),
+    ] {
+        let error = prism_spec::parse_workload_file(name, text.as_bytes()).unwrap_err();
+        assert!(
+            error.message.contains("line 2 has a no-break space"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_no_break_space_in_a_toml_string_or_comment_is_not_blamed() {
+    let text =
+        "workload = 'a\u{a0}' #\u{a0}\ncommand = \"\"\"\n\" b\u{a0}= 1\"\"\"\nreplicas = = 2";
+    let error = prism_spec::parse_workload_file("w.toml", text.as_bytes()).unwrap_err();
     assert!(!error.message.contains("no-break"), "{error}");
 }

@@ -30,8 +30,7 @@ pub(super) fn attachments(
     isolation: IsolationSpec,
     kind: Option<&KindSpec>,
 ) -> Result<Attachments, SpecError> {
-    let is_docker = matches!(kind, Some(KindSpec::Docker(_)));
-    let allow_usr = is_docker || matches!(kind, Some(KindSpec::Container(_)));
+    let allow_usr = kind.is_some_and(KindSpec::has_own_usr);
     let (paths, volumes) = volumes::volumes(top, allow_usr)?;
     let mut attached = Attachments {
         network: match top.get("network").and_then(|c| c.as_text()) {

@@ -7,13 +7,16 @@ use prism_types::{Bytes, Keyed, Labels, MilliCpu, MilliGpu, Millis, Name, Resour
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::job::{Backoff, ImageRef, IsolationSpec, JobSpec, Work};
-use crate::limits;
+use crate::{Attachments, limits};
 
 /// The spec of a job or sweep without its work and files. `noun` is the top-level field with its name.
 pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     let (retries, backoff) = retries(top)?;
     let isolation = isolation(top)?;
     let mut attached = super::attachments::attachments(top, isolation, None)?;
+    if isolation == IsolationSpec::MicroVm {
+        check_guest(top, &resources(top)?, &attached)?;
+    }
     Ok(JobSpec {
         project: Keyed(super::project::project(top, &attached)?),
         name: top.need(noun)?.name()?,
@@ -259,6 +262,14 @@ pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resourc
         }
     }
     Ok(resources)
+}
+
+pub(super) fn check_guest(
+    top: &Cursor<'_>,
+    resources: &Resources,
+    attached: &Attachments,
+) -> Result<(), SpecError> {
+    crate::check_guest(resources, attached).map_err(|(field, why)| top.error_below(field, why))
 }
 
 pub(super) fn pids(top: &Cursor<'_>) -> Result<u32, SpecError> {

@@ -3,17 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::program::program;
-use super::{common, options};
+use super::{common, options, vm};
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::{
-    ContainerSpec, CustomSpec, DockerHostOptions, DockerSpec, ImageRef, KindSpec, ProcessSpec,
-    limits,
+    ContainerSpec, CustomSpec, DockerHostOptions, DockerSpec, ImageRef, KindSpec, MicroVmSpec,
+    MonitorChoice, ProcessSpec, VmSpec, limits,
 };
 
-const BUILT_IN: &[&str] = &[ProcessSpec::KIND, ContainerSpec::KIND, DockerSpec::KIND];
-/// Kind names that are reserved for built-in drivers.
-const UNSUPPORTED: &[&str] = &["vm", "microvm"];
+const BUILT_IN: &[&str] = &[
+    ProcessSpec::KIND,
+    ContainerSpec::KIND,
+    DockerSpec::KIND,
+    VmSpec::KIND,
+    MicroVmSpec::KIND,
+];
 
 const BUILT_IN_FIELDS: &[&str] = &[
     "image",
@@ -32,6 +36,7 @@ const BUILT_IN_FIELDS: &[&str] = &[
 ];
 const IMAGE_FIELDS: &[&str] = &["entrypoint", "image_volumes"];
 const DOCKER_FIELDS: &[&str] = &["privileged", "cpu_shares"];
+const MICROVM_FIELDS: &[&str] = &["monitor"];
 const CUSTOM_FIELDS: &[&str] = &["config"];
 
 /// Also refuses top-level fields that are neither in `shared_fields` nor used by the kind.
@@ -57,21 +62,22 @@ pub(super) fn kind(
                 IMAGE_FIELDS,
                 DOCKER_FIELDS,
                 options::FIELDS,
+                MICROVM_FIELDS,
+                vm::FIELDS,
             ];
             top.only(TABLE, &fields.concat())?;
-            built_in(top, name.as_deref())
+            built_in(
+                top,
+                name.as_deref()
+                    .or(vm::is_implied(top).then_some(VmSpec::KIND)),
+            )
         }
     }
 }
 
 fn kind_name(c: &Cursor<'_>, custom_kinds: &BTreeSet<String>) -> Result<String, SpecError> {
-    const KINDS: &str = "process, container or docker";
+    const KINDS: &str = "process, container, docker, vm or microvm";
     let name = c.text(KINDS, 64)?;
-    if UNSUPPORTED.contains(&name) {
-        return Err(c.error(format!(
-            "{name} is not supported in this version; use {KINDS}"
-        )));
-    }
     if !BUILT_IN.contains(&name) && !custom_kinds.contains(name) {
         return Err(c.error(format!("unknown kind {}; use {KINDS}", quoted(name))));
     }
@@ -83,10 +89,25 @@ fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec, SpecError>
     if name != Some(DockerSpec::KIND) {
         top.refuse(DOCKER_FIELDS, "this field needs kind: docker")?;
     }
+    if name != Some(MicroVmSpec::KIND) {
+        top.refuse(MICROVM_FIELDS, "this field needs kind: microvm")?;
+    }
+    if name == Some(VmSpec::KIND) {
+        let mut refused = [BUILT_IN_FIELDS, IMAGE_FIELDS, options::FIELDS].concat();
+        refused.retain(|field| !vm::CONTAINER_FIELDS.contains(field));
+        top.refuse(&refused, "a VM boots its own operating system; configure it with `cloud_init`, or use kind: microvm")?;
+        return vm::vm(top).map(KindSpec::Vm);
+    }
+    top.refuse(
+        &["networks"],
+        "this field needs kind: vm; for outbound access, use `network`",
+    )?;
+    top.refuse(vm::FIELDS, "this field needs kind: vm")?;
     let pids = top
         .optional("pids", |c| c.count(1, limits::PIDS_MAX))?
         .unwrap_or(limits::WORKLOAD_PIDS_DEFAULT);
     match (name, common::image(top)?) {
+        (Some(MicroVmSpec::KIND), image) => microvm(top, image, pids),
         (None | Some(ProcessSpec::KIND), ImageRef::Host) => {
             top.refuse(IMAGE_FIELDS, "this field needs an `image`")?;
             let program = program(top, false)?;
@@ -106,6 +127,31 @@ fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec, SpecError>
             program: Some(program(top, true)?),
         })),
     }
+}
+
+fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, SpecError> {
+    let has_image = image != ImageRef::Host;
+    if !has_image {
+        top.refuse(IMAGE_FIELDS, "this field needs an `image`")?;
+    }
+    let monitor: Option<MonitorChoice> =
+        top.optional("monitor", |c| c.parse("the name of a monitor"))?;
+    if monitor == Some(MonitorChoice::Firecracker) {
+        let volumes = super::attachments::each(top, "volumes", |_| Ok(()))?;
+        if !has_image || !volumes.is_empty() {
+            top.refuse(&["monitor"], "Firecracker has no virtiofs, which `volumes` and `image: host` need; remove `monitor`")?;
+        }
+    }
+    Ok(KindSpec::MicroVm(MicroVmSpec {
+        container: ContainerSpec {
+            image,
+            snapshot: None,
+            pids,
+            program: Some(program(top, has_image)?),
+        },
+        monitor,
+        cold_boot: false,
+    }))
 }
 
 fn docker(top: &Cursor<'_>, image: String, pids: u32) -> Result<KindSpec, SpecError> {

@@ -59,7 +59,7 @@ pub(super) fn sandbox(
     if cold_boot && top.get("snapshot").is_none() {
         top.refuse(&["cold_boot"], "needs a `snapshot`")?;
     }
-    Ok(SandboxSpec {
+    let spec = SandboxSpec {
         isolation,
         cold_boot,
         name,
@@ -76,7 +76,11 @@ pub(super) fn sandbox(
         },
         attached: prism_types::Detached(super::attachments::attachments(top, isolation, None)?),
         labels: common::labels(top)?,
-    })
+    };
+    if isolation == crate::IsolationSpec::MicroVm {
+        common::check_guest(top, &spec.resources, &spec.attached)?;
+    }
+    Ok(spec)
 }
 
 fn snapshot(c: &Cursor<'_>) -> Result<String, SpecError> {

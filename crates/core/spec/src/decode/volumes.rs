@@ -166,8 +166,8 @@ pub(crate) fn container_path(at: &str, kind: &KindSpec) -> Result<String, String
     let at = format!("/{relative}");
     match kind {
         KindSpec::Docker(_) => Ok(at),
-        KindSpec::Container(_) if at == TASK_DIR => Ok(at),
-        _ => mount_path(&at, matches!(kind, KindSpec::Container(_))),
+        _ if at == TASK_DIR && kind.has_own_usr() => Ok(at),
+        _ => mount_path(&at, kind.has_own_usr()),
     }
 }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use prism_types::{MilliCpu, Name, STDERR_VARIABLE};
 
-use super::{common, exposure, files, health, kind, options, policy, project, service};
+use super::{common, exposure, files, health, kind, options, policy, project, service, vm};
 use crate::cursor::Cursor;
 use crate::draft::FileDraft;
 use crate::error::{SpecError, quoted};
 use crate::{
     Attachments, InstanceSpec, IsolationSpec, KindSpec, ResolvedInputs, RestartMode, RestartPolicy,
-    WorkloadDraft, WorkloadSpec, limits,
+    SecretUse, VmLogin, WorkloadDraft, WorkloadSpec, limits, with_monitor_overhead,
 };
 
 /// The fields of every kind.
@@ -63,6 +63,7 @@ pub(crate) fn workload(
         policy,
     };
     exposure::check(top, &spec)?;
+    vm::check_policy(top, &spec)?;
     if let Some(c) = top.get("scale").or(top.get("replicas")) {
         spec.check_replicas().map_err(|why| c.error(why))?;
     }
@@ -81,9 +82,17 @@ pub(crate) fn workload(
 
 fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpec, SpecError> {
     let attached = attachments(top, &kind)?;
-    let resources = common::resources(top)?;
+    let is_vm = matches!(kind, KindSpec::Vm(_));
+    let resources = match is_vm {
+        true => vm::resources(top)?,
+        false => common::resources(top)?,
+    };
     let mut requests = resources;
-    if top.get("resources").is_none_or(|c| c.get("cpu").is_none()) {
+    if is_vm || matches!(kind, KindSpec::MicroVm(_)) {
+        common::check_guest(top, &resources, &attached)?;
+        requests = with_monitor_overhead(resources);
+    }
+    if top.get("vcpus").is_none() && top.get("resources").is_none_or(|c| c.get("cpu").is_none()) {
         requests.cpu = MilliCpu(0);
     }
     Ok(InstanceSpec {
@@ -99,7 +108,7 @@ fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpe
         timeout: None,
         restart: restart(top)?,
         health: health::health(top)?,
-        grace: common::grace(top)?,
+        grace: common::grace(top)?.or(is_vm.then_some(vm::DEFAULT_GRACE)),
         service: service::service(top, name)?,
         options: options::options(top, &kind)?,
         mounts: Vec::new(),
@@ -156,7 +165,7 @@ fn name(top: &Cursor<'_>) -> Result<Name, SpecError> {
 }
 
 fn attachments(top: &Cursor<'_>, kind: &KindSpec) -> Result<Attachments, SpecError> {
-    let attached = super::attachments::attachments(top, IsolationSpec::Sandbox, Some(kind))?;
+    let mut attached = super::attachments::attachments(top, IsolationSpec::Sandbox, Some(kind))?;
     if let Some(list) = top.get("volumes") {
         for volume in list.items("a list of directories", limits::VOLUMES_MAX)? {
             let is_kept = volume.get("keep").is_some_and(|c| c.is_true());
@@ -165,6 +174,16 @@ fn attachments(top: &Cursor<'_>, kind: &KindSpec) -> Result<Attachments, SpecErr
                 return Err(volume.error(message));
             }
         }
+    }
+    if let KindSpec::Vm(vm) = kind
+        && let Some(login) = &vm.login
+        && let Some(name) = &login.password_secret
+    {
+        attached.secrets.push(SecretUse {
+            name: name.clone(),
+            env: Some(VmLogin::PASSWORD_VARIABLE.to_owned()),
+            ..SecretUse::default()
+        });
     }
     Ok(attached)
 }

@@ -73,6 +73,10 @@ impl InstanceSpec {
 
     /// The first setting that [`Self::needs_privilege`], for messages.
     pub fn privileged_setting(&self) -> Option<&'static str> {
+        // A guest's capabilities apply only to its own kernel.
+        if self.is_guest() {
+            return None;
+        }
         let mut added = self.options.cap_add.iter();
         if added.any(|name| !DEFAULT_CAPABILITIES.contains(&name.as_str())) {
             return Some("`cap_add`");

@@ -62,6 +62,11 @@ impl InstanceSpec {
             sort_set(&mut docker.host.devices);
             sort_set(&mut docker.host.group_add);
         }
+        if let KindSpec::Vm(vm) = &mut spec.kind
+            && let Some(login) = &mut vm.login
+        {
+            sort_set(&mut login.ssh_keys);
+        }
         // The manifest's digest covers file times; `version` does not.
         for tree in &mut spec.project.trees {
             tree.sha256.clear();
@@ -82,8 +87,12 @@ impl InstanceSpec {
             let versions = fields.entry(format!("files.{}", tree.at)).or_default();
             versions.push_str(&tree.version);
         }
-        let written = wire::instance::fields(&spec).into_iter();
-        for (name, value) in written.chain(wire::service::stack_fields(&spec)) {
+        let mut written = wire::instance::fields(&spec);
+        written.extend(spec.vm().into_iter().flat_map(wire::vm::plan_fields));
+        for (name, value) in written
+            .into_iter()
+            .chain(wire::service::stack_fields(&spec))
+        {
             flatten(name, value, &mut fields);
         }
         if let Some(image) = &spec.resolved.image {

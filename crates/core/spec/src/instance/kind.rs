@@ -36,6 +36,15 @@ impl KindSpec {
         }
     }
 
+    /// Whether `/usr` comes from an image instead of the node.
+    pub(crate) fn has_own_usr(&self) -> bool {
+        match self {
+            Self::Container(_) | Self::Docker(_) | Self::Vm(_) => true,
+            Self::MicroVm(microvm) => microvm.container.image != crate::ImageRef::Host,
+            Self::Process(_) | Self::Custom(_) => false,
+        }
+    }
+
     /// The container of the kinds `container` and `microvm`.
     pub fn container(&self) -> Option<&ContainerSpec> {
         match self {

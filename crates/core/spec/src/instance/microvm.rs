@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ContainerSpec;
 use crate::error::quoted;
+use crate::{Attachments, limits};
 
 /// A container with its own kernel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,15 +53,6 @@ impl MonitorChoice {
             Self::Qemu => "qemu",
         }
     }
-
-    /// The kind that a node with this monitor offers in addition to [`MicroVmSpec::KIND`].
-    pub fn offered_kind(self) -> &'static str {
-        match self {
-            Self::Firecracker => "microvm/firecracker",
-            Self::CloudHypervisor => "microvm/cloud-hypervisor",
-            Self::Qemu => "microvm/qemu",
-        }
-    }
 }
 
 impl FromStr for MonitorChoice {
@@ -102,4 +94,41 @@ pub fn with_monitor_overhead(guest: Resources) -> Resources {
 /// The number of virtual CPUs of a guest with this CPU limit.
 pub fn vcpu_count(cpu: MilliCpu) -> u32 {
     cpu.0.div_ceil(1_000).max(1)
+}
+
+/// Checks that a VM or microVM can have these resources and devices.
+///
+/// # Errors
+/// Returns the field and its problem.
+pub fn check_guest(
+    resources: &Resources,
+    attached: &Attachments,
+) -> Result<(), (&'static str, String)> {
+    let (least, most) = (limits::GUEST_MEMORY_MIN, limits::VCPUS_MAX);
+    Err(if resources.memory < least {
+        (
+            "resources.memory",
+            format!(
+                "a guest kernel cannot boot in {}; use at least {least}",
+                resources.memory
+            ),
+        )
+    } else if vcpu_count(resources.cpu) > most {
+        (
+            "resources.cpu",
+            format!("a VM or microVM can have at most {most} CPUs"),
+        )
+    } else if !resources.gpu.is_none() {
+        (
+            "resources.gpu",
+            "a VM or microVM cannot use the node's GPUs".to_owned(),
+        )
+    } else if !attached.devices.is_empty() {
+        (
+            "devices",
+            "a VM or microVM cannot use the node's devices".to_owned(),
+        )
+    } else {
+        return Ok(());
+    })
 }

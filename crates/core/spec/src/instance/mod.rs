@@ -38,7 +38,7 @@ pub use docker::{DockerHostOptions, DockerSpec};
 pub use health::{HealthCheck, HealthProbe, HealthSchedule};
 pub use kind::KindSpec;
 pub use microvm::{
-    MicroVmSpec, MonitorChoice, monitor_overhead, vcpu_count, with_monitor_overhead,
+    MicroVmSpec, MonitorChoice, check_guest, monitor_overhead, vcpu_count, with_monitor_overhead,
 };
 pub use mounts::{ContentMount, ContentSource};
 pub use options::{
@@ -154,6 +154,14 @@ impl InstanceSpec {
         self.requests
     }
 
+    /// The most that the instance can use, which quotas count: its limits and a monitor's overhead.
+    pub fn charged(&self) -> Resources {
+        match self.is_guest() && !self.fetch_only {
+            true => with_monitor_overhead(self.resources),
+            false => self.resources,
+        }
+    }
+
     /// Whether the instance must stop before its replacement starts: it holds ports of the node,
     /// devices or volumes that may be writable.
     pub fn is_exclusive(&self) -> bool {
@@ -165,9 +173,21 @@ impl InstanceSpec {
 
     /// The most replicas that a workload with this spec can have.
     pub fn replicas_max(&self) -> u32 {
-        match self.has_node_data() {
-            true => limits::REPLICAS_WITH_DATA_MAX,
-            false => limits::REPLICAS_MAX,
+        self.replica_limit().0
+    }
+
+    /// [`Self::replicas_max`], and the workloads that have this limit, for messages.
+    pub fn replica_limit(&self) -> (u32, &'static str) {
+        match self.vm() {
+            Some(vm) if vm.is_single() => {
+                (1, "a VM with a fixed address or a writable disk `path`")
+            }
+            Some(_) => (limits::REPLICAS_WITH_DATA_MAX, "a VM workload"),
+            None if self.has_node_data() => (
+                limits::REPLICAS_WITH_DATA_MAX,
+                "a workload with writable volumes",
+            ),
+            None => (limits::REPLICAS_MAX, "one workload"),
         }
     }
 
@@ -189,10 +209,6 @@ impl InstanceSpec {
     pub fn required_kind(&self) -> &str {
         match &self.kind {
             KindSpec::Container(container) if container.program.is_some() => ProcessSpec::KIND,
-            KindSpec::MicroVm(MicroVmSpec {
-                monitor: Some(monitor),
-                ..
-            }) => monitor.offered_kind(),
             kind => kind.name(),
         }
     }

@@ -36,6 +36,17 @@ impl VmSpec {
     /// The default of `ready_timeout`.
     pub const READY_TIMEOUT: Millis = Millis(600_000);
 
+    /// Whether a second replica on the node would use the same address or write the same file.
+    pub fn is_single(&self) -> bool {
+        self.disks
+            .iter()
+            .any(|disk| disk.path().is_some() && !disk.read_only)
+            || self
+                .networks
+                .iter()
+                .any(|nic| nic.mac_address.is_some() || nic.ip_address.is_some())
+    }
+
     /// The setting that opens a file of the node, which needs the same right as a host volume.
     pub fn host_file_setting(&self) -> Option<&'static str> {
         if self.disks.iter().any(|disk| disk.path().is_some()) {

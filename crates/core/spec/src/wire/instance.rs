@@ -49,6 +49,10 @@ pub(crate) fn fields(spec: &InstanceSpec) -> Map<String, Value> {
     if spec.requests.cpu.0 == 0 {
         resources.retain(|key, _| key != "cpu");
     }
+    // A VM's root disk is listed in `disks`.
+    if spec.vm().is_some() {
+        resources.retain(|key, _| key != "disk");
+    }
     let mut body = without_nulls(json!({
         "namespace": spec.namespace,
         "kind": spec.kind.name(),

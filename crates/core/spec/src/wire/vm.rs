@@ -1,10 +1,11 @@
 //! The request form of a VM's settings.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::instance::{duration, without_nulls};
 use super::said;
 use super::service::list;
+use crate::contents::digest;
 use crate::{VmDisk, VmImage, VmLogin, VmNetwork, VmSpec};
 
 pub(super) fn fields(vm: &VmSpec) -> Value {
@@ -17,6 +18,15 @@ pub(super) fn fields(vm: &VmSpec) -> Value {
         "firmware": vm.firmware,
         "ready_timeout": duration(vm.ready_timeout),
     })
+}
+
+/// Plans list disks by name, and user data by digest, because it is long and can contain passwords.
+pub(crate) fn plan_fields(vm: &VmSpec) -> Map<String, Value> {
+    let disks = vm.disks.iter().map(|it| (it.name.to_string(), disk(it)));
+    without_nulls(json!({
+        "disks": Map::from_iter(disks),
+        "cloud_init": vm.cloud_init.as_ref().map(|text| digest(text.as_bytes())),
+    }))
 }
 
 fn image(image: &VmImage) -> Value {

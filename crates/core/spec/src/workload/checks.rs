@@ -24,6 +24,11 @@ impl WorkloadSpec {
         if limit >= needed {
             return Ok(());
         }
+        if spec.vm().is_some() {
+            return Err(format!(
+                "max_unavailable is {limit}, but a VM stops before its next revision starts; raise it to {needed}"
+            ));
+        }
         let cause = if is_shared {
             "they share a writable volume"
         } else if update.order.is_some() {
@@ -74,11 +79,9 @@ impl WorkloadSpec {
     }
 
     pub(crate) fn check_replicas(&self) -> Result<(), String> {
-        let (count, most) = (self.most_replicas(), self.instance.replicas_max());
+        let (count, (most, of)) = (self.most_replicas(), self.instance.replica_limit());
         match count > most {
-            true => Err(format!(
-                "{count} replicas; the limit is {most} for a workload with writable volumes"
-            )),
+            true => Err(format!("{count} replicas; the limit is {most} for {of}")),
             false => Ok(()),
         }
     }

@@ -152,7 +152,10 @@ const JOB_FIELDS: &[(&str, &[&str])] = &[
     ("image: \"a b\"", &["is not an image"]),
     (
         "isolation: vm",
-        &["isolation", "expected sandbox or none, found \"vm\""],
+        &[
+            "isolation",
+            "expected sandbox, microvm or none, found \"vm\"",
+        ],
     ),
     (
         "resources: 2",

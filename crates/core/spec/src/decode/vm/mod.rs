@@ -1,0 +1,108 @@
+//! Decodes the fields of `kind: vm`.
+
+mod cloud_init;
+mod disks;
+mod image;
+mod login;
+mod networks;
+
+use prism_types::{Bytes, MilliCpu, Millis, Resources};
+
+use super::common;
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{UpdateOrder, VmFirmware, VmSpec, WorkloadSpec, limits};
+
+/// The fields that only a VM has.
+pub(super) const FIELDS: &[&str] = &[
+    "vcpus",
+    "memory_mb",
+    "pool",
+    "disks",
+    "networks",
+    "login",
+    "cloud_init",
+    "firmware",
+    "ready_timeout",
+];
+/// The container fields that a VM also has.
+pub(super) const CONTAINER_FIELDS: &[&str] = &["image", "hostname", "log_bytes"];
+/// An operating system takes longer to shut down than one program.
+pub(super) const DEFAULT_GRACE: Millis = Millis(60_000);
+const DEFAULT_MEMORY: Bytes = Bytes::mib(1_024);
+
+/// Whether a spec without `kind` can only be a VM.
+pub(super) fn is_implied(top: &Cursor<'_>) -> bool {
+    top.get("disks").is_some() && top.get("image").is_none() && top.get("command").is_none()
+}
+
+pub(super) fn vm(top: &Cursor<'_>) -> Result<VmSpec, SpecError> {
+    if let Some(update) = top.get("update") {
+        update.refuse(&["before"], "a VM cannot run a hook; use `cloud_init`")?;
+    }
+    if let Some(health) = top.get("health") {
+        health.refuse(
+            &["command"],
+            "a VM cannot run a health command; use `tcp` or `http`",
+        )?;
+    }
+    Ok(VmSpec {
+        image: top.optional("image", image::image)?,
+        networks: networks::networks(top)?,
+        login: top.optional("login", login::login)?,
+        cloud_init: top.optional("cloud_init", cloud_init::user_data)?,
+        firmware: top.optional("firmware", firmware)?.unwrap_or_default(),
+        ready_timeout: top
+            .optional("ready_timeout", ready_timeout)?
+            .unwrap_or(VmSpec::READY_TIMEOUT),
+        disks: disks::disks(top)?,
+    })
+}
+
+fn firmware(c: &Cursor<'_>) -> Result<VmFirmware, SpecError> {
+    match c.text("bios or uefi", 64)? {
+        "bios" => Ok(VmFirmware::Bios),
+        "uefi" => Ok(VmFirmware::Uefi),
+        other => Err(c.error(format!("expected bios or uefi, found {}", quoted(other)))),
+    }
+}
+
+fn ready_timeout(c: &Cursor<'_>) -> Result<Millis, SpecError> {
+    match c.duration()? {
+        timeout @ Millis(1_000..=86_400_000) => Ok(timeout),
+        other => Err(c.error(format!("expected 1s to 24h, found {other}"))),
+    }
+}
+
+/// The result has no disk, because storage pools account for a VM's disks.
+pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
+    for (alias, field) in [("vcpus", "cpu"), ("memory_mb", "memory")] {
+        if top.get("resources").is_some_and(|c| c.get(field).is_some()) {
+            top.refuse(
+                &[alias],
+                &format!("resources.{field} is also set; remove one of them"),
+            )?;
+        }
+    }
+    let least_mib = (limits::GUEST_MEMORY_MIN.0 >> 20) as u32;
+    let vcpus = top.optional("vcpus", |c| c.count(1, limits::VCPUS_MAX))?;
+    let mib = top.optional("memory_mb", |c| c.count(least_mib, u32::MAX))?;
+    let defaults = Resources {
+        cpu: MilliCpu(vcpus.unwrap_or(1) * 1_000),
+        memory: mib.map_or(DEFAULT_MEMORY, |mib| Bytes::mib(mib.into())),
+        ..Resources::default()
+    };
+    Ok(Resources {
+        disk: Bytes(0),
+        ..common::resources_or(top, defaults)?
+    })
+}
+
+/// Refuses a policy under which two guests would use one disk.
+pub(super) fn check_policy(top: &Cursor<'_>, spec: &WorkloadSpec) -> Result<(), SpecError> {
+    if spec.instance.vm().is_some() && spec.policy.update.order == Some(UpdateOrder::StartFirst) {
+        let message = "a VM must stop before its next revision opens its disks; use stop-first";
+        return Err(top.error_below("update.order", message.to_owned()));
+    }
+    Ok(())
+}

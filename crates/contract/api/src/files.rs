@@ -80,6 +80,25 @@ wire! {
         pub namespace: Option<String>,
         /// Node that stores the snapshot.
         pub node: Option<String>,
+        /// Whether the snapshot includes the sandbox's memory.
+        #[serde(default)]
+        pub memory: bool,
+    }
+
+    /// A snapshot of the disks of a workload's instance.
+    pub struct DiskSnapshotView {
+        /// Name, unique among the snapshots of these disks.
+        pub name: String,
+        /// Creation time.
+        pub created: TimeMs,
+    }
+
+    /// An attachment to a serial console. It closes after a minute without requests.
+    pub struct ConsoleView {
+        /// Channel ID.
+        pub id: String,
+        /// The `instance` parameter for requests to this channel.
+        pub instance: InstanceId,
     }
 
     /// Request to open a byte stream into a sandbox. Set exactly one field.

@@ -56,8 +56,8 @@ pub use data::{
 pub use error::{ErrorBody, retry_after, status_of};
 pub use exec::{BULK_LINES, ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};
 pub use files::{
-    ChannelOpen, ChannelTaken, ChannelView, FileEntryView, FileList, FileType, SnapshotView,
-    Stream, Written,
+    ChannelOpen, ChannelTaken, ChannelView, ConsoleView, DiskSnapshotView, FileEntryView, FileList,
+    FileType, SnapshotView, Stream, Written,
 };
 pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
 pub use job_progress::{JobNodeTasks, JobProgress};
@@ -74,7 +74,7 @@ pub use overview::{
     OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
 };
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
-pub use sandbox::{SandboxCreate, SandboxView, TimeoutBody};
+pub use sandbox::{SandboxCreate, SandboxForks, SandboxView, TimeoutBody};
 pub use schedule::{ScheduleRunView, ScheduleView};
 pub use schema::{Definitions, Described, Page};
 pub use stack::{
@@ -109,3 +109,5 @@ pub const KEY_MAX: usize = 128;
 pub const LIMIT_MAX: u32 = 1000;
 /// Default page size.
 pub const LIMIT_DEFAULT: u32 = 100;
+/// Maximum number of copies in one fork.
+pub const FORK_MAX: u32 = 100;

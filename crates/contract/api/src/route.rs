@@ -442,6 +442,12 @@ NodeLabel,
     SandboxStop,
     /// `POST /sandboxes/{id}/start`
     SandboxStart,
+    /// `POST /sandboxes/{id}/pause`
+    SandboxPause,
+    /// `POST /sandboxes/{id}/resume`
+    SandboxResume,
+    /// `POST /sandboxes/{id}/fork`
+    SandboxFork,
     /// `GET /sandboxes/{id}/execs/{exec}/events`
     ExecEvents,
     /// `GET /sandboxes/{id}/archive`
@@ -614,6 +620,22 @@ NodeLabel,
     WorkloadExecSignal,
     /// `POST /workloads/{name}/execs/{exec}/resize`
     WorkloadExecResize,
+    /// `POST /workloads/{name}/console`
+    WorkloadConsoleOpen,
+    /// `GET /workloads/{name}/console/{channel}`
+    WorkloadConsoleRead,
+    /// `POST /workloads/{name}/console/{channel}`
+    WorkloadConsoleWrite,
+    /// `DELETE /workloads/{name}/console/{channel}`
+    WorkloadConsoleClose,
+    /// `GET /workloads/{name}/snapshots`
+    WorkloadSnapshotList,
+    /// `POST /workloads/{name}/snapshots/{snapshot}`
+    WorkloadSnapshotCreate,
+    /// `POST /workloads/{name}/snapshots/{snapshot}/restore`
+    WorkloadSnapshotRestore,
+    /// `DELETE /workloads/{name}/snapshots/{snapshot}`
+    WorkloadSnapshotDelete,
     /// `GET /stacks`
     StackList,
     /// `PUT /stacks/{name}`

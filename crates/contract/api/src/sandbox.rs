@@ -40,6 +40,9 @@ wire! {
         pub owner_token: Option<prism_types::TokenId>,
         /// Current state.
         pub status: InstanceState,
+        /// Whether the sandbox is paused. Its `status` is then `RUNNING`, and it does not expire.
+        #[serde(default)]
+        pub paused: bool,
         /// Root file system.
         pub image: String,
         /// Snapshot that the sandbox was created from.
@@ -77,12 +80,29 @@ wire! {
         pub attached: Option<serde_json::Value>,
     }
 
+    /// The result of a fork.
+    pub struct SandboxForks {
+        /// The copies.
+        pub items: Vec<SandboxView>,
+    }
+
     /// Request to reset a sandbox's lifetime, counted from now.
     #[request]
     pub struct TimeoutBody {
         /// New lifetime, such as `30m`. No limit if omitted or `0`.
         #[serde(default, deserialize_with = "crate::lenient::maybe")]
         pub timeout: Option<String>,
+    }
+}
+
+impl SandboxView {
+    /// The status to show to people, which can also be `PAUSED`.
+    pub fn shown_status(&self) -> &'static str {
+        if self.paused {
+            "PAUSED"
+        } else {
+            self.status.as_str()
+        }
     }
 }
 

@@ -17,6 +17,7 @@ mod stacks;
 mod sweeps;
 mod webhooks;
 mod workload_instances;
+mod workload_machines;
 mod workloads;
 
 const PARTS: &[&[Route]] = &[
@@ -28,6 +29,7 @@ const PARTS: &[&[Route]] = &[
     sandboxes::ROUTES,
     workloads::ROUTES,
     workload_instances::ROUTES,
+    workload_machines::ROUTES,
     stacks::ROUTES,
     schedules::ROUTES,
     access::ROUTES,

@@ -371,18 +371,33 @@ pub(crate) async fn dispatch(
         Op::FileGet | Op::FileEntries => boxed(|| files::get(app, &request)).await,
         Op::FilePut => boxed(|| files::put(app, request)).await,
         Op::FileDelete => boxed(|| files::delete(app, &request)).await,
+        Op::SandboxPause | Op::SandboxResume => {
+            boxed(|| to_the_end(sandboxes::set_paused(app.clone(), request))).await
+        }
+        Op::SandboxFork => boxed(|| to_the_end(crate::forks::fork(app.clone(), request))).await,
         Op::SandboxStop => boxed(|| sandboxes::stop(app, &request)).await,
         Op::SandboxStart => boxed(|| sandboxes::start(app, &request)).await,
         Op::ExecEvents | Op::WorkloadExecEvents => boxed(|| execs::events(app, request)).await,
         Op::ArchiveGet => boxed(|| files::pack(app, &request)).await,
         Op::ArchivePut => boxed(|| files::unpack(app, &request)).await,
         Op::ChannelOpen => boxed(|| crate::channels::open(app, &request)).await,
-        Op::ChannelRead => boxed(|| crate::channels::read(app, &request)).await,
-        Op::ChannelWrite => boxed(|| crate::channels::write(app, &request)).await,
-        Op::ChannelClose => boxed(|| crate::channels::close(app, &request)).await,
+        Op::ChannelRead | Op::WorkloadConsoleRead => {
+            boxed(|| crate::channels::read(app, &request)).await
+        }
+        Op::ChannelWrite | Op::WorkloadConsoleWrite => {
+            boxed(|| crate::channels::write(app, &request)).await
+        }
+        Op::ChannelClose | Op::WorkloadConsoleClose => {
+            boxed(|| crate::channels::close(app, &request)).await
+        }
         Op::SnapshotListAll => boxed(|| snapshots::list_all(app, &request)).await,
         Op::SnapshotDelete => boxed(|| to_the_end(snapshots::delete(app.clone(), request))).await,
         Op::SnapshotList => boxed(|| snapshots::list(app, &request)).await,
+        Op::WorkloadConsoleOpen => boxed(|| crate::channels::open_console(app, &request)).await,
+        Op::WorkloadSnapshotList => boxed(|| workloads::snapshots::list(app, &request)).await,
+        Op::WorkloadSnapshotCreate | Op::WorkloadSnapshotRestore | Op::WorkloadSnapshotDelete => {
+            boxed(|| to_the_end(workloads::snapshots::change(app.clone(), request))).await
+        }
         Op::SnapshotCreate => boxed(|| to_the_end(snapshots::create(app.clone(), request))).await,
         Op::WorkloadList => boxed(|| workloads::list(app, &request)).await,
         Op::WorkloadApply => boxed(|| workloads::apply(app, &request)).await,

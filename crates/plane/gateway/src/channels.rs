@@ -1,5 +1,5 @@
-//! Handlers for `/sandboxes/{id}/channels`: byte streams to ports and files in a sandbox. They use
-//! ordinary HTTP requests so that they work through any proxy.
+//! Handlers for `/sandboxes/{id}/channels`: byte streams to ports and files in a sandbox, and to
+//! consoles. They use ordinary HTTP requests so that they work through any proxy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
-use prism_api::{ChannelOpen, ChannelTaken, ChannelView, Op, Route};
+use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, Op, Route};
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
 use prism_state::Subject;
-use prism_types::{Endpoint, Reason, Rejection};
+use prism_types::{Endpoint, Noun, Reason, Rejection};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
@@ -18,6 +18,7 @@ use crate::app::App;
 use crate::files::absolute;
 use crate::sandboxes::{LocatedInstance, place};
 use crate::stream::{self, Sink};
+use crate::workloads::locate;
 use crate::{answer, pipeline};
 
 /// How often the node is told that a slow reader is still there.
@@ -29,7 +30,7 @@ pub(crate) struct Channel {
     number: u64,
 }
 
-fn unexpected() -> NodeError {
+pub(crate) fn unexpected() -> NodeError {
     Rejection::new(Reason::Internal, "the node sent an unexpected response")
 }
 
@@ -44,8 +45,11 @@ impl Channel {
         }
     }
 
-    async fn named(app: &App, request: &ApiRequest, id: &str) -> ApiResult<Self> {
-        let place = place(app, request, true).await?;
+    async fn named(app: &Arc<App>, request: &ApiRequest, id: &str) -> ApiResult<Self> {
+        let place = match request.route.noun {
+            Noun::Workloads => locate::for_exec(app, request, true).await?,
+            _ => place(app, request, true).await?,
+        };
         let number = u64::from_str_radix(id, 16)
             .map_err(|_| ApiError::not_found("there is no such channel"))?;
         Ok(Self { place, number })
@@ -157,6 +161,23 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         )
         .await?;
     view(Some(channel.number))
+}
+
+pub(crate) async fn open_console(
+    app: &Arc<App>,
+    request: &ApiRequest,
+) -> ApiResult<Response<Body>> {
+    let LocatedInstance {
+        id, node, subject, ..
+    } = locate::for_exec(app, request, false).await?;
+    let call = node.channel(id, ChannelCall::OpenConsole);
+    let ChannelAnswer::Opened(number) = app.on_node(request, subject, call).await? else {
+        return Err(unexpected().into());
+    };
+    answer::json(&ConsoleView {
+        id: format!("{number:016x}"),
+        instance: id,
+    })
 }
 
 pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

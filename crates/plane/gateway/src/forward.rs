@@ -27,7 +27,10 @@ const KEPT: usize = 32;
 /// A body up to this many bytes can be sent twice.
 const SMALL: u64 = 64 << 10;
 /// What the next leader would do once more: it goes to a node, and its key is at most in the memory of the leader that had it.
-const KEYS_OF_ONE_LEADER: [Op; 7] = [
+const KEYS_OF_ONE_LEADER: [Op; 10] = [
+    Op::WorkloadConsoleWrite,
+    Op::WorkloadSnapshotCreate,
+    Op::WorkloadSnapshotDelete,
     Op::ExecInput,
     Op::ExecSignal,
     Op::WorkloadExecInput,

@@ -105,13 +105,35 @@ pub(crate) async fn serve(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<
     };
     match request.route.op {
         // These are no command with the key, so it is not stored. Who hangs up is the one who repeats.
-        ExecInput | ChannelWrite | SnapshotCreate | FilePut | FileDelete | ArchivePut
-        | ExecSignal | ExecResize | SandboxSignal | SecretSet | VolumePut | VolumeRemove
-        | ImageRemove | SnapshotDelete | WebhookTest | WorkloadExecInput | WorkloadExecSignal
-        | WorkloadExecResize => {
+        ExecInput
+        | ChannelWrite
+        | SnapshotCreate
+        | FilePut
+        | FileDelete
+        | ArchivePut
+        | ExecSignal
+        | ExecResize
+        | SandboxSignal
+        | SecretSet
+        | VolumePut
+        | VolumeRemove
+        | ImageRemove
+        | SnapshotDelete
+        | WebhookTest
+        | WorkloadExecInput
+        | WorkloadExecSignal
+        | WorkloadExecResize
+        | SandboxPause
+        | SandboxResume
+        | WorkloadConsoleWrite
+        | WorkloadSnapshotCreate
+        | WorkloadSnapshotRestore
+        | WorkloadSnapshotDelete => {
             return to_the_end(remembered(app.clone(), key, request)).await;
         }
-        ChannelOpen | ChannelClose => return remembered(app.clone(), key, request).await,
+        ChannelOpen | ChannelClose | WorkloadConsoleOpen | WorkloadConsoleClose => {
+            return remembered(app.clone(), key, request).await;
+        }
         _ => {}
     }
     let Ok(Some(first)) = app

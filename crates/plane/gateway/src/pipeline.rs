@@ -257,7 +257,10 @@ async fn placed(
 }
 
 fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, request_id: &str) {
-    if matches!(route.op, Op::ChannelWrite | Op::ContentWrite) {
+    if matches!(
+        route.op,
+        Op::ChannelWrite | Op::WorkloadConsoleWrite | Op::ContentWrite
+    ) {
         return;
     }
     let (token, role) = (caller.token, caller.role);
@@ -429,6 +432,8 @@ fn adds(op: Op) -> bool {
             | Op::StackPlan
             | Op::StackRedeploy
             | Op::SnapshotCreate
+            | Op::SandboxFork
+            | Op::WorkloadSnapshotCreate
             | Op::ImageLoad
             | Op::ImagePull
             | Op::ContentWrite

@@ -34,7 +34,11 @@ pub(crate) fn begin(route: Option<&Route>, request: &mut Request<Body>, request_
 fn starts_trace(route: &Route) -> bool {
     let is_chunk = matches!(
         route.op,
-        Op::ChannelWrite | Op::ContentWrite | Op::ExecInput | Op::WorkloadExecInput
+        Op::ChannelWrite
+            | Op::WorkloadConsoleWrite
+            | Op::ContentWrite
+            | Op::ExecInput
+            | Op::WorkloadExecInput
     );
     route.changes() && !is_chunk
 }

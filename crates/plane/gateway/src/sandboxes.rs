@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 
-use prism_api::{SandboxView, TimeoutBody};
-use prism_protocol::NodeRpc;
+use prism_api::{Op, SandboxView, TimeoutBody};
+use prism_protocol::{InstanceCall, NodeRpc};
 use prism_spec::{ImageRef, KindSpec};
-use prism_state::{Command, InstanceRecord, State, Subject};
+use prism_state::{Command, DataFormat, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -29,6 +29,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         owner: state.owner(record.id.0).map(|by| by.name.to_string()),
         owner_token: state.owner(record.id.0).map(|by| by.token),
         status: record.state,
+        paused: record.pause.is_some(),
         image: match spec.image() {
             ImageRef::Host => "host".to_owned(),
             ImageRef::Named(name) => name.clone(),
@@ -135,6 +136,31 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     app.propose(request, Command::StartSandbox { id }).await?;
     submit::settled(app, id).await;
     by_id(app, id).await
+}
+
+/// Pauses or resumes a sandbox. Responds once the node's report of the change is committed.
+pub(crate) async fn set_paused(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    let paused = request.route.op == Op::SandboxPause;
+    let LocatedInstance {
+        id, node, subject, ..
+    } = place(&app, &request, false).await?;
+    if app.control.read(State::data_format).await == DataFormat::Legacy {
+        let message = "older servers cannot record a pause; upgrade all servers first";
+        return Err(ApiError::new(Reason::WrongState, message).retryable());
+    }
+    let _turn = app.locks.turn(format!("pause {id}")).await;
+    let call = node.instance_call(id, InstanceCall::SetPaused(paused));
+    app.on_node(&request, subject, call).await?;
+    let is_pending = move |s: &State| {
+        s.sandbox(id)
+            .is_some_and(|b| b.state == InstanceState::Running && b.pause.is_some() != paused)
+    };
+    submit::wait_while(&app, id, is_pending).await;
+    if app.control.read(is_pending).await {
+        let message = format!("the node of sandbox {id} has not reported the change; try again");
+        return Err(ApiError::new(Reason::Lost, message).retryable());
+    }
+    by_id(&app, id).await
 }
 
 /// Refuses while its node is away, or has not ended it yet.

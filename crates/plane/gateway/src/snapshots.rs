@@ -7,8 +7,8 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::SnapshotView;
 use prism_control::{LocatedSnapshot, snapshot_namespace, snapshots_of};
-use prism_protocol::{NodeRpc, Snapshot, SnapshotCall};
-use prism_spec::{ImageRef, SandboxSpec};
+use prism_protocol::{NodeRpc, Snapshot, SnapshotCall, SnapshotOrigin};
+use prism_spec::SandboxSpec;
 use prism_state::{InstanceRecord, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
@@ -24,7 +24,7 @@ const ENTRY: u64 = 2048;
 /// A snapshot, and where it is.
 struct FoundSnapshot {
     view: SnapshotView,
-    image: Option<ImageRef>,
+    origin: Option<SnapshotOrigin>,
     node: (NodeId, Arc<dyn NodeRpc>),
 }
 
@@ -37,6 +37,9 @@ fn view(state: &State, node: Option<NodeId>, snapshot: Snapshot) -> SnapshotView
         bytes: info.bytes,
         files: info.files,
         created: info.created,
+        memory: origin
+            .as_ref()
+            .is_some_and(|origin| origin.memory.is_some()),
         name: origin
             .and_then(|origin| origin.name)
             .map(|name| name.to_string()),
@@ -56,11 +59,7 @@ async fn seen(app: &App, request: &ApiRequest) -> (Vec<FoundSnapshot>, usize) {
             visibility.only.is_none() || namespace.is_some_and(|n| visibility.sees(&n.name))
         };
         let found = |at: LocatedSnapshot| FoundSnapshot {
-            image: at
-                .snapshot
-                .origin
-                .as_ref()
-                .map(|origin| origin.image.clone()),
+            origin: at.snapshot.origin.clone(),
             view: view(state, (!at.from_bucket).then_some(at.on), at.snapshot),
             node: (at.on, at.node),
         };
@@ -137,16 +136,14 @@ pub(crate) async fn resolve(
         return Ok((None, 0));
     };
     let found = find(app, request, text, Some(spec.namespace.as_str())).await?;
+    crate::snapshot_settings::inherit(spec, &request.body, found.origin.as_ref())?;
     let (room, size) = (spec.resources.disk, found.view.bytes);
-    if room.0 > 0 && size > room.0.saturating_add(found.view.files * ENTRY) {
+    if !found.view.memory && room.0 > 0 && size > room.0.saturating_add(found.view.files * ENTRY) {
         let size = Bytes(size.next_multiple_of(1 << 20));
         let why = format!("resources.disk: {room} is less than the snapshot size of {size}");
         return Err(ApiError::invalid(why).detail("field", "resources.disk"));
     }
     spec.snapshot = Some(found.view.id);
-    if let Some(image) = found.image.filter(|_| spec.image == ImageRef::Host) {
-        spec.image = image;
-    }
     let only_in_bucket = found.view.node.is_none();
     let needs_node = |s: &State| {
         let mut records = s.nodes().map(|node| node.record());
@@ -269,6 +266,25 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     answer::json(&found.view)
 }
 
+async fn take(
+    app: &App,
+    place: &sandboxes::LocatedInstance,
+    name: Option<Name>,
+    with_memory: bool,
+) -> Result<Vec<Snapshot>, prism_protocol::NodeError> {
+    app.control.enable_snapshot_bucket(&*place.node).await;
+    let call = match name {
+        _ if with_memory => SnapshotCall::TakeMemory(place.id, name),
+        Some(_) => SnapshotCall::Take(place.id, name),
+        // Older nodes have only this call.
+        None => {
+            let info = place.node.snapshot(place.id).await?;
+            return Ok(vec![Snapshot { info, origin: None }]);
+        }
+    };
+    place.node.snapshot_call(call).await
+}
+
 pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let app = &app;
     let name = request
@@ -281,21 +297,7 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     })?;
     let sandbox = sandboxes::with_files(app, &request).await?;
     let place = sandboxes::place_of(app, sandbox.id, sandbox.is_kept()).await?;
-    let work = async {
-        app.control.enable_snapshot_bucket(&*place.node).await;
-        match &name {
-            None => Ok(vec![Snapshot {
-                info: place.node.snapshot(place.id).await?,
-                origin: None,
-            }]),
-            Some(_) => {
-                place
-                    .node
-                    .snapshot_call(SnapshotCall::Take(place.id, name.clone()))
-                    .await
-            }
-        }
-    };
+    let work = take(app, &place, name.clone(), request.query.flag("memory"));
     // Under a disk quota, several at once would count each other, and all be refused.
     let namespace = &sandbox.spec.namespace;
     let has_quota = |s: &State| {

@@ -289,19 +289,25 @@ pub(crate) async fn past(
     id: InstanceId,
     states: &[InstanceState],
 ) -> Option<InstanceState> {
+    let state = move |s: &State| s.sandbox(id).map(|b| b.state);
+    let is_pending = |s: &State| state(s).is_some_and(|state| states.contains(&state));
+    wait_while(app, id, is_pending).await;
+    app.control.read(state).await
+}
+
+/// Checks `is_pending` at each change of a sandbox, for at most the configured time.
+pub(crate) async fn wait_while(app: &App, id: InstanceId, is_pending: impl Fn(&State) -> bool) {
     let deadline = tokio::time::Instant::now() + app.config.start_wait;
     let wait = app.control.await_change(id.0);
     loop {
         let change = wait.change();
-        let state = app.control.read(|s| s.sandbox(id).map(|b| b.state)).await;
-        match state {
-            Some(state) if states.contains(&state) => {}
-            other => return other,
+        if !app.control.read(&is_pending).await {
+            return;
         }
         tokio::select! {
             () = change => {}
-            () = app.stop.cancelled() => return state,
-            () = tokio::time::sleep_until(deadline) => return state,
+            () = app.stop.cancelled() => return,
+            () = tokio::time::sleep_until(deadline) => return,
         }
     }
 }

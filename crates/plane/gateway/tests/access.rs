@@ -376,6 +376,9 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         Op::ArchivePut, Op::ChannelOpen, Op::SnapshotDelete, Op::ChannelWrite, Op::ChannelClose,
         Op::KeyInstall, Op::KeyUse, Op::KeyRemove,
         Op::ClusterRestore, Op::WorkloadPlan, Op::WorkloadExecInput, Op::WorkloadExecResize,
+        // These need a driver; see the daemon's facet tests.
+        Op::SandboxPause, Op::SandboxResume, Op::SandboxFork, Op::WorkloadConsoleOpen, Op::WorkloadConsoleWrite, Op::WorkloadConsoleClose,
+        Op::WorkloadSnapshotCreate, Op::WorkloadSnapshotRestore, Op::WorkloadSnapshotDelete,
         // See workloads/stacks.rs.
         Op::StackApply, Op::StackPlan, Op::StackDelete, Op::StackRedeploy, Op::StackPush,
         // These need a schedule or a Vault; see schedules.rs and vault_secrets.rs.

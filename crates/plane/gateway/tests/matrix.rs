@@ -138,6 +138,7 @@ fn request(route: &Route, subject: &str) -> Request {
         .replace("{id}", subject)
         .replace("{name}", subject)
         .replace("{exec}", "nothing")
+        .replace("{snapshot}", "nothing")
         .replace("{channel}", "1");
     if route.query.iter().any(|p| p.name == "path") {
         path.push_str("?path=x");

@@ -9,14 +9,25 @@ use crate::row::{
     STREAM, WITHIN, get, param, post, row,
 };
 use crate::{
-    ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FileList, Page, Role,
-    SandboxView, SignalBody, SnapshotView, TimeoutBody, TtySize, Written,
+    ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FORK_MAX, FileList,
+    Page, Role, SandboxForks, SandboxView, SignalBody, SnapshotView, TimeoutBody, TtySize, Written,
 };
 
 const ENTRY_LIMIT: Param = param(
     "limit",
     LIMIT.kind,
     "Maximum number of entries. Default: all",
+);
+
+const MEMORY: Param = param(
+    "memory",
+    ParamKind::Flag,
+    "Include the memory, so that new sandboxes continue the running processes",
+);
+const COPIES: Param = param(
+    "count",
+    ParamKind::Integer(FORK_MAX as u64),
+    "Number of copies, 1 to 100. Default: 1",
 );
 
 pub(super) const ROUTES: &[Route] = &[
@@ -259,7 +270,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "Create a snapshot of a sandbox's file system",
     )
-    .query(&[WITHIN, param("name", ParamKind::Text, "Snapshot name")])
+    .query(&[WITHIN, param("name", ParamKind::Text, "Snapshot name"), MEMORY])
     .created()
     .answers(json::<SnapshotView>()),
     post(
@@ -276,6 +287,30 @@ pub(super) const ROUTES: &[Route] = &[
         "Restart a stopped sandbox with its files",
     )
     .answers(json::<SandboxView>()),
+    post(
+        Op::SandboxPause,
+        "/api/v1/sandboxes/{id}/pause",
+        Noun::Sandboxes,
+        "Freeze a sandbox's processes and lifetime",
+    )
+    .answers(json::<SandboxView>()),
+    post(
+        Op::SandboxResume,
+        "/api/v1/sandboxes/{id}/resume",
+        Noun::Sandboxes,
+        "Resume a paused sandbox",
+    )
+    .answers(json::<SandboxView>()),
+    post(
+        Op::SandboxFork,
+        "/api/v1/sandboxes/{id}/fork",
+        Noun::Sandboxes,
+        "Copy a sandbox with its processes, and wait up to 10 seconds for the copies to start",
+    )
+    .verb(Verb::Create)
+    .query(&[WITHIN, COPIES])
+    .created()
+    .answers(json::<SandboxForks>()),
     get(
         Op::ExecEvents,
         "/api/v1/sandboxes/{id}/execs/{exec}/events",

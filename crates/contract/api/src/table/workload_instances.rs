@@ -10,7 +10,7 @@ use crate::row::{
 };
 use crate::{ExecBody, ExecEvent, ExecView, InstanceView, Page, Role, SignalBody, TtySize};
 
-const INSTANCE: Param = param(
+pub(super) const INSTANCE: Param = param(
     "instance",
     ParamKind::Text,
     "Instance ID, or a slot number for that slot's current replica. Default: the lowest slot",

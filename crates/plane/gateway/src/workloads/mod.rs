@@ -13,6 +13,7 @@ pub(crate) mod plan;
 mod preconditions;
 pub(crate) mod prepare;
 pub(crate) mod revisions;
+pub(crate) mod snapshots;
 mod status;
 mod view;
 pub(crate) mod wait;

@@ -43,6 +43,9 @@ wire! {
         /// Whether the sandbox is paused. Its `status` is then `RUNNING`, and it does not expire.
         #[serde(default)]
         pub paused: bool,
+        /// Whether the driver on the sandbox's node can pause it.
+        #[serde(default)]
+        pub pausable: bool,
         /// Root file system.
         pub image: String,
         /// Snapshot that the sandbox was created from.

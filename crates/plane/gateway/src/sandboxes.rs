@@ -30,6 +30,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         owner_token: state.owner(record.id.0).map(|by| by.token),
         status: record.state,
         paused: record.pause.is_some(),
+        pausable: is_pausable(state, record),
         image: match spec.image() {
             ImageRef::Host => "host".to_owned(),
             ImageRef::Named(name) => name.clone(),
@@ -54,6 +55,12 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         kept: record.is_kept().then_some(true),
         kept_until: record.due().filter(|_| record.is_kept()),
     }
+}
+
+fn is_pausable(state: &State, record: &InstanceRecord) -> bool {
+    let node = record.node.and_then(|id| state.node(id));
+    let driver = node.and_then(|node| node.record().offers.drivers.get(record.spec.kind.name()));
+    driver.is_some_and(|status| status.can_pause)
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {

@@ -1,17 +1,18 @@
-//! Byte streams to ports and files in a sandbox.
+//! Byte streams to ports and files in a sandbox, and to consoles.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use prism_api::{BODY_MAX, ChannelTaken, ChannelView};
-use prism_types::Endpoint;
+use prism_api::{BODY_MAX, ChannelTaken, ChannelView, ConsoleView};
+use prism_types::{Endpoint, InstanceId};
 use serde_json::{Value, json};
 
 use crate::sandboxes::sandbox;
 use crate::transport::Call;
 use crate::url::Target;
-use crate::{ByteStream, Client, Result, Sandboxes};
+use crate::workloads::workload;
+use crate::{ByteStream, Client, Result, Sandboxes, Workloads};
 
 /// How long the far end may take, on top of the client's timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -20,7 +21,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Channel {
     client: Client,
-    sandbox: String,
+    /// The sandbox or workload.
+    owner: String,
+    /// Set for a console.
+    instance: Option<InstanceId>,
     id: String,
 }
 
@@ -29,7 +33,8 @@ async fn open(client: &Client, of: &str, to: Value) -> Result<Option<Channel>> {
     let view: ChannelView = client.answer(call.patient(PATIENCE)).await?;
     Ok(view.id.map(|id| Channel {
         client: client.clone(),
-        sandbox: of.to_owned(),
+        owner: of.to_owned(),
+        instance: None,
         id,
     }))
 }
@@ -57,9 +62,32 @@ impl Sandboxes<'_> {
     }
 }
 
+impl Workloads<'_> {
+    /// Attaches to a serial console. `instance` is an ID or a slot; the lowest slot by default.
+    ///
+    /// # Errors
+    /// If the instance is not running or has no console, or the request fails.
+    pub async fn console(&self, name: &str, instance: Option<&str>) -> Result<Channel> {
+        let call = Call::post(workload(name).push("console").maybe("instance", instance));
+        let view: ConsoleView = self.0.answer(call.patient(PATIENCE)).await?;
+        Ok(Channel {
+            client: self.0.clone(),
+            owner: name.to_owned(),
+            instance: Some(view.instance),
+            id: view.id,
+        })
+    }
+}
+
 impl Channel {
     fn at(&self) -> Target {
-        sandbox(&self.sandbox).push("channels").push(&self.id)
+        match self.instance {
+            None => sandbox(&self.owner).push("channels").push(&self.id),
+            Some(instance) => workload(&self.owner)
+                .push("console")
+                .push(&self.id)
+                .query("instance", instance),
+        }
     }
 
     /// Waits for the next connection to one that listens.
@@ -68,9 +96,7 @@ impl Channel {
     /// As the server says, or when it cannot be reached.
     pub async fn accept(&self) -> Result<Self> {
         loop {
-            if let Some(next) =
-                open(&self.client, &self.sandbox, json!({"accept": self.id})).await?
-            {
+            if let Some(next) = open(&self.client, &self.owner, json!({"accept": self.id})).await? {
                 return Ok(next);
             }
         }

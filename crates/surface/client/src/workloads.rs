@@ -54,7 +54,7 @@ impl Client {
     }
 }
 
-fn workload(name: &str) -> Target {
+pub(crate) fn workload(name: &str) -> Target {
     Target::new(WORKLOADS).push(name)
 }
 

@@ -6,7 +6,7 @@ mod transfer;
 
 use axum::Router;
 use axum::routing::{get, post};
-use prism_api::{Op, Page, SandboxView};
+use prism_api::{Op, Page, SandboxForks, SandboxView};
 use prism_types::InstanceState;
 
 use super::workloads::cells;
@@ -40,7 +40,7 @@ fn title(sandbox: &SandboxView) -> String {
 
 /// The title and tabs of a sandbox's pages. `current` is the page's path below the sandbox.
 pub(super) fn layout(cx: &PageContext, sandbox: &SandboxView, current: &str) -> Layout {
-    let is_running = sandbox.status == InstanceState::Running;
+    let is_running = sandbox.status == InstanceState::Running && !sandbox.paused;
     let mut tabs = Tabs::new("Sandbox");
     for (label, suffix, available) in [
         ("Details", "", true),
@@ -80,7 +80,7 @@ async fn list(cx: PageContext) -> PageResult {
     for sandbox in &page.items {
         let row = vec![
             Cell::link(title(sandbox), sandbox_url(&cx, sandbox, "")),
-            Cell::state(sandbox.status),
+            Cell::state(sandbox.shown_status()),
             Cell::text(cells::image_name(&sandbox.image)),
             cells::node(&cx, sandbox.node_id, sandbox.node.as_deref()),
             Cell::text(&sandbox.namespace),
@@ -106,10 +106,22 @@ async fn create(cx: PageContext) -> PageResult {
     cx.redirect(&sandbox_url(&cx, &sandbox, ""))
 }
 
+async fn fork(cx: &PageContext) -> PageResult {
+    let forks: SandboxForks = cx.api(Op::SandboxFork, &[cx.param("id")]).fetch().await?;
+    let copy = forks
+        .items
+        .first()
+        .ok_or_else(|| PageError::not_found("The copy no longer exists."))?;
+    cx.redirect(&sandbox_url(cx, copy, ""))
+}
+
 async fn change(cx: PageContext) -> PageResult {
     let op = match cx.param("action") {
         "start" => Op::SandboxStart,
         "stop" => Op::SandboxStop,
+        "pause" => Op::SandboxPause,
+        "resume" => Op::SandboxResume,
+        "fork" => return fork(&cx).await,
         "delete" => Op::SandboxDelete,
         _ => return Err(PageError::not_found("Sandboxes have no such action.")),
     };

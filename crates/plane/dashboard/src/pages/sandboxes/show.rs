@@ -32,13 +32,21 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let delete = action(Op::SandboxDelete, "Delete", "/delete")
         .confirm(format!("Delete {name} and its files?"))
         .when(is_kept || !sandbox.status.is_final());
+    let can_pause = sandbox.pausable && sandbox.status == InstanceState::Running;
     layout(&cx, &sandbox, "")
-        .badge(Badge::state(sandbox.status))
+        .badge(Badge::state(sandbox.shown_status()))
         .action(
             action(Op::SandboxStart, "Start", "/start")
                 .when(is_kept)
                 .primary(),
         )
+        .action(
+            action(Op::SandboxResume, "Resume", "/resume")
+                .when(sandbox.paused)
+                .primary(),
+        )
+        .action(action(Op::SandboxPause, "Pause", "/pause").when(can_pause && !sandbox.paused))
+        .action(action(Op::SandboxFork, "Fork", "/fork").when(can_pause))
         .action(stop)
         .action(delete)
         .live("sandboxes")
@@ -65,6 +73,7 @@ fn facts(cx: &PageContext, sandbox: &SandboxView) -> Facts {
             sandbox.kept_until.map(|at| cx.time(at)).unwrap_or_default(),
         ),
         (None, Some(at)) => facts.cell("Expires", Cell::time(cx, at).note(cx.ago(at))),
+        (None, None) if sandbox.paused => facts.text("Expires", "Not while paused"),
         (None, None) => facts.text("Expires", "Never"),
     }
 }

@@ -227,7 +227,7 @@ impl InputForwarder<'_> {
 }
 
 /// Standard input can only be read by blocking, so a thread of its own does; it ends with the process.
-fn read_ahead() -> mpsc::Receiver<Bytes> {
+pub(crate) fn read_ahead() -> mpsc::Receiver<Bytes> {
     let (send, pieces) = mpsc::channel(AHEAD);
     std::thread::spawn(move || {
         let mut stdin = crate::stdio::stdin();

@@ -7,9 +7,11 @@ mod exec;
 mod exec_input;
 mod exec_target;
 mod execs;
+mod fork;
 mod forward;
 mod full_disk;
 pub mod node_storage;
+mod pause;
 mod screen;
 mod snapshot;
 mod terminal;
@@ -17,7 +19,9 @@ mod terminal;
 pub use create::pair;
 pub use env::variable;
 pub use exec::ExecOptions;
+pub(super) use exec_input::read_ahead;
 pub use exec_target::ExecTarget;
+pub(super) use terminal::RawMode;
 
 use clap::Subcommand;
 use prism_api::{Op, SandboxView, Stream, TimeoutBody};
@@ -108,6 +112,12 @@ pub enum SandboxCommand {
         /// Sandbox ID or name
         sandbox: String,
     },
+    /// Freeze the processes and lifetime of microVM sandboxes
+    Pause(pause::PauseArgs),
+    /// Resume paused sandboxes
+    Resume(pause::PauseArgs),
+    /// Copy a microVM sandbox with its running processes
+    Fork(fork::ForkArgs),
     /// Set a new lifetime for a sandbox, counted from now
     Extend {
         /// Sandbox ID or name
@@ -162,10 +172,14 @@ impl SandboxCommand {
             Self::Attach { which, .. } | Self::Kill { which, .. } => {
                 (Some(which.sandbox.clone()), false)
             }
+            Self::Fork(args) => (Some(args.sandbox.clone()), true),
             Self::Forward(args) => (Some(args.sandbox.clone()), false),
             Self::Exec(args) => (Some(args.sandbox.clone()), false),
             // Of several, the first ones are gone when a later one cannot be removed.
-            Self::Rm { sandboxes } | Self::Stop { sandboxes } => {
+            Self::Rm { sandboxes }
+            | Self::Stop { sandboxes }
+            | Self::Pause(pause::PauseArgs { sandboxes })
+            | Self::Resume(pause::PauseArgs { sandboxes }) => {
                 (sandboxes.first().cloned(), sandboxes.len() == 1)
             }
         }
@@ -210,6 +224,9 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         SandboxCommand::Kill { which, signal } => {
             execs::kill(&which, signal.as_deref(), server, out).await?
         }
+        SandboxCommand::Pause(args) => args.run(Op::SandboxPause, "paused", server, out).await?,
+        SandboxCommand::Resume(args) => args.run(Op::SandboxResume, "resumed", server, out).await?,
+        SandboxCommand::Fork(args) => fork::run(args, server, out).await?,
         SandboxCommand::Stop { sandboxes } => stop(&sandboxes, server, out).await?,
         SandboxCommand::Start { sandbox } => {
             let ask = RawRequest::new(Op::SandboxStart)
@@ -344,10 +361,11 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
     ]);
     let now = now();
     for s in typed_all::<SandboxView>(items)? {
+        let status = s.shown_status();
         t.row([
             s.id.to_string(),
             s.name.unwrap_or_default(),
-            s.status.to_string(),
+            status.to_owned(),
             s.image,
             s.node.unwrap_or_default(),
             human::age(s.created, now),
@@ -371,7 +389,7 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     if let Some(owner) = &s.owner {
         t.row(["owner", owner]);
     }
-    t.row(["status", s.status.as_str()]);
+    t.row(["status", s.shown_status()]);
     if let Some(message) = s
         .message
         .as_ref()

@@ -23,6 +23,9 @@ pub struct SnapshotArgs {
     /// Snapshot name, unique in its namespace
     #[arg(long, conflicts_with = "ls")]
     name: Option<Name>,
+    /// Include a microVM's memory, so that new sandboxes continue its processes
+    #[arg(long, conflicts_with_all = ["ls", "rm", "after_rm"])]
+    memory: bool,
     /// List the snapshots of this sandbox, or of all sandboxes
     #[arg(long)]
     pub(super) ls: bool,
@@ -85,6 +88,7 @@ pub(super) async fn run(
     let ask = RawRequest::new(Op::SnapshotCreate)
         .at(sandbox)
         .maybe("name", args.name)
+        .maybe("memory", args.memory.then_some(true))
         .patient(create::START_MAX);
     let answer = server.ask(ask).await?;
     let saved: SnapshotView = typed(&answer)?;
@@ -114,7 +118,11 @@ fn snapshots(all: &[SnapshotView]) -> Table {
             s.id.clone(),
             s.sandbox.to_string(),
             human::size(s.bytes),
-            human::count(s.files),
+            if s.memory {
+                "with memory".to_owned()
+            } else {
+                human::count(s.files)
+            },
             human::moment(s.created),
             s.name.clone().unwrap_or_default(),
         ]);

@@ -2,6 +2,7 @@
 
 mod apply;
 pub(super) mod change;
+mod console;
 mod exec;
 pub(super) mod failure;
 mod file;
@@ -18,6 +19,7 @@ pub(super) mod remove;
 pub(super) mod rollout;
 pub(super) mod select;
 mod show;
+mod snapshot;
 mod tail;
 pub(super) mod verdict;
 pub(super) mod wait;
@@ -86,6 +88,11 @@ pub enum WorkloadCommand {
     Logs(logs::LogsArgs),
     /// Run a command in an instance and exit with its status
     Exec(exec::WorkloadExecArgs),
+    /// Attach to a VM's serial console; Ctrl-] detaches
+    Console(select::InstanceArgs),
+    /// Create, list, restore and remove snapshots of a VM's disks
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Set the number of replicas
     Scale {
         /// Workload name or ID
@@ -137,7 +144,12 @@ impl WorkloadCommand {
                 out.note("--timeout applies to server requests; use --time-limit for the command");
                 return;
             }
-            Self::Ls { .. } | Self::Get { .. } | Self::History { .. } | Self::Logs(_) => return,
+            Self::Ls { .. }
+            | Self::Get { .. }
+            | Self::History { .. }
+            | Self::Logs(_)
+            | Self::Console(_)
+            | Self::Snapshot(_) => return,
         };
         time_limit.get_or_insert(limit);
     }
@@ -150,6 +162,8 @@ impl WorkloadCommand {
             Self::Get { workload, .. } | Self::History { workload, .. } => {
                 (Some(workload.clone()), false)
             }
+            Self::Console(select) => (Some(select.workload.clone()), false),
+            Self::Snapshot(command) => command.about(),
             Self::Logs(args) => (Some(args.select.workload.clone()), false),
             Self::Exec(args) => (Some(args.select.workload.clone()), false),
             Self::Scale { workload, .. } | Self::Rollback { workload, .. } => {
@@ -199,6 +213,8 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
             };
             listing::repeat(out, watch, render).await?;
         }
+        WorkloadCommand::Console(select) => console::run(&select, server, out).await?,
+        WorkloadCommand::Snapshot(command) => snapshot::run(command, server, out).await?,
         WorkloadCommand::Logs(args) => return logs::run(&args, server, out).await,
         WorkloadCommand::Exec(args) => return exec::run(args, server, out).await,
         WorkloadCommand::Scale {

@@ -45,6 +45,19 @@ impl InstanceArgs {
         self.instance.is_some()
     }
 
+    /// The `instance` parameter for a command that must not guess among several replicas.
+    pub(super) async fn single(&self, server: &Server) -> Result<Option<String>, Failure> {
+        let (view, _) = self.find(server).await?;
+        if self.is_all() && view.replicas > 1 {
+            let (name, count) = (&view.name, view.replicas);
+            return Err(Failure::usage(format!(
+                "workload {name} has {count} replicas; choose one with --slot"
+            )));
+        }
+        let slot = self.slot.map(|slot| slot.to_string());
+        Ok(self.instance.map(|id| id.to_string()).or(slot))
+    }
+
     /// Returns the workload and the selected instances. Refuses an unknown slot or instance.
     pub(super) async fn find(
         &self,

@@ -1,0 +1,45 @@
+//! `sandbox fork`: copy a sandbox with its processes.
+
+use clap::Args;
+use prism_api::{FORK_MAX, Op};
+use prism_client::RawRequest;
+use serde_json::Value;
+
+use super::create::{START_MAX, started};
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::server::{Server, typed};
+
+/// Copy a sandbox with its running processes.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl sandbox fork box --count 5
+
+Prints the ID of each copy. The copies run on the same node, and each gets the
+original's initial lifetime. If they do not all fit, none is created.")]
+pub struct ForkArgs {
+    /// Sandbox ID or name
+    pub(super) sandbox: String,
+    /// Number of copies, up to 100
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(FORK_MAX)))]
+    count: u32,
+}
+
+pub(super) async fn run(args: ForkArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let request = RawRequest::new(Op::SandboxFork)
+        .at(args.sandbox)
+        .query("count", args.count)
+        .patient(START_MAX);
+    let copies: Vec<Value> = typed(&server.ask(request).await?["items"])?;
+    // Every ID is printed even if a copy fails, so that scripts can remove the others.
+    let print_all = async {
+        let mut result = Ok(());
+        for copy in copies {
+            result = result.and(started(copy, true, server, out).await.map(drop));
+        }
+        result
+    };
+    out.as_one(print_all).await
+}

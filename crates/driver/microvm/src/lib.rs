@@ -1,0 +1,3 @@
+//! The microVM driver.
+
+pub mod boot;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_types::{InstanceId, Name, PortProtocol};
+use prism_types::{InstanceId, Name, PortProtocol, WorkloadId};
 
 use crate::SavedInstance;
 
@@ -11,6 +11,7 @@ enum ResourceClaim {
     ManagedVolume(String),
     OfferedVolume(Name),
     HostPath(String),
+    SlotDisks(WorkloadId, u32),
     /// Ignores the address, because a wildcard address overlaps all others.
     Port {
         number: u16,
@@ -40,6 +41,17 @@ fn claims_of(record: &SavedInstance) -> BTreeSet<ResourceClaim> {
     }
     for volume in attached.paths.iter().filter(|volume| !volume.read_only) {
         claims.insert(ResourceClaim::HostPath(volume.path.clone()));
+    }
+    if let (Some(vm), Some(replica), false) =
+        (record.spec.vm(), record.replica, record.spec.fetch_only)
+    {
+        claims.insert(ResourceClaim::SlotDisks(replica.workload, replica.slot));
+        let paths = vm
+            .disks
+            .iter()
+            .filter(|disk| !disk.read_only)
+            .filter_map(|disk| disk.path());
+        claims.extend(paths.map(|path| ResourceClaim::HostPath(path.to_owned())));
     }
     claims
 }

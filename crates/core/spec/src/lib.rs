@@ -64,11 +64,12 @@ pub use instance::{
     CAPABILITIES, ContainerOptions, ContainerSpec, ContentMount, ContentSource, CustomSpec,
     DEFAULT_CAPABILITIES, DependencyCondition, DiskFormat, DiskLocation, DockerHostOptions,
     DockerSpec, FieldChange, FileAccess, HealthCheck, HealthProbe, HealthSchedule, ImageDigest,
-    InstanceOrder, InstanceSpec, KindSpec, MacAddress, MicroVmSpec, MonitorChoice, ProcessSpec,
-    ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy, ServicePort,
-    ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources, VmDisk,
-    VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec, WorkloadDependency, check_guest,
-    image_volume_name, is_image_volume_of, monitor_overhead, vcpu_count, with_monitor_overhead,
+    InstanceOrder, InstanceSpec, KindSpec, MacAddress, MicroVmSpec, MonitorChoice, PoolDisk,
+    ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy,
+    ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange,
+    UnlimitedResources, VmDisk, VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec,
+    WorkloadDependency, check_guest, image_volume_name, is_image_volume_of, monitor_overhead,
+    vcpu_count, with_monitor_overhead,
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;

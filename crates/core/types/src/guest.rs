@@ -26,7 +26,7 @@ pub struct GuestStatus {
     pub addresses: Vec<IpAddr>,
     /// Why no address is known.
     pub no_address_reason: String,
-    /// Where the guest accepts SSH. An unspecified IP stands for every address of the node.
+    /// Where the guest accepts SSH, as seen from its node.
     pub ssh: Option<SocketAddr>,
     /// Whether the monitor has paused the guest because the host's disk is full.
     pub paused_for_disk: bool,

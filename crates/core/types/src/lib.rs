@@ -35,6 +35,7 @@ mod scope;
 pub mod service_net;
 mod signal;
 mod states;
+mod storage;
 mod time;
 mod trace;
 mod workload;
@@ -74,6 +75,7 @@ pub use schedule::{MissedPolicy, OverlapPolicy, ScheduleOutcome};
 pub use scope::{Noun, Scope, Verb};
 pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
+pub use storage::{NodeStorage, PoolSpace, StoredDisk};
 pub use time::{BootMs, Millis, TimeMs, parse_duration};
 pub use trace::TraceContext;
 pub use workload::{

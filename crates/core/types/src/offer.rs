@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Bytes, MilliGpu, Name};
+use crate::{Bytes, MilliGpu, Name, NodeStorage, is_default};
 
 /// The resources and instance kinds that a node's worker advertises.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ pub struct NodeOffers {
     /// formats drop it, because they have no workloads.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub drivers: BTreeMap<String, DriverStatus>,
+    /// Storage pools and VM disks. The legacy formats drop them too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub storage: NodeStorage,
 }
 
 /// The health and capabilities of one driver on a node.
@@ -67,6 +70,7 @@ impl Default for NodeOffers {
             devices: BTreeMap::new(),
             kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),
             drivers: BTreeMap::new(),
+            storage: NodeStorage::default(),
         }
     }
 }

@@ -13,6 +13,7 @@ mod microvm;
 mod mounts;
 mod options;
 mod order;
+mod pool_disks;
 mod process;
 mod program;
 mod resolved;
@@ -45,6 +46,7 @@ pub use options::{
     ContainerOptions, FileAccess, TmpfsMount, ULIMIT_NAMES, UlimitRange, UnlimitedResources,
 };
 pub use order::{InstanceOrder, ReplicaIdentity};
+pub use pool_disks::PoolDisk;
 pub use process::ProcessSpec;
 pub use program::ProgramSpec;
 pub use resolved::ResolvedInputs;
@@ -145,6 +147,7 @@ impl InstanceSpec {
             || !self.project.trees.is_empty()
             || !self.mounts.is_empty()
             || !self.image_volumes().is_empty()
+            || self.has_pool_disks()
             || !self.resources.gpu.is_none()
             || self.image().digest().is_some()
     }

@@ -6,6 +6,7 @@ mod claims;
 mod dependencies;
 mod drift;
 mod events;
+mod guests;
 mod health;
 mod node;
 mod orders;

@@ -321,6 +321,9 @@ fn dropped(
     if let Some(why) = need.infeasible_reason(node, view).or(too_small) {
         return Some(why);
     }
+    if let Some(why) = need.pool_misfit(node, &prism_state::PoolDemand::default()) {
+        return Some(why);
+    }
     let taken = need.ports.iter().find(|port| node.port_in_use(port));
     if let Some(port) = taken.filter(|_| need.instance.is_some()) {
         return Some(port_misfit(port));

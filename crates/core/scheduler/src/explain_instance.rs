@@ -21,7 +21,8 @@ pub fn explain_instance(
     instance: &InstanceRecord,
 ) -> Explanation {
     let spec = &instance.spec;
-    let need = PlacementNeeds::of_instance(state, spec, Some(Claimant::of(instance)));
+    let mut need = PlacementNeeds::of_instance(state, spec, Some(Claimant::of(instance)));
+    need.workload_slot = instance.workload_slot();
     let asks = CapacityRequester {
         namespace: &spec.namespace,
         job: None,

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use prism_spec::InstanceSpec;
 use prism_state::{
-    DrainStage, Job, Node, NodeMisfit, Preemption, State, infeasible_reason, instance_misfit,
+    DrainStage, Job, Node, NodeMisfit, PoolDemand, Preemption, State, WorkloadSlot,
+    infeasible_reason, instance_misfit,
 };
 use prism_types::{FailureCause, JobId, Name, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
 
@@ -27,6 +28,8 @@ pub(crate) struct CandidateNode<'a> {
     pub is_preempting: bool,
     /// Ports assigned in this round.
     pub ports: Vec<PublishedPort>,
+    /// Space in storage pools assigned in this round.
+    pub disks: PoolDemand,
     /// Who is more urgent than a task here, and takes its place if that ends before the claimed one: so nothing is to wait here.
     pub awaited_by: Option<JobId>,
     /// What others may have of its free room then.
@@ -58,7 +61,9 @@ impl CandidateNode<'_> {
 
     /// Whether the node could run the work, given enough free capacity.
     pub fn suits(&self, need: &PlacementNeeds<'_>) -> bool {
-        need.fits_empty(self.node, Some(&self.view)) && self.taken_port(need).is_none()
+        need.fits_empty(self.node, Some(&self.view))
+            && self.taken_port(need).is_none()
+            && need.pool_misfit(self.node, &self.disks).is_none()
     }
 
     /// Allocates resources and ports for `count` tasks or instances.
@@ -67,6 +72,9 @@ impl CandidateNode<'_> {
         self.spare = self.spare.minus(need.resources, count);
         if count > 0 {
             self.ports.extend(need.ports);
+            if let Some(spec) = need.instance {
+                self.disks.add(self.node, spec, need.workload_slot);
+            }
         }
     }
 }
@@ -88,6 +96,10 @@ pub(crate) struct PlacementNeeds<'a> {
     pub claimant: Option<Claimant>,
     /// Set for a job or sandbox that publishes ports, to look up the ports of workloads.
     pub port_owners: Option<&'a State>,
+    /// Set for an instance with disks in pools, to look up the disks of other instances.
+    pub disk_owners: Option<&'a State>,
+    /// The slot that is being placed. Its existing disks need no more space.
+    pub workload_slot: Option<WorkloadSlot>,
     /// The job, if it is one's.
     pub job: Option<&'a Job>,
     /// The spec, if an instance is being scheduled.
@@ -126,6 +138,8 @@ impl<'a> PlacementNeeds<'a> {
             ports: &[],
             claimant: Some(Claimant::Job(job.id())),
             port_owners: None,
+            disk_owners: None,
+            workload_slot: None,
             single: spec.single_instance,
             is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
@@ -149,9 +163,17 @@ impl<'a> PlacementNeeds<'a> {
             ports: &spec.attached.publish,
             claimant,
             port_owners: (!spec.attached.publish.is_empty()).then_some(state),
+            disk_owners: spec.has_pool_disks().then_some(state),
+            workload_slot: None,
             is_staged: spec.needs_staging(),
             avoids_failing_nodes: None,
         }
+    }
+
+    /// Why the node's storage pools have no space for the instance's disks.
+    pub(crate) fn pool_misfit(&self, node: &Node, planned: &PoolDemand) -> Option<NodeMisfit> {
+        self.disk_owners?
+            .pool_misfit(node, self.instance?, self.workload_slot, planned)
     }
 
     /// Whether a node could run it if nothing else were there.
@@ -340,6 +362,7 @@ impl<'a> Pool<'a> {
                 claimed: None,
                 is_preempting: false,
                 ports: Vec::new(),
+                disks: PoolDemand::default(),
                 awaited_by: None,
                 spare: Resources::default(),
             });

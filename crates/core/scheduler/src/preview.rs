@@ -75,6 +75,7 @@ pub fn preview_instances(
             .or(shared)
             .filter(can_run)
             .or(group.and(preview.nodes.first().copied()));
+        search.need.workload_slot = existing.map(|workload| (workload.id, replica));
         let found = search.find(&mut pool, required.map(NodeAffinity::Required));
         if let Some(slot) =
             found.filter(|slot| !spec.policy.per_node || search.replicas_on(&pool, *slot) == 0)
@@ -86,7 +87,7 @@ pub fn preview_instances(
         }
         preview
             .reason
-            .get_or_insert_with(|| wait_reason(&pool, config, instance, required));
+            .get_or_insert_with(|| wait_reason(&pool, config, instance, search.need, required));
         if required.is_none() {
             break;
         }
@@ -120,9 +121,9 @@ fn wait_reason(
     pool: &Pool<'_>,
     config: &Config,
     spec: &InstanceSpec,
+    need: PlacementNeeds<'_>,
     required: Option<NodeId>,
 ) -> String {
-    let need = PlacementNeeds::of_instance(pool.state, spec, None);
     let asks = CapacityRequester {
         namespace: &spec.namespace,
         job: None,
@@ -134,7 +135,9 @@ fn wait_reason(
             continue;
         };
         verdict.verdict = NodeFit::Dropped(match need.resources.fits(&slot.free) {
-            true => NodeMisfit::other("already has a replica"),
+            true => need
+                .pool_misfit(node, &slot.disks)
+                .unwrap_or_else(|| NodeMisfit::other("already has a replica")),
             false => NodeMisfit::other(format!(
                 "would have {} free",
                 lacking(need.resources, &slot.free)

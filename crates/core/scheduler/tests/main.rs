@@ -15,3 +15,4 @@ mod preemption;
 mod preview;
 mod promises;
 mod sharing;
+mod storage_pools;

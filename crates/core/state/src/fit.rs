@@ -71,6 +71,8 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
         ));
     }
     driver_misfit(node, spec)
+        .or_else(|| lacks_monitor(node, spec))
+        .or_else(|| lacks_pool(node, spec))
         .or_else(|| lacks_image(node, spec.image()))
         .or_else(|| lacks_attached(node, &spec.attached))
 }
@@ -119,6 +121,24 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
         return Some(NodeMisfit::new(FailureCause::ImageMissing, message));
     }
     None
+}
+
+fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let prism_spec::KindSpec::MicroVm(microvm) = &spec.kind else {
+        return None;
+    };
+    let (monitor, driver) = (microvm.monitor?, node.offers.drivers.get(spec.kind.name()));
+    driver.is_none_or(|driver| !driver.monitors.contains_key(monitor.as_str())).then(|| {
+        NodeMisfit::other(format!("cannot run the monitor {monitor} (`monitor`: run `prismctl doctor` on the node to see why)"))
+    })
+}
+
+fn lacks_pool(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let mut pools = spec.pool_disks().map(|disk| disk.pool);
+    let pool = pools.find(|pool| !node.offers.storage.pools.contains_key(*pool))?;
+    Some(NodeMisfit::other(format!(
+        "lacks the storage pool {pool} (add it with prismd --storage-pool {pool}=DIR)"
+    )))
 }
 
 /// The value of a constraint or spread key: `node.name`, `node.id`, `node.arch` or a label.

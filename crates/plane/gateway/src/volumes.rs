@@ -92,14 +92,22 @@ pub(crate) fn place(
     let quota = state
         .namespace(namespace)
         .and_then(|record| record.quota.disk);
+    let vm_disks = quota.map_or(0, |_| state.vm_disk_bytes(namespace));
+    let left = quota.map(|quota| quota.0.saturating_sub(vm_disks));
     if own.len() >= VOLUMES_MAX
-        || quota.is_some_and(|quota| own.iter().sum::<u64>().saturating_add(more) > quota.0)
+        || left.is_some_and(|left| own.iter().sum::<u64>().saturating_add(more) > left)
     {
         return Err(ApiError::invalid(format!(
             "volumes: limit reached: namespace {namespace} has {} of at most {VOLUMES_MAX} volumes, totalling {}{}; list them with prismctl volume ls, and remove some with `volume rm`, or with `job rm` on the job that owns them",
             own.len(),
             Bytes(own.iter().sum()),
-            quota.map_or(String::new(), |quota| format!(" of a quota of {quota}"))
+            quota.map_or(String::new(), |quota| match vm_disks {
+                0 => format!(" of a quota of {quota}"),
+                _ => format!(
+                    " of a quota of {quota}, of which VMs use {}",
+                    Bytes(vm_disks)
+                ),
+            })
         )));
     }
     let roomy = among

@@ -90,7 +90,7 @@ impl WorkloadVisit<'_> {
             .obstacle
             .take()
             .filter(|_| !is_starting && !survey.is_any_stopping);
-        let mut deadline = progressed.after(workload.policy.update.deadline);
+        let mut deadline = progressed.after(self.progress_deadline());
         if obstacle
             .as_ref()
             .is_some_and(|o| o.reason == WorkloadReason::NoCapacity)
@@ -128,8 +128,14 @@ impl WorkloadVisit<'_> {
             && survey.open_slots().all(is_updated)
     }
 
+    /// A VM's boot has its own limit, which comes on top.
+    fn progress_deadline(&self) -> Millis {
+        let boot = self.spec.vm().map_or(0, |vm| vm.ready_timeout.0);
+        Millis(self.workload.policy.update.deadline.0.saturating_add(boot))
+    }
+
     fn explain_deadline(&self, survey: &InstanceSurvey<'_>) -> RolloutFailure {
-        let deadline = self.workload.policy.update.deadline;
+        let deadline = self.progress_deadline();
         let late = |instance: &InstanceRecord, reason, what: &str| {
             self.blame(instance, reason, &format!("{what} within {deadline}"))
         };

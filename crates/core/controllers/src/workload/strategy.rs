@@ -35,13 +35,15 @@ impl<'a> UpdateStrategy<'a> {
     }
 
     pub(super) fn overlap(&self, old: &InstanceSpec) -> VolumeOverlap {
-        if self.policy.update.order == Some(UpdateOrder::StartFirst) {
+        // Two guests on one disk would corrupt it, whatever order the policy asks for.
+        let shares_disks = old.vm().is_some() && self.spec.vm().is_some();
+        if self.policy.update.order == Some(UpdateOrder::StartFirst) && !shares_disks {
             return VolumeOverlap::None;
         }
         let is_shared = share_writable_mount(old, self.spec);
         if is_shared && !self.policy.per_node {
             VolumeOverlap::AllSlots
-        } else if is_shared || share_image_volume(old, self.spec) {
+        } else if is_shared || shares_disks || share_image_volume(old, self.spec) {
             VolumeOverlap::SameSlot
         } else {
             VolumeOverlap::None

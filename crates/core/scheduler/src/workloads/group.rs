@@ -125,6 +125,7 @@ impl<'a> PendingGroup<'a> {
         plan: &mut Plan,
     ) -> Option<u32> {
         let instance = self.instances.pop_front()?;
+        self.search.need.workload_slot = instance.workload_slot();
         let (spec, mut affinity) = (&instance.spec, instance.affinity);
         if !quotas.admits(pool, &spec.namespace, &self.search.need) {
             return None;

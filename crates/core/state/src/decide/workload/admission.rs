@@ -78,6 +78,7 @@ pub(super) fn check_limits(
 ) -> Result<(), Rejection> {
     let (state, after) = (d.state, super::WorkloadOverlay::of(d));
     crate::decide::namespace::admit(state, &workload.namespace, &target.resources, 0)?;
+    super::disks::check(state, workload, target)?;
     let limit = target.replicas_max();
     let of = match target.has_node_data() {
         true => "a workload with writable volumes",

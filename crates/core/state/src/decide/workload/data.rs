@@ -85,6 +85,7 @@ enum VolumeSource<'a> {
     Named(&'a str),
     HostPath(&'a str),
     Image(&'a str),
+    PoolDisk(&'a str),
 }
 
 fn writable_volumes(spec: &InstanceSpec) -> BTreeSet<VolumeSource<'_>> {
@@ -98,9 +99,18 @@ fn writable_volumes(spec: &InstanceSpec) -> BTreeSet<VolumeSource<'_>> {
         .paths
         .iter()
         .filter(|volume| !volume.read_only);
+    let disks = spec
+        .vm()
+        .into_iter()
+        .flat_map(|vm| &vm.disks)
+        .map(|disk| match disk.path() {
+            Some(path) => VolumeSource::HostPath(path),
+            None => VolumeSource::PoolDisk(disk.name.as_str()),
+        });
     named
         .map(|volume| VolumeSource::Named(volume.name.as_str()))
         .chain(paths.map(|volume| VolumeSource::HostPath(&volume.path)))
         .chain(spec.image_volumes().into_iter().map(VolumeSource::Image))
+        .chain(disks)
         .collect()
 }

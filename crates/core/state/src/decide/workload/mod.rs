@@ -7,6 +7,7 @@ mod change;
 mod conflicts;
 pub(super) mod data;
 mod dependencies;
+mod disks;
 mod overlay;
 mod ports;
 mod revision;
@@ -133,7 +134,8 @@ pub(super) fn record_removal_error(
     message: &str,
 ) -> Result<Reply, Rejection> {
     let workload = known(d.state, id)?;
-    if workload.remove_volumes && workload.removal_error.is_none() {
+    let removes_disks = workload.deleting && d.state.has_stored_disks(id);
+    if (workload.remove_volumes || removes_disks) && workload.removal_error.is_none() {
         let record = WorkloadRecord {
             removal_error: Some(message.to_owned()),
             ..workload.clone()

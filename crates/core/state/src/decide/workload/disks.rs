@@ -1,0 +1,61 @@
+//! Checks a workload's disks against those that it already has, and against the quota.
+
+use prism_spec::InstanceSpec;
+use prism_types::{Bytes, Reason, Rejection};
+
+use crate::{State, WorkloadRecord};
+
+pub(super) fn check(
+    state: &State,
+    workload: &WorkloadRecord,
+    target: &InstanceSpec,
+) -> Result<(), Rejection> {
+    if !target.has_pool_disks() {
+        return Ok(());
+    }
+    match destructive_change(state, workload, target)
+        .or_else(|| quota_excess(state, workload, target))
+    {
+        Some(problem) => Err(Rejection::new(Reason::Invalid, format!("disks: {problem}"))),
+        None => Ok(()),
+    }
+}
+
+fn destructive_change(
+    state: &State,
+    workload: &WorkloadRecord,
+    target: &InstanceSpec,
+) -> Option<String> {
+    let current = state.workload_spec(workload.id)?;
+    state.stored_disks(workload.id).find_map(|old| {
+        let (name, new) = (&old.name, target.pool_disks().find(|disk| *disk.name == old.name)?);
+        // After an automatic rollback, the current revision can be smaller than its disk.
+        if current.pool_disks().any(|disk| disk == new) {
+            return None;
+        }
+        if *new.pool != old.pool {
+            return Some(format!("the disk {name} cannot move from the pool {} to {}; keep its pool, or remove the workload with its disks", old.pool, new.pool));
+        }
+        (new.size < old.size).then(|| format!("the disk {name} cannot shrink from {0} to {1}; set its size to at least {0}", old.size, new.size))
+    })
+}
+
+/// Disks share the quota with managed volumes, because both last while nothing runs.
+fn quota_excess(state: &State, workload: &WorkloadRecord, target: &InstanceSpec) -> Option<String> {
+    let namespace = &workload.namespace;
+    let quota = state.namespace(namespace)?.quota.disk?;
+    let old = state
+        .workload(workload.id)
+        .zip(state.workload_spec(workload.id));
+    let before = old.map_or(0, |(old, spec)| state.disk_bytes_of(old, spec));
+    let added = state.disk_bytes_of(workload, target).saturating_sub(before);
+    let used = state
+        .nodes()
+        .flat_map(|node| &node.record.offers.managed_volumes)
+        .filter(|(key, _)| key.split('.').next() == Some(namespace.as_str()))
+        .map(|(_, size)| size.0)
+        .fold(state.vm_disk_bytes(namespace), u64::saturating_add);
+    (added > quota.0.saturating_sub(used)).then(|| format!(
+        "{} more would exceed the disk quota of namespace {namespace}, whose VMs and volumes use {} of {quota}; request less, or raise the quota", Bytes(added), Bytes(used)
+    ))
+}

@@ -112,6 +112,8 @@ pub enum DataCall {
     /// Replaces the images and trees that cleanup spares. Fetches nothing. Since protocol
     /// version 10.
     Retain(RetainedInputs),
+    /// Deletes a workload's disks from the storage pools. Since protocol version 10.
+    RemoveDisks(prism_types::WorkloadId),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].

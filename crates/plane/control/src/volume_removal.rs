@@ -1,5 +1,5 @@
-//! Completes `workload rm --volumes`. The workload's record goes after its volumes, so that a new
-//! leader resumes the removal and a new workload of that name cannot start on the old data.
+//! Removes a deleted workload's VM disks and, with `--volumes`, its volumes. The record goes last,
+//! so that a new leader resumes the removal and a new workload cannot start on the old data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const NAMED_VOLUMES_MAX: usize = 3;
 
 /// Whether the leader must leave this controller command to [`run`].
 pub(crate) fn defers(state: &State, command: &Command) -> bool {
-    matches!(command, Command::RemoveWorkload { id } if state.workload(*id).is_some_and(|w| w.remove_volumes))
+    matches!(command, Command::RemoveWorkload { id } if state.workload(*id).is_some_and(|w| w.remove_volumes || state.has_stored_disks(*id)))
 }
 
 /// Runs for as long as the leader does.
@@ -53,7 +53,9 @@ pub(crate) async fn run(control: Control) {
 fn due_workloads(state: &State) -> Vec<WorkloadId> {
     state
         .workloads()
-        .filter(|w| removes_volumes(w) && has_stopped(state, w.id))
+        .filter(|w| w.deleting && has_stopped(state, w.id))
+        // Once its last disk is gone, nothing shows that a standalone workload was deferred.
+        .filter(|w| w.remove_volumes || state.origin_stack(w).is_none())
         .map(|w| w.id)
         .collect()
 }
@@ -84,7 +86,9 @@ fn is_still_mounted(state: &State, calls: &[(NodeId, DataCall)]) -> bool {
 
 /// Takes the next step of a removal. Returns the error if a volume cannot be removed.
 async fn remove(control: &Control, id: WorkloadId) -> Option<String> {
-    let calls = control.read(|s| removal_calls(s, id)).await;
+    let calls = control
+        .read(|s| [removal_calls(s, id), disk_calls(s, id)].concat())
+        .await;
     if calls.is_empty() {
         if let Err(error) = control.propose(Command::RemoveWorkload { id }, None).await {
             tracing::warn!(workload = %id, %error, "could not remove a workload; retrying");
@@ -112,9 +116,29 @@ async fn remove(control: &Control, id: WorkloadId) -> Option<String> {
         .read(|s| s.node(node).map(|n| n.record().name.to_string()))
         .await?;
     let volumes = volume_names(&calls, node);
+    if volumes.is_empty() {
+        return Some(format!(
+            "cannot remove the disks on node {name}: {cause}; the removal continues until it succeeds or the node is removed"
+        ));
+    }
     Some(format!(
         "cannot remove volume {volumes} on node {name}: {cause}"
     ))
+}
+
+fn disk_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
+    state
+        .nodes()
+        .map(|node| node.record())
+        .filter(|node| {
+            node.offers
+                .storage
+                .disks
+                .iter()
+                .any(|disk| disk.workload == id)
+        })
+        .map(|node| (node.id, DataCall::RemoveDisks(id)))
+        .collect()
 }
 
 fn volume_names(calls: &[(NodeId, DataCall)], node: NodeId) -> String {

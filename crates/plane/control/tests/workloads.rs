@@ -250,3 +250,28 @@ async fn a_new_leader_resumes_the_removal_of_image_volumes() {
         .await_call(|call| *call == DataCall::RemoveVolume(format!("default.{name}")))
         .await;
 }
+
+#[tokio::test]
+async fn disks_go_with_their_workload_but_volumes_stay() {
+    let control = lead(Arc::default(), CancellationToken::new()).await;
+    let mut with_disk = offering(&["own"]);
+    with_disk.offers.storage.disks.push(StoredDisk {
+        workload: WEB,
+        slot: 0,
+        name: "root".parse().unwrap(),
+        pool: "default".parse().unwrap(),
+        size: Bytes(1),
+    });
+    let mut worker = FakeWorker::connect(&control, with_disk).await;
+    apply(&control, WEB, with_volumes("web", &[("own", false)])).await;
+    delete(&control, false).await;
+    let call = worker
+        .await_call(|call| matches!(call, DataCall::RemoveVolume(_) | DataCall::RemoveDisks(_)))
+        .await;
+    assert_eq!(call, DataCall::RemoveDisks(WEB));
+    assert!(control.read(|s| s.workload(WEB).is_some()).await);
+    worker
+        .send(ToControl::Hello(Box::new(offering(&["own"]))))
+        .await;
+    until(&control, |s| s.workload(WEB).is_none()).await;
+}

@@ -115,7 +115,10 @@ impl Request {
         match self {
             Self::Data {
                 call:
-                    DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_),
+                    DataCall::ResolveImage { .. }
+                    | DataCall::InstanceUsage(_)
+                    | DataCall::Retain(_)
+                    | DataCall::RemoveDisks(_),
             } => versions::NAMED,
             Self::SnapshotCall {
                 call:

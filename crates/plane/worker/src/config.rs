@@ -1,5 +1,6 @@
 //! Worker configuration.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use prism_types::{Bytes, Labels, Millis, Name, NodeId, Resources};
@@ -33,6 +34,8 @@ pub struct Config {
     pub may_have_runs: fn(&std::path::Path) -> bool,
     /// Volumes, devices, registries and bucket.
     pub offers: crate::OfferConfig,
+    /// The directories for the disks of VMs.
+    pub storage_pools: BTreeMap<Name, PathBuf>,
     /// What it offers; `None`: what the machine has.
     pub capacity: Option<Resources>,
     /// What it offers in place of that from when this is set; it only grows.
@@ -81,6 +84,7 @@ impl Config {
             may_have_runs: |_| false,
             cache_dir: data_dir.clone(),
             offers: crate::OfferConfig::default(),
+            storage_pools: BTreeMap::new(),
             data_dir,
             capacity: None,
             granted: tokio::sync::watch::Sender::default(),

@@ -31,6 +31,7 @@ mod retention;
 mod service;
 mod session;
 mod staging;
+mod storage;
 mod version_files;
 
 pub use config::{Config, PlainInstead};
@@ -39,3 +40,4 @@ pub use facts::{Meter, capacity, facts, lacking, memory};
 pub use offers::OfferConfig;
 pub use session::{Worker, WorkerError};
 pub use staging::volume_setup::maybe_prepare_volume;
+pub use storage::remove_all_disks;

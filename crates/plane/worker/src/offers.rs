@@ -77,6 +77,7 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
         managed_volumes: crate::staging::volumes::list(&shared.config),
         kinds,
         drivers: shared.drivers.statuses(),
+        storage: shared.storage.current(),
         ..present
     }
 }
@@ -87,11 +88,13 @@ pub(crate) fn may_change(shared: &WorkerShared) -> bool {
     !offers.volumes.is_empty()
         || !offers.devices.is_empty()
         || offers.bucket.is_some()
+        || !shared.config.storage_pools.is_empty()
         || !shared.gpus.all.is_empty()
 }
 
 /// Looks which of them hold now, and has a change told. Blocking, for as long as a network file system may.
 pub(crate) fn look(shared: &WorkerShared) {
+    crate::storage::refresh(shared);
     let offers = &shared.config.offers;
     let volumes = offers.volumes.iter().filter(|(_, (path, _))| path.exists());
     let volumes = volumes.map(|(name, (_, read_only))| match read_only {

@@ -111,6 +111,7 @@ pub(crate) struct WorkerShared {
     pub(crate) task_ended: tokio::sync::Notify,
     /// The offers that held at the last look.
     pub(crate) present: std::sync::Mutex<prism_types::NodeOffers>,
+    pub(crate) storage: crate::storage::StorageOffer,
     /// Tasks that wait or run here: their output is not at its end.
     pub(crate) live: std::sync::Mutex<BTreeSet<TaskRef>>,
 }
@@ -281,6 +282,7 @@ impl Worker {
             volume_created: tokio::sync::Notify::new(),
             cleanups: tokio::sync::Semaphore::new(4),
             present: Default::default(),
+            storage: Default::default(),
             task_ended: tokio::sync::Notify::new(),
             live: std::sync::Mutex::default(),
         });

@@ -227,6 +227,7 @@ fn stage(
         layers: staged.layers,
         volumes: staged.volumes,
         devices: staged.devices,
+        disks: crate::storage::stage(shared, record)?,
         network: staged.network,
         env: shared.gpus.instance_env(id, spec, staged.env),
         ..base

@@ -84,6 +84,11 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
             ))
         }
         DataCall::RemoveVolume(key) => volumes::remove(shared, &key).map(done),
+        DataCall::RemoveDisks(workload) => {
+            let removed = crate::storage::remove(config, workload);
+            crate::storage::refresh(shared);
+            removed.map(done)
+        }
         DataCall::Volumes => Ok(DataAnswer::Usage(
             volumes::list(config)
                 .iter()

@@ -1,0 +1,98 @@
+//! Tests of disk directories in a temporary pool.
+
+use prism_types::{Bytes, NodeId};
+use tempfile::TempDir;
+
+use super::*;
+
+fn node() -> (TempDir, Config) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = Config::new(
+        NodeId::new(1, 1),
+        "a".parse().unwrap(),
+        dir.path().join("worker"),
+    );
+    for name in ["fast", "slow"] {
+        fs::create_dir(dir.path().join(name)).unwrap();
+        config
+            .storage_pools
+            .insert(name.parse().unwrap(), dir.path().join(name));
+    }
+    (dir, config)
+}
+
+fn disk(workload: u64, size: u64) -> StoredDisk {
+    StoredDisk {
+        workload: WorkloadId::new(workload, 0),
+        slot: 0,
+        name: "root".parse().unwrap(),
+        pool: "fast".parse().unwrap(),
+        size: Bytes(size),
+    }
+}
+
+#[test]
+fn a_disk_keeps_its_files_and_its_largest_size() {
+    let (_dir, config) = node();
+    fs::write(open(&config, disk(1, 10)).unwrap().join("image"), "x").unwrap();
+    for size in [20, 10] {
+        assert!(open(&config, disk(1, size)).unwrap().join("image").exists());
+        assert_eq!(space::measure(&config).disks, [disk(1, 20)]);
+    }
+}
+
+#[test]
+fn a_missing_disk_is_not_replaced_by_an_empty_one() {
+    let (_dir, config) = node();
+    let path = open(&config, disk(1, 10)).unwrap();
+    fs::remove_dir(&path).unwrap();
+    open(&config, disk(1, 10)).unwrap_err();
+    assert!(!path.exists());
+}
+
+#[test]
+fn a_missing_pool_is_neither_offered_nor_created() {
+    let (dir, config) = node();
+    fs::remove_dir(dir.path().join("fast")).unwrap();
+    open(&config, disk(1, 10)).unwrap_err();
+    let storage = space::measure(&config);
+    assert_eq!((storage.pools.len(), storage.disks.len()), (1, 0));
+}
+
+#[test]
+fn an_empty_disk_takes_its_size_from_all_pools_on_its_file_system() {
+    let (_dir, config) = node();
+    let has_space = || {
+        Vec::from_iter(
+            space::measure(&config)
+                .pools
+                .values()
+                .map(|pool| pool.free.0 > 0),
+        )
+    };
+    assert_eq!(has_space(), [true, true]);
+    open(&config, disk(1, 1 << 60)).unwrap();
+    assert_eq!(has_space(), [false, false]);
+}
+
+#[test]
+fn removal_spares_other_workloads() {
+    let (_dir, config) = node();
+    let paths = [1, 2].map(|n| open(&config, disk(n, 10)).unwrap());
+    remove(&config, WorkloadId::new(1, 0)).unwrap();
+    assert_eq!(paths.map(|path| path.exists()), [false, true]);
+    assert_eq!(space::measure(&config).disks, [disk(2, 10)]);
+}
+
+#[test]
+fn a_purge_leaves_only_foreign_files_in_the_pool() {
+    let (dir, config) = node();
+    let pool = dir.path().join("fast");
+    fs::write(pool.join("foreign"), "x").unwrap();
+    open(&config, disk(1, 10)).unwrap();
+    remove_all_disks(&config.data_dir).unwrap();
+    assert_eq!(
+        Vec::from_iter(entries(&pool).map(|(name, _)| name)),
+        ["foreign"]
+    );
+}

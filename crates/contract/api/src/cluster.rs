@@ -301,6 +301,10 @@ wire! {
         pub error: Option<String>,
         /// Whether the node allows privileged instances of this kind.
         pub privileged: bool,
+        /// Whether guests of this kind run on an emulated CPU.
+        pub emulated: bool,
+        /// The virtual machine monitors that work on the node.
+        pub monitors: Vec<String>,
     }
 
     /// A node.
@@ -327,6 +331,9 @@ wire! {
         pub facts: Option<NodeFactsView>,
         /// Drivers as last reported, sorted by kind. Absent in responses of older servers.
         pub drivers: Option<Vec<DriverView>>,
+        /// Storage pools, if the node runs VMs.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub storage_pools: Option<Vec<crate::StoragePoolView>>,
         /// Latest measurements; `null` while disconnected.
         pub readings: Option<NodeReadings>,
         /// Round-trip time to the leader in milliseconds; `null` until measured and for the

@@ -96,6 +96,10 @@ wire! {
         pub started: Option<TimeMs>,
         /// Finish time.
         pub finished: Option<TimeMs>,
+        /// Up to 10 nodes that would run the job's microVMs on an emulated CPU. Returned only for a
+        /// single job.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub emulating_nodes: Option<Vec<String>>,
         /// Stored spec, with times in milliseconds. Returned only for a single job. `POST /jobs`
         /// accepts it unless it is marked `shortened`.
         pub spec: Option<Value>,

@@ -16,6 +16,7 @@ mod data;
 mod error;
 mod exec;
 mod files;
+mod guest;
 mod job;
 mod job_progress;
 mod join;
@@ -59,6 +60,7 @@ pub use files::{
     ChannelOpen, ChannelTaken, ChannelView, ConsoleView, DiskSnapshotView, FileEntryView, FileList,
     FileType, SnapshotView, Stream, Written,
 };
+pub use guest::{GuestDiskView, GuestView, StoragePoolView};
 pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
 pub use job_progress::{JobNodeTasks, JobProgress};
 pub use join::{

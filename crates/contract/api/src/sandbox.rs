@@ -78,6 +78,9 @@ wire! {
         /// Time at which a stopped sandbox's files expire, if they do.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub kept_until: Option<TimeMs>,
+        /// The guest of a running microVM.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub guest: Option<crate::GuestView>,
         /// The sandbox's `network`, `publish`, `secrets`, `volumes` and `devices`, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub attached: Option<serde_json::Value>,

@@ -97,6 +97,9 @@ pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
         created: record.created,
         started: record.started,
         finished: record.finished,
+        emulating_nodes: whole
+            .then(|| crate::nodes::emulating_nodes(state, spec))
+            .flatten(),
         spec: whole.then(|| shown_spec(job)).flatten(),
     }
 }

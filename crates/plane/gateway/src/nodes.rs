@@ -1,5 +1,6 @@
 //! Handlers for `/nodes`.
 
+mod guests;
 mod listing;
 mod work;
 
@@ -22,6 +23,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 
+pub(crate) use guests::emulating_nodes;
 pub(crate) use listing::list_nodes;
 pub(crate) use work::list_work;
 
@@ -87,6 +89,11 @@ fn drivers(offers: &NodeOffers) -> Vec<DriverView> {
             version: status.and_then(|status| status.version.clone()),
             error,
             privileged: status.is_some_and(|status| status.privileged),
+            emulated: status.is_some_and(|status| status.emulated),
+            monitors: status
+                .into_iter()
+                .flat_map(|status| status.monitors.keys().cloned())
+                .collect(),
         }
     });
     views.collect()
@@ -116,6 +123,7 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
         tasks: Some(node.tasks()),
         instances: u32::try_from(node.instances().len()).ok(),
         drivers: Some(drivers(&record.offers)),
+        storage_pools: guests::storage_pools(&record.offers),
         facts: live.map(|l| facts(l.facts)),
     }
 }

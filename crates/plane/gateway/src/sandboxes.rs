@@ -53,6 +53,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         reason: record.reason,
         message: jobs::some(&record.message),
         kept: record.is_kept().then_some(true),
+        guest: record.guest.as_deref().map(Into::into),
         kept_until: record.due().filter(|_| record.is_kept()),
     }
 }

@@ -68,6 +68,9 @@ wire! {
         /// The latest exit, which remains after a restart. `null` if there was none, or if the
         /// instance restarted while its node was disconnected.
         pub last_exit: Option<LastExitView>,
+        /// The guest of a running VM or microVM.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub guest: Option<crate::GuestView>,
     }
 
     /// Why a run of an instance finished or failed to start.

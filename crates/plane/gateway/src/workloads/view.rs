@@ -180,6 +180,7 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
         reason,
         cause,
         message,
+        guest: record.guest.as_deref().map(Into::into),
         last_exit: record.last_exit.as_ref().map(|exit| LastExitView {
             reason: exit.reason,
             message: exit.message.clone(),

@@ -209,6 +209,7 @@ fn driver_errors(node: &NodeView) -> Vec<String> {
 
 fn driver_summary(driver: &DriverView) -> String {
     match driver.available {
+        true if driver.emulated => format!("{} (emulated)", driver.kind),
         true => driver.kind.clone(),
         false => format!("{} (unavailable)", driver.kind),
     }
@@ -218,6 +219,9 @@ fn driver_details(driver: &DriverView) -> String {
     let mut text = driver_summary(driver);
     if let Some(version) = &driver.version {
         text += &format!(", version {version}");
+    }
+    if !driver.monitors.is_empty() {
+        text += &format!(", on {}", driver.monitors.join(" or "));
     }
     if driver.privileged {
         text += ", allows privileged mode";
@@ -464,6 +468,13 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
     for driver in n.drivers.iter().flatten() {
         t.row(["driver", &driver_details(driver)]);
     }
+    for pool in n.storage_pools.iter().flatten() {
+        let (free, total) = (human::size(pool.free_bytes), human::size(pool.total_bytes));
+        t.row([
+            "storage pool",
+            &format!("{}: {free} free of {total}", pool.name),
+        ]);
+    }
     if let Some(readings) = &n.readings {
         add_readings(&mut t, readings);
     }
@@ -521,6 +532,8 @@ mod tests {
             version: None,
             error: Some("connection refused".to_owned()),
             privileged: false,
+            emulated: false,
+            monitors: Vec::new(),
         };
         assert_eq!(
             driver_details(&driver),

@@ -142,6 +142,10 @@ fn facts(cx: &PageContext, job: &JobView) -> Facts {
         )
         .text("Run time", run_time(cx, job).unwrap_or_default())
         .text("Namespace", &job.namespace)
+        .text(
+            "Emulated on",
+            format::join(job.emulating_nodes.iter().flatten()),
+        )
         .text("Owner", job.owner.as_deref().unwrap_or_default())
         .text("Group", job.group.as_deref().unwrap_or_default())
         .text("After", job.after.join(", "))

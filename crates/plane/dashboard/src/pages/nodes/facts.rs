@@ -110,6 +110,23 @@ pub(super) fn host(cx: &PageContext, node: &NodeView) -> Facts {
         .text("Prism version", &host.version)
 }
 
+fn add_storage_pools(table: &mut Table, node: &NodeView) {
+    for pool in node.storage_pools.iter().flatten() {
+        let (free, total) = (
+            format::bytes(pool.free_bytes),
+            format::bytes(pool.total_bytes),
+        );
+        table.row(
+            format!("pool-{}", pool.name),
+            vec![
+                Cell::text(format!("Storage pool {}", pool.name)),
+                availability(true),
+                Cell::text(format!("{free} free of {total}")),
+            ],
+        );
+    }
+}
+
 pub(super) fn capabilities(cx: &PageContext, node: &NodeView) -> Table {
     let columns = vec![
         Column::text("Capability"),
@@ -123,9 +140,11 @@ pub(super) fn capabilities(cx: &PageContext, node: &NodeView) -> Table {
         let details = [
             driver.version.as_deref(),
             privileged,
+            driver.emulated.then_some("emulated CPU"),
             driver.error.as_deref(),
         ];
-        let details = Cell::text(format::join(details.into_iter().flatten()));
+        let monitors = driver.monitors.iter().map(String::as_str);
+        let details = Cell::text(format::join(monitors.chain(details.into_iter().flatten())));
         table.row(
             format!("driver-{}", driver.kind),
             vec![
@@ -135,6 +154,7 @@ pub(super) fn capabilities(cx: &PageContext, node: &NodeView) -> Table {
             ],
         );
     }
+    add_storage_pools(&mut table, node);
     if let Some(host) = &node.facts {
         table.row(
             "plain",

@@ -57,6 +57,14 @@ fn facts(cx: &PageContext, sandbox: &SandboxView) -> Facts {
     let facts = Facts::new()
         .cell("ID", Cell::code(sandbox.id))
         .text("Image", &sandbox.image)
+        .text(
+            "Monitor",
+            sandbox
+                .guest
+                .as_ref()
+                .map(|guest| guest.monitor_text())
+                .unwrap_or_default(),
+        )
         .text("Snapshot", sandbox.snapshot.as_deref().unwrap_or_default())
         .text("Resources", cells::resources(&sandbox.resources))
         .cell(

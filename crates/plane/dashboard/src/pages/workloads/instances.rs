@@ -5,7 +5,7 @@ use prism_types::{Health, InstanceId, InstanceRole};
 
 use super::{cells, instance_url, workload_url};
 use crate::pages::logs::{LogSource, viewer};
-use crate::ui::{Cell, Column, Filters, Layout, Table, Tabs, Tone};
+use crate::ui::{Cell, Column, Facts, Filters, Layout, Table, Tabs, Tone};
 use crate::{PageContext, PageError, PageResult};
 
 const FAILING_STATES: &str = "RESTARTING,DISCONNECTED,FAILED";
@@ -62,6 +62,11 @@ fn row(cx: &PageContext, workload: &WorkloadView, instance: &InstanceView) -> Ve
     let health = match instance.health {
         Health::Unhealthy => Cell::text("Unhealthy").tone(Tone::Bad),
         Health::Healthy if is_running => Cell::text("Healthy").tone(Tone::Good),
+        Health::Starting
+            if is_running && instance.guest.as_ref().is_some_and(|guest| !guest.ready) =>
+        {
+            Cell::text("Booting").tone(Tone::Active)
+        }
         Health::Starting if is_running => Cell::text("Checking").tone(Tone::Active),
         _ => Cell::empty(),
     };
@@ -85,6 +90,24 @@ fn row(cx: &PageContext, workload: &WorkloadView, instance: &InstanceView) -> Ve
         ),
         cells::message(instance.message.as_deref().or(last_exit.as_deref())),
     ]
+}
+
+pub(super) fn add_guest_facts(mut facts: Facts, instances: &[InstanceView]) -> Facts {
+    for instance in instances {
+        let Some(guest) = &instance.guest else {
+            continue;
+        };
+        let label = |label: &str| match instances.len() {
+            1 => label.to_owned(),
+            _ => format!("{label} ({})", title(instance)),
+        };
+        facts = facts
+            .text(label("Monitor"), guest.monitor_text())
+            .text(label("Guest address"), guest.address_text())
+            .text(label("SSH"), guest.ssh.as_deref().unwrap_or_default())
+            .text(label("Disks"), guest.disk_text(crate::format::bytes));
+    }
+    facts
 }
 
 fn title(instance: &InstanceView) -> String {

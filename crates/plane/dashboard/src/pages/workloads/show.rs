@@ -107,6 +107,7 @@ fn facts(cx: &PageContext, workload: &WorkloadView) -> Facts {
         .text("Owner", workload.owner.as_deref().unwrap_or_default())
         .text("Labels", cells::labels(&workload.labels))
         .cell("Created", Cell::time(cx, workload.created));
+    let facts = instances::add_guest_facts(facts, &workload.instances);
     match &workload.stack {
         Some(stack) => {
             let url = cx.url_in(&format!("/ui/stacks/{stack}"), &workload.namespace);

@@ -348,7 +348,6 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
 
 fn fields(job: &JobView, now: TimeMs) -> Table {
     let mut t = Table::fields();
-    let c = &job.counts;
     t.row(["id", &job.id.to_string()]);
     t.row(["name", &job.name]);
     t.row(["namespace", &job.namespace]);
@@ -357,6 +356,9 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     }
     t.row(["kind", job.kind.as_str()]);
     image_digest::add_rows(&mut t, job);
+    if let Some(nodes) = &job.emulating_nodes {
+        t.row(["emulated on", &nodes.join(", ")]);
+    }
     if !job.task.is_empty() {
         t.row(["task", &job.task]);
     }
@@ -364,20 +366,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     if let Some(message) = &job.message {
         t.row(["why", message]);
     }
-    t.row(["tasks", &human::count(c.total)]);
-    for (name, n) in [
-        ("  queued", c.queued),
-        ("  assigned", c.assigned),
-        ("  running", c.running),
-        ("  retrying", c.retrying),
-        ("  completed", c.completed),
-        ("  failed", c.failed),
-        ("  cancelled", c.cancelled),
-    ] {
-        if n > 0 {
-            t.row([name, &human::count(n)]);
-        }
-    }
+    add_count_rows(&mut t, &job.counts);
     let single = job.spec.as_ref().map(|spec| &spec["single_instance"]);
     if single == Some(&Value::Bool(true)) {
         t.row([
@@ -416,4 +405,21 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
         ]);
     }
     t
+}
+
+fn add_count_rows(t: &mut Table, c: &prism_api::TaskCounts) {
+    t.row(["tasks", &human::count(c.total)]);
+    for (name, n) in [
+        ("  queued", c.queued),
+        ("  assigned", c.assigned),
+        ("  running", c.running),
+        ("  retrying", c.retrying),
+        ("  completed", c.completed),
+        ("  failed", c.failed),
+        ("  cancelled", c.cancelled),
+    ] {
+        if n > 0 {
+            t.row([name, &human::count(n)]);
+        }
+    }
 }

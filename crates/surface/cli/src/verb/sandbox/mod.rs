@@ -405,6 +405,9 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
         t.row(["snapshot", snapshot]);
     }
     t.row(["node", s.node.as_deref().unwrap_or("none yet")]);
+    if let Some(guest) = &s.guest {
+        t.row(["monitor", &guest.monitor_text()]);
+    }
     t.row(["cpu", &s.resources.cpu.to_string()]);
     t.row(["memory", &human::size(s.resources.memory.0)]);
     if s.resources.disk.0 > 0 {

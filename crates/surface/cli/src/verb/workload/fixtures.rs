@@ -17,6 +17,7 @@ pub(super) fn replica(slot: u32, revision: u64, status: ReplicaState) -> Instanc
         restarts: 0,
         reason: None,
         message: None,
+        guest: None,
         ..InstanceView::sample()
     }
 }

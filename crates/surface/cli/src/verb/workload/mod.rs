@@ -9,6 +9,7 @@ mod file;
 #[cfg(test)]
 pub(super) mod fixtures;
 mod follow;
+mod guests;
 mod history;
 mod lines;
 pub(super) mod listeners;

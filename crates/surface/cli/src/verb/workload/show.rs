@@ -4,8 +4,8 @@ use prism_api::{InstanceView, WorkloadView};
 use prism_types::InstanceRole;
 use serde_json::Value;
 
-use super::network;
 use super::plan::section;
+use super::{guests, network};
 use crate::exit::Failure;
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{now, typed, typed_all};
@@ -34,7 +34,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             view.rollout.phase.to_string(),
             human::age(view.created, now()),
             view.namespace,
-            view.kind,
+            guests::mark_emulated(view.kind, &view.instances),
             view.stale_secrets.join(","),
             view.image.unwrap_or_default(),
             view.owner.unwrap_or_default(),
@@ -109,6 +109,7 @@ fn fields(view: &WorkloadView) -> Table {
         ]);
     }
     network::add_fields(&mut table, view);
+    guests::add_fields(&mut table, &view.instances);
     table.row(["cpu", &view.resources.cpu.to_string()]);
     table.row(["memory", &human::size(view.resources.memory.0)]);
     let labels: Vec<String> = view
@@ -194,7 +195,10 @@ fn instances(all: &[InstanceView]) -> Table {
             instance.status.to_string(),
             instance.health.to_string(),
             instance.restarts.to_string(),
-            instance.node.clone().unwrap_or_default(),
+            guests::mark_emulated(
+                instance.node.clone().unwrap_or_default(),
+                std::slice::from_ref(instance),
+            ),
             human::age(instance.created, now()),
             instance.id.to_string(),
             why.join("; "),

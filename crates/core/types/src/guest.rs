@@ -11,7 +11,7 @@ const MAX_DISKS: usize = 32;
 const MAX_TEXT_CHARS: usize = 300;
 
 /// The state of a guest. Each status replaces the previous one.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GuestStatus {
     /// The program that runs the guest: `qemu`, `firecracker`, `cloud-hypervisor` or `libvirt`.
@@ -35,7 +35,7 @@ pub struct GuestStatus {
 }
 
 /// The sizes of one disk of a guest.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GuestDisk {
     /// The disk's name in the spec.

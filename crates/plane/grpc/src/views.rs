@@ -1,7 +1,8 @@
 //! Converts API views to Protobuf messages.
 
 use prism_api::{
-    DriverView, NodeHealth, NodeResources, ServiceView, StackView, WorkloadState, WorkloadView,
+    DriverView, GuestView, NodeHealth, NodeResources, ServiceView, StackView, WorkloadState,
+    WorkloadView,
 };
 use prism_spec::{DockerSpec, ProcessSpec};
 use prism_types::{InstanceRole, Resources, RolloutPhase};
@@ -9,8 +10,8 @@ use prism_types::{InstanceRole, Resources, RolloutPhase};
 use crate::LocalNode;
 use crate::key::ID_LABEL;
 use crate::proto::{
-    ActualState, DesiredState, GetResourcesResponse, HealthCheckResponse, ResourceAmounts,
-    ResourceUsage, RuntimeStatus, WorkloadStatus, WorkloadType,
+    ActualState, DesiredState, GetResourcesResponse, GuestDisk, GuestStatus, HealthCheckResponse,
+    ResourceAmounts, ResourceUsage, RuntimeStatus, WorkloadStatus, WorkloadType,
 };
 use crate::stacks::is_stopped;
 
@@ -45,6 +46,7 @@ pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
         kind: view.kind,
         image: view.pinned_image.unwrap_or_default(),
         services: Vec::new(),
+        guest: replica.and_then(|i| i.guest.clone()).map(guest_status),
     }
 }
 
@@ -81,6 +83,26 @@ pub(crate) fn stack_status(view: StackView) -> WorkloadStatus {
         kind: services.first().map(|s| s.kind.clone()).unwrap_or_default(),
         image: String::new(),
         services,
+        guest: None,
+    }
+}
+
+fn guest_status(guest: GuestView) -> GuestStatus {
+    let disks = guest.disks.into_iter().map(|disk| GuestDisk {
+        name: disk.name,
+        size_bytes: disk.size_bytes,
+        filesystem_bytes: disk.filesystem_bytes.unwrap_or_default(),
+    });
+    GuestStatus {
+        monitor: guest.monitor,
+        emulated: guest.emulated,
+        ready: guest.ready,
+        progress: guest.progress.unwrap_or_default(),
+        addresses: guest.addresses,
+        no_address_reason: guest.no_address_reason.unwrap_or_default(),
+        ssh_address: guest.ssh.unwrap_or_default(),
+        paused_for_disk: guest.paused_for_disk,
+        disks: disks.collect(),
     }
 }
 
@@ -130,6 +152,7 @@ pub(crate) fn health(
         available: driver.available,
         version: driver.version.unwrap_or_default(),
         error: driver.error.unwrap_or_default(),
+        emulated: driver.emulated,
     };
     HealthCheckResponse {
         healthy: health.ready && is_available,

@@ -84,6 +84,9 @@ wire! {
         pub owner_token: Option<TokenId>,
         /// Kind of the instances, such as `process`.
         pub kind: String,
+        /// `true` if an instance runs on an emulated CPU.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub emulated: Option<bool>,
         /// Image as written in the spec; `null` if the kind has none.
         pub image: Option<String>,
         /// Image of the current revision, as `NAME@sha256:HEX`.

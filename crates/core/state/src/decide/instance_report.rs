@@ -85,19 +85,29 @@ fn apply_status(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &Instan
             );
         }
     } else if super::pause::has_changed(d, old, status) {
-        super::pause::record_change(d, old);
+        super::pause::record_change(d, &with_guest(old, status));
     } else if old.is_sandbox() {
-        apply_to_sandbox(d, old, &status.phase);
+        apply_to_sandbox(d, old, status);
     } else {
         apply_to_replica(d, old, status);
     }
 }
 
+fn with_guest(old: &InstanceRecord, status: &InstanceStatus) -> InstanceRecord {
+    InstanceRecord {
+        guest: status.guest.clone(),
+        ..old.clone()
+    }
+}
+
 /// A sandbox has no restarts and no health check.
-fn apply_to_sandbox(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, phase: &InstancePhase) {
-    match phase {
+fn apply_to_sandbox(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &InstanceStatus) {
+    match &status.phase {
         InstancePhase::Running { since } if old.state == InstanceState::Starting => {
-            begin_run(d, old.clone(), *since);
+            begin_run(d, with_guest(old, status), *since);
+        }
+        InstancePhase::Running { .. } if old.guest != status.guest => {
+            store(d, with_guest(old, status))
         }
         InstancePhase::Running { .. } | InstancePhase::Backoff { .. } => {}
         InstancePhase::Exited(report) => exit(d, old, report, sandbox_exit_message(report)),

@@ -29,6 +29,8 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
     let (reason, cause, message) = diagnose_workload(state, record, &summary);
     let address = record.address.filter(|_| spec.is_service_member());
     let member = spec.service.stack.as_ref();
+    let mut guests = summary.instances.iter().flat_map(|i| &i.record.guest);
+    let emulated = guests.any(|guest| guest.emulated);
     Some(WorkloadView {
         id,
         name: record.name.to_string(),
@@ -36,6 +38,7 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         owner: state.owner(id.0).map(|by| by.name.to_string()),
         owner_token: state.owner(id.0).map(|by| by.token),
         kind: spec.kind.name().to_owned(),
+        emulated: emulated.then_some(true),
         image: spec.written_image().map(str::to_owned),
         pinned_image: pinned_image(spec),
         status: summary.state,

@@ -29,13 +29,8 @@ fn rows(guest: &GuestView) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// Marks `text` if any of the instances runs on an emulated CPU.
-pub(super) fn mark_emulated(text: String, instances: &[InstanceView]) -> String {
-    match instances
-        .iter()
-        .flat_map(|i| &i.guest)
-        .any(|guest| guest.emulated)
-    {
+pub(super) fn mark_emulated(text: String, emulated: bool) -> String {
+    match emulated {
         true => format!("{text} (emulated)"),
         false => text,
     }

@@ -34,7 +34,7 @@ pub(super) fn listing(items: &[Value]) -> Result<Table, Failure> {
             view.rollout.phase.to_string(),
             human::age(view.created, now()),
             view.namespace,
-            guests::mark_emulated(view.kind, &view.instances),
+            guests::mark_emulated(view.kind, view.emulated == Some(true)),
             view.stale_secrets.join(","),
             view.image.unwrap_or_default(),
             view.owner.unwrap_or_default(),
@@ -197,7 +197,7 @@ fn instances(all: &[InstanceView]) -> Table {
             instance.restarts.to_string(),
             guests::mark_emulated(
                 instance.node.clone().unwrap_or_default(),
-                std::slice::from_ref(instance),
+                instance.guest.as_ref().is_some_and(|guest| guest.emulated),
             ),
             human::age(instance.created, now()),
             instance.id.to_string(),

@@ -26,7 +26,7 @@ impl DriverFixture for FakeFixture {
     }
 
     fn open_driver(&mut self) -> Box<dyn Driver> {
-        Box::new(FakeDriver::new(&self.host, &[KIND]))
+        Box::new(FakeDriver::new(&self.host, &[KIND]).with_facets())
     }
 
     fn directory(&self) -> &Path {

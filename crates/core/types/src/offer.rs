@@ -48,6 +48,8 @@ pub struct DriverStatus {
     pub privileged: bool,
     /// The hexadecimal IDs of the runtime's images that no registry has.
     pub local_images: BTreeSet<String>,
+    /// Whether the driver can pause instances. The worker sets this.
+    pub can_pause: bool,
     /// Whether guests run on an emulated CPU.
     pub emulated: bool,
     /// The version of each usable virtual machine monitor, by name.

@@ -69,9 +69,9 @@ impl Workloads<'_> {
     /// If the instance is not running or has no console, or the request fails.
     pub async fn console(&self, name: &str, instance: Option<&str>) -> Result<Channel> {
         let call = Call::post(workload(name).push("console").maybe("instance", instance));
-        let view: ConsoleView = self.0.answer(call.patient(PATIENCE)).await?;
+        let view: ConsoleView = self.client.answer(call.patient(PATIENCE)).await?;
         Ok(Channel {
-            client: self.0.clone(),
+            client: self.client.clone(),
             owner: name.to_owned(),
             instance: Some(view.instance),
             id: view.id,

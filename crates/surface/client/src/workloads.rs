@@ -40,7 +40,7 @@ impl ApplyOptions {
 /// API calls for workloads. Each fails if the server refuses the request or is unreachable.
 #[derive(Clone, Copy, Debug)]
 pub struct Workloads<'a> {
-    client: &'a Client,
+    pub(crate) client: &'a Client,
     expected: Option<WorkloadTag>,
 }
 

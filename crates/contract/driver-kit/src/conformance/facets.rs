@@ -1,7 +1,7 @@
-//! Cases for execs, files and snapshots.
+//! Cases for execs, files, pausing and snapshots.
 
 use prism_driver::{DiskSource, DriverError, DriverEvent, EntryKind, ExecCommand, ObservedRun};
-use prism_types::{ExitStatus, RunReport};
+use prism_types::{ExitStatus, Name, RunReport};
 
 use super::DriverFixture;
 use super::rig::{DriverRig, FIRST, SECOND, wait_for};
@@ -97,4 +97,43 @@ pub(super) fn a_snapshot_copies_the_disk<F: DriverFixture>() {
     snapshots.save(FIRST, &archive).expect("save");
     rig.count_run(SECOND, DiskSource::Snapshot(archive), "run 2\n");
     rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\n");
+}
+
+pub(super) fn a_paused_run_is_recovered_resumed_and_stopped<F: DriverFixture>() {
+    let rig = DriverRig::<F>::new();
+    let Some(facet) = rig.driver.pausing() else {
+        return;
+    };
+    assert!(matches!(facet.pause(FIRST), Err(DriverError::NotFound(_))));
+    let since = rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);
+    facet.pause(FIRST).expect("pause");
+    let rig = rig.reopen();
+    assert_eq!(rig.recovered[&FIRST], ObservedRun::Running { since });
+    let facet = rig.driver.pausing().expect("the pause facet");
+    facet.pause(FIRST).expect("a repeated pause");
+    facet.resume(FIRST).expect("resume");
+    facet.resume(FIRST).expect("a repeated resume");
+    facet.pause(FIRST).expect("pause");
+    rig.stop(FIRST, since);
+}
+
+pub(super) fn a_disk_snapshot_is_restored_after_recovery<F: DriverFixture>() {
+    let rig = DriverRig::<F>::new();
+    let Some(facet) = rig.driver.disk_snapshots() else {
+        return;
+    };
+    let name: Name = "clean".parse().expect("a name");
+    rig.count_run(FIRST, DiskSource::Empty, "run 1\n");
+    let snapshot = facet.create(FIRST, &name).expect("create");
+    rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\n");
+    let rig = rig.reopen();
+    let facet = rig.driver.disk_snapshots().expect("the snapshot facet");
+    facet.restore(FIRST, &name).expect("restore");
+    rig.count_run(FIRST, DiskSource::Existing, "run 1\nrun 2\nrun 2\n");
+    assert_eq!(facet.list(FIRST), Ok(vec![snapshot]));
+    facet.remove(FIRST, &name).expect("remove");
+    assert!(matches!(
+        facet.restore(FIRST, &name),
+        Err(DriverError::NotFound(_))
+    ));
 }

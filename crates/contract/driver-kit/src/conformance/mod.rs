@@ -44,7 +44,7 @@ macro_rules! cases {
     };
 }
 
-/// The cases for every driver.
+/// The cases for every driver. Those for pausing and disk snapshots apply if it has the facet.
 pub fn required_cases<F: DriverFixture>() -> Vec<TestCase> {
     cases![F:
         lifecycle::the_fingerprint_offers_the_kind,
@@ -65,6 +65,8 @@ pub fn required_cases<F: DriverFixture>() -> Vec<TestCase> {
         access::log_streams_continue_across_runs,
         access::only_a_running_instance_has_usage,
         access::connect_reaches_only_an_open_port,
+        facets::a_paused_run_is_recovered_resumed_and_stopped,
+        facets::a_disk_snapshot_is_restored_after_recovery,
     ]
 }
 

@@ -6,8 +6,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
 use prism_driver::{
-    Driver, DriverError, DriverFuture, DriverResult, EventSink, Fingerprint, InventoryEntry,
-    ObservedRun, StagedInstance, Usage,
+    ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult, EventSink,
+    Fingerprint, InventoryEntry, ObservedRun, PauseFacet, SnapshotFacet, StagedInstance, Usage,
 };
 use prism_spec::{DockerSpec, ImageRef, InstanceSpec};
 use prism_types::{ExitStatus, InstanceId, Millis, ResolvedImage, StopCause};
@@ -18,12 +18,13 @@ use crate::{DriverCall, FakeHost, TestProgram};
 const SIGKILL: ExitStatus = ExitStatus::Signal(9);
 const SIGTERM: ExitStatus = ExitStatus::Signal(15);
 
-/// A deterministic driver without optional facets. Each call takes effect and sends its events on
+/// A deterministic driver. Each call takes effect and sends its events on
 /// the first poll, so a stop never waits for its grace period.
 #[derive(Debug)]
 pub struct FakeDriver {
     host: FakeHost,
     kinds: Vec<String>,
+    has_facets: bool,
 }
 
 impl FakeDriver {
@@ -31,7 +32,17 @@ impl FakeDriver {
     pub fn new(host: &FakeHost, kinds: &[&str]) -> Self {
         Self {
             host: host.clone(),
+            has_facets: false,
             kinds: kinds.iter().map(|kind| (*kind).to_owned()).collect(),
+        }
+    }
+
+    /// Adds pausing, a console and both types of snapshots.
+    #[must_use]
+    pub fn with_facets(self) -> Self {
+        Self {
+            has_facets: true,
+            ..self
         }
     }
 
@@ -192,6 +203,23 @@ impl Driver for FakeDriver {
             host.disks.remove(&id);
             Ok(())
         })
+    }
+
+    fn pausing(&self) -> Option<&dyn PauseFacet> {
+        self.has_facets.then_some(&self.host as &dyn PauseFacet)
+    }
+
+    fn console(&self) -> Option<&dyn ConsoleFacet> {
+        self.has_facets.then_some(&self.host as &dyn ConsoleFacet)
+    }
+
+    fn snapshots(&self) -> Option<&dyn SnapshotFacet> {
+        self.has_facets.then_some(&self.host as &dyn SnapshotFacet)
+    }
+
+    fn disk_snapshots(&self) -> Option<&dyn DiskSnapshotFacet> {
+        self.has_facets
+            .then_some(&self.host as &dyn DiskSnapshotFacet)
     }
 
     fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage> {

@@ -68,6 +68,7 @@ impl FakeHost {
             since: (state.clock)(),
         };
         let run = FakeRun {
+            paused: false,
             program: TestProgram::of(&spec),
             spec,
             observed,

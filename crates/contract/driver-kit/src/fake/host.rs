@@ -27,6 +27,8 @@ pub enum DriverCall {
     FetchImage,
     /// `inventory`.
     Inventory,
+    /// `pause` or `resume`.
+    Pause,
 }
 
 /// The runs and disks of one node, which outlive its [`crate::FakeDriver`]. Clones share them.

@@ -1,6 +1,7 @@
-//! A driver without processes. It does I/O only for `connect` and for programs that print.
+//! A driver without processes. It does I/O only for sockets, archives and programs that print.
 
 mod driver;
+mod facets;
 mod faults;
 mod host;
 mod state;

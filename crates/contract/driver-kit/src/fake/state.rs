@@ -6,8 +6,8 @@ use std::io::Write;
 use std::sync::Arc;
 
 use prism_driver::{
-    DiskSource, DriverError, DriverEvent, DriverResult, EventSink, LogTarget, ObservedRun,
-    StagedInstance,
+    DiskSnapshot, DiskSource, DriverError, DriverEvent, DriverResult, EventSink, LogTarget,
+    ObservedRun, StagedInstance,
 };
 use prism_spec::InstanceSpec;
 use prism_types::{ExitStatus, InstanceId, RunReport, StopCause, TimeMs};
@@ -19,6 +19,8 @@ type WallClock = Box<dyn Fn() -> TimeMs + Send>;
 pub(super) struct FakeDisk {
     pub(super) serial: u64,
     pub(super) run_count: u32,
+    /// Each with the run count that it restores.
+    pub(super) snapshots: Vec<(DiskSnapshot, u32)>,
 }
 
 pub(super) struct FakeRun {
@@ -26,6 +28,7 @@ pub(super) struct FakeRun {
     pub(super) program: TestProgram,
     pub(super) observed: ObservedRun,
     pub(super) healthy: bool,
+    pub(super) paused: bool,
     pub(super) generation: Option<u64>,
 }
 
@@ -81,24 +84,18 @@ impl HostState {
         if self.runs.contains_key(&id) {
             return Ok(());
         }
-        match staged.disk {
-            DiskSource::Existing if self.disks.contains_key(&id) => {}
-            DiskSource::Existing | DiskSource::Empty => {
-                self.disks_created += 1;
-                let serial = self.disks_created;
-                self.disks.insert(
-                    id,
-                    FakeDisk {
-                        serial,
-                        run_count: 0,
-                    },
-                );
-            }
-            DiskSource::Snapshot(_) => {
-                return Err(DriverError::Unsupported(
-                    "the fake driver has no snapshots".to_owned(),
-                ));
-            }
+        if staged.disk != DiskSource::Existing || !self.disks.contains_key(&id) {
+            let run_count = match &staged.disk {
+                DiskSource::Snapshot(archive) => super::facets::read_archive(archive)?,
+                DiskSource::Existing | DiskSource::Empty => 0,
+            };
+            self.disks_created += 1;
+            let disk = FakeDisk {
+                serial: self.disks_created,
+                run_count,
+                snapshots: Vec::new(),
+            };
+            self.disks.insert(id, disk);
         }
         self.prepared
             .insert(id, (Arc::new(spec.clone()), staged.logs.clone()));
@@ -136,6 +133,7 @@ impl HostState {
                 program,
                 observed,
                 healthy: true,
+                paused: false,
                 generation: Some(generation),
             },
         );

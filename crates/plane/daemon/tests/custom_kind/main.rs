@@ -7,6 +7,8 @@
 #[path = "../../../../engine/sandbox/tests/harness.rs"]
 mod harness;
 
+mod facets;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -40,7 +42,7 @@ const CASES: &[support::Case] = cases![
 fn main() -> std::process::ExitCode {
     prism_sandbox::maybe_supervise();
     prism_daemon::maybe_service_process();
-    harness::run(&[("custom_kind", CASES)], &[])
+    harness::run(&[("custom_kind", CASES), ("facets", facets::CASES)], &[])
 }
 
 fn a_kind_that_no_node_offers_is_refused() {
@@ -161,7 +163,7 @@ impl TestCluster {
         let mut config = self.node_config(name);
         config
             .extra_drivers
-            .push(Arc::new(FakeDriver::new(&host, &[kind])));
+            .push(Arc::new(FakeDriver::new(&host, &[kind]).with_facets()));
         let created = self.succeed("POST", "/join-tokens", Some(json!({})));
         let join = JoinConfig {
             servers: vec![created["address"].as_str().unwrap().to_owned()],

@@ -195,7 +195,9 @@ impl DriverSet {
     pub(crate) fn statuses(&self) -> BTreeMap<String, DriverStatus> {
         let mut statuses = BTreeMap::new();
         for registered in self.0.iter().rev() {
-            let status = registered.fingerprint.borrow().status.clone();
+            let mut status = registered.fingerprint.borrow().status.clone();
+            let is_offered = !registered.fingerprint.borrow().kinds.is_empty();
+            status.can_pause = is_offered && registered.driver.pausing().is_some();
             statuses.extend(
                 registered
                     .kinds

@@ -115,7 +115,7 @@ fn sandboxes_as_well() {
         "image_settings": true, "entrypoint": ["e"], "user": "app", "workdir": "/srv",
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "constraints": {"disk": "ssd"}, "services": "web",
+        "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true,
     });
     let read = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&read);
@@ -179,7 +179,16 @@ fn the_workload_schema_matches_the_parser() {
         "cap_add": ["CHOWN"], "cap_drop": ["ALL"], "no_new_privileges": true, "tty": true, "stdin_open": true,
         "log_bytes": "1Mi", "health": {"tcp": 80, "start_interval": "1s"},
     });
-    let bodies = [&service, &settings, &process, &container, &docker, &custom];
+    let microvm = json!({"name": "a", "kind": "microvm", "image": "a", "monitor": "qemu"});
+    let vm = json!({
+        "name": "a", "kind": "vm", "image": format!("file:///a@sha256:{}", "0".repeat(64)),
+        "vcpus": 2, "memory_mb": 512, "pool": "fast", "disks": [{"name": "data", "size_gb": 1}],
+        "networks": [{"ip_address": "192.0.2.9"}], "login": {"password": {"secret": "pw"}},
+        "cloud_init": "#!/bin/sh", "firmware": "uefi", "ready_timeout": "1m",
+    });
+    let bodies = [
+        &vm, &microvm, &service, &settings, &process, &container, &docker, &custom,
+    ];
     for body in bodies {
         check(&document, "WorkloadSubmission", body);
         let printed = parse_workload(body).unwrap().to_request();
@@ -218,7 +227,7 @@ fn documented_fields(kind: char) -> Vec<(&'static str, &'static str)> {
     fields
 }
 
-/// A workload is parsed twice, because only files have local inputs and only requests have custom kinds.
+/// A workload is parsed as three kinds, which accept different fields. Only files have local inputs.
 fn parse_errors(noun: &str, body: &Value) -> Vec<SpecError> {
     if noun != "workload" {
         let parsed = prism_spec::parse_file("spec.json", body.to_string().as_bytes());
@@ -228,6 +237,7 @@ fn parse_errors(noun: &str, body: &Value) -> Vec<SpecError> {
     [
         prism_spec::parse_workload_file("spec.json", file.as_bytes()),
         parse_workload(&with(json!({"kind": "custom"}), body.clone())),
+        parse_workload(&with(json!({"kind": "vm"}), body.clone())),
     ]
     .into_iter()
     .filter_map(Result::err)

@@ -96,6 +96,7 @@ fn the_login_password_is_attached_as_a_secret() {
 fn invalid_settings_are_refused_by_field() {
     let truncated = format!("login: {{ssh_keys: [{}]}}", &KEY[..KEY.len() - 4]);
     for (fields, field) in [
+        ("ports: all", "ports"),
         ("tmpfs: /a", "tmpfs"),
         ("monitor: qemu", "monitor"),
         ("devices: [a]", "devices"),
@@ -205,4 +206,15 @@ fn a_plan_names_the_grown_disk_and_hides_user_data() {
     let fields = Vec::from_iter(changes.iter().map(|change| change.field.as_str()));
     assert_eq!(fields, ["cloud_init", "disks.root.size"]);
     assert!(!format!("{changes:?}").contains("hunter2"));
+}
+
+#[test]
+fn published_and_routed_ports_belong_to_the_revision() {
+    let spec = file(
+        "ports: [80]\npublish: ['5353:53/udp', '8080:80']\nroutes: [{host: a.example, port: 81}]",
+    )
+    .unwrap();
+    let ports = Vec::from_iter(spec.instance.service.ports.iter().map(ToString::to_string));
+    assert_eq!(ports, ["53/udp", "80", "81"]);
+    assert_round_trip(&spec);
 }

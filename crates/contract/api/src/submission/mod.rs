@@ -2,6 +2,7 @@
 //! `tests/submissions.rs` checks both against the parser in `prism-spec`.
 
 mod service;
+mod vm;
 mod workload;
 
 use prism_spec::JobSpec;
@@ -239,7 +240,7 @@ fn batch(defs: &mut Definitions) -> Map<String, Value> {
         "command": reference("Command"),
         "script": reference("SubmittedFile"),
         "files": files(),
-        "isolation": {"type": "string", "enum": ["sandbox", "none"]},
+        "isolation": {"type": "string", "enum": ["sandbox", "none", "microvm"]},
         "retries": {
             "oneOf": [count(0, JobSpec::RETRIES_MAX), object(&["max"], retries)],
         },
@@ -405,6 +406,8 @@ fn sandbox(defs: &mut Definitions) -> Value {
     fields.insert("sandbox".to_owned(), name());
     fields.insert("name".to_owned(), name());
     fields.insert("snapshot".to_owned(), text());
+    fields.insert("cold_boot".to_owned(), boolean());
+    fields.insert("isolation".to_owned(), workload::keyword("sandbox|microvm"));
     fields.insert(
         "timeout".to_owned(),
         // Not nullable: generated clients would send null, meaning no limit, for an omitted value.

@@ -34,6 +34,7 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
     for more in [
         general,
         kind_fields(),
+        super::vm::fields(),
         service::network_fields(),
         service::container_fields(),
     ] {
@@ -44,7 +45,7 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
     object(&[], Value::Object(fields))
 }
 
-fn keyword(alternatives: &str) -> Value {
+pub(super) fn keyword(alternatives: &str) -> Value {
     json!({"type": "string", "pattern": format!("^({alternatives})$")})
 }
 

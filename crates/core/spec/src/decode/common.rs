@@ -264,6 +264,17 @@ pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resourc
     Ok(resources)
 }
 
+pub(super) fn aggregate_resources(
+    aggregate: &Cursor<'_>,
+    sweep: &JobSpec,
+) -> Result<Resources, SpecError> {
+    let resources = resources_or(aggregate, sweep.resources)?;
+    if sweep.isolation == IsolationSpec::MicroVm {
+        check_guest(aggregate, &resources, &sweep.attached)?;
+    }
+    Ok(resources)
+}
+
 pub(super) fn check_guest(
     top: &Cursor<'_>,
     resources: &Resources,

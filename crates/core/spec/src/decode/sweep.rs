@@ -97,10 +97,7 @@ pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
         aggregate: match top.get("aggregate") {
             Some(c) => {
                 if c.is_table() && c.get("resources").is_some() {
-                    let own = common::resources_or(&c, spec.resources)?;
-                    if spec.isolation == crate::IsolationSpec::MicroVm {
-                        common::check_guest(&c, &own, &spec.attached)?;
-                    }
+                    let own = common::aggregate_resources(&c, &spec)?;
                     spec.aggregate_resources = Some(own).filter(|own| *own != spec.resources);
                 }
                 Some(aggregate(&c)?)

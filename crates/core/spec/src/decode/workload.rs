@@ -55,7 +55,7 @@ pub(crate) fn workload(
     let name = name(top)?;
     let kind = kind::kind(top, FIELDS, custom_kinds)?;
     let policy = policy::policy(top)?;
-    let spec = WorkloadSpec {
+    let mut spec = WorkloadSpec {
         instance: Arc::new(instance(top, &name, kind)?),
         replicas: policy::replicas(top, &policy)?,
         revision_id: top.optional("revision_id", revision_id)?,
@@ -63,7 +63,9 @@ pub(crate) fn workload(
         policy,
     };
     exposure::check(top, &spec)?;
-    vm::check_policy(top, &spec)?;
+    if spec.instance.vm().is_some() {
+        vm::apply_policy(top, &mut spec)?;
+    }
     if let Some(c) = top.get("scale").or(top.get("replicas")) {
         spec.check_replicas().map_err(|why| c.error(why))?;
     }

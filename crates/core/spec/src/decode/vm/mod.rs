@@ -6,12 +6,14 @@ mod image;
 mod login;
 mod networks;
 
-use prism_types::{Bytes, MilliCpu, Millis, Resources};
+use std::sync::Arc;
+
+use prism_types::{Bytes, MilliCpu, Millis, PortProtocol, Resources};
 
 use super::common;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
-use crate::{UpdateOrder, VmFirmware, VmSpec, WorkloadSpec, limits};
+use crate::{ServicePort, UpdateOrder, VmFirmware, VmSpec, WorkloadSpec, limits};
 
 /// The fields that only a VM has.
 pub(super) const FIELDS: &[&str] = &[
@@ -98,11 +100,26 @@ pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
     })
 }
 
-/// Refuses a policy under which two guests would use one disk.
-pub(super) fn check_policy(top: &Cursor<'_>, spec: &WorkloadSpec) -> Result<(), SpecError> {
-    if spec.instance.vm().is_some() && spec.policy.update.order == Some(UpdateOrder::StartFirst) {
+/// Checks a VM's policy, and lists its exposed ports in the revision, because only listed ports
+/// are forwarded to the guest.
+pub(super) fn apply_policy(top: &Cursor<'_>, spec: &mut WorkloadSpec) -> Result<(), SpecError> {
+    let policy = &spec.policy;
+    if policy.update.order == Some(UpdateOrder::StartFirst) {
         let message = "a VM must stop before its next revision opens its disks; use stop-first";
         return Err(top.error_below("update.order", message.to_owned()));
     }
+    let service = &mut Arc::make_mut(&mut spec.instance).service;
+    if service.all_ports {
+        top.refuse(&["ports"], "a VM cannot open all ports; list them")?;
+    }
+    let published = policy.publish.iter().map(|it| (it.inside, it.protocol));
+    let routed = policy.routes.iter().map(|it| (it.port, PortProtocol::Tcp));
+    service.ports.extend(
+        published
+            .chain(routed)
+            .map(|(port, protocol)| ServicePort { port, protocol }),
+    );
+    service.ports.sort_unstable();
+    service.ports.dedup();
     Ok(())
 }

@@ -251,7 +251,7 @@ fn reclaimable(
         }
         room = match given == *lanes {
             true => room.plus(&job.granted_on(no), 1),
-            false => room.plus(&job.spec().resources, given),
+            false => room.plus(&job.spec().reserves(), given),
         };
     }
     room

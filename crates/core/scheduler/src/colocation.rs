@@ -41,7 +41,7 @@ impl<'a> GroupNeeds<'a> {
             let why = need
                 .infeasible_reason(slot.node, Some(&slot.view))
                 .map(|why| why.message)
-                .or_else(|| too_small(need.limit))?;
+                .or_else(|| too_small(&need.limit))?;
             Some(format!("{why} (for {name})"))
         });
         of_member.or_else(|| too_small(&self.total))

@@ -305,7 +305,7 @@ fn dropped(
 ) -> Option<NodeMisfit> {
     let record = node.record();
     let too_small = (!need.limit.fits(&record.capacity)).then(|| {
-        let total = lacking(need.limit, &record.capacity);
+        let total = lacking(&need.limit, &record.capacity);
         NodeMisfit::new(
             FailureCause::NodeTooSmall,
             format!("has only {total} in total"),

@@ -80,7 +80,7 @@ fn pending_sentence(
 ) -> String {
     let (spec, namespace) = (&instance.spec, &instance.spec.namespace);
     let used = state.usage(namespace);
-    if let Some(quota) = quota_sentence(state, namespace, &used, &spec.resources, 0) {
+    if let Some(quota) = quota_sentence(state, namespace, &used, &spec.charged(), 0) {
         return quota;
     }
     if required_node(instance.affinity).is_none()
@@ -123,7 +123,7 @@ pub(crate) fn no_node_sentence(
     nodes: &[NodeVerdict],
 ) -> String {
     let Some(required) = required else {
-        return wait_sentence(&spec.resources, nodes);
+        return wait_sentence(&spec.charged(), nodes);
     };
     let Some(node) = nodes.iter().find(|n| n.node == required) else {
         return format!("pinned to node {required}, which was removed");
@@ -133,6 +133,6 @@ pub(crate) fn no_node_sentence(
     } else {
         ""
     };
-    let wait = wait_sentence(&spec.resources, std::slice::from_ref(node));
+    let wait = wait_sentence(&spec.charged(), std::slice::from_ref(node));
     format!("waiting for node {}{data}; {wait}", node.name)
 }

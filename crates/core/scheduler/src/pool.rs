@@ -84,7 +84,7 @@ impl CandidateNode<'_> {
 pub(crate) struct PlacementNeeds<'a> {
     pub resources: &'a Resources,
     /// The most that it may use, which the node must have in all.
-    pub limit: &'a Resources,
+    pub limit: Resources,
     /// Whether it may run once only.
     pub single: bool,
     pub is_staged: bool,
@@ -131,7 +131,7 @@ impl<'a> PlacementNeeds<'a> {
         Self {
             job: Some(job),
             resources: job.each(),
-            limit: job.each(),
+            limit: *job.each(),
             instance: None,
             has_rules: spec.attached.needs_current_node(),
             is_workload: false,
@@ -156,7 +156,7 @@ impl<'a> PlacementNeeds<'a> {
             job: None,
             instance: Some(spec),
             resources: &spec.requests,
-            limit: &spec.resources,
+            limit: spec.charged(),
             single: false,
             has_rules: spec.attached.needs_current_node(),
             is_workload: !matches!(claimant, Some(Claimant::Sandbox(_))),

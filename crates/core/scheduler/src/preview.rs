@@ -66,7 +66,7 @@ pub fn preview_instances(
         .filter(|_| !spec.policy.per_node);
     let shared = group.and_then(|group| state.colocation_node(namespace, group));
     for replica in kept..kept.saturating_add(count) {
-        if let Some(quota) = quota_sentence(state, namespace, &used, &instance.resources, 0) {
+        if let Some(quota) = quota_sentence(state, namespace, &used, &instance.charged(), 0) {
             preview.reason.get_or_insert(quota);
             break;
         }
@@ -82,7 +82,7 @@ pub fn preview_instances(
         {
             preview.nodes.push(search.place(&mut pool, slot));
             preview.unplaced -= 1;
-            used.resources = used.resources.plus(&instance.resources, 1);
+            used.resources = used.resources.plus(&instance.charged(), 1);
             continue;
         }
         preview
@@ -106,7 +106,7 @@ fn release(pool: &mut Pool<'_>, namespace: &Name, released: &[InstanceId]) -> Us
         };
         let spec = &instance.spec;
         if spec.namespace == *namespace && !instance.disconnected {
-            used.resources = used.resources.minus(&spec.resources, 1);
+            used.resources = used.resources.minus(&spec.charged(), 1);
         }
         if let Some(slot) = pool.load(node) {
             let slot = &mut pool.slots[slot];

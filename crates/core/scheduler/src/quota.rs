@@ -87,10 +87,10 @@ impl<'a> Quotas<'a> {
 
     /// Whether the quota allows another instance. If not, reserves the quota that tasks release.
     pub fn admits(&self, pool: &Pool<'_>, namespace: &Name, need: &PlacementNeeds<'_>) -> bool {
-        let admits = self.instances(namespace, need.limit, 1) > 0;
+        let admits = self.instances(namespace, &need.limit, 1) > 0;
         let has_jobs = pool.state.queue().next().is_some();
         if !admits && has_jobs && !self.is_kept_for_instance(namespace) && pool.could_run(need) {
-            self.keep_for_instance(pool.state, namespace, need.limit);
+            self.keep_for_instance(pool.state, namespace, &need.limit);
         }
         admits
     }

@@ -39,7 +39,7 @@ pub(crate) fn plan<'a>(pool: &mut Pool<'a>, quotas: &Quotas<'_>, config: &Config
         match search.find(pool, None) {
             Some(slot) => {
                 plan.instances.push((sandbox.id, search.place(pool, slot)));
-                quotas.take_instance(&spec.namespace, &spec.resources);
+                quotas.take_instance(&spec.namespace, &spec.charged());
             }
             None => no_room.push(sandbox),
         }

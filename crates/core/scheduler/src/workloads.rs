@@ -137,7 +137,7 @@ fn take_turns<'a>(
             let need = &group.search.need;
             taken = taken.plus(need.resources, count);
             turns.taken = turns.taken.plus(need.resources, count);
-            turns.limits = turns.limits.plus(need.limit, count);
+            turns.limits = turns.limits.plus(&need.limit, count);
             if !group.is_done() {
                 turns.groups.insert((priority, waits, turn + 1, n));
             }

@@ -362,6 +362,12 @@ impl JobSpec {
         self.isolation.reserves(self.resources)
     }
 
+    /// The resources that the aggregate reserves, if it has its own.
+    pub fn aggregate_reserves(&self) -> Option<Resources> {
+        self.aggregate_resources
+            .map(|own| self.isolation.reserves(own))
+    }
+
     /// The resources that one task reserves on its node.
     pub fn reserves_of(&self, index: u32) -> Resources {
         self.isolation.reserves(*self.resources_of(index))

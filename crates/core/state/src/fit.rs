@@ -6,6 +6,7 @@ use std::fmt;
 
 use prism_spec::{
     Attachments, Constraint, DockerSpec, ImageRef, InstanceSpec, IsolationSpec, JobSpec,
+    MicroVmSpec,
 };
 
 use prism_types::{FailureCause, VolumeAccess};
@@ -70,6 +71,12 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
             NO_SANDBOXES,
         ));
     }
+    if let Some(setting) = spec.vm().and_then(|vm| vm.host_file_setting())
+        && !node.allow_plain
+    {
+        let message = format!("does not allow {setting}; start it with --allow-plain");
+        return Some(NodeMisfit::new(FailureCause::NodePolicy, message));
+    }
     driver_misfit(node, spec)
         .or_else(|| lacks_monitor(node, spec))
         .or_else(|| lacks_pool(node, spec))
@@ -77,8 +84,8 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
         .or_else(|| lacks_attached(node, &spec.attached))
 }
 
-fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
-    let (kind, required) = (spec.kind.name(), spec.required_kind());
+/// `required` is the offer that `kind` needs.
+fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMisfit> {
     let driver = node.offers.drivers.get(required);
     if let Some(error) = driver.and_then(|driver| driver.error.as_ref()) {
         return Some(NodeMisfit::other(format!(
@@ -89,6 +96,15 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
         return Some(NodeMisfit::other(format!(
             "has no driver for the kind {kind}"
         )));
+    }
+    None
+}
+
+fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let (kind, required) = (spec.kind.name(), spec.required_kind());
+    let driver = node.offers.drivers.get(required);
+    if let Some(misfit) = lacks_driver(node, kind, required) {
+        return Some(misfit);
     }
     if let Some(setting) = spec.privileged_setting()
         && driver.is_none_or(|driver| !driver.privileged)
@@ -227,11 +243,15 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
                 "does not allow unsandboxed processes (prismd --allow-plain)",
             ));
         }
-        IsolationSpec::Sandbox if !node.facts.isolation => {
+        IsolationSpec::Sandbox | IsolationSpec::MicroVm if !node.facts.isolation => {
             return Some(NodeMisfit::new(
                 FailureCause::SandboxUnavailable,
                 NO_SANDBOXES,
             ));
+        }
+        IsolationSpec::MicroVm => {
+            return lacks_driver(node, MicroVmSpec::KIND, MicroVmSpec::KIND)
+                .or_else(|| lacks_image(node, image));
         }
         _ => {}
     }

@@ -123,7 +123,7 @@ impl State {
         }
         self.index.used(&spec.namespace, |usage| {
             usage.sandboxes += u32::from(record.counts_as_sandbox());
-            usage.resources = usage.resources.plus(&spec.resources, placed);
+            usage.resources = usage.resources.plus(&spec.charged(), placed);
             usage.resources.disk.0 += record.kept_disk().0;
         });
         self.instances.insert(id, record.clone());
@@ -148,7 +148,7 @@ impl State {
         }
         self.index.used(&old.spec.namespace, |usage| {
             usage.sandboxes -= u32::from(old.counts_as_sandbox());
-            usage.resources = usage.resources.minus(&old.spec.resources, placed);
+            usage.resources = usage.resources.minus(&old.spec.charged(), placed);
             usage.resources.disk.0 -= old.kept_disk().0;
         });
     }

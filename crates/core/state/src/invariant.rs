@@ -76,7 +76,7 @@ impl State {
             usage.sandboxes += u32::from(instance.counts_as_sandbox());
             let placed = instance.node.is_some_and(|id| self.nodes.contains_key(&id));
             let lanes = u32::from(placed && !instance.state.is_final() && !instance.disconnected);
-            usage.resources = usage.resources.plus(&instance.spec.resources, lanes);
+            usage.resources = usage.resources.plus(&instance.spec.charged(), lanes);
             usage.resources.disk.0 += instance.kept_disk().0;
         }
         counted.retain(|_, usage| *usage != Usage::default());

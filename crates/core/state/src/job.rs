@@ -14,6 +14,9 @@ use crate::{BLOCK, Block, Cell, Counts, EarlyFinish, JobRecord, JobStats, Ranges
 pub struct Job {
     pub(crate) record: JobRecord,
     pub(crate) spec: Arc<JobSpec>,
+    /// The spec's [`JobSpec::reserves`] and [`JobSpec::aggregate_reserves`].
+    reserves: Resources,
+    aggregate_reserves: Option<Resources>,
     pub(crate) blocks: BTreeMap<u32, Block>,
     /// Unsuccessful attempts, by task.
     pub(crate) attempts: BTreeMap<u32, Vec<crate::AttemptRecord>>,
@@ -46,6 +49,8 @@ impl Job {
         let sweep = spec.sweep().map(|w| Box::new(Sweep::new(w)));
         Self {
             ready: Ranges::of(0..record.tasks),
+            reserves: spec.reserves(),
+            aggregate_reserves: spec.aggregate_reserves(),
             record,
             spec,
             blocks: BTreeMap::new(),
@@ -66,6 +71,8 @@ impl Job {
     pub(crate) fn revise(&mut self, spec: Arc<JobSpec>) {
         let added = self.record.tasks..spec.task_count();
         self.record.tasks = added.end;
+        self.reserves = spec.reserves();
+        self.aggregate_reserves = spec.aggregate_reserves();
         self.spec = spec;
         let (last, _) = locate(added.start);
         let len = self.block_len(last);
@@ -148,16 +155,15 @@ impl Job {
 
     /// What each of the tasks is given that may begin now: beams, or after all of them the aggregate.
     pub fn each(&self) -> &Resources {
-        let own = self.spec.aggregate_resources.as_ref();
-        own.filter(|_| self.beams_over())
-            .unwrap_or(&self.spec.resources)
+        let own = self.aggregate_reserves.as_ref();
+        own.filter(|_| self.beams_over()).unwrap_or(&self.reserves)
     }
 
     /// What it holds on a node.
     pub fn granted_on(&self, no: NodeNo) -> Resources {
-        let own = self.spec.aggregate_resources.as_ref();
+        let own = self.aggregate_reserves.as_ref();
         let each = own.filter(|_| self.aggregate_on == Some(no));
-        let each = each.unwrap_or(&self.spec.resources);
+        let each = each.unwrap_or(&self.reserves);
         Resources::default().plus(each, self.lanes_on(no))
     }
 

@@ -21,15 +21,15 @@ const LOOK: Duration = Duration::from_millis(300);
 /// What a run may use at most: what as many ask for as can run at once of the tasks that are `left`.
 pub(crate) fn wanted(spec: &JobSpec, left: u32, machine: &Resources) -> Bytes {
     let most = left.min(spec.concurrency.unwrap_or(u32::MAX));
-    let each = spec.resources;
+    let each = spec.reserves();
     let at_once = each.times_in(machine, most.max(1));
     Bytes(each.memory.0.saturating_mul(u64::from(at_once.max(1)))).max(largest(spec))
 }
 
 /// The memory of its largest task.
 fn largest(spec: &JobSpec) -> Bytes {
-    let aggregate = spec.aggregate_resources.unwrap_or(spec.resources);
-    aggregate.memory.max(spec.resources.memory)
+    let aggregate = spec.aggregate_reserves().unwrap_or(spec.reserves());
+    aggregate.memory.max(spec.reserves().memory)
 }
 
 /// Which machine or container this is. Others may have the same home, and have memory of their own.

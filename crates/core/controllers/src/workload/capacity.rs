@@ -80,17 +80,17 @@ impl<'a> PlacementNeed<'a> {
         let name = &self.spec.namespace;
         let mut usage = self.state.usage(name);
         if let Some(old) = without.filter(|old| old.spec.namespace == *name) {
-            usage.resources = usage.resources.minus(&old.spec.resources, 1);
+            usage.resources = usage.resources.minus(&old.spec.charged(), 1);
         }
         let namespace = self.state.namespace(name);
-        namespace.is_none_or(|n| self.spec.resources.fits(&n.quota.room(&usage).resources))
+        namespace.is_none_or(|n| self.spec.charged().fits(&n.quota.room(&usage).resources))
     }
 
     fn fits_node(&self, node: &Node, without: Option<&InstanceRecord>) -> bool {
         let spec = self.spec;
         let released = without.map(|old| old.spec.reserves()).unwrap_or_default();
         spec.reserves().fits(&node.free().plus(&released, 1))
-            && spec.resources.fits(&node.record().capacity)
+            && spec.charged().fits(&node.record().capacity)
             && accepts(node, spec)
     }
 }

@@ -154,7 +154,7 @@ impl<'a> PendingGroup<'a> {
             // No remaining instance is pinned, so none of them fits either.
             let waiting = u32::try_from(self.instances.len() + 1).unwrap_or(u32::MAX);
             self.instances.clear();
-            let count = quotas.instances(&spec.namespace, &spec.resources, waiting.min(allowed));
+            let count = quotas.instances(&spec.namespace, &spec.charged(), waiting.min(allowed));
             let slots = 0..pool.slots.len();
             self.claim(pool, slots, count, instance.created, plan)
         };

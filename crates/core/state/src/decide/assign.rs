@@ -184,7 +184,7 @@ pub(super) fn start_instance(
         return Err(format!("has no {what} for it"));
     }
     // The files of one that is started again are counted already.
-    let mut more = spec.resources;
+    let mut more = spec.charged();
     more.disk.0 -= d.state.instance(id).map_or(0, |known| known.kept_disk().0);
     if !d.quota_holds(&spec.namespace, &more) {
         return Err(format!(

@@ -162,7 +162,7 @@ impl<'a> JobDraft<'a> {
         let spec = &self.job.spec;
         let over = beams_over(spec, &self.counts);
         let own = spec.aggregate_resources.filter(|_| over);
-        own.unwrap_or(spec.resources)
+        spec.isolation.reserves(own.unwrap_or(spec.resources))
     }
 
     /// What it holds on a node.

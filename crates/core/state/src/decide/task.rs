@@ -167,7 +167,7 @@ fn may_find_volume(state: &crate::State, spec: &JobSpec, cell: Cell, report: &Ru
     let is_lacking = |volume: &prism_spec::VolumeSpec| report.detail.contains(volume.path.as_str());
     let mut able = state.nodes().filter(|node| {
         node.is_open()
-            && spec.resources.fits(&node.record.capacity)
+            && spec.reserves().fits(&node.record.capacity)
             && crate::infeasible_reason(&node.record, spec).is_none()
     });
     report.notes.has(RunNote::MountMissing)

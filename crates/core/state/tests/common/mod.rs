@@ -357,6 +357,8 @@ pub fn submission(n: u64, spec: JobSpec) -> Command {
 
 pub fn sandbox_spec(label: Option<&str>) -> SandboxSpec {
     SandboxSpec {
+        isolation: IsolationSpec::Sandbox,
+        cold_boot: false,
         name: label.map(name),
         namespace: name("default"),
         image: ImageRef::Host,

@@ -143,6 +143,8 @@ pub const SANDBOX_SPEC_BYTES: &[u8] = b"\x01\x01s\x02ns\x00\x00\x01\x02\x03\x04\
 
 pub fn sandbox_spec() -> SandboxSpec {
     SandboxSpec {
+        isolation: IsolationSpec::Sandbox,
+        cold_boot: false,
         name: Some("s".parse().unwrap()),
         namespace: "ns".parse().unwrap(),
         image: ImageRef::Host,

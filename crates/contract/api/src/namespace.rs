@@ -82,6 +82,8 @@ wire! {
         pub name: Name,
         /// Limits on concurrent usage.
         pub quota: QuotaView,
+        /// Whether all work must run in microVMs or VMs.
+        pub require_microvm: Option<bool>,
         /// Current usage.
         pub used: UsageView,
         /// Retention policy for finished work.

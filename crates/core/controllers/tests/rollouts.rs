@@ -110,6 +110,7 @@ fn a_full_node_stops_one_old_instance_at_a_time() {
 fn a_full_quota_stops_one_old_instance_at_a_time() {
     let mut cluster = TestCluster::running(&[8], spec("a", 3));
     cluster.run(Command::PutNamespace {
+        require_microvm: None,
         name: "default".parse().unwrap(),
         quota: Quota {
             cpu: Some(MilliCpu(3000)),

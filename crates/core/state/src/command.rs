@@ -467,6 +467,8 @@ pub enum Command {
         quota: Quota,
         /// `true`: only if there is none of that name; `false`: only if there is one.
         new: Option<bool>,
+        /// `None` keeps the current setting.
+        require_microvm: Option<bool>,
     },
     /// Removes some of the jobs of a namespace that has too many to go at once.
     EmptyNamespace {

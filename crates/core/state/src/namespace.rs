@@ -69,6 +69,9 @@ pub struct NamespaceRecord {
     pub quota: Quota,
     /// Made; 0 for `default`, which is always there.
     pub created: TimeMs,
+    /// Whether all work must have its own kernel.
+    #[serde(default, with = "prism_types::named::only")]
+    pub require_microvm: bool,
     /// What it keeps otherwise than the cluster does.
     #[serde(default)]
     pub retention: crate::Retention,
@@ -103,6 +106,7 @@ impl NamespaceRecord {
             name,
             quota: Quota::default(),
             created: TimeMs(0),
+            require_microvm: false,
             retention: crate::Retention::default(),
             events_from: 0,
             snapshots: 0,

@@ -15,6 +15,7 @@ mod job_messages;
 mod jobs;
 mod logins;
 mod members;
+mod microvms;
 mod namespaces;
 mod offers;
 mod pause_and_fork;

@@ -46,12 +46,14 @@ fn the_default_namespace_is_always_there_and_others_are_made_and_removed() {
     let why = w.err(submission(1, within("tema", array(1))));
     assert!(why.message.contains("did you mean team"), "{}", why.message);
     let again = Command::PutNamespace {
+        require_microvm: None,
         name: name("team"),
         quota: Quota::default(),
         new: Some(true),
     };
     assert_eq!(w.err(again).reason, Reason::Conflict);
     let other = Command::PutNamespace {
+        require_microvm: None,
         name: name("other"),
         quota: Quota::default(),
         new: Some(false),

@@ -41,6 +41,7 @@ fn view(app: &App, state: &State, record: &NamespaceRecord) -> NamespaceView {
             instances: quota.instances,
             sandboxes: quota.sandboxes,
         },
+        require_microvm: Some(record.require_microvm),
         used: UsageView {
             cpu: used.resources.cpu,
             memory: used.resources.memory,
@@ -87,7 +88,8 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
     let waiting = jobs.filter(|job| !job.record().state.is_final());
     let never = waiting.filter_map(|job| {
         let next = (job.lanes_total() == 0).then(|| job.each());
-        let mut needs = next.into_iter().chain(&job.spec().aggregate_resources);
+        let aggregate = job.spec().aggregate_reserves();
+        let mut needs = next.into_iter().chain(&aggregate);
         let (why, name) = (
             needs.find_map(|need| quota.never(need, 1))?,
             &job.spec().name,
@@ -108,11 +110,11 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
     });
     let workloads = crate::workloads::with_specs(state).filter(|(w, _)| w.namespace == *name);
     let workloads = workloads.filter_map(|(w, spec)| {
-        let problem = match quota.never(&spec.resources, 0) {
+        let problem = match quota.never(&spec.charged(), 0) {
             Some(why) => {
                 format!("cannot start instances until the quota is raised: it needs {why}")
             }
-            None if quota.disk.is_some() && spec.resources.disk.0 == 0 => {
+            None if quota.disk.is_some() && spec.vm().is_none() && spec.resources.disk.0 == 0 => {
                 "has no disk size, so the quota does not count its files; apply it again".to_owned()
             }
             None => return None,
@@ -126,11 +128,12 @@ fn warnings(state: &State, name: &Name, quota: &Quota) -> Vec<String> {
         .collect()
 }
 
-/// A namespace may be sent back as it was read. Only its quota is set here, so its rule for keeping has to be as it is.
-async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<()> {
+/// Accepts a namespace as it was read, with unchanged retention. Leaves its quota as the body and
+/// returns its `require_microvm`.
+async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<Option<bool>> {
     let sent: serde_json::Value = request.json().unwrap_or_default();
     if !sent["quota"].is_object() {
-        return Ok(());
+        return Ok(None);
     }
     let name = request.param("name")?.parse().ok();
     let limits = app
@@ -156,11 +159,14 @@ async fn take_quota(app: &App, request: &mut ApiRequest) -> ApiResult<()> {
         )));
     }
     request.body = answer::line(&sent["quota"]);
-    Ok(())
+    serde_json::from_value(sent["require_microvm"].clone()).map_err(|_| {
+        ApiError::invalid("require_microvm: expected true or false")
+            .detail("field", "require_microvm")
+    })
 }
 
 pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Response<Body>> {
-    take_quota(app, &mut request).await?;
+    let required = take_quota(app, &mut request).await?;
     let text = request.param("name")?;
     let name: Name = text.parse().map_err(|why: prism_types::NameError| {
         ApiError::new(Reason::Invalid, why.to_string()).detail("field", "name")
@@ -200,6 +206,7 @@ pub(crate) async fn put(app: &Arc<App>, mut request: ApiRequest) -> ApiResult<Re
         name: name.clone(),
         quota,
         new,
+        require_microvm: request.query.given("require_microvm").or(required),
     };
     app.propose(&request, command).await?;
     app.control.count_snapshots().await?;

@@ -20,6 +20,7 @@ mod gossip;
 mod group;
 mod instance;
 mod instance_report;
+mod isolation;
 mod job;
 mod job_draft;
 mod join;
@@ -253,7 +254,12 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::RevokeToken { id } => token::revoke(d, *id),
         Command::CreateLogin { token, login, link } => login::create(d, *token, login, *link),
         Command::EndLogins { token, only } => login::end(d, *token, *only),
-        Command::PutNamespace { name, quota, new } => namespace::put(d, name, quota, *new),
+        Command::PutNamespace {
+            name,
+            quota,
+            new,
+            require_microvm,
+        } => namespace::put(d, name, quota, *new, *require_microvm),
         Command::RemoveNamespace { name } => namespace::remove(d, name),
         // All that is wanted of it is its audit event.
         Command::Note { .. } => Ok(Reply::Ok),

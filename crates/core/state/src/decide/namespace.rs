@@ -1,10 +1,10 @@
 //! Creates, updates and removes namespaces, and checks new work against their quotas.
 
-use prism_spec::JobSpec;
+use prism_spec::{InstanceSpec, JobSpec};
 use prism_types::{Name, Reason, Rejection, Resources};
 
 use super::draft::ChangeBuilder;
-use super::remove;
+use super::{isolation, remove};
 use crate::{Change, NamespaceRecord, Quota, Reply, State, Subject, TokenRecord, Visibility};
 
 /// Most namespaces.
@@ -15,6 +15,7 @@ pub(super) fn put(
     name: &Name,
     quota: &Quota,
     new: Option<bool>,
+    require_microvm: Option<bool>,
 ) -> Result<Reply, Rejection> {
     let known = d.state.namespace(name);
     match (known, new) {
@@ -30,7 +31,17 @@ pub(super) fn put(
         }
         _ => {}
     }
-    if known.is_some_and(|known| known.quota == *quota) {
+    let was_required = known.is_some_and(|known| known.require_microvm);
+    let require_microvm = require_microvm.unwrap_or(was_required);
+    let requirement = match (was_required, require_microvm) {
+        (false, true) => {
+            isolation::may_require(d.state, name)?;
+            "; microVMs are required"
+        }
+        (true, false) => "; microVMs are no longer required",
+        _ => "",
+    };
+    if require_microvm == was_required && known.is_some_and(|known| known.quota == *quota) {
         return Ok(Reply::Ok);
     }
     if known.is_none() && d.state.namespaces.0.len() >= NAMESPACES_MAX {
@@ -41,6 +52,7 @@ pub(super) fn put(
     }
     let (kind, what) = match known {
         None => ("namespace.created", format!("created: {quota}")),
+        Some(known) if known.quota == *quota => ("namespace.changed", "changed".to_owned()),
         Some(known) => (
             "namespace.changed",
             format!("has a new quota: {quota}; previously: {}", known.quota),
@@ -54,10 +66,11 @@ pub(super) fn put(
     let record = known.cloned().unwrap_or_else(fresh);
     d.changes.push(Change::Namespace(NamespaceRecord {
         quota: *quota,
+        require_microvm,
         snapshots: quota.disk.map_or(0, |_| record.snapshots),
         ..record
     }));
-    let message = format!("namespace {name} {what}");
+    let message = format!("namespace {name} {what}{requirement}");
     d.event(kind, Subject::Namespace(name.clone()), None, message);
     Ok(Reply::Ok)
 }
@@ -216,7 +229,7 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
 }
 
 /// The namespace that work goes to, if there is one and its quota could ever hold so much at once.
-pub(super) fn admit<'a>(
+fn admit<'a>(
     state: &'a State,
     name: &Name,
     need: &Resources,
@@ -234,10 +247,20 @@ pub(super) fn admit<'a>(
     }
 }
 
+/// Checks an instance against its namespace's quota and required isolation.
+pub(super) fn admit_instance<'a>(
+    state: &'a State,
+    spec: &InstanceSpec,
+) -> Result<&'a NamespaceRecord, Rejection> {
+    isolation::admit_instance(state, spec)?;
+    admit(state, &spec.namespace, &spec.charged(), 0)
+}
+
 /// The same for each task of a job; a sweep's aggregate may need more than its beams.
 pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> {
-    admit(state, &spec.namespace, &spec.resources, 1)?;
-    let Some(need) = &spec.aggregate_resources else {
+    isolation::admit_job(state, spec)?;
+    admit(state, &spec.namespace, &spec.reserves(), 1)?;
+    let Some(need) = &spec.aggregate_reserves() else {
         return Ok(());
     };
     admit(state, &spec.namespace, need, 1).map_err(|why| Rejection {

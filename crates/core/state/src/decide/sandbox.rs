@@ -52,7 +52,7 @@ pub(super) fn check_record_limit(d: &ChangeBuilder<'_>, more: usize) -> Result<(
 
 /// Whether its namespace takes one more, of that name.
 fn admit(d: &ChangeBuilder<'_>, spec: &InstanceSpec) -> Result<(), Rejection> {
-    super::namespace::admit(d.state, &spec.namespace, &spec.resources, 0)?;
+    super::namespace::admit_instance(d.state, spec)?;
     let named = spec
         .name
         .as_ref()
@@ -141,10 +141,7 @@ pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         _ => return Err(wrong_state(sandbox, "its files no longer exist")),
     };
     match sandbox.is_parked() {
-        true => {
-            super::namespace::admit(d.state, &sandbox.spec.namespace, &sandbox.spec.resources, 0)
-                .map(drop)?
-        }
+        true => super::namespace::admit_instance(d.state, &sandbox.spec).map(drop)?,
         false => admit(d, &sandbox.spec)?,
     }
     let expired =

@@ -433,6 +433,7 @@ pub fn within(namespace: &str, spec: JobSpec) -> JobSpec {
 /// Makes a namespace, or gives it another quota.
 pub fn namespace(text: &str, quota: Quota) -> Command {
     Command::PutNamespace {
+        require_microvm: None,
         name: name(text),
         quota,
         new: None,

@@ -64,7 +64,10 @@ fn cells(cx: &PageContext, namespace: &NamespaceView) -> Vec<Cell> {
         ));
     let retention = namespace.retention.as_ref();
     vec![
-        Cell::link(name, cx.url_in("/", name)),
+        Cell::link(name, cx.url_in("/", name)).note(match namespace.require_microvm {
+            Some(true) => "Requires microVMs",
+            _ => "",
+        }),
         usage(
             used.cpu.0.into(),
             quota.cpu.map(|cpu| cpu.0.into()),

@@ -35,6 +35,11 @@ pub(super) async fn load(task: Arc<LoadTask>) -> ApiResult<LoadedStack> {
 
 fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOptions> {
     let (key, body) = (&task.key, &task.body);
+    // Builds run on the server's kernel, so the refusal must come before them.
+    state.check_shared_kernel(
+        &key.namespace,
+        "stacks run containers, so use another namespace",
+    )?;
     let node = body
         .node
         .as_ref()

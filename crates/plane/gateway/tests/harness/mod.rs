@@ -144,6 +144,7 @@ impl Server {
     /// Makes a namespace without a quota.
     pub async fn namespace(&self, name: &str) {
         let command = Command::PutNamespace {
+            require_microvm: None,
             name: name.parse().unwrap(),
             quota: prism_state::Quota::default(),
             new: None,

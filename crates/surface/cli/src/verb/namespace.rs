@@ -70,6 +70,9 @@ pub struct QuotaArgs {
     /// Maximum number of active sandboxes
     #[arg(long, value_name = "N", value_parser = limit::<u32>)]
     sandboxes: Option<Limit<u32>>,
+    /// Refuse work that does not run in a microVM or VM; `=false` allows it again
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    require_microvm: Option<bool>,
 }
 
 /// Retention flags; `default` uses the cluster setting.
@@ -165,6 +168,16 @@ where
 }
 
 impl QuotaArgs {
+    fn request(&self, name: &Name, new: bool) -> RawRequest {
+        let request = RawRequest::new(Op::NamespacePut)
+            .at(name.as_str())
+            .query("new", new);
+        match self.require_microvm {
+            Some(required) => request.query("require_microvm", required),
+            None => request,
+        }
+    }
+
     /// A quota in which what is said here replaces what was.
     fn over(&self, old: Quota) -> Quota {
         Quota {
@@ -204,7 +217,8 @@ impl NamespaceCommand {
 pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) -> CliResult {
     match command {
         NamespaceCommand::Create { name, quota, keep } => {
-            let answer = put(server, &name, &quota.over(UNLIMITED), true).await?;
+            let request = quota.request(&name, true).json(&quota.over(UNLIMITED));
+            let answer = server.ask(request).await?;
             keep.set(answer, server, out).await?;
         }
         NamespaceCommand::Set { name, quota, keep } => {
@@ -238,10 +252,7 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
     let known = server
         .ask(RawRequest::new(Op::NamespaceGet).at(name.as_str()))
         .await?;
-    let ask = RawRequest::new(Op::NamespacePut)
-        .at(name.as_str())
-        .query("new", false)
-        .query("merge", true);
+    let ask = quota.request(name, false).query("merge", true);
     // Each that is said is taken away, and set again unless it is none.
     let ask = said
         .iter()
@@ -250,15 +261,11 @@ async fn change(server: &Server, name: &Name, quota: &QuotaArgs) -> Result<Value
     match server.ask(ask.json(&quota.over(UNLIMITED))).await {
         // A server of an earlier release takes only the whole.
         Err(e) if e.has_cause(FailureCause::UnknownParameter) => {
-            put(server, name, &quota.over(typed(&known["quota"])?), false).await
+            let whole = quota.over(typed(&known["quota"])?);
+            server.ask(quota.request(name, false).json(&whole)).await
         }
         answer => answer,
     }
-}
-
-async fn put(server: &Server, name: &Name, quota: &Quota, new: bool) -> Result<Value, Failure> {
-    let ask = RawRequest::new(Op::NamespacePut).at(name.as_str());
-    server.ask(ask.query("new", new).json(quota)).await
 }
 
 /// Such as `2 of 8`; what is not limited is the amount alone.
@@ -302,6 +309,9 @@ fn fields(answer: &Value) -> Table {
             t.row([name, &text]);
         }
         t.row(["jobs", &n.used.jobs.to_string()]);
+        if n.require_microvm == Some(true) {
+            t.row(["requires", "microVMs"]);
+        }
         if let Some(rule) = &n.retention {
             t.row(["keeps", &retention(rule)]);
             t.row(["kept", &kept_now(&n)]);
@@ -322,6 +332,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("age", Column::ExtraRight),
         ("keeps", Column::Extra),
         ("kept", Column::Extra),
+        ("requires", Column::Extra),
     ]);
     let now = now();
     for n in typed_all::<NamespaceView>(items)? {
@@ -332,6 +343,10 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         };
         let jobs = n.used.jobs.to_string();
         let name = n.name.to_string();
+        let requires = match n.require_microvm {
+            Some(true) => "microVMs",
+            _ => "",
+        };
         let keeps = n.retention.as_ref().map(retention).unwrap_or_default();
         t.row([
             name,
@@ -344,6 +359,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             age,
             keeps,
             kept_now(&n),
+            requires.to_owned(),
         ]);
     }
     Ok(t)

@@ -77,13 +77,9 @@ pub(super) fn check_limits(
     target: &InstanceSpec,
 ) -> Result<(), Rejection> {
     let (state, after) = (d.state, super::WorkloadOverlay::of(d));
-    crate::decide::namespace::admit(state, &workload.namespace, &target.resources, 0)?;
+    crate::decide::namespace::admit_instance(state, target)?;
     super::disks::check(state, workload, target)?;
-    let limit = target.replicas_max();
-    let of = match target.has_node_data() {
-        true => "a workload with writable volumes",
-        false => "one workload",
-    };
+    let (limit, of) = target.replica_limit();
     let most = most_replicas(workload);
     if most > limit && !workload.policy.per_node {
         let message = format!("{most} replicas exceed the limit of {limit} for {of}");

@@ -48,6 +48,8 @@ wire! {
         pub pausable: bool,
         /// Root file system.
         pub image: String,
+        /// `sandbox` or `microvm`.
+        pub isolation: Option<String>,
         /// Snapshot that the sandbox was created from.
         pub snapshot: Option<String>,
         /// Resource requests and limits.

@@ -113,6 +113,7 @@ impl AdmissionRequest<'_> {
         }
         let fit = fit.unwrap_or(
             !self.resources.gpu.is_none()
+                || self.isolation == IsolationSpec::MicroVm
                 || !self.attached.volumes.is_empty()
                 || !self.attached.devices.is_empty()
                 || !self.attached.inputs.is_empty()
@@ -306,6 +307,9 @@ impl AdmissionRequest<'_> {
             Some(FailureCause::ImageMissing) => "image",
             Some(FailureCause::DeviceMissing) => "devices",
             Some(FailureCause::NodePolicy) if spec.is_privileged() => "privileged",
+            Some(FailureCause::NodePolicy) if spec.vm().is_some() => {
+                spec.vm()?.host_file_field().unwrap_or("volumes")
+            }
             Some(FailureCause::NodePolicy | FailureCause::VolumeMissing) => "volumes",
             _ => "kind",
         })

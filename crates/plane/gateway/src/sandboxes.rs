@@ -7,7 +7,7 @@ use axum::http::Response;
 
 use prism_api::{Op, SandboxView, TimeoutBody};
 use prism_protocol::{InstanceCall, NodeRpc};
-use prism_spec::{ImageRef, KindSpec};
+use prism_spec::ImageRef;
 use prism_state::{Command, DataFormat, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
@@ -35,12 +35,10 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
             ImageRef::Host => "host".to_owned(),
             ImageRef::Named(name) => name.clone(),
         },
+        isolation: Some(spec.isolation().as_str().to_owned()),
         snapshot: spec.snapshot().map(str::to_owned),
         resources: spec.resources,
-        pids: match &spec.kind {
-            KindSpec::Container(container) => container.pids,
-            _ => 0,
-        },
+        pids: spec.kind.container().map_or(0, |container| container.pids),
         node_id: record.node,
         node: record
             .node

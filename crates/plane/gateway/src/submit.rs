@@ -127,7 +127,7 @@ pub(crate) async fn admit_job(
         isolation: spec.isolation,
         instance: None,
         volume_node: None,
-        resources: spec.resources,
+        resources: spec.isolation.reserves(spec.resources),
         may_run_plain,
     };
     work.admit(app, fit).await
@@ -248,10 +248,10 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
             image: &mut spec.image,
             attached: &mut spec.attached,
             paths: &[],
-            isolation: prism_spec::IsolationSpec::Sandbox,
+            isolation: spec.isolation,
             instance: None,
             volume_node: None,
-            resources: spec.resources,
+            resources: spec.isolation.reserves(spec.resources),
             may_run_plain: app.control.read(|s| request.may_run_plain(s)).await,
         };
         work.admit(app, request.query.given("fit")).await?;

@@ -79,6 +79,7 @@ fn workload(state: &State, workload: &WorkloadRecord) -> Option<Value> {
     let spec = state.workload_spec(workload.id)?;
     let image = match &spec.kind {
         KindSpec::Docker(docker) => docker.image.as_str(),
+        KindSpec::Vm(_) => spec.shown_image().unwrap_or_default(),
         _ => image_name(spec.image()),
     };
     Some(json!({

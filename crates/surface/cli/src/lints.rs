@@ -50,7 +50,7 @@ pub fn doubts(submission: &Submission) -> Vec<String> {
         );
     }
     all.extend(crate::volumes::doubts(spec));
-    if spec.isolation == IsolationSpec::Sandbox {
+    if spec.isolation.is_isolated() {
         all.extend(crate::symlinks::doubt(spec));
         all.extend(permissions::doubts(spec));
         all.extend(system::doubts(spec));
@@ -238,10 +238,12 @@ fn of_home(spec: &JobSpec, line: &str) -> Option<String> {
         .filter_map(|rest| rest.split(is_end).next())
         .find(|name| !is_given(name))?;
     let way = match spec.isolation {
-        IsolationSpec::Sandbox if spec.image != prism_spec::ImageRef::Host => {
+        IsolationSpec::Sandbox | IsolationSpec::MicroVm
+            if spec.image != prism_spec::ImageRef::Host =>
+        {
             format!("--volume ~/{name}; to use the image's home: --env HOME=/root")
         }
-        IsolationSpec::Sandbox => format!("--volume ~/{name}"),
+        IsolationSpec::Sandbox | IsolationSpec::MicroVm => format!("--volume ~/{name}"),
         IsolationSpec::None => "--env HOME".to_owned(),
     };
     (!spec.env.contains_key("HOME") && !line.contains("HOME="))
@@ -276,7 +278,7 @@ fn of_work(submission: &Submission) -> Vec<String> {
         .map(|(name, ours)| format!("{name} is not set by Prism; {ours}"))
         .collect();
     // A plain process without a server has them of its caller.
-    let is_sandboxed = spec.isolation == IsolationSpec::Sandbox;
+    let is_sandboxed = spec.isolation.is_isolated();
     for name in ["USER", "LOGNAME"].into_iter().filter(|_| is_sandboxed) {
         let is_used = std::iter::once(&*line)
             .chain(scripts.iter().map(|text| &**text))

@@ -14,7 +14,7 @@ use crate::output::text::quoted;
 /// When there is nothing at a relative one.
 pub fn locate(submission: &mut Submission, directory: &Path) -> Result<(), String> {
     let by_link = match submission.spec.isolation {
-        IsolationSpec::Sandbox => again_by_link(submission, directory),
+        IsolationSpec::Sandbox | IsolationSpec::MicroVm => again_by_link(submission, directory),
         IsolationSpec::None => Vec::new(),
     };
     let spec = &mut submission.spec;
@@ -169,8 +169,7 @@ pub fn doubts(spec: &JobSpec) -> Vec<String> {
         ))
     };
     let database = |VolumeSpec { path, .. }: &VolumeSpec| {
-        let has_log = Path::new(&format!("{path}-wal")).exists()
-            && spec.isolation == prism_spec::IsolationSpec::Sandbox;
+        let has_log = Path::new(&format!("{path}-wal")).exists() && spec.isolation.is_isolated();
         has_log.then(|| format!("SQLite keeps the newest rows of {path} in separate files: mount its directory instead"))
     };
     let volumes = spec.volumes.iter();

@@ -47,12 +47,24 @@ impl VmSpec {
                 .any(|nic| nic.mac_address.is_some() || nic.ip_address.is_some())
     }
 
-    /// The setting that opens a file of the node, which needs the same right as a host volume.
+    /// The field that opens a file of the node, which needs the same right as a host volume.
+    pub fn host_file_field(&self) -> Option<&'static str> {
+        self.host_file().map(|(field, _)| field)
+    }
+
+    /// Describes [`Self::host_file_field`] for messages.
     pub fn host_file_setting(&self) -> Option<&'static str> {
+        self.host_file().map(|(_, setting)| setting)
+    }
+
+    fn host_file(&self) -> Option<(&'static str, &'static str)> {
         if self.disks.iter().any(|disk| disk.path().is_some()) {
-            return Some("a disk's `path`");
+            return Some(("disks", "a disk's `path`"));
         }
-        self.image.as_ref()?.file_path().map(|_| "a file:// image")
+        self.image
+            .as_ref()?
+            .file_path()
+            .map(|_| ("image", "a file:// image"))
     }
 }
 

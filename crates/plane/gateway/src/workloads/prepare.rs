@@ -256,7 +256,7 @@ impl PreparedApply {
             isolation: IsolationSpec::Sandbox,
             instance: Some(instance),
             volume_node: self.volume_node,
-            resources: instance.resources,
+            resources: instance.charged(),
             may_run_plain,
         }
     }
@@ -299,7 +299,10 @@ fn host_access_field(workload: &WorkloadSpec) -> &'static str {
     match spec.needs_host_access() {
         Some(_) if spec.is_privileged() => "privileged",
         Some(_) if spec.needs_privilege() && !spec.options.cap_add.is_empty() => "cap_add",
-        Some(_) => "kind",
+        Some(_) => spec
+            .vm()
+            .and_then(|vm| vm.host_file_field())
+            .unwrap_or("kind"),
         None if !spec.attached.paths.is_empty() => "volumes",
         None if spec
             .attached
@@ -346,7 +349,8 @@ async fn parse(app: &App, request: &ApiRequest) -> ApiResult<WorkloadSpec> {
             .map(|record| record.quota.disk)
     };
     let quota = app.control.read(quota).await?;
-    if let Some(quota) = quota.filter(|_| instance.resources.disk.0 == 0) {
+    if let Some(quota) = quota.filter(|_| instance.resources.disk.0 == 0 && instance.vm().is_none())
+    {
         instance.resources.disk = submit::default_disk(quota, None, 0);
         instance.requests.disk = instance.resources.disk;
     }

@@ -89,7 +89,7 @@ fn revision_view(
         current: revision.number == workload.revision,
         completed: revision.completed,
         failure: revision.failure.as_ref().map(failure_view),
-        image: revision.spec.written_image().map(str::to_owned),
+        image: revision.spec.shown_image().map(str::to_owned),
         pinned_image: pinned_image(&revision.spec),
         changes: changes.collect(),
         spec: shows_spec.then(|| spec_of(workload, revision).to_request()),

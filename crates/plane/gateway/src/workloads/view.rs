@@ -39,7 +39,7 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         owner_token: state.owner(id.0).map(|by| by.token),
         kind: spec.kind.name().to_owned(),
         emulated: emulated.then_some(true),
-        image: spec.written_image().map(str::to_owned),
+        image: spec.shown_image().map(str::to_owned),
         pinned_image: pinned_image(spec),
         status: summary.state,
         stopped: record.stopped,

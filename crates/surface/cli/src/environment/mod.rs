@@ -38,7 +38,7 @@ pub async fn note_missing(
         return;
     };
     if let Ok(task) = typed::<TaskView>(&list["items"][0]) {
-        let is_plain = server.runs_plain || spec.isolation != IsolationSpec::Sandbox;
+        let is_plain = server.runs_plain || spec.isolation == IsolationSpec::None;
         let notes = task.run_notes();
         let message = task
             .message

@@ -17,7 +17,7 @@ fn words(spec: &JobSpec) -> Vec<&str> {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return Vec::new();
     };
-    if spec.isolation != IsolationSpec::Sandbox || spec.volumes.is_empty() {
+    if spec.isolation == IsolationSpec::None || spec.volumes.is_empty() {
         return Vec::new();
     }
     let is_between = |c: char| c.is_whitespace() || "=\"';&|<>()".contains(c);

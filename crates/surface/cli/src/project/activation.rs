@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use prism_spec::{ImageRef, IsolationSpec, Submission};
+use prism_spec::{ImageRef, Submission};
 
 use super::{environment, job_words, note};
 
@@ -67,7 +67,7 @@ pub(super) fn warn_if_unselected(submission: &Submission, words: &[String], dire
     let spec = &submission.spec;
     if submission.local.python.is_none()
         && spec.image == ImageRef::Host
-        && spec.isolation == IsolationSpec::Sandbox
+        && spec.isolation.is_isolated()
         && let Some(name) = requested(words)
         && let Ok(prefix) = environment::named(name, directory)
         && !spec.volume_places().any(|at| prefix.starts_with(at))

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use prism_spec::{ImageRef, IsolationSpec, Submission, TASK_DIR};
+use prism_spec::{ImageRef, Submission, TASK_DIR};
 
 use super::{activation, add_tree, job_words, packages, scan, uv};
 use crate::volumes::with_home;
@@ -162,7 +162,7 @@ fn chosen(
         "python: a local environment cannot be combined with `image`: remove one of the two";
     let spec = &submission.spec;
     let is_usual = spec.image == ImageRef::Host
-        && spec.isolation == IsolationSpec::Sandbox
+        && spec.isolation.is_isolated()
         && !spec.env.contains_key("PATH");
     match submission.local.python.as_deref() {
         Some("none" | "false") => Ok(None),
@@ -298,7 +298,7 @@ fn bring_of_user(
     let (spec, base) = (&submission.spec, with_home("~/.local"));
     let is_usual = submission.local.python.is_none()
         && spec.image == ImageRef::Host
-        && spec.isolation == IsolationSpec::Sandbox;
+        && spec.isolation.is_isolated();
     if !is_usual || packages::sites(&base).next().is_none() {
         return Ok(Vec::new());
     }
@@ -328,7 +328,7 @@ fn bring_editable(
             .filter(|_| package.is_empty())
         {
             searched.push(Path::new(TASK_DIR).join(within));
-        } else if spec.isolation == IsolationSpec::Sandbox
+        } else if spec.isolation.is_isolated()
             && !spec.volume_places().any(|at| folder.starts_with(at))
         {
             let manifest =

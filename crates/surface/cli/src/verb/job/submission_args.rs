@@ -68,8 +68,8 @@ pub struct WhatArgs {
     /// Container image to run in [default: host]
     #[arg(long)]
     image: Option<String>,
-    /// Isolation mode; `none` exposes the host's files and network, and needs --allow-plain on a server [default: sandbox]
-    #[arg(long, value_parser = ["sandbox", "none"])]
+    /// Isolation mode; `microvm` gives each task its own kernel; `none` exposes the host's files and network, and needs --allow-plain on a server [default: sandbox]
+    #[arg(long, value_parser = ["sandbox", "microvm", "none"])]
     isolation: Option<String>,
     /// CPUs per task, such as 2 or 500m
     #[arg(long)]

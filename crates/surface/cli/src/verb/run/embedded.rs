@@ -50,7 +50,7 @@ pub async fn start(
         ));
     }
     let without = match local.embedded.plain {
-        _ if job.isolation == IsolationSpec::None => None,
+        _ if job.isolation != IsolationSpec::Sandbox => None,
         PlainInstead::All => Some("sandboxes are unavailable on this machine"),
         PlainInstead::WithDisk if job.resources.disk.0 > 0 || job.has_outputs() => Some(
             "the run directory does not support disk-backed sandboxes (set XDG_STATE_HOME to move it)",

@@ -277,7 +277,7 @@ async fn on_server(
 async fn note_never(drive: &RunDriver<'_>, id: &str, home: &RunDir) -> std::convert::Infallible {
     tokio::time::sleep(Duration::from_millis(50)).await;
     if let Some(why) = job::never(id, drive.server).await {
-        let asked = drive.submission.spec.resources;
+        let asked = drive.submission.spec.reserves();
         let way = match asked.fits(&prism_daemon::capacity(&home.root)) {
             true => "--local runs it without the server",
             false => "it is too large for this machine too: request less",
@@ -344,7 +344,7 @@ async fn start_node<'a>(
     out: &CliOutput,
 ) -> Result<(embedded::Node, Admission<'a>), Failure> {
     let machine = prism_daemon::capacity(&home.dir);
-    can_hold(&machine, &submission.spec.resources)?;
+    can_hold(&machine, &submission.spec.reserves())?;
     if let Some(own) = &submission.spec.aggregate_resources {
         can_hold(&machine, own)?;
     }

@@ -99,7 +99,7 @@ fn note_lost(lost: bool, submission: &Submission, out: &CliOutput) {
         submission.spec.writable_volumes().next().is_some() || submission.spec.has_outputs();
     if lost && !sees_folders {
         let place = match submission.spec.isolation {
-            IsolationSpec::Sandbox => "",
+            IsolationSpec::Sandbox | IsolationSpec::MicroVm => "",
             IsolationSpec::None => " in their working or home directory",
         };
         out.note(&format!("files that tasks write{place} are deleted when they finish: print the data, list the files in `outputs`, or mount a directory with `volumes` (--volume out)"));

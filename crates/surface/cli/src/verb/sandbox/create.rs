@@ -42,6 +42,12 @@ pub struct CreateArgs {
     /// Start from this snapshot, by ID or name
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
+    /// Boot a microVM from the snapshot's disk and ignore its saved memory
+    #[arg(long)]
+    cold_boot: bool,
+    /// Isolation mode; `microvm` gives the sandbox its own kernel [default: sandbox]
+    #[arg(long, value_parser = ["sandbox", "microvm"])]
+    isolation: Option<String>,
     /// Maximum number of processes and threads [default: 256]
     #[arg(long, value_name = "N")]
     pids: Option<u32>,
@@ -160,6 +166,26 @@ pub(super) async fn started(
     Ok(Exit::Ok)
 }
 
+/// Applies the flags for resources and isolation.
+fn set_machine_fields(args: &CreateArgs, body: &mut Value) {
+    let resources = [
+        ("cpu", args.cpu.map(|v| json!(v))),
+        ("memory", args.memory.map(|v| json!(v))),
+        ("disk", args.disk.map(|v| json!(v))),
+    ];
+    for (name, value) in resources {
+        if let Some(value) = value {
+            body["resources"][name] = value;
+        }
+    }
+    if let Some(isolation) = &args.isolation {
+        body["isolation"] = json!(isolation);
+    }
+    if args.cold_boot {
+        body["cold_boot"] = json!(true);
+    }
+}
+
 /// The file's fields with the flags laid over them.
 fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Value, Failure> {
     let mut body = match &args.file {
@@ -187,6 +213,7 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
             }
         },
     };
+    set_machine_fields(&args, &mut body);
     // A context is no flag.
     let of_file = body["namespace"].as_str().filter(|name| *name != "default");
     let namespace = namespace.filter(|_| is_named || of_file.is_none());
@@ -215,16 +242,6 @@ fn body(args: CreateArgs, namespace: Option<&Name>, is_named: bool) -> Result<Va
     // Nothing said of it would be an hour, and a `null` is not sent.
     if body.get("timeout").is_none_or(Value::is_null) {
         body["timeout"] = json!("0");
-    }
-    let resources = [
-        ("cpu", args.cpu.map(|v| json!(v))),
-        ("memory", args.memory.map(|v| json!(v))),
-        ("disk", args.disk.map(|v| json!(v))),
-    ];
-    for (name, value) in resources {
-        if let Some(value) = value {
-            body["resources"][name] = value;
-        }
     }
     args.attached.lay_over(&mut body)?;
     add_volumes(&args.volumes, &mut body)?;

@@ -408,6 +408,9 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     if let Some(guest) = &s.guest {
         t.row(["monitor", &guest.monitor_text()]);
     }
+    if let Some(isolation @ "microvm") = s.isolation.as_deref() {
+        t.row(["isolation", isolation]);
+    }
     t.row(["cpu", &s.resources.cpu.to_string()]);
     t.row(["memory", &human::size(s.resources.memory.0)]);
     if s.resources.disk.0 > 0 {

@@ -1,4 +1,4 @@
-//! Lists a node's containers and then its stacks, under one page token.
+//! Lists a node's containers and VMs and then its stacks, under one page token.
 
 use prism_api::{Page, StackView, WorkloadView};
 use prism_types::NodeId;
@@ -21,6 +21,7 @@ impl ApiCaller {
         request: &ListWorkloadsRequest,
     ) -> Result<ListWorkloadsResponse, Status> {
         let wanted = workload_type(request.r#type)?;
+        let includes = |kind: WorkloadType| wanted == WorkloadType::Unspecified || wanted == kind;
         let label = format!("{NODE_LABEL}={node}");
         let (label, namespace) = (
             ("label", label.as_str()),
@@ -33,11 +34,15 @@ impl ApiCaller {
             let cursor = ("cursor", request.page_token.as_str());
             let query = [label, namespace, cursor, ("limit", limit.as_str())];
             let page: Page<WorkloadView> = self.get("/workloads", &query).await?;
-            let containers = page.items.into_iter().filter(|view| view.stack.is_none());
-            workloads.extend(containers.map(views::status));
+            let standalone = page.items.into_iter().filter(|view| view.stack.is_none());
+            workloads.extend(
+                standalone
+                    .map(views::status)
+                    .filter(|status| includes(status.r#type())),
+            );
             next = page.next;
         }
-        if wanted != WorkloadType::Container && next.is_none() {
+        if includes(WorkloadType::Compose) && next.is_none() {
             let cursor = ("cursor", stack_cursor.unwrap_or_default());
             let query = [label, namespace, cursor, ("limit", STACKS_PER_PAGE)];
             let page: Page<StackView> = self.get("/stacks", &query).await?;

@@ -98,7 +98,7 @@ impl ApiCaller {
         wanted: &TranslatedStack,
     ) -> Result<ApplyWorkloadResponse, Status> {
         if self.find(key).await?.workload.is_some() {
-            return Err(type_conflict("container"));
+            return Err(type_conflict("container or vm"));
         }
         let mut conflicts = 0;
         let applied = loop {

@@ -27,7 +27,10 @@ pub(crate) fn status(mut view: WorkloadView) -> WorkloadStatus {
     };
     WorkloadStatus {
         id: view.labels.remove(ID_LABEL).unwrap_or_default(),
-        r#type: WorkloadType::Container.into(),
+        r#type: match view.kind.as_str() {
+            prism_spec::VmSpec::KIND => WorkloadType::Vm.into(),
+            _ => WorkloadType::Container.into(),
+        },
         revision_id: view.revision_id.unwrap_or_default(),
         desired_state: desired_state(view.stopped).into(),
         actual_state: actual_state(view.status).into(),

@@ -3,6 +3,7 @@
 pub(crate) mod compose;
 #[cfg(test)]
 mod tests;
+mod vm;
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -32,33 +33,24 @@ impl TranslatedApply {
         key: &WorkloadKey<'_>,
         request: &ApplyWorkloadRequest,
     ) -> Result<Self, Status> {
-        let Some(Kind::Container(container)) =
-            request.spec.as_ref().and_then(|spec| spec.kind.as_ref())
-        else {
-            return Err(invalid("spec", "a container or compose spec"));
+        let (mut spec, warnings) = match request.spec.as_ref().and_then(|spec| spec.kind.as_ref()) {
+            Some(Kind::Container(container)) => {
+                check_type(request, WorkloadType::Container)?;
+                container_on(node, container)?
+            }
+            Some(Kind::Vm(machine)) => {
+                check_type(request, WorkloadType::Vm)?;
+                (vm::fields(machine)?, Vec::new())
+            }
+            _ => return Err(invalid("spec", "a container, compose or vm spec")),
         };
-        check_type(request, WorkloadType::Container)?;
-        let mut spec = container_fields(container)?;
-        spec["kind"] = json!(node.container_kind());
         spec["replicas"] = json!(1);
         spec["labels"] = json!(key.labels());
         spec["constraints"] = json!({"node.id": node.id.to_string()});
-        // The caller accounts for one container per ID.
+        // The caller accounts for one instance per ID.
         spec["update"] = json!({"order": "stop-first"});
         if !request.revision_id.is_empty() {
             spec["revision_id"] = json!(request.revision_id);
-        }
-        if !node.has_docker {
-            // Containers on Docker's bridge have outbound access too.
-            spec["network"] = json!("internet");
-        }
-        let mut warnings = Vec::new();
-        match container.resources.unwrap_or_default().cpu_shares {
-            0 => {}
-            shares if node.has_docker => spec["cpu_shares"] = json!(shares),
-            DEFAULT_CPU_SHARES => {}
-            _ => warnings
-                .push("cpu_shares has no effect without Docker; set cpu_millis instead".to_owned()),
         }
         Ok(Self {
             spec,
@@ -76,7 +68,7 @@ impl TranslatedApply {
 }
 
 pub(crate) fn workload_type(number: i32) -> Result<WorkloadType, Status> {
-    WorkloadType::try_from(number).map_err(|_| invalid("type", "container or compose"))
+    WorkloadType::try_from(number).map_err(|_| invalid("type", "container, compose or vm"))
 }
 
 fn check_type(request: &ApplyWorkloadRequest, of_spec: WorkloadType) -> Result<(), Status> {
@@ -97,6 +89,28 @@ fn wants_stopped(request: &ApplyWorkloadRequest) -> Result<bool, Status> {
 
 fn invalid(field: &str, expected: &str) -> Status {
     Status::invalid_argument(format!("{field}: expected {expected}"))
+}
+
+/// The fields of a container on the node's engine, and warnings.
+fn container_on(
+    node: LocalNode,
+    container: &ContainerSpec,
+) -> Result<(Value, Vec<String>), Status> {
+    let mut spec = container_fields(container)?;
+    spec["kind"] = json!(node.container_kind());
+    if !node.has_docker {
+        // Containers on Docker's bridge have outbound access too.
+        spec["network"] = json!("internet");
+    }
+    let mut warnings = Vec::new();
+    match container.resources.unwrap_or_default().cpu_shares {
+        0 => {}
+        shares if node.has_docker => spec["cpu_shares"] = json!(shares),
+        DEFAULT_CPU_SHARES => {}
+        _ => warnings
+            .push("cpu_shares has no effect without Docker; set cpu_millis instead".to_owned()),
+    }
+    Ok((spec, warnings))
 }
 
 /// Omits empty and zero fields, so that the defaults of the image and of workloads apply.

@@ -127,3 +127,45 @@ fn a_wrong_field_is_named() {
         c.volumes[0].container_path = "data".into()
     });
 }
+
+#[test]
+fn a_vm_keeps_its_settings_and_takes_defaults_for_unset_fields() {
+    let machine = proto::VmSpec {
+        name: "web-vm".into(),
+        memory_mb: 8_192,
+        disks: vec![proto::VmDisk {
+            path: "/srv/web.qcow2".into(),
+            size_gb: 50,
+            ..Default::default()
+        }],
+        networks: vec![proto::VmNetwork {
+            ip_address: "192.168.122.100".into(),
+            ..Default::default()
+        }],
+        cloud_init: "I2Nsb3VkLWNvbmZpZwo=".into(),
+        ..Default::default()
+    };
+    let request = ApplyWorkloadRequest {
+        spec: Some(proto::WorkloadSpec {
+            kind: Some(Kind::Vm(machine)),
+        }),
+        ..Default::default()
+    };
+    let node = LocalNode {
+        id: NodeId::new(1, 1),
+        has_docker: true,
+    };
+    let key = WorkloadKey::new(node.id, "web", "").unwrap();
+    let body = TranslatedApply::new(node, &key, &request)
+        .unwrap()
+        .body("web");
+    let spec = parse_workload_request(body.as_bytes(), &Default::default())
+        .unwrap()
+        .instance;
+    let machine = spec.vm().unwrap();
+    assert_eq!(spec.options.hostname.as_deref(), Some("web-vm"));
+    assert_eq!(spec.resources.memory, Bytes::mib(8_192));
+    assert_eq!(machine.disks[0].size, Some(Bytes(50 << 30)));
+    assert_eq!(machine.networks[0].network, "default");
+    assert_eq!(machine.cloud_init.as_deref(), Some("#cloud-config\n"));
+}

@@ -110,3 +110,8 @@ fn a_sandbox_refuses_no_isolation_and_a_cold_boot_without_a_snapshot() {
         );
     }
 }
+
+#[test]
+fn the_main_program_cannot_be_process_1() {
+    assert_eq!(workload("init: false").unwrap_err().field, "init");
+}

@@ -145,7 +145,7 @@ impl<'a> PendingGroup<'a> {
                 .insert(instance.id, self.search.note(pool, slot, affinity));
             plan.instances
                 .push((instance.id, self.search.place(pool, slot)));
-            quotas.take_instance(&spec.namespace, &spec.resources);
+            quotas.take_instance(&spec.namespace, &spec.charged());
             1
         } else if let Some(node) = required_node(affinity) {
             let slots = pool.load(node).map_or(0..0, |slot| slot..slot + 1);

@@ -134,6 +134,12 @@ fn microvm(top: &Cursor<'_>, image: ImageRef, pids: u32) -> Result<KindSpec, Spe
     if !has_image {
         top.refuse(IMAGE_FIELDS, "this field needs an `image`")?;
     }
+    if top.optional("init", |c| c.truth())? == Some(false) {
+        top.refuse(
+            &["init"],
+            "Prism's init is always process 1 in a microVM; remove this field",
+        )?;
+    }
     let monitor: Option<MonitorChoice> =
         top.optional("monitor", |c| c.parse("the name of a monitor"))?;
     if monitor == Some(MonitorChoice::Firecracker) {

@@ -59,13 +59,14 @@ pub(crate) fn end(
         }
         runtime.shutdown();
         let containers = prism_daemon::end_containers(data, removes);
+        let vms = prism_daemon::end_libvirt_vms(data, removes);
         // The proxy stops last, but also when the Docker engine is unreachable.
         prism_daemon::end_proxy(data)?;
-        let containers = containers?;
+        let (containers, vms) = (containers?, vms?);
         if removes {
             discard_files(data, &files, users.as_deref())?;
         }
-        ended = Some(ended.unwrap_or(0) + live + containers);
+        ended = Some(ended.unwrap_or(0) + live + containers + vms);
     }
     match (ended, running) {
         (None | Some(0), Some(data)) => Err(NotEnded::Served(format!(
@@ -77,7 +78,7 @@ pub(crate) fn end(
 
 /// Ends the work of a server that learns at its start that it was taken out: it was given to others. Its files stay.
 pub(crate) fn after_removal(data: &Path) {
-    stop_containers(data);
+    stop_external_work(data);
     match only_to_end(data) {
         Ok(runtime) => runtime.shutdown(),
         Err(why) => tracing::warn!(
@@ -87,9 +88,12 @@ pub(crate) fn after_removal(data: &Path) {
     }
 }
 
-/// Stops the node's Docker containers and its proxy, which do not end with its supervisor.
-pub(crate) fn stop_containers(data: &Path) {
+/// Stops the node's Docker containers, libvirt VMs and proxy, which do not end with its supervisor.
+pub(crate) fn stop_external_work(data: &Path) {
     if let Err(why) = prism_daemon::end_containers(data, false) {
+        tracing::warn!("{why}");
+    }
+    if let Err(why) = prism_daemon::end_libvirt_vms(data, false) {
         tracing::warn!("{why}");
     }
     if let Err(why) = prism_daemon::end_proxy(data) {
@@ -105,6 +109,8 @@ fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
 
 /// Removes what the runs had for files. Some belong to other numbers than this account's, which could not remove them without Prism.
 fn discard_files(data: &Path, files: &Helpers, users: Option<&Path>) -> Result<(), String> {
+    prism_daemon::remove_all_disks(&data.join("worker"))
+        .map_err(|e| format!("the work was stopped, but a VM disk could not be removed: {e}"))?;
     for place in ["worker", "images"].map(|name| data.join(name)) {
         let removed = files.run(users, &FileOp::Discard(place));
         removed.map_err(|e| {

@@ -112,13 +112,14 @@ fn run(settings: Settings) -> ExitCode {
     };
     let data = settings.data_dir.clone();
     let absent = settings.absent_token_file.clone();
-    let ends_containers = settings.mode == Mode::Dev && settings.drivers.docker_host.is_some();
+    let ends_external_work = settings.mode == Mode::Dev
+        && (settings.drivers.docker_host.is_some() || settings.guests.libvirt_uri.is_some());
     let served = runtime.block_on(serve(settings));
     trace::flush();
     match served {
         Ok(()) => {
-            if ends_containers {
-                end::stop_containers(&data);
+            if ends_external_work {
+                end::stop_external_work(&data);
             }
             runs_beside::wait();
             ExitCode::SUCCESS
@@ -345,7 +346,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
     if let Some(Err(e)) = failed {
         if let prism_daemon::ControlError::TakenOut(_) = e {
             node.stop().await;
-            end::stop_containers(&settings.data_dir);
+            end::stop_external_work(&settings.data_dir);
         }
         return Err(leader_stopped(e, settings.etcd.is_some()));
     }

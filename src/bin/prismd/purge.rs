@@ -67,7 +67,7 @@ pub(crate) fn purge(
     }
     if !yes {
         return Err(NotEnded::Failed(format!(
-            "nothing was removed; pass --yes to stop running work and permanently delete all jobs, results, sandboxes, snapshots and tokens in:{listed}"
+            "nothing was removed; pass --yes to stop running work and permanently delete all jobs, results, sandboxes, VM disks, snapshots and tokens in:{listed}"
         )));
     }
     let all = directories

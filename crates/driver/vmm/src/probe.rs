@@ -73,13 +73,18 @@ pub fn accelerator(allow_emulation: bool) -> Result<bool, String> {
     }
 }
 
-/// Finds a monitor, or returns the reason why it cannot start guests.
-pub fn monitor(kind: MonitorKind, allow_emulation: bool) -> Result<InstalledMonitor, String> {
-    let name = match kind {
+/// The file name of a monitor's program.
+pub fn program_name(kind: MonitorKind) -> &'static str {
+    match kind {
         MonitorKind::Firecracker => "firecracker",
         MonitorKind::CloudHypervisor => "cloud-hypervisor",
         MonitorKind::Qemu => "qemu-system-x86_64",
-    };
+    }
+}
+
+/// Finds a monitor, or returns the reason why it cannot start guests.
+pub fn monitor(kind: MonitorKind, allow_emulation: bool) -> Result<InstalledMonitor, String> {
+    let name = program_name(kind);
     let path = find_program(name).and_then(|path| path.canonicalize().ok());
     let path = path.ok_or_else(|| format!("{name} is not installed"))?;
     if kind != MonitorKind::Qemu {

@@ -64,6 +64,8 @@ pub struct NodeConfig {
     pub offers: prism_worker::OfferConfig,
     /// Settings of the built-in drivers.
     pub drivers: crate::DriverSettings,
+    /// VMs, microVMs and storage pools.
+    pub guests: crate::GuestSettings,
     /// Settings of the service proxy and ACME.
     pub services: crate::ServiceSettings,
     /// The PostgreSQL database to which this server exports history while it leads.
@@ -128,6 +130,7 @@ impl NodeConfig {
             public_url: None,
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
+            guests: crate::GuestSettings::default(),
             services: crate::ServiceSettings::default(),
             history: None,
             extra_drivers: Vec::new(),

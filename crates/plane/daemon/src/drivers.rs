@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_driver::{Driver, DriverEvent, ObservedRun};
+use prism_driver::{Driver, DriverEvent, DriverResult, ObservedRun};
 use prism_driver_docker::{DockerConfig, DockerDriver};
-use prism_types::{GRACE, Millis, NodeId};
+use prism_types::{GRACE, InstanceId, Millis, NodeId};
 
 use crate::{NodeConfig, NodeError, identity};
 
@@ -16,6 +16,8 @@ pub(crate) const DOCKER_DIR: &str = "worker/docker";
 /// Records the engine for `prismd end`, which runs without the node's settings.
 const DOCKER_HOST_FILE: &str = "worker/docker-host";
 const END_TIMEOUT: Duration = Duration::from_secs(120);
+
+type EndResult = Result<usize, Box<dyn Error + Send + Sync>>;
 
 /// Settings of the built-in drivers.
 #[derive(Clone, Debug)]
@@ -81,24 +83,37 @@ pub fn end_containers(data: &Path, remove: bool) -> Result<usize, String> {
     if !has_containers(data) {
         return Ok(0);
     }
-    let run = || -> Result<usize, Box<dyn Error + Send + Sync>> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        runtime
-            .block_on(async { tokio::time::timeout(END_TIMEOUT, stop_all(data, remove)).await })?
-    };
-    // The calling thread may already be inside a runtime.
-    let ended = std::thread::scope(|scope| scope.spawn(run).join());
-    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(|e| {
+    block_on(stop_all(data, remove)).map_err(|e| {
         format!("cannot stop this node's Docker containers: {e}; if the engine no longer exists, delete {}", data.join(DOCKER_DIR).display())
     })
 }
 
-async fn stop_all(data: &Path, remove: bool) -> Result<usize, Box<dyn Error + Send + Sync>> {
+async fn stop_all(data: &Path, remove: bool) -> EndResult {
     let host = fs::read_to_string(data.join(DOCKER_HOST_FILE))?;
     let node = identity::kept(data)?.ok_or("node.json is missing")?.id;
     let driver = DockerDriver::new(DockerConfig::new(host, node, data.join(DOCKER_DIR)));
+    let (ids, running) = stop_runs(&driver).await?;
+    driver.stop_network_containers().await?;
+    if remove {
+        destroy_runs(&driver, &ids).await?;
+    }
+    Ok(running)
+}
+
+/// Uses a thread of its own, because the caller may already be inside a runtime.
+pub(crate) fn block_on(work: impl Future<Output = EndResult> + Send) -> EndResult {
+    let run = move || -> EndResult {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(async { tokio::time::timeout(END_TIMEOUT, work).await })?
+    };
+    let ended = std::thread::scope(|scope| scope.spawn(run).join());
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Stops a driver's runs and waits for them. Returns their instances, and how many were running.
+pub(crate) async fn stop_runs(driver: &dyn Driver) -> DriverResult<(Vec<InstanceId>, usize)> {
     let is_running = |run: &ObservedRun| matches!(run, ObservedRun::Running { .. });
     let runs = driver.recover(Arc::new(|_: DriverEvent| {})).await?;
     for id in runs.keys() {
@@ -109,12 +124,13 @@ async fn stop_all(data: &Path, remove: bool) -> Result<usize, Box<dyn Error + Se
     {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    driver.stop_network_containers().await?;
-    if remove {
-        for id in runs.keys() {
-            driver.destroy(*id).await?;
-        }
-        driver.remove_leftovers(Default::default()).await?;
+    let running = runs.values().filter(|run| is_running(run)).count();
+    Ok((runs.into_keys().collect(), running))
+}
+
+pub(crate) async fn destroy_runs(driver: &dyn Driver, ids: &[InstanceId]) -> DriverResult<()> {
+    for id in ids {
+        driver.destroy(*id).await?;
     }
-    Ok(runs.values().filter(|run| is_running(run)).count())
+    driver.remove_leftovers(Default::default()).await
 }

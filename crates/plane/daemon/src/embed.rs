@@ -23,6 +23,8 @@ pub struct EmbedConfig {
     pub cache_dir: PathBuf,
     /// Its registries.
     pub offers: prism_worker::OfferConfig,
+    /// Its microVM driver.
+    pub guests: crate::GuestSettings,
 }
 
 /// An embedded node that runs.
@@ -50,6 +52,9 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
         settings.plain_instead = true;
         settings.cache_dir = Some(config.cache_dir);
         settings.offers = config.offers;
+        settings.guests = config.guests;
+        // A resumed run may have tasks that need microVMs.
+        settings.guests.microvm |= config.data_dir.join(crate::guests::MICROVM_DIR).exists();
         settings.is_brief = true;
         settings.allow_plain = true;
         // Whoever runs a file of their own on their own machine decides what it is busy with.

@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_control::{ControlError, LeaderState, LeaderWatch};
-use prism_driver::Driver;
-use prism_driver_native::{EventRouter, NativeConfig, NativeDriver};
 use prism_faults::point;
 use prism_gateway::{Gateway, GatewayConfig};
 use prism_gossip::mdns::Announcement;
@@ -422,39 +420,15 @@ fn open_worker(
         settings.disabled_kinds.push("process".to_owned());
     }
     let docker = crate::drivers::docker(config, identity.id)?;
+    let guests = crate::guests::select(config, &mut settings)?;
     let mut opened = None;
     let worker = Worker::open_with_drivers(settings, files.clone(), |sink| {
-        let (router, sink) = EventRouter::new(sink);
-        let mut settings = prism_sandbox::Config::new(data.join("supervisor"), sink);
-        if !config.runs_end_with_node {
-            settings.stay = prism_sandbox::RunLifetime::Longer;
-        }
-        ProcessRuntime::retire_idle(&data.join("supervisor"));
-        let runtime = ProcessRuntime::open(settings)?;
-        let capabilities = runtime.capabilities();
-        let changed = capabilities.iter();
-        for found in changed.filter(|found| found.name.starts_with("same-")) {
-            tracing::warn!("{}; {}", found.found, found.lost);
-        }
-        opened = Some(runtime.clone());
-        let runtime: Arc<dyn Runtime> = runtime;
-        files.attach(runtime.clone());
-        if !runtime.supports_workloads() {
-            tracing::warn!(
-                "this node keeps the previous release's supervisor for its running work, and cannot run `process` workloads; restart prismd when the node is idle"
-            );
-        }
-        let lacks_disks = prism_worker::lacking(&capabilities) == PlainInstead::WithDisk;
-        let native = NativeConfig {
-            data_dir: data.join("worker"),
-            in_memory: config.sandboxes_in_memory && lacks_disks,
-            precreate_disks: !config.is_brief,
-        };
-        let native = NativeDriver::open(native, runtime.clone(), files.clone(), router)?;
-        let mut drivers: Vec<Arc<dyn Driver>> = vec![Arc::new(native)];
+        let engines = crate::engines::open(config, identity.id, guests, &files, sink)?;
+        opened = Some(engines.supervisor);
+        let mut drivers = engines.drivers;
         drivers.extend(docker);
         drivers.extend(config.extra_drivers.iter().cloned());
-        Ok((runtime, drivers))
+        Ok((engines.runtime, drivers))
     });
     let worker = worker.map_err(NodeError::Worker)?;
     let runtime = opened.expect("a worker that opened has its runtime");

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use prism_daemon::{EmbedConfig, EmbeddedNode};
+use prism_daemon::{EmbedConfig, EmbeddedNode, GuestSettings};
 use prism_types::Resources;
 
 use crate::LocalError;
@@ -19,11 +19,26 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    /// Starts a node on a loopback port (0 picks a free one).
+    /// Starts a node on a loopback port (0 picks a free one), with the microVM driver if `microvm`.
     ///
     /// # Errors
     /// When the node cannot start on this machine.
-    pub async fn start(data: PathBuf, port: u16, capacity: Resources) -> Result<Self, LocalError> {
+    pub async fn start(
+        data: PathBuf,
+        port: u16,
+        capacity: Resources,
+        microvm: bool,
+    ) -> Result<Self, LocalError> {
+        let guests = GuestSettings {
+            microvm,
+            ..GuestSettings::from_env().map_err(LocalError::usage)?
+        };
+        if microvm && let Err(why) = guests.check_microvm() {
+            let message = format!("isolation: this machine cannot run microVMs: {why}");
+            return Err(
+                LocalError::invalid(message).next("check this machine's setup: prismctl doctor")
+            );
+        }
         let embedded = prism_daemon::embed(EmbedConfig {
             data_dir: data.clone(),
             capacity,
@@ -32,6 +47,7 @@ impl LocalNode {
                 .filter(|dir| crate::dirs::make_private(dir).is_ok())
                 .unwrap_or_else(|| data.clone()),
             offers: crate::cache::offers()?,
+            guests,
         })
         .await
         .map_err(|e| {

@@ -41,7 +41,10 @@ pub(super) fn table(cx: &PageContext, page: Page<WorkloadView>) -> Table {
             Cell::badge(cells::state(workload)),
             cells::readiness(workload),
             Cell::text(workload.revision),
-            Cell::text(&workload.kind),
+            match workload.emulated {
+                Some(true) => Cell::text(&workload.kind).note("emulated"),
+                _ => Cell::text(&workload.kind),
+            },
             Cell::text(&workload.namespace),
             Cell::ago(cx, workload.updated),
             cells::problem(workload),

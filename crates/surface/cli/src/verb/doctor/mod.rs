@@ -1,6 +1,7 @@
 //! `doctor`: probe which features this machine supports. Needs no server.
 
 mod clusters;
+mod guests;
 mod network;
 mod service;
 mod show;
@@ -27,7 +28,10 @@ Examples:
   prismctl doctor -o json
 
 Each feature is tested directly, not inferred from version numbers. Exits with
-status 1 if a feature that sandboxes require is missing.")]
+status 1 if a feature that sandboxes require is missing.
+
+The checks for virtual machines use PRISM_ALLOW_EMULATION, PRISM_MICROVM_KERNEL
+and PRISM_MICROVM_MODULES. For a running node, see `prismctl node get`.")]
 pub struct DoctorArgs {}
 
 /// Where this account's server keeps its data.
@@ -99,8 +103,13 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
     let host = host();
     // Where `run` keeps its data: what works depends on the file system.
     let dir = dirs::state().unwrap_or_else(std::env::temp_dir);
-    let looked = move || [look(&dir), network::checks(), service::troubles()].concat();
-    let mut capabilities = tokio::task::spawn_blocking(looked)
+    let looked = move || {
+        (
+            [look(&dir), network::checks(), service::troubles()].concat(),
+            guests::checks(),
+        )
+    };
+    let (mut capabilities, virtualization) = tokio::task::spawn_blocking(looked)
         .await
         .map_err(|e| Failure::defect(format!("checking this machine failed: {e}")))?;
     let (contexts, file_trouble) = contexts(globals).await;
@@ -112,6 +121,9 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
         out.print("\n")?;
         out.table(&capability_table(&capabilities))?;
         out.print(&losses(&capabilities, out.width()))?;
+        out.print("\n")?;
+        out.table(&guests::table(&virtualization))?;
+        out.print(&guests::problems(&virtualization, out.width()))?;
         if !contexts.is_empty() {
             out.print("\n")?;
             out.table(&context_table(&contexts))?;
@@ -119,7 +131,9 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
         out.print(&show::cautions(&contexts, out.width()))?;
         out.print(&format!("\n{}\n", verdict(&capabilities)))?;
     } else {
-        out.doc(&document(&host, &capabilities, &contexts), Table::fields)?;
+        let mut document = document(&host, &capabilities, &contexts);
+        document["virtualization"] = serde_json::json!(virtualization);
+        out.doc(&document, Table::fields)?;
     }
     if prism_sandbox::own_server_ends_at_logout() {
         out.note("this account's server and its work stop at the last logout; to keep them running: sudo loginctl enable-linger $(id -un)");

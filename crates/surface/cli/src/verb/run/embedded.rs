@@ -37,7 +37,9 @@ pub async fn start(
         "starting a node in this process; its data is in {}",
         data.display()
     ));
-    let local = LocalNode::start(data, port, capacity).await?;
+    let microvm =
+        submission.is_some_and(|sent| sent.spec.isolation == prism_spec::IsolationSpec::MicroVm);
+    let local = LocalNode::start(data, port, capacity, microvm).await?;
     let Some(submission) = submission else {
         let runs_plain = local.embedded.plain == PlainInstead::All;
         return Ok(Node { local, runs_plain });

@@ -1,0 +1,137 @@
+//! Decides which guest drivers a node needs, and opens the VM driver.
+
+mod checks;
+mod libvirt;
+mod settings;
+
+use std::cell::LazyCell;
+use std::sync::Arc;
+
+use prism_driver::DriverResult;
+use prism_driver_microvm::MicroVmConfig;
+use prism_driver_native::EventRouter;
+use prism_driver_vm::backend::VmBackend;
+use prism_driver_vm::{QemuBackend, VmConfig, VmDriver};
+use prism_runtime::{HostFiles, Runtime, make_own};
+use prism_spec::{VmDisk, VmSpec};
+use prism_types::NodeId;
+use prism_vm_protocol::machine::MonitorKind;
+use prism_vmm::probe;
+
+use crate::{NodeConfig, NodeError};
+
+pub use libvirt::end_libvirt_vms;
+pub use settings::GuestSettings;
+
+const VM_DIR: &str = "worker/vm";
+pub(crate) const MICROVM_DIR: &str = "worker/microvm";
+const DEFAULT_POOL_DIR: &str = "worker/pool";
+
+/// The guest drivers to open. An open driver that cannot start guests counts as an outage, so a
+/// host that is not set up for guests gets none. A driver that may have guests is always opened.
+pub(crate) struct GuestDrivers {
+    pub(crate) vm: bool,
+    pub(crate) microvm: Option<MicroVmConfig>,
+}
+
+/// Selects the drivers, and adds their pools to the worker's settings. Starts no process.
+pub(crate) fn select(
+    config: &NodeConfig,
+    worker: &mut prism_worker::Config,
+) -> Result<GuestDrivers, NodeError> {
+    let (settings, data) = (&config.guests, &config.data_dir);
+    let has_kvm = LazyCell::new(|| probe::accelerator(false).is_ok());
+    let can_use = |kind: MonitorKind| {
+        settings.allow_emulation
+            || (probe::find_program(probe::program_name(kind)).is_some() && *has_kvm)
+    };
+    let wants_vm = || {
+        settings.libvirt_uri.is_some() || !settings.pools.is_empty() || can_use(MonitorKind::Qemu)
+    };
+    let wants_microvm = || settings.kernel.is_some() || probe::MONITORS.into_iter().any(can_use);
+    let vm = data.join(VM_DIR).exists() || (settings.vm && wants_vm());
+    let microvm = data.join(MICROVM_DIR).exists() || (settings.microvm && wants_microvm());
+    if vm {
+        let pool = data.join(DEFAULT_POOL_DIR);
+        make_own(&worker.data_dir)
+            .and_then(|()| make_own(&pool))
+            .and_then(|()| libvirt::record_uri(data, settings.libvirt_uri.as_deref()))
+            .map_err(|e| NodeError::Directory(worker.data_dir.display().to_string(), e))?;
+        let name = VmDisk::DEFAULT_POOL.parse().expect("the name is valid");
+        worker.storage_pools.insert(name, pool);
+        worker.storage_pools.extend(settings.pools.clone());
+        if !settings.vm {
+            worker.disabled_kinds.push(VmSpec::KIND.to_owned());
+        }
+    }
+    let microvm = microvm.then(|| settings.microvm_config(&worker.data_dir, &worker.cache_dir));
+    Ok(GuestDrivers { vm, microvm })
+}
+
+pub(crate) fn open_vm(
+    config: &NodeConfig,
+    node: NodeId,
+    runtime: Arc<dyn Runtime>,
+    files: Arc<dyn HostFiles>,
+    router: &Arc<EventRouter>,
+) -> DriverResult<VmDriver> {
+    let (dir, allow_emulation) = (config.data_dir.join(VM_DIR), config.guests.allow_emulation);
+    let backend: Arc<dyn VmBackend> = match &config.guests.libvirt_uri {
+        Some(uri) => libvirt::backend(uri, node, &config.data_dir, allow_emulation)?,
+        None => Arc::new(QemuBackend::open(
+            dir.join("runs"),
+            allow_emulation,
+            runtime,
+            files,
+            router,
+        )?),
+    };
+    let mut settings = VmConfig::new(dir);
+    settings.max_image_size = config.offers.max_image_size;
+    VmDriver::open(settings, backend)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selection(guests: GuestSettings, existing: &[&str]) -> (GuestDrivers, prism_worker::Config) {
+        let dir = tempfile::tempdir().unwrap();
+        for path in existing {
+            std::fs::create_dir_all(dir.path().join(path)).unwrap();
+        }
+        let mut config = NodeConfig::new(dir.path().to_owned());
+        config.guests = guests;
+        let mut worker = prism_worker::Config::new(
+            NodeId::new(1, 1),
+            "a".parse().unwrap(),
+            dir.path().join("worker"),
+        );
+        (select(&config, &mut worker).unwrap(), worker)
+    }
+
+    #[test]
+    fn only_a_node_with_the_vm_driver_has_a_default_pool() {
+        for vm in [false, true] {
+            let (drivers, worker) = selection(
+                GuestSettings {
+                    vm,
+                    allow_emulation: true,
+                    ..GuestSettings::default()
+                },
+                &[],
+            );
+            assert_eq!(
+                (drivers.vm, worker.storage_pools.len()),
+                (vm, usize::from(vm))
+            );
+        }
+    }
+
+    #[test]
+    fn a_disabled_driver_still_manages_its_guests() {
+        let (drivers, worker) = selection(GuestSettings::default(), &[VM_DIR, MICROVM_DIR]);
+        assert!(drivers.vm && !drivers.microvm.unwrap().enabled);
+        assert_eq!(worker.disabled_kinds, ["vm"]);
+    }
+}

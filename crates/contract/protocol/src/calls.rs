@@ -3,7 +3,7 @@
 
 use bytes::Bytes as Blob;
 use prism_spec::{ImageRef, IsolationSpec};
-use prism_types::{DiskSnapshot, Endpoint, Id, InstanceId, Millis, Name, Resources};
+use prism_types::{DiskSnapshot, Endpoint, Id, InstanceId, Millis, Name, NodeId, Resources};
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotInfo;
@@ -84,9 +84,18 @@ pub struct SnapshotOrigin {
     /// Isolation of the source sandbox, which determines the archive's format.
     #[serde(default, with = "prism_types::named::only")]
     pub isolation: IsolationSpec,
-    /// Resources of the source sandbox, if the snapshot includes its memory.
+    /// Set if the snapshot includes the memory.
     #[serde(default, with = "prism_types::named::only")]
-    pub memory: Option<Resources>,
+    pub memory: Option<SavedMemory>,
+}
+
+/// The conditions under which a snapshot's processes can continue.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SavedMemory {
+    /// The node that took the snapshot. Copies elsewhere have only the files.
+    pub node: NodeId,
+    /// Resources of the source sandbox.
+    pub resources: Resources,
 }
 
 /// An operation that only some drivers support. Since protocol version 10.

@@ -13,8 +13,8 @@ pub mod resume;
 mod table_keys;
 
 pub use calls::{
-    ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, Snapshot,
-    SnapshotCall, SnapshotOrigin,
+    ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, SavedMemory,
+    Snapshot, SnapshotCall, SnapshotOrigin,
 };
 pub use data::{
     ContentQuery, DataAnswer, DataCall, DataRequest, InstanceUsage, RedactedBytes, RetainedInputs,

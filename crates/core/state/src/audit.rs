@@ -249,13 +249,11 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::CreateJoinToken(new) => (Subject::Token(new.id), None),
         Command::PutNamespace { name, .. }
         | Command::SetRetention { name, .. }
-        | Command::SetSecret(crate::SecretRecord {
-            namespace: name, ..
-        })
         | Command::RemoveSecret(name, _)
         | Command::RemoveWebhook(name, _)
         | Command::EmptyNamespace { name }
         | Command::RemoveNamespace { name } => namespace(name),
+        Command::SetSecret(new) => namespace(&new.namespace),
         Command::SetWebhook(new) => namespace(&new.namespace),
         Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
             DenyTarget::Node(id) => (Subject::Node(*id), None),

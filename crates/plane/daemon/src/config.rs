@@ -70,7 +70,7 @@ pub struct NodeConfig {
     pub services: crate::ServiceSettings,
     /// The PostgreSQL database to which this server exports history while it leads.
     pub history: Option<crate::HistorySettings>,
-    /// Drivers for custom kinds, in addition to the built-in drivers.
+    /// Additional drivers. They override the built-in drivers of the same kinds.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
     pub cache_dir: Option<PathBuf>,

@@ -425,9 +425,9 @@ fn open_worker(
     let worker = Worker::open_with_drivers(settings, files.clone(), |sink| {
         let engines = crate::engines::open(config, identity.id, guests, &files, sink)?;
         opened = Some(engines.supervisor);
-        let mut drivers = engines.drivers;
+        let mut drivers = config.extra_drivers.clone();
+        drivers.extend(engines.drivers);
         drivers.extend(docker);
-        drivers.extend(config.extra_drivers.iter().cloned());
         Ok((engines.runtime, drivers))
     });
     let worker = worker.map_err(NodeError::Worker)?;

@@ -30,7 +30,7 @@ pub(crate) fn inherit(
     if spec.image == ImageRef::Host {
         spec.image = origin.image.clone();
     }
-    if let Some(saved) = origin.memory {
+    if let Some(saved) = origin.memory.map(|memory| memory.resources) {
         let (written, own) = (&body["resources"], &mut spec.resources);
         inherit_size(written, "cpu", &mut own.cpu, saved.cpu, spec.cold_boot)?;
         inherit_size(
@@ -81,7 +81,10 @@ mod tests {
             namespace: source.namespace,
             image: source.image,
             isolation: IsolationSpec::MicroVm,
-            memory: Some(source.resources),
+            memory: Some(prism_protocol::SavedMemory {
+                node: prism_types::NodeId::new(1, 1),
+                resources: source.resources,
+            }),
         };
         body["snapshot"] = json!("base");
         let body = body.to_string();

@@ -144,6 +144,15 @@ pub(crate) async fn resolve(
         return Err(ApiError::invalid(why).detail("field", "resources.disk"));
     }
     spec.snapshot = Some(found.view.id);
+    if !spec.cold_boot
+        && let Some(memory) = found.origin.and_then(|origin| origin.memory)
+    {
+        if app.control.node(memory.node).is_none() {
+            let why = "the node with the snapshot's memory is not connected; set `cold_boot` (--cold-boot) to start from its files alone";
+            return Err(ApiError::new(Reason::WrongState, why).detail("field", "snapshot"));
+        }
+        return Ok((Some(memory.node), size));
+    }
     let only_in_bucket = found.view.node.is_none();
     let needs_node = |s: &State| {
         let mut records = s.nodes().map(|node| node.record());

@@ -210,6 +210,14 @@ fn without_server(command: Command, out: &CliOutput) -> CliResult {
 
 const RUN_AGAIN: &str = "this was a local run: repeat the same `prismctl run` command to retry failed tasks, adding --local if a server is now configured";
 
+fn may_use_raw_terminal(command: &Command) -> bool {
+    use verb::workload::WorkloadCommand::{Console, Exec};
+    matches!(
+        command,
+        Command::Sandbox { .. } | Command::Workload(Exec(_) | Console(_))
+    )
+}
+
 fn is_retry_of_run(command: &Command) -> bool {
     matches!(command, Command::Job(JobCommand::Retry(_)))
         && job_of(command).is_some_and(|job| verb::run::has_run(&job, RunAccess::Look))
@@ -324,10 +332,7 @@ fn with_server(mut command: Command, globals: &Globals, out: &CliOutput) -> CliR
     let done = finish(runtime()?, async {
         let mut server = Server::new(&target, globals.patience(), out)?;
         // A terminal inside a sandbox takes Ctrl-C, so nobody could end such a wait.
-        if !matches!(
-            command,
-            Command::Sandbox { .. } | Command::Workload(verb::workload::WorkloadCommand::Exec(_))
-        ) {
+        if !may_use_raw_terminal(&command) {
             server = server.outlasting_reboots(globals);
         }
         let done = ask(command, &server, out).await;

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use prism_faults::point;
-use prism_protocol::{NodeError, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
+use prism_protocol::{NodeError, SavedMemory, Snapshot, SnapshotInfo, SnapshotOrigin, not_found};
 use prism_runtime::sealed;
 use prism_spec::ImageRef;
 use prism_types::{Id, InstanceId, Millis, Name};
@@ -129,7 +129,10 @@ pub(super) fn take(
         namespace: instance.spec.namespace.clone(),
         image: instance.image().clone(),
         isolation: instance.spec.isolation(),
-        memory: (kind != SnapshotKind::Disk).then_some(instance.spec.resources),
+        memory: (kind != SnapshotKind::Disk).then_some(SavedMemory {
+            node: shared.config.node,
+            resources: instance.spec.resources,
+        }),
     });
     let record = Record {
         info,

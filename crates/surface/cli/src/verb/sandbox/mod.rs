@@ -379,6 +379,26 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
     Ok(t)
 }
 
+fn add_attachments(t: &mut Table, s: &SandboxView) {
+    for (field, list) in s.attached.iter().filter_map(Value::as_object).flatten() {
+        if let Ok(all) = typed::<Vec<prism_spec::Constraint>>(&list["constraints"]) {
+            let all = Vec::from_iter(all.iter().map(ToString::to_string));
+            t.row(["constraints", &all.join(", ")]);
+            continue;
+        }
+        if field == "start" {
+            for (name, value) in list.as_object().into_iter().flatten() {
+                t.row([name.as_str(), value.as_str().unwrap_or(&value.to_string())]);
+            }
+            continue;
+        }
+        let each = list.as_array().into_iter().flatten();
+        let names =
+            each.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));
+        t.row([field, &Vec::from_iter(names).join(", ")]);
+    }
+}
+
 fn fields(s: &SandboxView, now: TimeMs) -> Table {
     let mut t = Table::fields();
     t.row(["id", &s.id.to_string()]);
@@ -419,23 +439,7 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
     if !s.resources.gpu.is_none() {
         t.row(["gpu", &s.resources.gpu.to_string()]);
     }
-    for (field, list) in s.attached.iter().filter_map(Value::as_object).flatten() {
-        if let Ok(all) = typed::<Vec<prism_spec::Constraint>>(&list["constraints"]) {
-            let all = Vec::from_iter(all.iter().map(ToString::to_string));
-            t.row(["constraints", &all.join(", ")]);
-            continue;
-        }
-        if field == "start" {
-            for (name, value) in list.as_object().into_iter().flatten() {
-                t.row([name.as_str(), value.as_str().unwrap_or(&value.to_string())]);
-            }
-            continue;
-        }
-        let each = list.as_array().into_iter().flatten();
-        let names =
-            each.filter_map(|it| it.as_str().or(it["name"].as_str()).or(it["path"].as_str()));
-        t.row([field, &Vec::from_iter(names).join(", ")]);
-    }
+    add_attachments(&mut t, s);
     let labels: Vec<String> = s.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
     if !labels.is_empty() {
         t.row(["labels", &labels.join(", ")]);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use prism_spec::{
-    Attachments, Constraint, DockerSpec, ImageRef, InstanceSpec, IsolationSpec, JobSpec,
-    MicroVmSpec,
+    Attachments, Constraint, DockerSpec, ImageRef, InstanceSpec, IsolationSpec, JobSpec, KindSpec,
+    MicroVmSpec, VmSpec,
 };
 
 use prism_types::{FailureCause, VolumeAccess};
@@ -93,8 +93,12 @@ fn lacks_driver(node: &NodeRecord, kind: &str, required: &str) -> Option<NodeMis
         )));
     }
     if !node.offers.kinds.contains(required) {
+        let hint = match kind {
+            VmSpec::KIND | MicroVmSpec::KIND => NO_GUESTS,
+            _ => "",
+        };
         return Some(NodeMisfit::other(format!(
-            "has no driver for the kind {kind}"
+            "has no driver for the kind {kind}{hint}"
         )));
     }
     None
@@ -140,13 +144,17 @@ fn driver_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
 }
 
 fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
-    let prism_spec::KindSpec::MicroVm(microvm) = &spec.kind else {
+    let KindSpec::MicroVm(microvm) = &spec.kind else {
         return None;
     };
     let (monitor, driver) = (microvm.monitor?, node.offers.drivers.get(spec.kind.name()));
-    driver.is_none_or(|driver| !driver.monitors.contains_key(monitor.as_str())).then(|| {
-        NodeMisfit::other(format!("cannot run the monitor {monitor} (`monitor`: run `prismctl doctor` on the node to see why)"))
-    })
+    driver
+        .is_none_or(|driver| !driver.monitors.contains_key(monitor.as_str()))
+        .then(|| {
+            NodeMisfit::other(format!(
+                "cannot run {monitor} (run `prismctl doctor` on the node)"
+            ))
+        })
 }
 
 fn lacks_pool(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
@@ -177,6 +185,8 @@ pub fn unmet_constraint<'a>(
 }
 
 const NO_SANDBOXES: &str = "cannot create sandboxes (run `prismctl doctor` on the node to see why; in a container, use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined; with --allow-plain the node can run jobs that set `isolation: none`)";
+const NO_GUESTS: &str =
+    " (run `prismctl doctor` on the node; without KVM, prismd needs --allow-emulation)";
 const NO_FOLDERS: &str = "does not allow mounting host directories (`volumes`); start it with --allow-plain, or offer a named volume with --volume NAME=DIR";
 
 /// The first constraint, volume or device that rules out `node`.

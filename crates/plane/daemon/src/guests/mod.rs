@@ -5,6 +5,7 @@ mod libvirt;
 mod settings;
 
 use std::cell::LazyCell;
+use std::path::Path;
 use std::sync::Arc;
 
 use prism_driver::DriverResult;
@@ -49,8 +50,8 @@ pub(crate) fn select(
         settings.libvirt_uri.is_some() || !settings.pools.is_empty() || can_use(MonitorKind::Qemu)
     };
     let wants_microvm = || settings.kernel.is_some() || probe::MONITORS.into_iter().any(can_use);
-    let vm = data.join(VM_DIR).exists() || (settings.vm && wants_vm());
-    let microvm = data.join(MICROVM_DIR).exists() || (settings.microvm && wants_microvm());
+    let vm = has_files(&data.join(VM_DIR)) || (settings.vm && wants_vm());
+    let microvm = has_files(&data.join(MICROVM_DIR)) || (settings.microvm && wants_microvm());
     if vm {
         let pool = data.join(DEFAULT_POOL_DIR);
         make_own(&worker.data_dir)
@@ -66,6 +67,12 @@ pub(crate) fn select(
     }
     let microvm = microvm.then(|| settings.microvm_config(&worker.data_dir, &worker.cache_dir));
     Ok(GuestDrivers { vm, microvm })
+}
+
+fn has_files(dir: &Path) -> bool {
+    let mut entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries
+        .any(|entry| !entry.file_type().is_ok_and(|kind| kind.is_dir()) || has_files(&entry.path()))
 }
 
 pub(crate) fn open_vm(
@@ -99,6 +106,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for path in existing {
             std::fs::create_dir_all(dir.path().join(path)).unwrap();
+            std::fs::write(dir.path().join(path).join("record"), "").unwrap();
         }
         let mut config = NodeConfig::new(dir.path().to_owned());
         config.guests = guests;

@@ -16,6 +16,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use prism_content::{entries, private_dir, replace};
 use prism_lifecycle::SavedInstance;
+use prism_spec::InstanceSpec;
 use prism_types::{NodeStorage, StoredDisk, WorkloadId};
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +58,16 @@ pub(crate) fn refresh(shared: &WorkerShared) {
     if space::is_worth_reporting(&current, &new) {
         *current = new;
         shared.offers_changed.notify_one();
+    }
+}
+
+/// Repeats the scheduler's check, because the operator may have withdrawn the permission since.
+pub(crate) fn check_host_files(config: &Config, spec: &InstanceSpec) -> Result<(), String> {
+    match spec.vm().and_then(|vm| vm.host_file_setting()) {
+        Some(setting) if !config.allow_plain => Err(format!(
+            "this node does not allow {setting} without --allow-plain"
+        )),
+        _ => Ok(()),
     }
 }
 

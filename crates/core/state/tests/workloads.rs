@@ -181,6 +181,23 @@ fn a_clock_jump_keeps_the_remaining_backoff() {
 }
 
 #[test]
+fn a_guest_and_its_progress_are_recorded_until_the_run_ends() {
+    let (mut w, id) = running();
+    let mut status = InstanceStatus::new(1, InstancePhase::Running { since: w.now });
+    status.guest = Some(Box::new(GuestStatus {
+        progress: "cloud-init".to_owned(),
+        addresses: vec![[192, 0, 2, 1].into()],
+        ..GuestStatus::default()
+    }));
+    w.report_status(id, status.clone());
+    w.check();
+    assert_eq!(w.instance(id).guest, status.guest);
+    assert!(w.instance(id).message.contains("cloud-init"));
+    w.report_phase(id, 1, InstancePhase::Gone);
+    assert_eq!(w.instance(id).guest, None);
+}
+
+#[test]
 fn readiness_follows_the_health_check() {
     let (mut w, id) = running();
     for health in [

@@ -34,6 +34,7 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
         name: spec.name.to_string(),
         namespace: spec.namespace.to_string(),
         owner: None,
+        emulating_nodes: None,
         owner_token: None,
         kind: match spec.work {
             Work::Array { .. } => JobKind::Array,

@@ -29,7 +29,8 @@ pub enum ControlRequest {
         /// The grace period in milliseconds.
         grace_ms: u64,
     },
-    /// Turns the connection into a stream for one [`crate::guest::Request`]. Fails while paused.
+    /// Turns the connection into a stream for one [`crate::guest::Request`]. Waits out the pause of
+    /// a snapshot, and fails with `Busy` if the guest stays paused.
     Guest,
     /// Turns the connection into a full VM's guest agent channel, and closes the previous one.
     Agent,

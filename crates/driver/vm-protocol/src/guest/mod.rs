@@ -120,7 +120,7 @@ pub enum Reply {
     Data(#[serde(with = "byte_string")] Vec<u8>, bool),
     /// File metadata, sorted by name.
     Entries(Vec<Entry>),
-    /// A token for [`Request::Attach`], valid while this stream is open.
+    /// A token for [`Request::Attach`], which the host must send promptly.
     Channel(u64),
     /// No process is left.
     Stopped {

@@ -14,7 +14,7 @@ pub struct RunRequest {
     pub id: String,
     /// The program, which may select a user with [`prism_types::with_user`].
     pub program: Program,
-    /// Whether this is the main program of a task or workload. Its exit stops all other processes.
+    /// Whether this is the main program of a task or workload. Its exit stops its descendants.
     pub main: bool,
 }
 

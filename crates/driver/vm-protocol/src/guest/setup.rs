@@ -24,7 +24,7 @@ pub struct GuestSetup {
     pub workload: Option<WorkloadOptions>,
     /// Maximum number of processes and threads, or 0 for no limit.
     pub pids: u32,
-    /// Open files per process, or 0 for the kernel's default.
+    /// Open files per process, or 0 for 65,536.
     pub nofile: u32,
 }
 

@@ -24,14 +24,14 @@ pub fn write_message<T: Serialize>(mut to: impl Write, message: &T) -> io::Resul
     to.write_all(&bytes)
 }
 
-/// Reads one message of at most `limit` bytes, and nothing after it.
+/// Reads one message of at most `limit` bytes, and nothing after it. A larger one is `FileTooLarge`.
 pub fn read_message<T: DeserializeOwned>(mut from: impl Read, limit: usize) -> io::Result<T> {
     let mut length = [0; 4];
     from.read_exact(&mut length)?;
     let length = u32::from_le_bytes(length) as usize;
     if length > limit {
         let message = format!("a message of {length} bytes exceeds the limit of {limit}");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
     let mut bytes = vec![0; length];
     from.read_exact(&mut bytes)?;
@@ -59,4 +59,25 @@ pub(super) fn unavailable(error: io::Error) -> RuntimeError {
         TimedOut | WouldBlock => "the guest did not respond in time".to_owned(),
         _ => format!("the connection to the guest failed: {error}"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_after_a_message_stay_unread() {
+        let mut bytes = Vec::new();
+        write_message(&mut bytes, &Request::Attach(7)).unwrap();
+        bytes.push(1);
+        let mut rest = &bytes[..];
+        let request: Request = read_message(&mut rest, 100).unwrap();
+        assert_eq!((request, rest), (Request::Attach(7), &[1][..]));
+    }
+
+    #[test]
+    fn an_oversized_message_is_refused_by_its_length() {
+        let error = read_message::<Response>(&[0xff; 4][..], MAX_EVENT_BYTES).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
+    }
 }

@@ -1,5 +1,6 @@
 //! The host's end of the multiplexer.
 
+use std::convert::Infallible;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -58,7 +59,8 @@ impl Mux {
         std::thread::Builder::new()
             .name("mux".to_owned())
             .spawn(move || {
-                let failure = run(&mut link, &woken, &state).err();
+                let Err(failure) = run(&mut link, &woken, &state);
+                let failure = Some(failure);
                 *lock(&state) = MuxState {
                     failure,
                     ..MuxState::default()
@@ -92,6 +94,12 @@ impl Mux {
         Ok(())
     }
 
+    /// Closes the session for all clones, and waits until it no longer uses the transport.
+    pub fn close(&self) {
+        let _ = self.wake.shutdown(std::net::Shutdown::Write);
+        self.wait();
+    }
+
     /// Blocks until the session fails, and returns the cause.
     pub fn wait(&self) -> io::Error {
         let _ = (&*self.wake).read_exact(&mut [0]);
@@ -102,7 +110,7 @@ impl Mux {
     }
 }
 
-fn run(link: &mut Link, mut woken: &UnixStream, state: &Mutex<MuxState>) -> io::Result<()> {
+fn run(link: &mut Link, mut woken: &UnixStream, state: &Mutex<MuxState>) -> io::Result<Infallible> {
     let mut last_id = 0;
     loop {
         link.dispatch(|| Err(violation("the guest opened a stream")))?;
@@ -115,7 +123,7 @@ fn run(link: &mut Link, mut woken: &UnixStream, state: &Mutex<MuxState>) -> io::
         state.open = link.streams.values().filter(|it| it.is_open()).count();
         drop(state);
         if link.turn(Some(woken.as_fd()), None)? && woken.read(&mut [0; 64])? == 0 {
-            return Ok(());
+            return Err(io::ErrorKind::ConnectionAborted.into());
         }
     }
 }

@@ -267,7 +267,10 @@ fn a_run_whose_reader_has_gone_is_over_and_the_next_one_is_new() {
         .stdout(std::process::Stdio::piped())
         .spawn()
         .expect("it starts");
-    drop(first.stdout.take());
+    // Like `head`. A result of which nothing was read would be kept for the next run.
+    let mut reader = first.stdout.take().expect("stdout is piped");
+    std::io::Read::read_exact(&mut reader, &mut [0]).expect("the run prints");
+    drop(reader);
     let ended = first.wait().expect("it ends");
     let is_cancelled = place.ctl(&["job", "ls"]).stdout.contains("CANCELLED");
     assert_eq!(ended.code(), Some(if is_cancelled { 141 } else { 0 }));

@@ -79,6 +79,9 @@ pub struct StagedInstance {
     /// A directory in a storage pool for each disk, by name. The directories belong to the
     /// workload's slot and outlive the instance, whatever `disk` says. The worker removes them.
     pub disks: BTreeMap<String, PathBuf>,
+    /// A private directory in memory for files that contain the run's secrets, if it has any. The
+    /// worker removes it.
+    pub secret_dir: Option<PathBuf>,
 }
 
 impl StagedInstance {
@@ -98,6 +101,7 @@ impl StagedInstance {
             replica: None,
             seed: Vec::new(),
             disks: BTreeMap::new(),
+            secret_dir: None,
         }
     }
 }

@@ -14,6 +14,9 @@ use prism_types::{InstanceId, Millis};
 use prism_vm_protocol::machine::{Disk, MacAddress, Uefi};
 use serde_json::Value;
 
+/// The port of a guest's SSH server.
+pub const SSH_PORT: u16 = 22;
+
 /// Runs VMs. All methods may block, and none may hold a lock of its own across a wait for a guest.
 /// Those named after a method of [`prism_driver::Driver`] have its contract.
 pub trait VmBackend: Debug + Send + Sync + 'static {
@@ -84,9 +87,16 @@ pub trait VmBackend: Debug + Send + Sync + 'static {
     /// Calls for one instance never overlap.
     fn agent(&self, id: InstanceId, command: &Value, timeout: Duration) -> DriverResult<Value>;
 
+    /// The guest's addresses, if they are certain before it boots.
+    fn fixed_addresses(&self, _plan: &VmPlan<'_>) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
     /// The guest's addresses according to the host: leases, or else neighbours. If there are none,
     /// the driver uses those that the guest agent reports.
-    fn addresses(&self, id: InstanceId) -> DriverResult<Vec<IpAddr>>;
+    fn addresses(&self, _id: InstanceId) -> DriverResult<Vec<IpAddr>> {
+        Ok(Vec::new())
+    }
 
     /// Forwards a port of the node to the guest's port 22 for the rest of the run, preferably
     /// `wanted`; port 0 means any. Returns `None` if clients can use the guest's own address.

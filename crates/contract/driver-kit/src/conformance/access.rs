@@ -12,11 +12,16 @@ use crate::TestProgram;
 pub(super) fn log_streams_continue_across_runs<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
     let since = rig.start(FIRST, TestProgram::CountRuns, DiskSource::Empty);
-    rig.expect_output(FIRST, "stderr", "err 1\n");
+    rig.expect_output(FIRST, "stdout", "run 1\n");
+    if F::HAS_STDERR {
+        rig.expect_output(FIRST, "stderr", "err 1\n");
+    }
     rig.stop(FIRST, since);
     rig.start(FIRST, TestProgram::CountRuns, DiskSource::Existing);
     rig.expect_output(FIRST, "stdout", "run 1\nrun 2\n");
-    rig.expect_output(FIRST, "stderr", "err 1\nerr 2\n");
+    if F::HAS_STDERR {
+        rig.expect_output(FIRST, "stderr", "err 1\nerr 2\n");
+    }
 }
 
 pub(super) fn only_a_running_instance_has_usage<F: DriverFixture>() {

@@ -22,7 +22,7 @@ pub(super) fn an_exit_is_reported<F: DriverFixture>() {
     let since = rig.start(FIRST, TestProgram::Fail, DiskSource::Empty);
     let report = rig.wait_exit(FIRST, since);
     assert_eq!(report.cause, StopCause::None, "{report:?}");
-    assert_eq!(report.exit, ExitStatus::Code(TestProgram::EXIT_CODE));
+    assert_eq!(report.exit, ExitStatus::Code(F::EXIT_CODE));
 }
 
 pub(super) fn a_stop_kills_a_program_that_ignores_it<F: DriverFixture>() {
@@ -89,7 +89,7 @@ pub(super) fn a_failed_program_can_restart<F: DriverFixture>() {
         let since = rig.start(FIRST, TestProgram::Fail, disk);
         assert_eq!(
             rig.wait_exit(FIRST, since).exit,
-            ExitStatus::Code(TestProgram::EXIT_CODE)
+            ExitStatus::Code(F::EXIT_CODE)
         );
         rig.call(rig.driver.release(FIRST)).expect("release");
     }

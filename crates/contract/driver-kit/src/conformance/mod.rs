@@ -19,6 +19,11 @@ pub use rig::{DriverRig, FIRST, SECOND, wait_for};
 
 /// A host for the driver under test. Dropping it must stop all runs.
 pub trait DriverFixture {
+    /// The exit status of [`TestProgram::Fail`]. A VM can only power off.
+    const EXIT_CODE: i32 = TestProgram::EXIT_CODE;
+    /// Whether programs have a second output stream. A VM only has its console.
+    const HAS_STDERR: bool = true;
+
     /// Creates a host without instances.
     fn create() -> Self;
 
@@ -30,6 +35,11 @@ pub trait DriverFixture {
 
     /// A spec that runs `program`.
     fn spec(&self, program: TestProgram) -> InstanceSpec;
+
+    /// Removes from a log what the program did not write, such as messages of firmware.
+    fn program_output(log: String) -> String {
+        log
+    }
 
     /// Whether the host stores anything of an instance besides logs. Must not ask the driver.
     fn has_traces(&self, id: InstanceId) -> bool;

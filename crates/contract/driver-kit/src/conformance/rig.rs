@@ -203,6 +203,7 @@ impl<F: DriverFixture> DriverRig<F> {
             {
                 output.push_str(&segment);
             }
+            let output = F::program_output(output);
             (output.len() >= expected.len()).then_some(output)
         });
         assert_eq!(output, expected);

@@ -229,6 +229,7 @@ fn stage(
         volumes: staged.volumes,
         devices: staged.devices,
         disks: crate::storage::stage(shared, record)?,
+        secret_dir: (!attached.secrets.is_empty()).then(|| secrets::dir(&shared.config, id.0)),
         network: staged.network,
         env: shared.gpus.instance_env(id, spec, staged.env),
         ..base

@@ -1,0 +1,174 @@
+//! Checks, creates and grows the disks of a VM.
+//!
+//! A pool disk's directory holds the file `disk`, its `origin.json` and its snapshots.
+
+mod qemu_img;
+pub(crate) mod snapshots;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use prism_driver::{DriverError, DriverResult};
+use prism_spec::{DiskFormat, ImageDigest, VmDisk};
+use prism_types::Bytes;
+use prism_vm_protocol::machine;
+use serde::{Deserialize, Serialize};
+
+use crate::files::{self, PathContext, open_regular};
+use crate::images::BaseImage;
+use crate::images::header::{DiskHeader, SECTOR};
+use crate::record::DiskRecord;
+pub use qemu_img::check_tools;
+
+const DISK_FILE: &str = "disk";
+const ORIGIN_FILE: &str = "origin.json";
+
+/// The settings that a pool disk's content depends on.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct DiskOrigin {
+    format: DiskFormat,
+    image: Option<ImageDigest>,
+}
+
+/// A disk that has been checked against its spec, but not yet changed.
+pub(crate) struct DiskPlan<'a> {
+    spec: &'a VmDisk,
+    base: Option<&'a BaseImage>,
+    path: PathBuf,
+    /// `None` if the file does not exist.
+    current_size: Option<u64>,
+    size: u64,
+}
+
+impl<'a> DiskPlan<'a> {
+    /// Locates the disk in `pool_dir`, unless it has a path.
+    pub(crate) fn check(
+        spec: &'a VmDisk,
+        pool_dir: &Path,
+        base: Option<&'a BaseImage>,
+    ) -> DriverResult<Self> {
+        let path = spec
+            .path()
+            .map_or_else(|| pool_dir.join(DISK_FILE), PathBuf::from);
+        let mut plan = Self {
+            spec,
+            base,
+            path,
+            current_size: None,
+            size: 0,
+        };
+        plan.current_size = plan.inspect()?;
+        let wanted = spec.size.map(|size| size.0.next_multiple_of(SECTOR));
+        // A disk never shrinks. A rollback after growth asks for less, and must still start.
+        plan.size = wanted.max(plan.current_size).ok_or_else(|| {
+            plan.refuse(format!(
+                "{} does not exist; set `size` to create it",
+                plan.path.display()
+            ))
+        })?;
+        let size = Bytes(plan.size);
+        let problem = match (
+            plan.current_size.map(Bytes),
+            base.map(|base| Bytes(base.size)),
+        ) {
+            (Some(now), _) if now < size && spec.read_only && spec.path().is_some() => {
+                format!("a read-only file cannot grow from {now} to {size}; remove `size`")
+            }
+            (_, Some(image)) if image > size => {
+                format!("the image does not fit in {size}; set a size of at least {image}")
+            }
+            _ => return Ok(plan),
+        };
+        Err(plan.refuse(problem))
+    }
+
+    fn refuse(&self, problem: impl std::fmt::Display) -> DriverError {
+        DriverError::Invalid(format!("disk {}: {problem}", self.spec.name))
+    }
+
+    fn origin(&self) -> DiskOrigin {
+        DiskOrigin {
+            format: self.spec.format,
+            image: self.base.map(|base| base.digest.clone()),
+        }
+    }
+
+    fn inspect(&self) -> DriverResult<Option<u64>> {
+        let header = match open_regular(&self.path, false).and_then(|file| DiskHeader::read(&file))
+        {
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+            read => read
+                .context("read", &self.path)
+                .map_err(|e| self.refuse(e))?,
+        };
+        if self.spec.pool().is_some()
+            && let Some(origin) =
+                files::read_json::<DiskOrigin>(&self.path.with_file_name(ORIGIN_FILE))?
+            && origin != self.origin()
+        {
+            let image = origin.image.map_or("no image".to_owned(), |digest| {
+                format!("the image {digest}")
+            });
+            return Err(self.refuse(format!(
+                "it was created as {} from {image}; keep those settings, or remove the workload to delete its disks",
+                origin.format.as_str()
+            )));
+        }
+        let size = header.checked_size(self.spec.format, self.base.is_some());
+        size.map(Some)
+            .map_err(|problem| self.refuse(format!("{} {problem}", self.path.display())))
+    }
+
+    /// Creates or grows the file.
+    pub(crate) fn apply(&self) -> DriverResult<()> {
+        let format = self.spec.format;
+        if let Some(base) = self.base {
+            base.add_user(&self.path)?;
+        }
+        if self.current_size.is_none() && self.spec.pool().is_some() {
+            files::write_json(&self.path.with_file_name(ORIGIN_FILE), &self.origin())?;
+        }
+        let applied = match self.current_size {
+            None => files::create_with(&self.path, |new| {
+                qemu_img::create(new, format, self.size, self.base)
+            }),
+            Some(size) if size < self.size => qemu_img::grow(&self.path, format, self.size),
+            Some(_) => Ok(()),
+        };
+        applied.map_err(|e| self.refuse(e))
+    }
+
+    /// Removes the file if a successful [`Self::apply`] created it.
+    pub(crate) fn undo(&self) {
+        if self.current_size.is_none() {
+            files::discard(&self.path);
+        }
+    }
+
+    pub(crate) fn device(&self) -> machine::Disk {
+        let convert = |format| match format {
+            DiskFormat::Qcow2 => machine::DiskFormat::Qcow2,
+            DiskFormat::Raw => machine::DiskFormat::Raw,
+        };
+        machine::Disk {
+            format: convert(self.spec.format),
+            backing: self.base.map(|base| machine::BackingFile {
+                path: base.path.clone(),
+                format: convert(base.format),
+            }),
+            serial: Some(self.spec.name.to_string()),
+            ..machine::Disk::raw(&self.path, self.spec.read_only)
+        }
+    }
+
+    pub(crate) fn record(&self) -> DiskRecord {
+        DiskRecord {
+            name: self.spec.name.to_string(),
+            device: self.spec.device.clone(),
+            path: self.path.clone(),
+            size: self.size,
+            in_pool: self.spec.pool().is_some(),
+            read_only: self.spec.read_only,
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Tests of downloads, inspection and retention.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use sha2::{Digest, Sha512};
+use tempfile::TempDir;
+
+use super::*;
+
+fn raw_disk() -> Vec<u8> {
+    let mut content = vec![0; 256 << 10];
+    content[510..512].copy_from_slice(&[0x55, 0xaa]);
+    content
+}
+
+fn qcow2_with(offset: usize, byte: u8) -> Vec<u8> {
+    let mut content = b"QFI\xfb\0\0\0\x03".to_vec();
+    content.resize(512, 0);
+    content[offset] = byte;
+    content
+}
+
+fn setup(content: &[u8]) -> (TempDir, ImageCache, VmImage) {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("source"), content).unwrap();
+    let image = VmImage {
+        url: format!("file://{}/source", dir.path().display()),
+        digest: ImageDigest::Sha512(files::hex(&Sha512::digest(content))),
+        format: None,
+    };
+    let cache = ImageCache::new(dir.path().join("cache"), Bytes::mib(1));
+    (dir, cache, image)
+}
+
+#[track_caller]
+fn assert_refused(cache: &ImageCache, image: &VmImage, reason: &str) {
+    let error = cache.fetch(image, &|| true).unwrap_err().to_string();
+    assert!(
+        error.starts_with("image") && error.contains(reason),
+        "{error}"
+    );
+    assert_eq!(entries(&cache.dir).count(), 0);
+}
+
+#[test]
+fn unsafe_and_unusable_images_leave_nothing() {
+    for (content, reason) in [
+        (qcow2_with(15, 200), "backing file"),
+        (qcow2_with(79, 4), "data file"),
+        (qcow2_with(35, 2), "encrypted"),
+        (qcow2_with(7, 1), "version"),
+        (b"QFI\xfb".to_vec(), "not a qcow2"),
+        (
+            b"# Disk DescriptorFile\nRW 8 FLAT \"extent\" 0\n".to_vec(),
+            "neither",
+        ),
+        (vec![0; 2 << 20], "limit"),
+    ] {
+        let (_dir, cache, image) = setup(&content);
+        assert_refused(&cache, &image, reason);
+    }
+}
+
+#[test]
+fn the_digest_and_format_must_match() {
+    let (_dir, cache, mut image) = setup(&raw_disk());
+    image.format = Some(DiskFormat::Qcow2);
+    assert_refused(&cache, &image, "image.format");
+    image.digest = ImageDigest::Sha256("0".repeat(64));
+    assert_refused(&cache, &image, "image.digest");
+}
+
+#[test]
+fn a_cancelled_download_leaves_nothing() {
+    let (_dir, cache, image) = setup(&raw_disk());
+    assert!(cache.fetch(&image, &|| false).is_err());
+    assert_eq!(entries(&cache.dir).count(), 0);
+}
+
+#[test]
+fn a_download_survives_a_broken_connection_and_a_redirect() {
+    let content = raw_disk();
+    let (_dir, cache, mut image) = setup(&content);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    image.url = format!("http://{}/a", listener.local_addr().unwrap());
+    let head = format!(
+        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n",
+        content.len()
+    );
+    let responses = [
+        [head.as_bytes(), &[1; 200_000]].concat(),
+        b"HTTP/1.1 302 Found\r\nlocation: /b\r\ncontent-length: 0\r\n\r\n".to_vec(),
+        [head.as_bytes(), &content].concat(),
+    ];
+    std::thread::spawn(move || {
+        for response in responses {
+            let mut client = listener.accept().unwrap().0;
+            BufReader::new(&client)
+                .lines()
+                .find(|line| line.as_ref().unwrap().is_empty());
+            client.write_all(&response).unwrap();
+        }
+    });
+    let base = cache.fetch(&image, &|| true).unwrap();
+    assert!(fs::read(base.path).unwrap() == content);
+}
+
+#[test]
+fn an_image_outlasts_its_source_until_its_last_disk_is_deleted() {
+    let (dir, cache, image) = setup(&raw_disk());
+    let disk = dir.path().join("disk");
+    fs::write(&disk, "").unwrap();
+    cache
+        .fetch(&image, &|| true)
+        .unwrap()
+        .add_user(&disk)
+        .unwrap();
+    fs::write(dir.path().join("source"), "changed").unwrap();
+    cache.clean(Duration::ZERO);
+    let base = cache.fetch(&image, &|| true).unwrap();
+    fs::remove_file(disk).unwrap();
+    cache.clean(Duration::from_secs(3600));
+    assert!(base.path.exists());
+    cache.clean(Duration::ZERO);
+    assert_eq!(entries(&cache.dir).count(), 0);
+}

@@ -72,7 +72,8 @@ pub enum Isolation {
     Sandboxed,
     /// An unsandboxed child in its own process group. The node must allow this.
     Plain,
-    /// A guest with its own kernel. Only the microVM driver starts such runs.
+    /// A guest with its own kernel. Only the microVM driver starts such runs. The guest always
+    /// writes to a disk of the [`Scratch`] size, and [`Scratch::Disk`] also receives a task's `/work`.
     MicroVm,
 }
 

@@ -110,7 +110,7 @@ const MANY: usize = 8_000;
 const LARGE: u64 = 4 << 20;
 
 /// When that of this was last changed which tells where programs and libraries are, and what is mounted beneath `/usr`. Differs once something was installed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HostFingerprint([(i64, i64); 4], u64);
 
 impl HostFingerprint {

@@ -49,6 +49,7 @@ pub use channel::open_channel;
 pub use child::guest;
 pub use client::{Config, ProcessRuntime};
 pub use container::{goes_with_container, in_container};
+pub use etc::HostFingerprint;
 pub use file_ops::{FileOp, FileOutcome, Helpers, image_error};
 pub use hints::{has_user_unit, is_noexec};
 pub use login::{RunLifetime, ends_at_logout, own_server_ends_at_logout};
@@ -62,4 +63,5 @@ pub use supervisor::{
     LogSegments, maybe_supervise, shared_service, still_runs, supervised_directories,
     supervisor_main, take_survivors,
 };
+pub use template::{host_dirs, skeleton as write_host_skeleton};
 pub use work_paths::{is_in_machines_work, work_paths};

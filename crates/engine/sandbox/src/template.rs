@@ -258,7 +258,7 @@ fn furnish(proof: SingleThread, plan: &TemplatePlan<'_>) -> Result<(), String> {
 }
 
 /// `usr`, and what this host does not keep in it.
-fn host_dirs() -> Vec<&'static str> {
+pub fn host_dirs() -> Vec<&'static str> {
     let is_dir = |name: &&str| {
         let host = Path::new("/").join(name);
         fs::symlink_metadata(host).is_ok_and(|m| m.is_dir())
@@ -363,7 +363,8 @@ fn skeleton_at(plan: &TemplatePlan<'_>, at: &Path) -> io::Result<()> {
     mounts::clone_tree(&dir, false)?.attach(at)
 }
 
-fn skeleton(root: &Path) -> io::Result<()> {
+/// Fills an empty directory with the root of `image: host`, except the contents of [`host_dirs`].
+pub fn skeleton(root: &Path) -> io::Result<()> {
     for dir in [
         "dev",
         "etc",

@@ -126,6 +126,9 @@ fn scratch_of(
         // Without a number a plain process writes as much as it may, on the person's own disk.
         (_, disk) => disk,
     };
+    if isolation == Isolation::MicroVm && !has_outputs {
+        return Scratch::Memory { bytes };
+    }
     Scratch::Disk {
         dir: scratch(&config.data_dir, id),
         bytes,

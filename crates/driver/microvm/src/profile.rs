@@ -1,0 +1,127 @@
+//! The record of a guest's hardware, which decides whether a memory snapshot can continue on it.
+
+use std::path::Path;
+use std::{fs, io};
+
+use prism_driver::{DriverError, DriverResult};
+use prism_types::{Bytes, GuestStatus};
+use prism_vm_protocol::machine::MonitorKind;
+use serde::{Deserialize, Serialize};
+
+const FILE: &str = "profile.json";
+/// Increase this when a monitor's machine type or devices, or the guest protocol, change incompatibly.
+pub(crate) const MACHINE_REVISION: u32 = 1;
+pub(crate) const COLD_BOOT_HINT: &str =
+    "use --cold-boot (`cold_boot: true`) to start from its files only";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MachineProfile {
+    pub(crate) revision: u32,
+    pub(crate) monitor: MonitorKind,
+    pub(crate) version: String,
+    pub(crate) emulated: bool,
+    pub(crate) cpus: u32,
+    pub(crate) memory_mib: u64,
+    pub(crate) network: bool,
+    /// Describes the first thing that the guest gets through virtiofs.
+    pub(crate) shared: Option<String>,
+    /// The image's digest, or `host`.
+    pub(crate) image: String,
+}
+
+impl MachineProfile {
+    pub(crate) fn read(dir: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(dir.join(FILE))?)?)
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
+        fs::write(dir.join(FILE), serde_json::to_vec(self)?)
+    }
+
+    pub(crate) fn status(&self, paused_for_disk: bool) -> GuestStatus {
+        GuestStatus {
+            monitor: self.monitor.to_string(),
+            emulated: self.emulated,
+            ready: true,
+            paused_for_disk,
+            ..GuestStatus::default()
+        }
+    }
+
+    fn facts(&self) -> [String; 8] {
+        [
+            self.shared
+                .clone()
+                .unwrap_or_else(|| "no shared directories".to_owned()),
+            format!("{} {}", self.monitor, self.version),
+            format!("machine revision {}", self.revision),
+            (if self.emulated {
+                "an emulated CPU"
+            } else {
+                "KVM"
+            })
+            .to_owned(),
+            format!("a vCPU count of {}", self.cpus),
+            format!("{} of memory", Bytes::mib(self.memory_mib)),
+            format!(
+                "{} network interface",
+                if self.network { "a" } else { "no" }
+            ),
+            format!("the image {}", self.image),
+        ]
+    }
+
+    /// Checks that memory saved on this machine can continue on `target`.
+    pub(crate) fn check_restore(&self, target: &Self) -> DriverResult<()> {
+        match self
+            .facts()
+            .iter()
+            .zip(&target.facts())
+            .find(|(saved, new)| saved != new)
+        {
+            Some((saved, new)) => Err(DriverError::Invalid(format!(
+                "the snapshot's memory was saved with {saved}, but this guest has {new}; {COLD_BOOT_HINT}"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_difference_refuses_a_restore_and_offers_a_cold_boot() {
+        let saved = MachineProfile {
+            revision: 1,
+            monitor: MonitorKind::Qemu,
+            version: "7.2".into(),
+            emulated: false,
+            cpus: 1,
+            memory_mib: 256,
+            network: false,
+            shared: None,
+            image: "sha256:a".into(),
+        };
+        assert_eq!(saved.check_restore(&saved), Ok(()));
+        let refuses = |change: fn(&mut MachineProfile), value: &str| {
+            let mut target = saved.clone();
+            change(&mut target);
+            let message = saved.check_restore(&target).unwrap_err().to_string();
+            assert!(
+                message.contains(value) && message.contains("--cold-boot"),
+                "{message}"
+            );
+        };
+        refuses(|it| it.revision = 2, "revision 2");
+        refuses(|it| it.monitor = MonitorKind::Firecracker, "firecracker");
+        refuses(|it| it.version = "8.0".into(), "8.0");
+        refuses(|it| it.emulated = true, "emulated");
+        refuses(|it| it.cpus = 4, "4");
+        refuses(|it| it.memory_mib = 512, "512Mi");
+        refuses(|it| it.network = true, "network");
+        refuses(|it| it.shared = Some("/data".into()), "/data");
+        refuses(|it| it.image = "sha256:b".into(), "sha256:b");
+    }
+}

@@ -1,0 +1,186 @@
+//! Reports an instance as running once its guest is ready, and watches for a full host disk.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
+use std::time::Duration;
+
+use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
+use prism_types::{Bytes, InstanceId, TimeMs};
+use prism_vm_protocol::shim::{ControlRequest, MachineState};
+
+use crate::control::REQUEST_TIMEOUT;
+use crate::profile::MachineProfile;
+use crate::{MicroVmHost, lock, snapshot};
+
+const FIRST_RETRY: Duration = Duration::from_millis(1);
+const LAST_RETRY: Duration = Duration::from_millis(100);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The free space at which guests that were paused for a full disk are resumed.
+const MIN_FREE: Bytes = Bytes::mib(64);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GuestPhase {
+    Booting,
+    Ready,
+    DiskFull,
+}
+
+/// The guests whose jails are running.
+#[derive(Default)]
+pub(crate) struct StatusTracker {
+    /// Locked while an event is sent, so that no start follows its exit.
+    guests: Mutex<BTreeMap<InstanceId, (TimeMs, GuestPhase)>>,
+    sink: Mutex<Option<EventSink>>,
+    /// Held during [`MicroVmHost::check_disks`].
+    checking: Mutex<()>,
+}
+
+impl StatusTracker {
+    pub(crate) fn has_booting(&self) -> bool {
+        lock(&self.guests)
+            .values()
+            .any(|(_, phase)| *phase == GuestPhase::Booting)
+    }
+
+    fn emit(&self, event: DriverEvent) {
+        if let Some(sink) = &*lock(&self.sink) {
+            sink(event);
+        }
+    }
+}
+
+impl MicroVmHost {
+    pub(crate) fn recover(
+        self: &Arc<Self>,
+        sink: EventSink,
+    ) -> DriverResult<BTreeMap<InstanceId, ObservedRun>> {
+        *lock(&self.status.sink) = Some(sink);
+        let host = Arc::downgrade(self);
+        let runs = self.jails.recover(Arc::new(move |event| {
+            if let Some(host) = host.upgrade() {
+                host.on_event(event);
+            }
+        }))?;
+        for (id, run) in &runs {
+            if let ObservedRun::Running { since } = run {
+                self.watch_boot(*id, *since);
+            }
+        }
+        Ok(runs)
+    }
+
+    fn on_event(self: &Arc<Self>, event: DriverEvent) {
+        match &event {
+            DriverEvent::Instance {
+                id,
+                run: ObservedRun::Running { since },
+            } => return self.watch_boot(*id, *since),
+            DriverEvent::Instance {
+                id,
+                run: ObservedRun::Exited(report),
+            } => {
+                lock(&self.status.guests)
+                    .retain(|other, (since, _)| (other, *since) != (id, report.started));
+            }
+            _ => {}
+        }
+        self.status.emit(event);
+    }
+
+    /// Stops watching a run, even if its exit preceded the watch.
+    pub(crate) fn unwatch(&self, id: InstanceId) {
+        lock(&self.status.guests).remove(&id);
+    }
+
+    fn watch_boot(self: &Arc<Self>, id: InstanceId, since: TimeMs) {
+        lock(&self.status.guests).insert(id, (since, GuestPhase::Booting));
+        let host = Arc::downgrade(self);
+        if thread::Builder::new()
+            .spawn(move || await_boot(&host, id, since))
+            .is_err()
+        {
+            // An early report is harmless, because requests wait for the guest.
+            self.set_phase(id, since, GuestPhase::Ready);
+        }
+    }
+
+    fn set_phase(&self, id: InstanceId, since: TimeMs, phase: GuestPhase) {
+        let profile = MachineProfile::read(self.jails.dir(id).private());
+        let mut guests = lock(&self.status.guests);
+        let Some((_, current)) = guests
+            .get_mut(&id)
+            .filter(|guest| guest.0 == since && guest.1 != phase)
+        else {
+            return;
+        };
+        let previous = std::mem::replace(current, phase);
+        if let Ok(profile) = profile {
+            let status = profile.status(phase == GuestPhase::DiskFull);
+            self.status.emit(DriverEvent::Guest { id, status });
+        }
+        if previous == GuestPhase::Booting {
+            let run = ObservedRun::Running { since };
+            self.status.emit(DriverEvent::Instance { id, run });
+        }
+    }
+
+    /// Starts a check of all guests on a thread of its own, because a shim may be slow to answer.
+    pub(crate) fn check_disks_later(self: &Arc<Self>) {
+        if !lock(&self.status.guests).is_empty() {
+            let host = Arc::clone(self);
+            let _retried_at_the_next_heartbeat =
+                thread::Builder::new().spawn(move || host.check_disks());
+        }
+    }
+
+    fn check_disks(&self) {
+        let Ok(_checking) = self.status.checking.try_lock() else {
+            return;
+        };
+        let space = rustix::fs::statvfs(&self.factory.config.data_dir);
+        let has_space = space.is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= MIN_FREE.0);
+        let guests = lock(&self.status.guests).clone();
+        for (id, (since, _)) in guests
+            .into_iter()
+            .filter(|(_, guest)| guest.1 != GuestPhase::Booting)
+        {
+            let control = self.control(id);
+            let resume = || {
+                control
+                    .lock()
+                    .and_then(|_lock| control.command(&ControlRequest::Resume))
+            };
+            let phase = match control.shim(CHECK_TIMEOUT).and_then(|shim| shim.state()) {
+                Ok(MachineState::DiskFull) if !has_space || resume().is_err() => {
+                    GuestPhase::DiskFull
+                }
+                Ok(_) => GuestPhase::Ready,
+                Err(_) => continue,
+            };
+            self.set_phase(id, since, phase);
+        }
+    }
+}
+
+/// Returns when the guest is ready or its run has ended. The shim enforces the boot's deadline.
+fn await_boot(host: &Weak<MicroVmHost>, id: InstanceId, since: TimeMs) -> Option<()> {
+    let (control, mut delay) = (host.upgrade()?.control(id), FIRST_RETRY);
+    // The socket appears shortly after the jail starts. From then on, the request blocks.
+    while control
+        .shim(REQUEST_TIMEOUT)
+        .and_then(|shim| shim.state())
+        .is_err()
+    {
+        if lock(&host.upgrade()?.status.guests).get(&id) != Some(&(since, GuestPhase::Booting)) {
+            return None;
+        }
+        thread::sleep(delay);
+        delay = (delay * 2).min(LAST_RETRY);
+    }
+    if let Err(e) = snapshot::finish_interrupted(&control) {
+        tracing::warn!(%id, error = %e, "could not resume a guest after an interrupted snapshot");
+    }
+    host.upgrade()?.set_phase(id, since, GuestPhase::Ready);
+    Some(())
+}

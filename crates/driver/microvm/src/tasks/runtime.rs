@@ -1,0 +1,166 @@
+//! The [`Runtime`] that the worker uses. Runs without a guest pass straight through.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use prism_driver::DriverResult;
+use prism_jail::with_shutdown_time;
+use prism_runtime::{BootMs, Capability, Exec, Isolation, Launch, RunObservation, Runtime, Usage};
+use prism_types::{Millis, RunId, StopCause};
+
+use super::{TaskLauncher, UnsentTask};
+use crate::lock;
+
+pub(super) struct TaskRuntime(pub(super) Arc<TaskLauncher>);
+
+fn needs_guest(launch: &Launch) -> bool {
+    launch.isolation == Isolation::MicroVm
+}
+
+impl Runtime for TaskRuntime {
+    fn launch(&self, batch: Vec<Launch>) -> DriverResult<()> {
+        if !batch.iter().any(needs_guest) {
+            return self.0.inner.launch(batch);
+        }
+        let (mut direct, mut guests, mut replays) = (Vec::new(), Vec::new(), Vec::new());
+        let mut unsent = lock(&self.0.unsent);
+        for launch in batch {
+            if let Some(task) = unsent.get(&launch.id) {
+                replays.extend(task.exit_event());
+            } else if needs_guest(&launch) && !self.0.jails.registry.contains(&launch.id) {
+                guests.push(launch);
+            } else {
+                // For a known guest, the supervisor only replays the last event.
+                direct.push(launch);
+            }
+        }
+        if !direct.is_empty() {
+            self.0.inner.launch(direct)?;
+        }
+        self.0.emit_later(replays)?;
+        let added: Vec<_> = guests
+            .iter()
+            .map(|launch| (launch.id.clone(), UnsentTask::new(launch)))
+            .collect();
+        self.0.in_background(move |launcher| {
+            guests.iter().for_each(|launch| launcher.start(launch))
+        })?;
+        unsent.extend(added);
+        Ok(())
+    }
+
+    fn stop(&self, ids: &[RunId], grace: Millis) -> DriverResult<()> {
+        let (mut direct, mut guests, mut exits) = (Vec::new(), Vec::new(), Vec::new());
+        let registry = &self.0.jails.registry;
+        for id in ids {
+            match lock(&self.0.unsent).get_mut(id) {
+                Some(task) if task.is_pending() => exits
+                    .extend(task.finish(StopCause::Requested, "stopped before its guest started")),
+                None if grace.0 > 0 && registry.contains(id) => {
+                    registry.dir(id).announce_stop(grace);
+                    guests.push(id.clone());
+                }
+                _ => direct.push(id.clone()),
+            }
+        }
+        let emitted = self.0.emit_later(exits);
+        if !guests.is_empty() {
+            self.0.inner.stop(&guests, with_shutdown_time(grace))?;
+        }
+        self.0.inner.stop(&direct, grace).and(emitted)
+    }
+
+    fn renew(&self, ids: &[RunId], until: BootMs) -> DriverResult<()> {
+        let mut unsent = lock(&self.0.unsent);
+        for id in ids {
+            if let Some(lease) = unsent.get_mut(id).and_then(|task| task.lease.as_mut()) {
+                *lease = until.max(*lease);
+            }
+        }
+        drop(unsent);
+        self.0.inner.renew(ids, until)
+    }
+
+    fn forget(&self, ids: &[RunId]) -> DriverResult<()> {
+        self.0.inner.forget(ids)?;
+        let mut unsent = lock(&self.0.unsent);
+        if !unsent.is_empty() || !self.0.jails.registry.is_empty() {
+            for id in ids {
+                // The thread that prepares an unsent task also removes its directory.
+                if unsent.remove(id).is_none() {
+                    self.0.jails.detach(id);
+                }
+            }
+        }
+        if !lock(&self.0.jails.unused).is_empty() {
+            let _retried_at_the_next_call = self.0.in_background(TaskLauncher::discard_unused);
+        }
+        Ok(())
+    }
+
+    fn observe(&self) -> DriverResult<Vec<RunObservation>> {
+        // In this order, a task that is launched meanwhile is found twice instead of never.
+        let mut unsent: BTreeMap<_, _> = lock(&self.0.unsent)
+            .iter()
+            .map(|(id, task)| (id.clone(), task.run.clone()))
+            .collect();
+        let mut runs = self.0.inner.observe()?;
+        for run in &mut runs {
+            unsent.remove(&run.id);
+            if let Some(report) = &mut run.exited {
+                self.0.jails.amend(&run.id, report);
+            }
+        }
+        runs.extend(unsent.into_values());
+        Ok(runs)
+    }
+
+    fn capabilities(&self) -> Vec<Capability> {
+        self.0.inner.capabilities()
+    }
+
+    fn exec(&self, exec: Exec) -> DriverResult<()> {
+        self.0.inner.exec(exec)
+    }
+
+    fn input(&self, id: &RunId, bytes: &[u8], eof: bool) -> DriverResult<()> {
+        self.0.inner.input(id, bytes, eof)
+    }
+
+    fn signal(&self, id: &RunId, signal: i32) -> DriverResult<()> {
+        self.0.inner.signal(id, signal)
+    }
+
+    fn resize(&self, id: &RunId, rows: u16, columns: u16) -> DriverResult<()> {
+        self.0.inner.resize(id, rows, columns)
+    }
+
+    fn usage(&self, id: &RunId) -> DriverResult<Usage> {
+        self.0.inner.usage(id)
+    }
+
+    fn root(&self, id: &RunId) -> DriverResult<PathBuf> {
+        self.0.inner.root(id)
+    }
+
+    fn supports_workloads(&self) -> bool {
+        self.0.inner.supports_workloads()
+    }
+
+    fn group(&self) -> Option<PathBuf> {
+        self.0.inner.group()
+    }
+
+    fn narrows_affinity(&self) -> bool {
+        self.0.inner.narrows_affinity()
+    }
+
+    fn users(&self) -> Option<PathBuf> {
+        self.0.inner.users()
+    }
+
+    fn shutdown(&self) {
+        self.0.inner.shutdown();
+    }
+}

@@ -27,7 +27,7 @@ pub struct ApplyWorkloadResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkloadSpec {
-    #[prost(oneof = "workload_spec::Kind", tags = "1, 2")]
+    #[prost(oneof = "workload_spec::Kind", tags = "1, 2, 3")]
     pub kind: ::core::option::Option<workload_spec::Kind>,
 }
 /// Nested message and enum types in `WorkloadSpec`.
@@ -38,6 +38,8 @@ pub mod workload_spec {
         Container(super::ContainerSpec),
         #[prost(message, tag = "2")]
         Compose(super::ComposeSpec),
+        #[prost(message, tag = "3")]
+        Vm(super::VmSpec),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -51,6 +53,53 @@ pub struct ComposeSpec {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VmSpec {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub vcpus: u32,
+    #[prost(uint32, tag = "3")]
+    pub memory_mb: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub disks: ::prost::alloc::vec::Vec<VmDisk>,
+    #[prost(message, repeated, tag = "5")]
+    pub networks: ::prost::alloc::vec::Vec<VmNetwork>,
+    #[prost(string, tag = "6")]
+    pub cloud_init: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "8")]
+    pub egress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "9")]
+    pub ports: ::prost::alloc::vec::Vec<PortMapping>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VmDisk {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub device: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub format: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "4")]
+    pub size_gb: u32,
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub pool: ::prost::alloc::string::String,
+    #[prost(bool, tag = "7")]
+    pub read_only: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VmNetwork {
+    #[prost(string, tag = "1")]
+    pub network: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub mac_address: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub ip_address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ContainerSpec {
@@ -146,6 +195,38 @@ pub struct WorkloadStatus {
     pub image: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "17")]
     pub services: ::prost::alloc::vec::Vec<WorkloadStatus>,
+    #[prost(message, optional, tag = "18")]
+    pub guest: ::core::option::Option<GuestStatus>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GuestStatus {
+    #[prost(string, tag = "1")]
+    pub monitor: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub emulated: bool,
+    #[prost(bool, tag = "3")]
+    pub ready: bool,
+    #[prost(string, tag = "4")]
+    pub progress: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "5")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "6")]
+    pub no_address_reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub ssh_address: ::prost::alloc::string::String,
+    #[prost(bool, tag = "8")]
+    pub paused_for_disk: bool,
+    #[prost(message, repeated, tag = "9")]
+    pub disks: ::prost::alloc::vec::Vec<GuestDisk>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GuestDisk {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub filesystem_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteWorkloadRequest {
@@ -216,6 +297,8 @@ pub struct RuntimeStatus {
     pub version: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub error: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub emulated: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetResourcesRequest {}
@@ -262,6 +345,7 @@ pub enum WorkloadType {
     Unspecified = 0,
     Container = 1,
     Compose = 2,
+    Vm = 3,
 }
 impl WorkloadType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -273,6 +357,7 @@ impl WorkloadType {
             Self::Unspecified => "WORKLOAD_TYPE_UNSPECIFIED",
             Self::Container => "WORKLOAD_TYPE_CONTAINER",
             Self::Compose => "WORKLOAD_TYPE_COMPOSE",
+            Self::Vm => "WORKLOAD_TYPE_VM",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -281,6 +366,7 @@ impl WorkloadType {
             "WORKLOAD_TYPE_UNSPECIFIED" => Some(Self::Unspecified),
             "WORKLOAD_TYPE_CONTAINER" => Some(Self::Container),
             "WORKLOAD_TYPE_COMPOSE" => Some(Self::Compose),
+            "WORKLOAD_TYPE_VM" => Some(Self::Vm),
             _ => None,
         }
     }

@@ -261,9 +261,17 @@ impl Shared {
     /// # Panics
     /// When it does not start.
     pub fn get(&self) -> Arc<Server> {
+        self.get_with(&[])
+    }
+
+    /// The server, started with these arguments if it is not running.
+    ///
+    /// # Panics
+    /// When it does not start.
+    pub fn get_with(&self, args: &[&str]) -> Arc<Server> {
         let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         slot.upgrade().unwrap_or_else(|| {
-            let server = Arc::new(Server::start());
+            let server = Arc::new(Server::start_with(args));
             *slot = Arc::downgrade(&server);
             server
         })

@@ -19,7 +19,7 @@ mount --bind /dev/pts ../dev/pts; mknod -m 666 ../dev/net/tun c 10 200; mount --
 pub(crate) const AS_ROOT: &str = "";
 
 /// The programs may lie where only root gets.
-pub(crate) const AS_ACCOUNT: &str = r#"mkdir ../bin; cp $(which prismctl prismd) ../bin; chown -R prism-test: ..
+pub(crate) const AS_ACCOUNT: &str = r#"mkdir ../bin; cp $(which prismctl prismd prism-vm) ../bin; chown -R prism-test: ..
 PATH=${PWD%/*}/bin:/usr/bin setpriv --reuid prism-test --regid prism-test --clear-groups "#;
 
 /// Root prepares the machine; the lines are run by root, and on another such machine by an ordinary account.

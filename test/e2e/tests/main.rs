@@ -21,6 +21,7 @@ mod failpoints;
 mod golden_terminal;
 mod gossip;
 mod grpc;
+mod guests;
 mod hostile_cli;
 mod hostile_fields;
 mod hostile_files;

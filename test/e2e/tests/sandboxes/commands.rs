@@ -1,6 +1,6 @@
 //! Tests that sandbox commands behave as they do in a local terminal.
 
-use super::with_box;
+use super::{ISOLATION, with_box};
 
 #[test]
 fn ctrl_c_and_ctrl_backslash_reach_what_a_script_waits_for() {
@@ -143,14 +143,14 @@ fails denied as_user 'touch /etc/f'; fails 'only root' inside 'sudo -u nobody su
 
 #[test]
 fn no_signal_is_ignored_because_the_server_was_started_so() {
-    prism_e2e::Server::not_started(prism_e2e::Place::new()).bash(
+    prism_e2e::Server::not_started(prism_e2e::Place::new()).bash(&ISOLATION.script(
         r#"
-prismd dev --api=127.0.0.1:0 > log 2>&1 &
+prismd dev $server_flags --api=127.0.0.1:0 > log 2>&1 &
 soon grep 'is ready' log; soon sb create --name box
 same "$(( 0x$(sb exec box -- awk '/SigIgn/ {print $2}' /proc/self/status) ))" 0
 sb rm box; kill $!; wait
 "#,
-    );
+    ));
 }
 
 #[test]

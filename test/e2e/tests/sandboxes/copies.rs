@@ -1,6 +1,6 @@
 //! Tests that file copies either complete or report an error.
 
-use super::with_box;
+use super::{ISOLATION, with_box};
 
 #[test]
 fn a_folder_comes_back_as_it_was() {
@@ -269,13 +269,15 @@ sb cp box:new/f one/; test -f one/f
 
 #[test]
 fn volume_flags_mount_host_directories() {
-    prism_e2e::Server::start_with(&["--allow-plain"]).bash(
-        r#"
+    ISOLATION
+        .start_server(&["--allow-plain"])
+        .bash(&ISOLATION.script(
+            r#"
 mkdir data out old; echo 1 > data/f
 echo '{sandbox: box, volumes: [old, "old:/data"]}' > box.yaml
 sb create box.yaml --volume data:/data:ro --volume out
 inside 'test -d old; cp /data/f out/; ! touch /data/g'; cmp data/f out/f
 ends 2 sb create --volume missing; fails --volume sb create --volume data:/proc
 "#,
-    );
+        ));
 }

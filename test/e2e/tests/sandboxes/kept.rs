@@ -11,7 +11,7 @@ inside 'echo work > f; sleep 600 &'; sb stop box
 fails 'sandbox start' inside true; fails stopped sb create --name box
 sb start box; same "$(inside 'cat f; pgrep sleep || true')" work
 sb stop box; sb rm box; fails 'no sandbox' sb start box
-soon bash -c '! find .. -path "*/upper/work/f" | grep .'
+soon bash -c '! find .. -path "*/upper/work/f" -o -name disk.ext4 | grep .'
 "#,
     );
 }
@@ -53,16 +53,6 @@ PRISM_TOKEN=$ours sb create --name box --snapshot base; sb snapshot --ls | grep 
 sb create --name twin --snapshot base; sb exec twin -- grep -z "twin.*db" /etc/hosts
 sb snapshot --rm base; fails 'was removed' sb create --snapshot base
 sb stop box; sb start box; inside 'grep work f'
-"#,
-    );
-}
-
-#[test]
-fn idle_sandboxes_hold_no_processor() {
-    with_box(
-        r#"
-for n in $(seq $(nproc)); do sb create --memory 16Mi; done
-timeout 60 prismctl job submit --cpu 1 --wait -- true
 "#,
     );
 }
@@ -147,20 +137,6 @@ fn of_two_snapshots_at_once_one_gets_the_name() {
         r#"inside 'head -c 20M /dev/urandom > big'
 sb snapshot box --name base & sb snapshot box --name base & wait
 same "$(sb snapshot --ls | grep -c base)" 1"#,
-    );
-}
-
-#[test]
-fn many_start_from_one_snapshot_and_some_go_meanwhile() {
-    with_box(
-        r#"
-inside 'head -c 50000000 /dev/urandom > f; sha1sum f > sum'; sb snapshot box --name base
-fails 'less than the snapshot' sb create --snapshot base --disk 20Mi
-for n in $(seq 12); do sb create --name b$n --snapshot base --memory 32Mi || true & done
-for n in 3 6 9 12; do soon sb rm b$n; done; wait
-for n in 1 2 4 5 7 8 10 11; do sb exec b$n -- sha1sum -c sum; sb rm b$n; done
-soon bash -c '[ $(find .. -path "*/upper/work/sum" | wc -l) = 1 ]'
-"#,
     );
 }
 

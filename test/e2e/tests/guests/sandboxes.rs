@@ -1,0 +1,20 @@
+//! Runs the tests of `crate::sandboxes` with `--isolation microvm`.
+
+#![allow(clippy::duplicate_mod, reason = "each copy tests another isolation")]
+
+#[path = "../sandboxes/api.rs"]
+mod api;
+#[path = "../sandboxes/commands.rs"]
+mod commands;
+#[path = "../sandboxes/copies.rs"]
+mod copies;
+#[path = "../sandboxes/kept.rs"]
+mod kept;
+#[path = "../sandboxes/ports.rs"]
+mod ports;
+
+use super::MICROVM as ISOLATION;
+
+fn with_box(lines: &str) -> prism_e2e::Server {
+    ISOLATION.with_box(lines)
+}

@@ -1,0 +1,67 @@
+//! Tests `kind: microvm` workloads, each in its own network namespace.
+
+use super::microvm_script;
+use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+use crate::services::{HELPERS, SHUTDOWN};
+
+fn with_service(account: &str, lines: &str) {
+    let lines = [HELPERS, include_str!("service.sh"), lines, SHUTDOWN].concat();
+    let world = include_str!("../attachments/world.sh");
+    on_machine_as(account, world, &microvm_script(&lines));
+}
+
+const DAEMON_CRASH: &str = r#"prismctl sandbox create --name box --service web
+check() {
+    serves v1; same "$(inside 'curl -fsS -m 60 web:8000')" v1
+    in_web '[ "$KEY $(cat /run/key)" = "open-sesame open-sesame" ]; wget -qO- good.test | grep hello
+        for blocked in other.test 11.0.0.3 good.test:81; do ! wget -qO- $blocked || exit 1; done'
+    has instances.0.health healthy; has instances.0.guest.emulated true; says started logs
+}
+check; before=$(in_web "cat $boot_id"); is_guest_boot_id "$before"
+crash s1; serves v1; serve s1; healthy s1 s1; soon in_web true
+check; same "$(in_web "cat $boot_id")" "$before"; same "$(< site/starts)" started
+same "$(grep -rsl --exclude='*.ext4' open-sesame s1)" ''
+wl rm web; soon lacks . find s1 -name disk.ext4"#;
+
+#[test]
+fn a_service_survives_a_daemon_crash() {
+    with_service(AS_ROOT, DAEMON_CRASH);
+}
+
+#[test]
+fn an_ordinary_accounts_service_survives_a_daemon_crash() {
+    with_service(AS_ACCOUNT, DAEMON_CRASH);
+}
+
+#[test]
+fn a_service_restarts_after_its_monitor_is_killed() {
+    with_service(
+        AS_ROOT,
+        r#"descendants() { local child; for child in $(pgrep -P "$1"); do echo $child; descendants $child; done; }
+supervisor=$(pgrep -of "supervise $PWD/s1/")
+kill -9 $(ps -o pid=,comm= $(descendants $supervisor) | awk '/qemu/ { print $1 }')
+soon has instances.0.restarts 1; soon serves v1; says qemu get instances.0.last_exit.message"#,
+    );
+}
+
+#[test]
+fn an_update_can_switch_to_a_health_command_in_the_guest() {
+    with_service(
+        AS_ROOT,
+        r#"sed -i 's|http: /healthy, port: 8000|command: test ! -e /dev/shm/sick|' web.yaml
+wl apply web.yaml; has revision 2; serves v1
+in_web 'touch /dev/shm/sick'; soon has instances.0.restarts 1; soon serves v1"#,
+    );
+}
+
+#[test]
+fn forks_have_their_own_identity_and_reach_services() {
+    with_service(
+        AS_ROOT,
+        r#"create_box --service web; guest box 'wget -qO- web:8000'; forks=$(sb fork box --count 2)
+for identity in hostname 'cat /etc/machine-id' 'cat /sys/class/net/eth0/address'; do
+    same "$identity $(distinct "$identity" box $forks)" "$identity 3"
+done
+for sandbox in box $forks; do same "$(guest $sandbox 'wget -qO- web:8000')" v1; done"#,
+    );
+}

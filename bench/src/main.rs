@@ -15,6 +15,7 @@ mod host;
 mod idle_footprint;
 mod image_start;
 mod leaks;
+mod microvm_start;
 mod node;
 mod placement;
 mod plane;
@@ -104,6 +105,11 @@ const BENCHES: &[Bench] = &[
         name: "image-start",
         about: "cold and warm start times for a registry image, compared with `docker run`",
         run: image_start::run,
+    },
+    Bench {
+        name: "microvm-start",
+        about: "time to a microVM's first output, compared with bare QEMU and with a memory snapshot; memory per guest",
+        run: microvm_start::run,
     },
     Bench {
         name: "placement",

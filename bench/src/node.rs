@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use prism_api::{ExecBody, JobView, SandboxCreate};
-use prism_client::Client;
+use prism_client::{Client, ExecOutput};
 use prism_daemon::{Node, NodeConfig};
 use prism_types::{Bytes, JobState, MilliCpu, Resources};
 use serde_json::Value;
@@ -126,6 +126,19 @@ pub fn exec(argv: &[&str]) -> ExecBody {
         tty: None,
         timeout: None,
     }
+}
+
+/// Runs a command in a sandbox and returns its first output, without waiting for its exit.
+pub async fn first_output(client: &Client, id: &str, argv: &[&str]) -> Result<String> {
+    let mut output = client.sandboxes().exec_stream(id, &exec(argv)).await?;
+    while let Some(part) = output.next().await? {
+        match part {
+            ExecOutput::Data { bytes, .. } => return Ok(String::from_utf8_lossy(&bytes).into()),
+            ExecOutput::Started(_) => {}
+            ExecOutput::Exit(exit) => bail!("the command wrote nothing: {exit:?}"),
+        }
+    }
+    bail!("the command's stream ended without output")
 }
 
 /// Entries of a directory; 0 when it is not there.

@@ -119,9 +119,13 @@ impl Meter {
 /// Resident memory in KiB.
 pub fn rss_kib(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:"));
-    line.and_then(|l| l.split_whitespace().next()?.parse().ok())
-        .unwrap_or(0)
+    field_kib(&status, "VmRSS:").unwrap_or(0)
+}
+
+/// Reads a line such as `VmRSS: 12 kB`.
+pub fn field_kib(text: &str, field: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(field))?;
+    line.split_whitespace().next()?.parse().ok()
 }
 
 /// Different namespaces of these processes.

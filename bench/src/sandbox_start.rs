@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use futures::stream::{StreamExt, iter};
-use prism_api::ExecBody;
-use prism_client::{Client, ExecOutput};
+use prism_client::Client;
 use prism_types::InstanceState;
 use serde_json::{Map, Value, json};
 
 use crate::Scale;
 use crate::fleet;
-use crate::node::{Bed, plenty, small};
+use crate::node::{Bed, first_output, plenty, small};
 use crate::stats::{block_on, percentile_ms};
 
 /// How many sandboxes are alive already when one more is started, for the curve.
@@ -103,16 +102,6 @@ async fn first_byte(client: &Client) -> Result<Duration> {
 
 /// Makes a sandbox and runs a command in it; answers the time to the first byte, and the sandbox.
 async fn start_one(client: &Client) -> Result<(Duration, String)> {
-    let command = ExecBody {
-        user: None,
-        id: None,
-        argv: vec!["/bin/echo".to_owned(), "hello".to_owned()],
-        env: None,
-        cwd: None,
-        stdin: None,
-        tty: None,
-        timeout: None,
-    };
     let start = Instant::now();
     let sandbox = client.sandboxes().create(&small(), true).await?;
     ensure!(
@@ -122,13 +111,6 @@ async fn start_one(client: &Client) -> Result<(Duration, String)> {
         sandbox.message.unwrap_or_default()
     );
     let id = sandbox.id.to_string();
-    let mut output = client.sandboxes().exec_stream(&id, &command).await?;
-    while let Some(part) = output.next().await? {
-        match part {
-            ExecOutput::Data { .. } => return Ok((start.elapsed(), id)),
-            ExecOutput::Started(_) => {}
-            ExecOutput::Exit(exit) => bail!("the command wrote nothing: {exit:?}"),
-        }
-    }
-    bail!("the output ended before it began")
+    first_output(client, &id, &["/bin/echo", "hello"]).await?;
+    Ok((start.elapsed(), id))
 }

@@ -4,7 +4,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use prism_client::Client;
+
+use crate::servers;
 
 pub struct Shell {
     home: tempfile::TempDir,
@@ -34,7 +37,7 @@ impl Shell {
                 "PATH",
                 format!(
                     "{}:{}",
-                    crate::servers::programs()?.display(),
+                    servers::programs()?.display(),
                     prism_spec::TASK_PATH
                 ),
             )
@@ -73,6 +76,21 @@ impl Shell {
             None,
         )?;
         Ok(())
+    }
+
+    /// Starts `prismd dev` in `data`, and returns its client and PID. Needs a Tokio context.
+    pub fn start_prismd(&mut self, flags: &str) -> Result<(Client, u32)> {
+        self.daemon(
+            &format!(
+                "prismd dev --data-dir data --api 127.0.0.1:0 --pressure-threshold 0.97 {flags}"
+            ),
+            "grep -q 'prismd is ready' log",
+        )?;
+        let pid = self.daemons.last().context("prismd did not start")?.id();
+        let log = std::fs::read_to_string(self.home().join("log"))?;
+        let (api, _) = servers::places(&log).context("prismd did not print its address")?;
+        let token = servers::token_of(self.home()).context("prismd wrote no token")?;
+        Ok((Client::new(&api, Some(&token), servers::WAIT)?, pid))
     }
 
     /// Starts what runs until this is dropped, and waits for `ready` to succeed.

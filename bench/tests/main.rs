@@ -1,3 +1,4 @@
 //! Integration tests of `prism-bench`, linked into one program.
 
+mod guests;
 mod quick;

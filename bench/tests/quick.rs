@@ -11,7 +11,7 @@ fn bench(args: &[&str]) -> Output {
 
 /// Runs a bench and checks its object; `may_be_null` are metrics of things that a machine may lack.
 #[track_caller]
-fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value {
+pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value {
     let out = bench(&[name, "--quick"]);
     let (text, said) = (
         String::from_utf8_lossy(&out.stdout),

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use prism_client::Client;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
 use super::IMAGE;
 use crate::shell::{Shell, timed};
-use crate::{servers, workloads};
+use crate::workloads;
 
 /// A node that has the image, and runs until its shell is dropped.
 pub struct PrismNode {
@@ -19,16 +19,10 @@ pub struct PrismNode {
 
 impl PrismNode {
     pub fn start(shell: &mut Shell) -> Result<Self> {
-        shell.daemon(
-            "env PRISM_PRESSURE_THRESHOLD=0.97 PRISM_DOCKER_HOST=\"$DOCKER_HOST\" prismd dev --data-dir data --api 127.0.0.1:0",
-            "grep -q 'prismd is ready' log",
-        )?;
-        let log = std::fs::read_to_string(shell.home().join("log"))?;
-        let (api, _) = servers::places(&log).context("prismd did not print its address")?;
-        let token = servers::token_of(shell.home()).context("prismd wrote no token")?;
-        shell.time(&format!("prismctl image load image.tar --name {IMAGE}"))?;
         let runtime = Builder::new_multi_thread().enable_all().build()?;
-        let client = runtime.block_on(async { Client::new(&api, Some(&token), servers::WAIT) })?;
+        let (client, _) =
+            runtime.block_on(async { shell.start_prismd("--docker-host \"$DOCKER_HOST\"") })?;
+        shell.time(&format!("prismctl image load image.tar --name {IMAGE}"))?;
         Ok(Self { client, runtime })
     }
 

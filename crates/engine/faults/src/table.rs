@@ -57,6 +57,7 @@ pub const POINTS: &[Point] = &[
     d("node.identity.before_rename", "the new identity is renamed into place"),
     d("node.identity.before_dir_sync", "the directory entry of the identity is synced"),
     d("node.identity.after", "the directory entry of the identity is synced"),
+    d("node.microvm.reseed", "reseeding of restored microVMs is enabled; `eio` leaves it off"),
     // crates/engine/raft/src/disk
     d("raft.dir.before_make", "the store's directory is created"),
     d("raft.dir.after_make", "the store's directory is created"),

@@ -65,7 +65,11 @@ pub(crate) fn select(
             worker.disabled_kinds.push(VmSpec::KIND.to_owned());
         }
     }
-    let microvm = microvm.then(|| settings.microvm_config(&worker.data_dir, &worker.cache_dir));
+    let skip_reseed = prism_faults::point!("node.microvm.reseed").is_err();
+    let microvm = microvm.then(|| MicroVmConfig {
+        skip_reseed,
+        ..settings.microvm_config(&worker.data_dir, &worker.cache_dir)
+    });
     Ok(GuestDrivers { vm, microvm })
 }
 

@@ -1,0 +1,12 @@
+//! Runs the benchmarks that boot guests at their smallest scale.
+
+use crate::quick::check;
+
+#[test]
+fn microvm_start_measures_times_and_memory() {
+    let times = ["bare_qemu_ms", "boot_ratio", "snapshot_speedup"];
+    let memory = &check("microvm-start", &times, &[])["metrics"]["per_guest"];
+    for part in ["helpers_mib", "guest_init_mib", "prism_mib", "monitor_mib"] {
+        assert!(memory[part].as_f64() > Some(0.0), "{memory}");
+    }
+}

@@ -158,7 +158,11 @@ impl Jail {
             workload,
             monitor: Some(MonitorOptions { tap: self.tap }),
             files: Vec::new(),
-            limits: Limits::new(&self.resources, MAX_THREADS, log_bytes),
+            limits: Limits {
+                // A virtiofs server holds a descriptor for each inode that the guest caches.
+                nofile: 0,
+                ..Limits::new(&self.resources, MAX_THREADS, log_bytes)
+            },
             hostname: "monitor".to_owned(),
             logs: logs.to_owned(),
             lanes: 0,

@@ -121,7 +121,8 @@ impl<'a> MountPlan<'a> {
 
     /// The supervisor writes a task's inline files to the jail's `/work`.
     fn add_work(&self, layout: &mut GuestLayout, virtiofs: bool) {
-        if virtiofs && self.has_outputs() {
+        // A user other than root cannot own a mounted `/work`, so its outputs are copied.
+        if virtiofs && self.has_outputs() && !self.launch.selects_user() {
             // The jail's overlay separates outputs from uploads, and keeps them if the guest is killed.
             layout.work_layers.clone_from(&self.launch.layers);
             let source = layout.share_jail_dir("work", TASK_DIR.into());

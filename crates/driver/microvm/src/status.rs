@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use prism_driver::{DriverEvent, DriverResult, EventSink, ObservedRun};
-use prism_types::{Bytes, InstanceId, TimeMs};
-use prism_vm_protocol::shim::{ControlRequest, MachineState};
+use prism_types::{InstanceId, TimeMs};
+use prism_vm_protocol::shim::MachineState;
 
 use crate::control::REQUEST_TIMEOUT;
 use crate::profile::MachineProfile;
@@ -16,8 +16,6 @@ use crate::{MicroVmHost, lock, snapshot};
 const FIRST_RETRY: Duration = Duration::from_millis(1);
 const LAST_RETRY: Duration = Duration::from_millis(100);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The free space at which guests that were paused for a full disk are resumed.
-const MIN_FREE: Bytes = Bytes::mib(64);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum GuestPhase {
@@ -134,27 +132,19 @@ impl MicroVmHost {
         }
     }
 
+    /// Only reports. The shim resumes its guest once there is space.
     fn check_disks(&self) {
         let Ok(_checking) = self.status.checking.try_lock() else {
             return;
         };
-        let space = rustix::fs::statvfs(&self.factory.config.data_dir);
-        let has_space = space.is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= MIN_FREE.0);
         let guests = lock(&self.status.guests).clone();
         for (id, (since, _)) in guests
             .into_iter()
             .filter(|(_, guest)| guest.1 != GuestPhase::Booting)
         {
             let control = self.control(id);
-            let resume = || {
-                control
-                    .lock()
-                    .and_then(|_lock| control.command(&ControlRequest::Resume))
-            };
             let phase = match control.shim(CHECK_TIMEOUT).and_then(|shim| shim.state()) {
-                Ok(MachineState::DiskFull) if !has_space || resume().is_err() => {
-                    GuestPhase::DiskFull
-                }
+                Ok(MachineState::DiskFull) => GuestPhase::DiskFull,
                 Ok(_) => GuestPhase::Ready,
                 Err(_) => continue,
             };

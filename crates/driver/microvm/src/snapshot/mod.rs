@@ -59,7 +59,9 @@ fn resume_if_marked(control: &GuestControl) -> DriverResult<()> {
 
 /// Flushes first, so that the paused guest's disk is complete without its memory.
 fn flush_and_pause(control: &GuestControl) -> DriverResult<()> {
-    drop(control.freeze(FLUSH_TIMEOUT));
+    if control.shim(REQUEST_TIMEOUT)?.state()? == MachineState::Running {
+        drop(control.freeze(FLUSH_TIMEOUT));
+    }
     control.command(&ControlRequest::Pause)
 }
 

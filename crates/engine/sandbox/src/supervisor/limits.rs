@@ -131,6 +131,8 @@ pub struct TmpfsUsage {
     room: [u64; 4],
     /// The most that one of its programs had.
     largest: u64,
+    /// Whether the run keeps files in memory. `room` stays empty if the kernel kills its init.
+    pub in_memory: bool,
 }
 
 impl TmpfsUsage {
@@ -142,6 +144,7 @@ impl TmpfsUsage {
             bytes: blocks.saturating_sub(free) * page,
             room,
             largest,
+            in_memory: blocks > 0,
         }
     }
 
@@ -155,13 +158,15 @@ impl TmpfsUsage {
         let [blocks, free, inodes, free_inodes] = self.room;
         let failed = report.cause != StopCause::None || report.exit != ExitStatus::Code(0);
         let much = memory > 0 && self.bytes >= memory / 4;
-        let small = self.largest < memory / 4 && report.memory_peak >= memory / 4 * 3;
+        let small = self.largest < memory / 4 * 3 && report.memory_peak >= memory / 4 * 3;
         let what = if report.cause == StopCause::OutOfMemory && much {
             format!("in-memory files use {} of that", size(self.bytes))
         } else if report.cause == StopCause::OutOfMemory && blocks > 0 && small {
             // A shell that outlives the killed program may have removed them.
             let largest = size(self.largest);
             format!("no process used more than {largest}, but in-memory files also count")
+        } else if report.cause == StopCause::OutOfMemory && blocks == 0 && self.in_memory {
+            "in-memory files also count".to_owned()
         } else if failed && blocks > 0 && free <= blocks / 100 {
             "its in-memory file system is full".to_owned()
         } else if failed && inodes > 0 && free_inodes == 0 {
@@ -296,6 +301,11 @@ mod tests {
         let removed = TmpfsUsage::of(room(0, 64 << 20), 2 << 20);
         let text = told(removed, StopCause::OutOfMemory, 0);
         assert!(text.contains("2 MiB, but in-memory files"), "{text}");
+        let unmeasured = TmpfsUsage {
+            in_memory: true,
+            ..TmpfsUsage::default()
+        };
+        assert!(told(unmeasured, StopCause::OutOfMemory, 0).contains("`resources.disk`"));
         let full = files(16 << 20, 16 << 20);
         assert!(full.refused() && !many.refused() && !TmpfsUsage::default().refused());
         assert!(told(full, StopCause::None, 1).contains("is full"));

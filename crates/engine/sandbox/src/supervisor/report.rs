@@ -64,7 +64,8 @@ impl Supervisor {
             _ => run,
         };
         let (memory, pids) = (within.limits.memory.0, within.limits.pids);
-        let files = TmpfsUsage::of(self.table[index].room(), largest);
+        let mut files = TmpfsUsage::of(self.table[index].room(), largest);
+        files.in_memory |= run.kind == RunKind::Task && run.scratch.is_none();
         if report.cause == StopCause::None && !unhappy && files.refused() {
             // A shell that outlives a program without room for its files ends well, with half of them.
             report.cause = StopCause::OutOfMemory;

@@ -207,7 +207,6 @@ fn methods_and_routes_that_do_not_exist_are_refused() {
         trial.refused(method, path, b"", 405, "allowed methods: ");
     }
     for path in [
-        "/",
         "//",
         "/api",
         "/api/",

@@ -235,7 +235,12 @@ fn content(payload: &Payload, defs: &mut Definitions) -> Option<Value> {
             json!({"application/x-ndjson": {"schema": schema(defs), "example": sample()}})
         }
         Payload::Events { schema, sample } => {
-            json!({"text/event-stream": {"schema": schema(defs), "example": sample()}})
+            let mut event = server_sent_event();
+            let data = &mut event["schema"]["properties"]["data"];
+            data["contentMediaType"] = json!("application/json");
+            data["contentSchema"] = schema(defs);
+            event["example"] = json!({"data": sample().to_string()});
+            json!({"text/event-stream": event})
         }
         Payload::Raw => {
             json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}})

@@ -52,10 +52,16 @@ pub(super) fn rewrite(schema: &mut Value) {
         }
     }
     if let Some(Value::Array(each)) = keywords.get_mut("oneOf")
-        && each.iter().any(|one| one["type"] == "object")
+        && each.iter().any(needs_plain_value)
     {
         name_all_types(each);
     }
+}
+
+/// Generators mishandle a union's variant if it is an object or a list of another union.
+fn needs_plain_value(variant: &Value) -> bool {
+    let items = variant["items"]["oneOf"].as_array();
+    variant["type"] == "object" || items.is_some_and(|each| each.iter().any(needs_plain_value))
 }
 
 /// Pads a `oneOf` with unmatchable variants until it lists all six types, so that openapi-generator

@@ -2,11 +2,12 @@
 # Usage: with-libvirt.sh COMMAND...
 #
 # Runs COMMAND as root beside a private libvirtd, in new mount, network and PID namespaces. Every
-# process in them is killed when COMMAND exits or this script is killed.
+# process in them is killed when COMMAND exits or this script or its parent is killed.
 #
 # qemu:///system has the network `default`: 192.168.122.0/24 with DHCP and no route out.
 # COMMAND can run `$PRISM_TEST_LIBVIRTD stop` (SIGKILL) and `$PRISM_TEST_LIBVIRTD start`.
-# The daemon's log is /var/log/libvirt/libvirtd.log.
+# The daemon's log is /var/log/libvirt/libvirtd.log. PRISM_TEST_LOG_BYTES sets the size at which
+# console logs rotate.
 set -euo pipefail
 export PATH="$PATH:/usr/sbin:/sbin" LIBVIRT_DEFAULT_URI=qemu:///system
 
@@ -15,7 +16,8 @@ if [ $# -eq 0 ]; then
     exit 2
 fi
 if [ $$ -ne 1 ] || [ "$1" != --inside ]; then
-    exec unshare --mount --net --pid --mount-proc --kill-child bash "$0" --inside "$@"
+    exec setpriv --pdeathsig KILL \
+        unshare --mount --net --pid --mount-proc --kill-child bash "$0" --inside "$@"
 fi
 shift
 
@@ -73,6 +75,7 @@ stop)
 esac
 END
 chmod +x "$PRISM_TEST_LIBVIRTD"
+echo "max_size = ${PRISM_TEST_LOG_BYTES:-2097152}" >/etc/libvirt/virtlogd.conf
 virtlogd --daemon
 "$PRISM_TEST_LIBVIRTD" start
 

@@ -12,6 +12,7 @@ mod files;
 mod firmware;
 mod identity;
 mod images;
+pub mod libvirt;
 mod locks;
 mod prepare;
 mod qemu;

@@ -100,7 +100,7 @@ pub fn rig_with(guest: &str) -> (Rig, InstanceSpec) {
 }
 
 /// Stages an instance of a workload slot whose root disk is in the directory `pool`.
-pub fn in_slot(rig: &Rig, id: InstanceId) -> StagedInstance {
+pub fn in_slot(rig: &DriverRig<impl DriverFixture>, id: InstanceId) -> StagedInstance {
     let pool = rig.fixture.directory().join("pool");
     std::fs::create_dir_all(&pool).unwrap();
     let mut staged = StagedInstance::new(DiskSource::Empty, rig.logs(id));
@@ -109,7 +109,7 @@ pub fn in_slot(rig: &Rig, id: InstanceId) -> StagedInstance {
 }
 
 /// The latest status of the current run, which must not have exited.
-pub fn status(rig: &Rig, instance: InstanceId) -> Option<GuestStatus> {
+pub fn status(rig: &DriverRig<impl DriverFixture>, instance: InstanceId) -> Option<GuestStatus> {
     let last = rig
         .events()
         .into_iter()
@@ -126,6 +126,10 @@ pub fn status(rig: &Rig, instance: InstanceId) -> Option<GuestStatus> {
 }
 
 #[track_caller]
-pub fn wait_status(rig: &Rig, id: InstanceId, is_wanted: fn(&GuestStatus) -> bool) -> GuestStatus {
+pub fn wait_status(
+    rig: &DriverRig<impl DriverFixture>,
+    id: InstanceId,
+    is_wanted: fn(&GuestStatus) -> bool,
+) -> GuestStatus {
     wait_for("the guest's status", || status(rig, id).filter(is_wanted))
 }

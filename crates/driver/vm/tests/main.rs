@@ -15,6 +15,7 @@ mod host_files;
 mod cloud_init;
 mod disks;
 mod fixture;
+mod libvirt;
 mod machines;
 mod specs;
 
@@ -37,11 +38,14 @@ fn main() -> std::process::ExitCode {
         ("guests::disks", disks::CASES),
         ("guests::machines", machines::CASES),
         ("guests::cloud_init", cloud_init::CASES),
+        (libvirt::MODULE, libvirt::CASES),
     ];
-    let root_only = [
+    let libvirt_cases = libvirt::root_only();
+    let mut root_only = vec![
         "guests::disks::a_full_pool_pauses_the_guest_until_space_is_freed",
         // Too slow to run twice.
         "guests::cloud_init::a_cloud_image_is_set_up_once_and_follows_edits",
     ];
+    root_only.extend(libvirt_cases.iter().map(String::as_str));
     harness::run(&modules, &root_only)
 }

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use prism_driver::{Driver, DriverResult};
 use prism_driver_vm::backend::VmBackend;
-use prism_driver_vm::libvirt::{LibvirtBackend, check_uri};
+use prism_driver_vm::libvirt::{LibvirtBackend, LibvirtConfig, check_uri};
 use prism_driver_vm::{VmConfig, VmDriver};
 use prism_types::NodeId;
 
@@ -33,13 +33,13 @@ pub(super) fn backend(
     data: &Path,
     allow_emulation: bool,
 ) -> DriverResult<Arc<dyn VmBackend>> {
-    let dir = data.join(VM_DIR).join("libvirt");
-    Ok(Arc::new(LibvirtBackend::open(
-        uri,
+    Ok(Arc::new(LibvirtBackend::open(LibvirtConfig {
+        uri: uri.to_owned(),
         node,
-        dir,
+        data_dir: data.to_owned(),
+        dir: data.join(VM_DIR).join("libvirt"),
         allow_emulation,
-    )?))
+    })?))
 }
 
 pub(super) fn record_uri(data: &Path, uri: Option<&str>) -> io::Result<()> {

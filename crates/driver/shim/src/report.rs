@@ -61,7 +61,7 @@ impl RunProgress {
         if self.stop_requested && report.cause == StopCause::None {
             report.cause = StopCause::Requested;
         }
-        if self.grace_exceeded && !report.notes.contains(RunNote::GraceExceeded) {
+        if self.grace_exceeded && !report.notes.has(RunNote::GraceExceeded) {
             report.notes.insert(RunNote::GraceExceeded);
             add_detail(&mut report, MessageMarker::GraceExceeded.as_str());
         }

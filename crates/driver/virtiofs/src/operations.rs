@@ -20,12 +20,7 @@ const IGNORED_FLAGS: u32 = OFlags::DIRECT.union(OFlags::NOATIME).bits();
 const MAX_XATTR_BYTES: u32 = 64 << 10;
 
 /// The guest sees one device, on which the inode numbers of different mounts would collide.
-fn renumber(mut entry: Entry) -> Entry {
-    entry.attr.st_ino = entry.inode;
-    entry
-}
-
-fn renumber_attr(inode: u64, (mut attr, timeout): (stat64, Duration)) -> (stat64, Duration) {
+fn renumber(inode: u64, (mut attr, timeout): (stat64, Duration)) -> (stat64, Duration) {
     attr.st_ino = inode;
     (attr, timeout)
 }
@@ -79,7 +74,7 @@ impl FileSystem for SharedDirectory {
 
     fn lookup(&self, ctx: &Context, parent: u64, name: &CStr) -> Result<Entry> {
         check_name(name)?;
-        self.files.lookup(ctx, parent, name).map(renumber)
+        Ok(self.guest_entry(self.files.lookup(ctx, parent, name)?))
     }
 
     fn getattr(
@@ -89,7 +84,7 @@ impl FileSystem for SharedDirectory {
         handle: Option<u64>,
     ) -> Result<(stat64, Duration)> {
         let found = self.files.getattr(ctx, inode, handle)?;
-        Ok(renumber_attr(inode, found))
+        Ok(renumber(inode, found))
     }
 
     fn setattr(
@@ -101,12 +96,12 @@ impl FileSystem for SharedDirectory {
         fields: SetattrValid,
     ) -> Result<(stat64, Duration)> {
         let changed = self.files.setattr(ctx, inode, attr, handle, fields)?;
-        Ok(renumber_attr(inode, changed))
+        Ok(renumber(inode, changed))
     }
 
     fn symlink(&self, ctx: &Context, target: &CStr, parent: u64, name: &CStr) -> Result<Entry> {
         let create = |ctx: &_| Ok((self.files.symlink(ctx, target, parent, name)?, ()));
-        Ok(renumber(self.create_for(ctx, parent, create)?.0))
+        Ok(self.guest_entry(self.create_for(ctx, parent, create)?.0))
     }
 
     fn mknod(
@@ -119,7 +114,7 @@ impl FileSystem for SharedDirectory {
         umask: u32,
     ) -> Result<Entry> {
         let create = |ctx: &_| Ok((self.files.mknod(ctx, parent, name, mode, dev, umask)?, ()));
-        Ok(renumber(self.create_for(ctx, parent, create)?.0))
+        Ok(self.guest_entry(self.create_for(ctx, parent, create)?.0))
     }
 
     fn mkdir(
@@ -131,7 +126,7 @@ impl FileSystem for SharedDirectory {
         umask: u32,
     ) -> Result<Entry> {
         let create = |ctx: &_| Ok((self.files.mkdir(ctx, parent, name, mode, umask)?, ()));
-        Ok(renumber(self.create_for(ctx, parent, create)?.0))
+        Ok(self.guest_entry(self.create_for(ctx, parent, create)?.0))
     }
 
     fn create(
@@ -152,7 +147,7 @@ impl FileSystem for SharedDirectory {
             let (entry, handle, options, _) = self.files.create(ctx, parent, name, args)?;
             Ok((entry, (handle, options)))
         })?;
-        Ok((renumber(entry), handle, options, None))
+        Ok((self.guest_entry(entry), handle, options, None))
     }
 
     fn link(&self, ctx: &Context, inode: u64, parent: u64, name: &CStr) -> Result<Entry> {

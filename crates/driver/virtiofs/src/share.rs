@@ -10,20 +10,24 @@ use fuse_backend_rs::api::filesystem::{Context, Entry, FileSystem, SetattrValid}
 use fuse_backend_rs::passthrough::{Config, PassthroughFs};
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 
 /// How long the guest may miss changes that others make.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Each one pins about 2 KiB of host memory, which counts against the jail's limit.
+const MAX_CACHED_INODES: u64 = 16_384;
 
 pub(crate) struct SharedDirectory {
     pub(crate) files: PassthroughFs,
+    /// Duplicated to find the lowest free descriptor.
+    root: OwnedFd,
+    /// Descriptors for inodes that the guest only caches. The rest are for open files.
+    cache_budget: u64,
 }
 
 impl SharedDirectory {
     pub(crate) fn new(root: &Path) -> io::Result<Self> {
         let root = root.canonicalize()?;
-        if !root.is_dir() {
-            return Err(Errno::NOTDIR.into());
-        }
         let files = PassthroughFs::new(Config {
             root_dir: root.to_str().ok_or(Errno::ILSEQ)?.to_owned(),
             attr_timeout: CACHE_TIMEOUT,
@@ -35,7 +39,24 @@ impl SharedDirectory {
             use_host_ino: true,
             ..Config::default()
         })?;
-        Ok(Self { files })
+        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        Ok(Self {
+            files,
+            root: rustix::fs::open(root, flags, Mode::empty())?,
+            cache_budget: MAX_CACHED_INODES.min(limit / 2),
+        })
+    }
+
+    /// Gives an entry an inode number that is unique across mounts. Once the budget is spent, a
+    /// zero timeout makes the guest forget the inode after use, which frees its descriptor.
+    pub(crate) fn guest_entry(&self, mut entry: Entry) -> Entry {
+        entry.attr.st_ino = entry.inode;
+        let lowest_free = self.root.try_clone().map(|fd| fd.as_raw_fd() as u64);
+        if !lowest_free.is_ok_and(|fd| fd < self.cache_budget) {
+            entry.entry_timeout = Duration::ZERO;
+        }
+        entry
     }
 
     /// Runs `create` as the caller, or else as root. The guest has already checked permissions,

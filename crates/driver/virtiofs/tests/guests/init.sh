@@ -25,6 +25,7 @@ mkfifo fifo
 sync
 
 [ "$(ls -a many | wc -l)" = 502 ]
+cat many/*
 rm -r many
 
 mkdir /upper /work /merged

@@ -5,6 +5,8 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::net::UnixListener;
 use std::process::Command;
 
+use rustix::process::{Resource, Rlimit, setrlimit};
+
 #[test]
 fn a_guests_file_operations_reach_the_host() {
     let dir = tempfile::tempdir().unwrap();
@@ -18,6 +20,9 @@ fn a_guests_file_operations_reach_the_host() {
     fs::create_dir(&root).unwrap();
     fs::write(root.join("init"), include_str!("init.sh")).unwrap();
 
+    // Fewer descriptors than the files that the guest reads.
+    let (current, maximum) = (Some(200), Some(200));
+    setrlimit(Resource::Nofile, Rlimit { current, maximum }).unwrap();
     let listener = UnixListener::bind(dir.path().join("socket")).unwrap();
     let served = share.clone();
     let server = std::thread::spawn(move || prism_virtiofs::serve(listener, &served).unwrap());

@@ -8,9 +8,10 @@ use prism_runtime::{Launch, guest_net};
 use prism_spec::vcpu_count;
 use prism_vm_protocol::guest::{GuestNetwork, GuestSetup, RootLayer};
 use prism_vm_protocol::machine::{
-    Accelerator, Boot, Disk, Interface, MacAddress, Machine, NetworkBackend,
+    Accelerator, Boot, Disk, Interface, MacAddress, Machine, MonitorKind, NetworkBackend,
 };
 use prism_vm_protocol::shim::{GuestConfig, prefixed_env};
+use prism_vmm::FIRECRACKER_MAX_CPUS;
 use prism_vmm::probe::{InstalledMonitor, tsc_khz};
 
 use crate::factory::GuestOptions;
@@ -34,8 +35,10 @@ pub(crate) fn select_machine<'a>(
 ) -> DriverResult<(&'a InstalledMonitor, MachineProfile)> {
     let required = mounts.required_share();
     let shares_work = |kind| mounts.prefers_shares() && has_virtiofs(kind);
+    let cpus = vcpu_count(options.resources.cpu);
     let preferred = |kind| match &options.restore {
         Some(saved) => saved.profile.monitor == kind,
+        None if cpus > FIRECRACKER_MAX_CPUS => kind != MonitorKind::Firecracker,
         None => shares_work(kind),
     };
     let monitor = select_monitor(
@@ -49,7 +52,7 @@ pub(crate) fn select_machine<'a>(
         monitor: monitor.kind,
         version: monitor.version.clone(),
         emulated: monitor.emulated,
-        cpus: vcpu_count(options.resources.cpu),
+        cpus,
         memory_mib: options.resources.memory.0 >> 20,
         network: launch.network.is_some() || launch.service.is_some(),
         shared: required

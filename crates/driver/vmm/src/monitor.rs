@@ -79,7 +79,8 @@ pub trait Monitor: Debug + Send + Sync {
     /// Restarts the vCPUs. Does nothing if they are running.
     fn resume(&self) -> io::Result<()>;
 
-    /// Writes a paused guest's memory and device state into an existing directory.
+    /// Writes a paused guest's memory and device state into an existing directory. The guest may
+    /// run briefly first, so copy its disks afterwards.
     fn save(&self, directory: &Path) -> io::Result<()>;
 
     /// Whether [`Monitor::save`] resets the connection to the guest.

@@ -100,12 +100,32 @@ pub fn monitor(kind: MonitorKind, allow_emulation: bool) -> Result<InstalledMoni
             output.status
         )
     })?;
+    check_version(kind, &version)?;
     Ok(InstalledMonitor {
         kind,
         path,
         version,
         emulated,
     })
+}
+
+fn check_version(kind: MonitorKind, version: &str) -> Result<(), String> {
+    let [major, minor] = match kind {
+        // Earlier releases can break the first vsock connection after a restore.
+        MonitorKind::Firecracker => [1, 16],
+        // Earlier releases pause with disk writes in flight.
+        MonitorKind::CloudHypervisor => [53, 0],
+        MonitorKind::Qemu => return Ok(()),
+    };
+    let numbers = version
+        .split(['.', '-'])
+        .map_while(|it| it.parse::<u32>().ok());
+    if numbers.lt([major, minor]) {
+        return Err(format!(
+            "{kind} {version} is too old; install {major}.{minor} or later"
+        ));
+    }
+    Ok(())
 }
 
 fn parse_version(output: &str) -> Option<String> {
@@ -185,6 +205,18 @@ mod tests {
         ));
         assert!(!lacks_virtualization("flags : fpu vmx\n"));
         assert!(!lacks_virtualization("flags : svm fpu\n"));
+    }
+
+    #[test]
+    fn old_monitors_are_refused() {
+        for (kind, old, new) in [
+            (MonitorKind::Firecracker, "1.9.1", "1.16.0"),
+            (MonitorKind::Firecracker, "1.15.1", "2.0.0-dev"),
+            (MonitorKind::CloudHypervisor, "52.0.0", "53.0-dirty"),
+        ] {
+            assert!(check_version(kind, old).unwrap_err().contains(old));
+            assert_eq!(check_version(kind, new), Ok(()));
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use prism_vm_protocol::machine::{Accelerator, Boot, Disk, DiskFormat, Interface,
 use serde_json::{Value, json};
 
 use super::{GUEST_SOCKET, QMP_SOCKET, user_network};
-use crate::MonitorConfig;
+use crate::{MonitorConfig, path_text};
 
 const AGENT_PORT: &str = "org.qemu.guest_agent.0";
 
@@ -40,7 +40,7 @@ pub fn build(config: &MonitorConfig) -> io::Result<Vec<String>> {
     }
     for (index, share) in config.machine.shares.iter().enumerate() {
         let (socket, tag) = (
-            escape(text(&config.share_socket(index))?),
+            escape(path_text(&config.share_socket(index))?),
             escape(&share.tag),
         );
         arguments.add("-chardev", format!("socket,id=fs{index},path={socket}"));
@@ -70,8 +70,8 @@ impl Arguments<'_> {
                 self.add("-machine", "microvm,rtc=on");
                 self.add("-global", "virtio-mmio.force-legacy=false");
                 self.add("-action", "reboot=shutdown");
-                self.add("-kernel", text(kernel)?);
-                self.add("-initrd", text(initramfs)?);
+                self.add("-kernel", path_text(kernel)?);
+                self.add("-initrd", path_text(initramfs)?);
                 self.add("-append", self.config.kernel_command_line(&["reboot=t"]));
             }
             Boot::Firmware { uefi, uuid, serial } => {
@@ -125,7 +125,7 @@ impl Arguments<'_> {
 
     fn channels(&mut self) -> io::Result<()> {
         for name in [QMP_SOCKET, GUEST_SOCKET] {
-            let path = escape(text(&self.config.sockets.join(name))?);
+            let path = escape(path_text(&self.config.sockets.join(name))?);
             self.add(
                 "-chardev",
                 format!("socket,id={name},path={path},server=on,wait=off"),
@@ -163,7 +163,7 @@ impl Arguments<'_> {
                 .map(|serial| format!(",serial={}", escape(serial))),
         );
         if index == 0 && !self.is_microvm {
-            options.push_str(",bootindex=0");
+            options.push_str(",bootindex=1");
         }
         self.virtio("virtio-blk", &options);
         Ok(())
@@ -193,7 +193,7 @@ fn block_node(path: &Path, format: DiskFormat, read_only: bool) -> io::Result<Va
     let mut node = json!({
         "driver": format,
         "read-only": read_only,
-        "file": {"driver": if is_device { "host_device" } else { "file" }, "filename": text(path)?},
+        "file": {"driver": if is_device { "host_device" } else { "file" }, "filename": path_text(path)?},
     });
     if format == DiskFormat::Qcow2 {
         // Overrides the backing file in the image's header.
@@ -204,11 +204,6 @@ fn block_node(path: &Path, format: DiskFormat, read_only: bool) -> io::Result<Va
 
 fn escape(value: &str) -> String {
     value.replace(',', ",,")
-}
-
-fn text(path: &Path) -> io::Result<&str> {
-    path.to_str()
-        .ok_or_else(|| io::Error::other(format!("the path {} is not UTF-8", path.display())))
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use prism_vm_protocol::shim::MachineState;
 
 use self::qmp::Qmp;
-use crate::{Monitor, MonitorConfig, ShutdownCause, wait};
+use crate::{Monitor, MonitorConfig, ShutdownCause, lock, wait};
 
 const QMP_SOCKET: &str = "qmp";
 const GUEST_SOCKET: &str = "guest";
@@ -121,8 +121,4 @@ impl Monitor for Qemu {
     fn shutdown_cause(&self) -> Option<ShutdownCause> {
         self.qmp.get()?.shutdown_cause()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,0 +1,91 @@
+//! Builds the requests that boot, save and restore a Firecracker guest.
+
+use std::io;
+use std::path::Path;
+
+use prism_vm_protocol::machine::MonitorKind::Firecracker;
+use serde_json::{Value, json};
+
+use crate::microvm::{MicroVmSettings, unsupported};
+use crate::{MonitorConfig, path_text, vsock};
+
+/// The most vCPUs that a Firecracker guest can have.
+pub const FIRECRACKER_MAX_CPUS: u32 = 32;
+const STATE_FILE: &str = "state";
+const MEMORY_FILE: &str = "memory";
+
+/// The path and body of a PUT request.
+pub type PutRequest = (String, Value);
+
+pub fn boot(config: &MonitorConfig) -> io::Result<Vec<PutRequest>> {
+    let (machine, settings) = (&config.machine, MicroVmSettings::new(Firecracker, config)?);
+    if !machine.shares.is_empty() {
+        return Err(unsupported(Firecracker, "virtiofs"));
+    }
+    if machine.cpus > FIRECRACKER_MAX_CPUS {
+        return Err(unsupported(
+            Firecracker,
+            &format!("more than {FIRECRACKER_MAX_CPUS} vCPUs"),
+        ));
+    }
+    let mut requests = Vec::new();
+    let mut put = |path: &str, body| requests.push((path.to_owned(), body));
+    put(
+        "/machine-config",
+        json!({"vcpu_count": machine.cpus, "mem_size_mib": machine.memory_mib}),
+    );
+    let source = json!({
+        "kernel_image_path": settings.kernel,
+        "initrd_path": settings.initramfs,
+        "boot_args": settings.command_line,
+    });
+    put("/boot-source", source);
+    for (index, disk) in machine.disks.iter().enumerate() {
+        if disk.serial.is_some() {
+            return Err(unsupported(Firecracker, "disk serial numbers"));
+        }
+        let drive = json!({
+            "drive_id": format!("disk{index}"),
+            "path_on_host": path_text(&disk.path)?,
+            "is_read_only": disk.read_only,
+            // The guest's init assembles the root.
+            "is_root_device": false,
+            "cache_type": if disk.durable { "Writeback" } else { "Unsafe" },
+            // The jail denies io_uring, and a pause must leave no write in flight.
+            "io_engine": "Sync",
+        });
+        put(&format!("/drives/disk{index}"), drive);
+    }
+    for (index, (tap, mac)) in settings.taps.iter().enumerate() {
+        let id = format!("net{index}");
+        let interface = json!({"iface_id": id, "host_dev_name": tap, "guest_mac": mac.to_string()});
+        put(&format!("/network-interfaces/{id}"), interface);
+    }
+    put(
+        "/vsock",
+        json!({"guest_cid": vsock::GUEST_CID, "uds_path": vsock::SOCKET}),
+    );
+    put("/actions", json!({"action_type": "InstanceStart"}));
+    Ok(requests)
+}
+
+pub fn save(directory: &Path) -> io::Result<PutRequest> {
+    let directory = path_text(directory)?;
+    let body = json!({
+        "snapshot_type": "Full",
+        "snapshot_path": format!("{directory}/{STATE_FILE}"),
+        "mem_file_path": format!("{directory}/{MEMORY_FILE}"),
+    });
+    Ok(("/snapshot/create".to_owned(), body))
+}
+
+/// Firecracker maps the memory file copy-on-write, so the file must not change during the run.
+pub fn restore(directory: &Path) -> io::Result<PutRequest> {
+    let directory = path_text(directory)?;
+    let body = json!({
+        "snapshot_path": format!("{directory}/{STATE_FILE}"),
+        "mem_backend": {"backend_type": "File", "backend_path": format!("{directory}/{MEMORY_FILE}")},
+        "resume_vm": true,
+    });
+    Ok(("/snapshot/load".to_owned(), body))
+}

@@ -10,6 +10,9 @@ use prism_vm_protocol::guest::{FileRequest, Reply, Response};
 
 use crate::root::GuestRoot;
 
+/// ext4 refuses writes slightly before its last block is used.
+const FULL_DISK_BYTES: u64 = 64 << 10;
+
 pub fn handle(guest: &GuestRoot, request: FileRequest) -> Response {
     let root = PathBuf::from("/");
     let operation = match request {
@@ -46,6 +49,10 @@ pub fn free_space(path: &Path) -> u64 {
     // A file system without a size reports no blocks.
     let sized = found.filter(|it| it.f_blocks > 0);
     sized.map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
+}
+
+pub fn is_full(path: &Path) -> bool {
+    free_space(path) < FULL_DISK_BYTES
 }
 
 /// A file is replaced atomically, unless the new version fits only in the space of the old one.

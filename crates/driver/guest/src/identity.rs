@@ -11,6 +11,7 @@ use rustix::time::{ClockId, clock_settime};
 
 use crate::ErrorContext;
 use crate::agent::INTERFACE;
+use crate::files::is_full;
 use crate::root::GuestRoot;
 
 pub fn set_clock(unix_nanos: u64) -> io::Result<()> {
@@ -45,7 +46,8 @@ pub fn apply(root: &GuestRoot, identity: &Identity) -> io::Result<()> {
 
 fn update_hosts(root: &GuestRoot, hostname: &str) -> io::Result<()> {
     let file = Path::new("/etc/hosts");
-    if is_mounted(file) || is_mounted(Path::new("/etc")) {
+    // Rewriting the file on a full disk would leave it empty.
+    if is_full(file) || is_mounted(file) || is_mounted(Path::new("/etc")) {
         return Ok(());
     }
     // `write_hosts` would keep the image's file as if the user had edited it.

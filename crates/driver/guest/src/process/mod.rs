@@ -21,7 +21,7 @@ use prism_vm_protocol::guest::{ProcessEvent, ProcessExit, Reply, RunRequest, wri
 use prism_vm_protocol::mux::Session;
 
 use crate::agent::respond;
-use crate::files::free_space;
+use crate::files::is_full;
 use crate::root::GuestRoot;
 use cgroup::Cgroup;
 pub use cgroup::set_up_cgroups;
@@ -35,8 +35,6 @@ pub use table::ProcessTable;
 
 /// How long background processes such as `tee` get to finish after their program has exited.
 const LINGER: Duration = Duration::from_millis(500);
-/// ext4 refuses writes slightly before its last block is used.
-const FULL_DISK_BYTES: u64 = 64 << 10;
 
 /// Runs a program and reports its events on `stream`.
 pub fn run(
@@ -77,7 +75,7 @@ pub fn run(
     let conditions = RunConditions {
         is_main: request.main,
         oom_killed: group.counter("memory.events", "oom_kill") > 0,
-        disk_full: free_space(Path::new("/")) < FULL_DISK_BYTES,
+        disk_full: is_full(Path::new("/")),
         pids_limit: (refused_forks() > refused_before).then_some(root.setup.pids),
         leftovers,
     };

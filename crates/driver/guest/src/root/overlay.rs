@@ -10,6 +10,7 @@ use prism_vm_protocol::guest::{GuestSetup, RootLayer};
 use super::staging::Staging;
 use super::{mount, mount_kernel_file_systems};
 use crate::ErrorContext;
+use crate::files::is_full;
 
 pub const SCRATCH: &str = "scratch";
 pub const UPPER: &str = "scratch/upper";
@@ -56,11 +57,25 @@ pub fn enter(staging: &Staging, setup: &GuestSetup) -> io::Result<Vec<PathBuf>> 
         escape(&upper),
         escape(&work)
     );
-    mount("overlay", NEW_ROOT, "overlay", 0, &options)?;
+    let mount_root = || mount("overlay", NEW_ROOT, "overlay", 0, &options);
+    match setup.scratch_disk {
+        Some(disk) if is_full(&work) => with_reserved_blocks(disk, mount_root)?,
+        _ => mount_root()?,
+    }
     std::env::set_current_dir(NEW_ROOT)?;
     prism_sys::mounts::cover_root_with_here().context("change the root")?;
     mount_kernel_file_systems()?;
     Ok(layers)
+}
+
+/// Lends ext4's internal reserve to `action`. An overlay that cannot recreate its work directory
+/// becomes read-only, so the user could never free space.
+fn with_reserved_blocks(disk: u8, action: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let setting = device(disk)?.replace("/dev", "/sys/fs/ext4") + "/reserved_clusters";
+    let reserved = fs::read(&setting)?;
+    fs::write(&setting, "0")?;
+    action()?;
+    fs::write(setting, reserved)
 }
 
 /// Adds the links of a merged `/usr` where they are missing.

@@ -100,7 +100,7 @@ fn a_background_process_can_still_print(guest: &Guest) {
 
 fn an_oom_kill_is_reported(guest: &Guest) {
     let dd = "dd if=/dev/zero bs=100M count=1";
-    let script = format!("set -o pipefail; {dd} | (head -c 1; {dd}) > /dev/null");
+    let script = format!("set -o pipefail; {dd} | (head -c 1; {dd}; exit) > /dev/null");
     assert_eq!(
         finish(&guest.start(&script, |_| {})).1.cause,
         StopCause::OutOfMemory

@@ -113,5 +113,8 @@ fn files_survive_a_forced_stop_with_a_full_disk() {
     );
     assert_eq!(finish(&stubborn).1.exit, ExitStatus::Signal(9));
     guest.restart();
-    assert_eq!(guest.sh("rm large && cat file"), "kept");
+    assert_eq!(
+        guest.sh("rm large && grep -q guest1 /etc/hosts && cat file"),
+        "kept"
+    );
 }

@@ -133,7 +133,7 @@ pub async fn first_output(client: &Client, id: &str, argv: &[&str]) -> Result<St
     let mut output = client.sandboxes().exec_stream(id, &exec(argv)).await?;
     while let Some(part) = output.next().await? {
         match part {
-            ExecOutput::Data { bytes, .. } => return Ok(String::from_utf8_lossy(&bytes).into()),
+            ExecOutput::Data { data, .. } => return Ok(String::from_utf8_lossy(&data).into()),
             ExecOutput::Started(_) => {}
             ExecOutput::Exit(exit) => bail!("the command wrote nothing: {exit:?}"),
         }

@@ -65,7 +65,9 @@ pub(crate) fn select(
             worker.disabled_kinds.push(VmSpec::KIND.to_owned());
         }
     }
-    let skip_reseed = prism_faults::point!("node.microvm.reseed").is_err();
+    let skip_reseed = prism_faults::point!("node.microvm.reseed")
+        .inspect_err(|e| tracing::warn!("restored microVMs will share random numbers: {e}"))
+        .is_err();
     let microvm = microvm.then(|| MicroVmConfig {
         skip_reseed,
         ..settings.microvm_config(&worker.data_dir, &worker.cache_dir)

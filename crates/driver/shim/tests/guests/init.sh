@@ -5,7 +5,7 @@ mount -t devtmpfs dev /dev
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 for module in $(cat /modules/order); do insmod "$module"; done
-ifconfig eth0 10.0.2.15/24
+ifconfig eth0 10.0.2.15
 nc -ll -p 7 -e cat &
 until netstat -ltn | grep -q ':7 '; do sleep 0.1; done
 stty -echo

@@ -309,6 +309,11 @@ fn move_in(
 ) -> SetupResult<ProcessLimits> {
     root::change()?;
     let mut each = ProcessLimits::of(&launch.limits).with_files_of(disk_of(launch));
+    if launch.monitor.is_some() {
+        // RLIMIT_DATA counts the untouched stacks of a monitor's I/O threads, which would abort it.
+        // The guest's memory has a fixed size anyway.
+        each.memory = 0;
+    }
     if let Some(container) = launch.container() {
         each = ulimits::prepare(&container.process.ulimits, each, ctx.grouped)?;
     }

@@ -174,4 +174,7 @@ pub struct SharedDirectory {
     pub path: PathBuf,
     /// Whether the backend must prevent writes.
     pub read_only: bool,
+    /// Whether the backend must not follow symbolic links in `path`. Other work can replace a
+    /// volume's subpath with a link at any time.
+    pub is_subpath: bool,
 }

@@ -6,10 +6,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use prism_driver::{DriverError, DriverResult};
-use rustix::fs::{Access, Mode, OFlags};
+use rustix::fs::{Access, CWD, Mode, OFlags, ResolveFlags, openat2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
+
+const OPEN_FLAGS: OFlags = OFlags::NONBLOCK
+    .union(OFlags::NOCTTY)
+    .union(OFlags::CLOEXEC);
 
 pub(crate) trait PathContext<T> {
     /// Reports a failure as `cannot VERB PATH`.
@@ -45,8 +49,24 @@ pub(crate) fn open_regular(path: &Path, writable: bool) -> io::Result<File> {
     } else {
         OFlags::RDONLY
     };
-    let flags = access | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    require_regular(rustix::fs::open(path, access | OPEN_FLAGS, Mode::empty())?.into())
+}
+
+/// Opens a regular file for reading, unless its path contains a symbolic link.
+pub(crate) fn open_without_links(path: &Path) -> io::Result<File> {
+    require_regular(
+        openat2(
+            CWD,
+            path,
+            OPEN_FLAGS,
+            Mode::empty(),
+            ResolveFlags::NO_SYMLINKS,
+        )?
+        .into(),
+    )
+}
+
+fn require_regular(file: File) -> io::Result<File> {
     match file.metadata()?.is_file() {
         true => Ok(file),
         false => Err(io::Error::other("it is not a regular file")),

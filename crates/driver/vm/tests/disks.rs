@@ -180,12 +180,15 @@ impl Drop for SmallFilesystem {
 }
 
 fn a_full_pool_pauses_the_guest_until_space_is_freed() {
-    let (rig, spec) = rig_with("count");
-    let staged = in_slot(&rig, FIRST);
-    let pool = SmallFilesystem(staged.disks[VmDisk::ROOT].clone());
+    // The supervisor may not see mounts that are made after it starts.
+    let dir = tempfile::tempdir().unwrap();
+    let pool = SmallFilesystem(dir.path().to_owned());
     run(Command::new("mount")
         .args(["-t", "tmpfs", "-o", "size=24m", "pool"])
         .arg(&pool.0));
+    let (rig, spec) = rig_with("count");
+    let mut staged = in_slot(&rig, FIRST);
+    staged.disks.insert(VmDisk::ROOT.to_owned(), pool.0.clone());
     rig.call(rig.driver.prepare(FIRST, &spec, &staged)).unwrap();
     let filler = pool.0.join("filler");
     fs::write(&filler, vec![1; 24 << 20]).unwrap_err();

@@ -45,7 +45,10 @@ impl DriverFixture for QemuFixture {
                 (Arc::strong_count(&backend) == 1).then_some(())
             });
         }
-        self.runtime = None;
+        if let Some(runtime) = self.runtime.take() {
+            // Releases are not acknowledged, so a new connection could overtake them.
+            runtime.observe().unwrap();
+        }
         let dir = self.dir.path();
         let (router, sink) = EventRouter::new(Box::new(|_| {}));
         let mut config = Config::new(dir.join("supervisor"), sink);

@@ -83,12 +83,14 @@ fn permanent(problem: impl ToString) -> io::Error {
 }
 
 fn get(url: &str) -> io::Result<impl Read + use<>> {
-    let mut url = Url::parse(url).map_err(permanent)?;
+    let mut url = checked_target(&Url::parse(url).map_err(permanent)?, url)?;
     for _ in 0..=MAX_REDIRECTS {
         let request = prism_http::agent(&url, Vec::new()).get(url.as_str());
         let response = request.call().map_err(|e| e.into_io())?;
         match prism_http::header(&response, "location") {
-            Some(location) if response.status().is_redirection() => url = redirect(&url, location)?,
+            Some(location) if response.status().is_redirection() => {
+                url = checked_target(&url, location)?
+            }
             _ => return Ok(prism_http::success(response)?.into_body().into_reader()),
         }
     }
@@ -98,18 +100,17 @@ fn get(url: &str) -> io::Result<impl Read + use<>> {
 }
 
 /// Mirrors may use plain HTTP, because the digest protects the content.
-fn redirect(from: &Url, location: &str) -> io::Result<Url> {
+fn checked_target(from: &Url, location: &str) -> io::Result<Url> {
     let to = from.join(location).map_err(permanent)?;
-    let is_local = |url| {
-        prism_http::address_of(url).is_some_and(|address| match address {
-            _ if address.is_loopback() || address.is_unspecified() => true,
-            IpAddr::V4(address) => address.is_link_local(),
-            IpAddr::V6(address) => address.is_unicast_link_local(),
-        })
-    };
-    if !matches!(to.scheme(), "http" | "https") || is_local(&to) && to.host() != from.host() {
+    let is_unroutable = prism_http::address_of(&to).is_some_and(|address| match address {
+        _ if address.is_unspecified() => true,
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    });
+    let enters_node = prism_http::is_loopback(&to) && !prism_http::is_loopback(from);
+    if !matches!(to.scheme(), "http" | "https") || is_unroutable || enters_node {
         return Err(permanent(
-            "the server redirected to a local address or file",
+            "the URL leads to a local address or file; use the image server's own address",
         ));
     }
     Ok(to)
@@ -122,8 +123,8 @@ mod tests {
     #[test]
     fn a_redirect_may_lead_to_a_mirror_but_not_to_the_node() {
         let from = Url::parse("https://images.example/a").unwrap();
-        assert!(redirect(&from, "http://mirror.example/a").is_ok());
-        assert!(redirect(&from, "file:///image").is_err());
-        assert!(redirect(&from, "http://localhost/a").is_err());
+        assert!(checked_target(&from, "http://mirror.example/a").is_ok());
+        assert!(checked_target(&from, "file:///image").is_err());
+        assert!(checked_target(&from, "http://localhost/a").is_err());
     }
 }

@@ -10,7 +10,7 @@ use prism_types::{Bytes, Env};
 
 use super::SeedFiles;
 use crate::backend::SharedDirectory;
-use crate::files::{PathContext, open_regular};
+use crate::files::{PathContext, open_regular, open_without_links};
 use crate::record::Readiness;
 
 /// This mount is for the monitor. The guest learns its name server through DHCP.
@@ -59,7 +59,10 @@ impl GuestAttachments {
         );
         for volume in volumes {
             let action = quote(&format!("mount {}", volume.at.display()));
-            settings += &format!("step {action} {}\n", found.add_volume(volume)?);
+            settings += &format!(
+                "step {action} {}\n",
+                found.add_volume(volume, is_subpath(spec, volume))?
+            );
         }
         let mut env = Env::from_iter(&spec.env);
         staged.env.apply_to(&mut env);
@@ -94,6 +97,7 @@ impl GuestAttachments {
             at,
             read_only,
         }: &Volume,
+        is_subpath: bool,
     ) -> DriverResult<String> {
         let target = quote(&at.to_string_lossy());
         let metadata = path.metadata().context("read", path)?;
@@ -107,6 +111,7 @@ impl GuestAttachments {
                 tag,
                 path: path.clone(),
                 read_only: *read_only,
+                is_subpath,
             });
             return Ok(command);
         }
@@ -121,7 +126,11 @@ impl GuestAttachments {
             )));
         }
         let (name, mut content) = (format!("prism-file{}", self.files.len()), Vec::new());
-        open_regular(path, false)
+        let opened = match is_subpath {
+            true => open_without_links(path),
+            false => open_regular(path, false),
+        };
+        opened
             .and_then(|file| file.take(MAX_COPIED.0).read_to_end(&mut content))
             .context("read", path)?;
         self.add(&name, content);
@@ -130,6 +139,13 @@ impl GuestAttachments {
             metadata.permissions().mode() & 0o777
         ))
     }
+}
+
+fn is_subpath(spec: &InstanceSpec, volume: &Volume) -> bool {
+    spec.attached.volumes.iter().any(|stated| {
+        Path::new(&stated.at) == volume.at
+            && stated.subpath.as_ref().is_some_and(|path| !path.is_empty())
+    })
 }
 
 /// The keys with single spaces, so that the script recognises the lines that cloud-init wrote.
@@ -179,6 +195,26 @@ mod tests {
             .output()
             .unwrap();
         assert_eq!(output.stdout, value.as_bytes());
+    }
+
+    #[test]
+    fn a_subpath_is_not_copied_through_a_link() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().canonicalize().unwrap();
+        std::fs::write(dir.join("file"), "text").unwrap();
+        std::os::unix::fs::symlink(".", dir.join("link")).unwrap();
+        let mut found = GuestAttachments {
+            files: SeedFiles::new(),
+            shares: Vec::new(),
+            readiness: Readiness::Ready,
+        };
+        let volume = |path| Volume {
+            path: dir.join(path),
+            at: "/file".into(),
+            read_only: true,
+        };
+        assert!(found.add_volume(&volume("file"), true).is_ok());
+        assert!(found.add_volume(&volume("link/file"), true).is_err());
     }
 
     #[test]

@@ -73,4 +73,5 @@ ln -s "$seed/prism-env" /run/prism/env
 markers=/var/lib/cloud/instance/sem
 [ -z "$user" ] || id "$user" >/dev/null 2>&1 || rm -f "$markers/config_users_groups"
 [ ! -e "$seed/prism-password" ] || [ -e "$state/password" ] || rm -f "$markers/config_set_passwords"
-finish </dev/null >/dev/null 2>&1 &
+# Without `exec`, the shell would keep copies of the pipes that cloud-init waits on.
+(exec </dev/null >/dev/null 2>&1; finish) &

@@ -100,7 +100,7 @@ impl State {
     }
 
     /// The stack that a workload's spec names, even if the service has left the file.
-    pub(crate) fn origin_stack(&self, workload: &WorkloadRecord) -> Option<&StackRecord> {
+    pub fn origin_stack(&self, workload: &WorkloadRecord) -> Option<&StackRecord> {
         let member = self.workload_spec(workload.id)?.service.stack.as_ref()?;
         self.stack(&workload.namespace, &member.stack)
     }

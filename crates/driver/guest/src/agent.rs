@@ -95,6 +95,7 @@ impl Agent {
                 return self.channels.open(to, address, stream).map(|()| None);
             }
             Request::Attach(token) => return self.channels.attach(token, stream).map(|()| None),
+            Request::ShowChanges(dir) => self.root()?.show_changes(&dir).map_err(invalid)?,
             Request::Freeze => {
                 let _frozen = self.root()?.freeze().map_err(invalid)?;
                 reply_and_await_close(stream);

@@ -22,7 +22,7 @@ pub const CASES: &[TestCase] = cases![
     a_disk_snapshot_has_unflushed_writes,
     volumes_are_shared_and_prevent_memory_snapshots,
     secrets_reach_the_guest_but_no_disk,
-    a_guest_that_dies_at_boot_never_counts_as_running,
+    a_guest_that_fails_to_boot_never_counts_as_running,
     the_native_driver_does_not_adopt_guests,
 ];
 
@@ -72,8 +72,9 @@ fn run(rig: &Rig, id: InstanceId, script: &str) -> String {
 }
 
 /// Saves the memory of a sandbox with a file and a background process, then destroys the sandbox.
-fn memory_snapshot(rig: &Rig) -> PathBuf {
+fn memory_snapshot(rig: &Rig, idle_seconds: u32) -> PathBuf {
     let since = start_sandbox(rig, FIRST, DiskSource::Empty);
+    run(rig, FIRST, &format!("sleep {idle_seconds}"));
     run(
         rig,
         FIRST,
@@ -109,7 +110,7 @@ fn distinct_uuids(rig: &Rig, archive: &Path) -> usize {
 
 fn forks_keep_memory_and_draw_different_uuids() {
     let rig = Rig::open(MicroVmFixture::create());
-    let archive = memory_snapshot(&rig);
+    let archive = memory_snapshot(&rig, 0);
     assert_eq!(distinct_uuids(&rig, &archive), 5);
 }
 
@@ -117,13 +118,14 @@ fn forks_share_uuids_without_reseeding() {
     let mut fixture = MicroVmFixture::create();
     fixture.config.skip_reseed = true;
     let rig = Rig::open(fixture);
-    let archive = memory_snapshot(&rig);
-    assert!(distinct_uuids(&rig, &archive) < 5);
+    // The kernel also reseeds itself whenever its uptime has doubled, which can fall after the fork.
+    let has_duplicates = |idle| distinct_uuids(&rig, &memory_snapshot(&rig, idle)) < 5;
+    assert!([0, 10, 30].into_iter().any(has_duplicates));
 }
 
 fn a_mismatched_snapshot_needs_a_cold_boot() {
     let rig = Rig::open(MicroVmFixture::create());
-    let archive = memory_snapshot(&rig);
+    let archive = memory_snapshot(&rig, 0);
     let staged = |archive: &Path| {
         StagedInstance::new(DiskSource::Snapshot(archive.to_owned()), rig.logs(SECOND))
     };
@@ -215,19 +217,19 @@ fn secrets_reach_the_guest_but_no_disk() {
     assert_eq!(found.unwrap().code(), Some(1));
 }
 
-fn a_guest_that_dies_at_boot_never_counts_as_running() {
+fn a_guest_that_fails_to_boot_never_counts_as_running() {
     let rig = Rig::open(MicroVmFixture::create());
-    let mut spec = microvm_spec(None);
-    spec.resources.memory = Bytes::mib(72);
-    let since = rig.start_spec(
-        FIRST,
-        &spec,
-        &StagedInstance::new(DiskSource::Empty, rig.logs(FIRST)),
-    );
+    let staged = StagedInstance::new(DiskSource::Empty, rig.logs(FIRST));
+    rig.call(rig.driver.prepare(FIRST, &microvm_spec(None), &staged))
+        .unwrap();
+    let link = rig.fixture.config.data_dir.join("link");
+    rig.driver.files().unwrap().link_disk(FIRST, &link).unwrap();
+    fs::write(link.join("disk.ext4"), vec![0; 1 << 20]).unwrap();
+    let since = start_sandbox(&rig, FIRST, DiskSource::Existing);
     assert_eq!(rig.events().len(), 1, "{:?}", rig.events());
     let report = rig.wait_exit(FIRST, since);
     assert_eq!(report.cause, StopCause::StartFailed, "{report:?}");
-    assert!(report.detail.contains("memory"), "{report:?}");
+    assert!(report.detail.contains("/dev/vda"), "{report:?}");
 }
 
 fn the_native_driver_does_not_adopt_guests() {

@@ -4,7 +4,7 @@ use std::fs;
 use std::slice::from_ref;
 
 use prism_driver_kit::conformance::{DriverFixture, DriverRig, FIRST, TestCase, wait_for};
-use prism_runtime::{Image, InlineFile, Launch, RunEvent, Scratch};
+use prism_runtime::{Image, InlineFile, Launch, RunEvent, Scratch, Volume};
 use prism_types::{Bytes, ExitStatus, Millis, RunReport, StopCause, with_user};
 
 use crate::directories::names;
@@ -87,7 +87,14 @@ fn host_programs_read_uploads_and_leave_nothing() {
 
 /// Returns the names in the task's `/work` that the worker would see.
 fn outputs_of(user: Option<String>) -> Vec<String> {
-    let (rig, mut task) = busybox_task("cat uploaded inline > result");
+    let (rig, mut task) = busybox_task("cat uploaded inline secret > result");
+    let path = rig.fixture.directory().join("secret");
+    fs::write(&path, "c").unwrap();
+    task.volumes.push(Volume {
+        path,
+        at: "/work/secret".into(),
+        read_only: true,
+    });
     add_inputs(&rig, &mut task);
     let (dir, program) = (
         rig.fixture.directory().join("scratch"),
@@ -99,12 +106,14 @@ fn outputs_of(user: Option<String>) -> Vec<String> {
         bytes: Bytes::mib(64),
     };
     succeed(&rig, &task);
-    assert_eq!(fs::read(dir.join("upper/work/result")).unwrap(), b"ab");
+    assert_eq!(fs::read(dir.join("upper/work/result")).unwrap(), b"abc");
+    // Only the mount point remains.
+    assert_eq!(fs::read(dir.join("upper/work/secret")).unwrap(), b"");
     names(&dir.join("upper/work"))
 }
 
 fn only_written_files_become_outputs() {
-    assert_eq!(outputs_of(None), ["inline", "result"]);
+    assert_eq!(outputs_of(None), ["inline", "result", "secret"]);
 }
 
 fn another_user_can_write_outputs() {

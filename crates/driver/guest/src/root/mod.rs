@@ -83,6 +83,20 @@ impl GuestRoot {
             .is_ok_and(|path| upper.join(path).is_file())
     }
 
+    /// Mounts the overlay's upper directory for `dir` on top of it.
+    pub fn show_changes(&self, dir: &str) -> io::Result<()> {
+        let upper = self
+            .staging
+            .path(overlay::UPPER)
+            .join(dir.trim_start_matches('/'));
+        let changes = if upper.is_dir() {
+            upper
+        } else {
+            self.staging.copy(&[])?
+        };
+        mounts::bind(&changes, Path::new(dir)).map(drop)
+    }
+
     /// The files that the main program's user gets.
     pub fn user_files(&self) -> io::Result<UserFiles> {
         let mut files = UserFiles::default();

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use prism_runtime::RuntimeError;
 use prism_sandbox::transfer::{CopySummary, Target, pack, unpack};
 use prism_types::Endpoint;
-use prism_vm_protocol::guest::open_channel;
+use prism_vm_protocol::guest::{Request, open_channel};
 use prism_vm_protocol::machine::Machine;
 use prism_vm_protocol::mux::Mux;
 use prism_vm_protocol::shim::DirectoryCopy;
@@ -26,6 +26,7 @@ pub fn copy_in(mux: &Mux, copy: &DirectoryCopy) -> io::Result<()> {
 }
 
 pub fn copy_out(mux: &Mux, copy: &DirectoryCopy, machine: &Machine) -> io::Result<()> {
+    super::link::request(mux, &Request::ShowChanges(copy.guest.clone()))?;
     // The guest may send no more than it can store.
     let writable = machine.disks.iter().filter(|disk| !disk.read_only);
     let sizes = writable.filter_map(|disk| Some(disk.path.metadata().ok()?.len()));

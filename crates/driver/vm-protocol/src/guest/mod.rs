@@ -68,6 +68,9 @@ pub enum Request {
     Attach(u64),
     /// Flushes the writable disk and blocks writes to it until the stream closes.
     Freeze,
+    /// Covers a directory with only the files that the guest created or changed in it. This hides
+    /// the image, uploads and mounts from a copy of a finished task's outputs.
+    ShowChanges(String),
     /// Sends the stop signal and kills the processes that outlast the grace period. The reply is
     /// [`Reply::Stopped`]. Files stay accessible.
     Stop {

@@ -42,7 +42,7 @@ pub struct GuestConfig {
     pub program: Option<Program>,
     /// Directories to copy into the guest after boot, in order.
     pub copy_in: Vec<DirectoryCopy>,
-    /// Directories to copy out of the guest after the main program exits.
+    /// Directories whose changed files are copied out of the guest after the main program exits.
     pub copy_out: Vec<DirectoryCopy>,
     /// Leaves a restored guest's random generator as it was saved. Only tests set this, to show
     /// that reseeding is necessary.

@@ -30,7 +30,7 @@ done
 mount -t tmpfs tmpfs /dev/shm
 ip link set lo up
 
-mkdir -p /etc/libvirt/qemu/networks/autostart /run/libvirt
+mkdir -p /etc/libvirt/qemu/networks/autostart /run/{libvirt,lock}
 cat >/etc/libvirt/libvirtd.conf <<'END'
 auth_unix_ro = "none"
 auth_unix_rw = "none"

@@ -15,11 +15,13 @@ use socket2::{Domain, Socket, Type};
 
 use super::NetworkLink;
 use crate::agent::GuestAgent;
+use crate::files::PathContext;
 use crate::libvirt::LibvirtBackend;
-use crate::libvirt::rpc::AddressSource;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_PER_INTERFACE: usize = 4;
+/// libvirt has a call for this table, but in version 9 it fails on recent kernels.
+const ARP_TABLE: &str = "/proc/net/arp";
 const DISCARD_PORT: u16 = 9;
 
 impl LibvirtBackend {
@@ -28,23 +30,24 @@ impl LibvirtBackend {
         &self,
         id: InstanceId,
     ) -> DriverResult<Vec<(NetworkLink, IpAddr)>> {
-        let (domain, mut found) = (self.host.active_domain(id)?, Vec::new());
+        let leases = self
+            .host
+            .client
+            .leased_addresses(&self.host.active_domain(id)?)?;
+        let mut found = Vec::new();
         for link in self.host.links(id)? {
-            for source in [AddressSource::Leases, AddressSource::Neighbours] {
-                let mut known = self.host.client.addresses(&domain, source)?;
-                known.retain(|(mac, _)| *mac == link.mac.to_string());
-                known.sort();
-                known.dedup();
-                found.extend(
-                    known
-                        .iter()
-                        .take(MAX_PER_INTERFACE)
-                        .map(|(_, address)| (link.clone(), *address)),
-                );
-                if !known.is_empty() {
-                    break;
-                }
+            let mac = link.mac.to_string();
+            let own = leases.iter().filter(|(holder, _)| *holder == mac);
+            let mut known = Vec::from_iter(own.map(|(_, address)| *address));
+            if known.is_empty()
+                && let Some(bridge) = &link.bridge
+            {
+                let table = std::fs::read(ARP_TABLE).context("read", ARP_TABLE.as_ref())?;
+                known = neighbours(&String::from_utf8_lossy(&table), bridge, &mac);
             }
+            known.sort();
+            known.truncate(MAX_PER_INTERFACE);
+            found.extend(known.into_iter().map(|address| (link.clone(), address)));
         }
         Ok(found)
     }
@@ -101,6 +104,21 @@ impl LibvirtBackend {
     }
 }
 
+fn neighbours(arp_table: &str, bridge: &str, mac: &str) -> Vec<IpAddr> {
+    const UNRESOLVED: &str = "0x0";
+    let parse = |line: &str| {
+        let [address, _, flags, holder, _, device] = Vec::from_iter(line.split_whitespace())[..]
+        else {
+            return None;
+        };
+        address
+            .parse()
+            .ok()
+            .filter(|_| flags != UNRESOLVED && (holder, device) == (mac, bridge))
+    };
+    arp_table.lines().filter_map(parse).collect()
+}
+
 fn bridge_socket(bridge: &str, target: SocketAddr, kind: Type) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(target), kind, None)?;
     socket.bind_device(Some(bridge.as_bytes()))?;
@@ -111,4 +129,22 @@ pub(super) fn send_datagram(bridge: &str, target: SocketAddr, data: &[u8]) -> io
     bridge_socket(bridge, target, Type::DGRAM)?
         .send_to(data, &target.into())
         .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_resolved_neighbours_on_the_guests_bridge_count() {
+        let table = "IP address  HW type  Flags  HW address  Mask  Device
+            192.0.2.1  0x1  0x2  aa  *  br0
+            192.0.2.2  0x1  0x0  aa  *  br0
+            192.0.2.3  0x1  0x2  bb  *  br0
+            192.0.2.4  0x1  0x2  aa  *  br1";
+        assert_eq!(
+            neighbours(table, "br0", "aa"),
+            [IpAddr::from([192, 0, 2, 1])]
+        );
+    }
 }

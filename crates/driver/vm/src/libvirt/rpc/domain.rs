@@ -73,12 +73,6 @@ pub(crate) enum ShutoffReason {
     Unknown,
 }
 
-#[derive(Clone, Copy)]
-pub(crate) enum AddressSource {
-    Leases = 0,
-    Neighbours = 2,
-}
-
 impl LibvirtClient {
     pub(crate) fn domains(&self) -> RpcResult<Vec<Domain>> {
         self.call(LIST_ALL, (WITH_ITEMS, NO_FLAGS))
@@ -155,14 +149,11 @@ impl LibvirtClient {
     }
 
     /// Pairs of a MAC address and an IP address.
-    pub(crate) fn addresses(
-        &self,
-        domain: &Domain,
-        source: AddressSource,
-    ) -> RpcResult<Vec<(String, IpAddr)>> {
+    pub(crate) fn leased_addresses(&self, domain: &Domain) -> RpcResult<Vec<(String, IpAddr)>> {
+        const FROM_LEASES: u32 = 0;
         type Interface = (String, Option<String>, Vec<(u32, String, u32)>);
         let interfaces: Vec<Interface> =
-            self.call(INTERFACE_ADDRESSES, (domain, source as u32, NO_FLAGS))?;
+            self.call(INTERFACE_ADDRESSES, (domain, FROM_LEASES, NO_FLAGS))?;
         let pairs = interfaces.iter().flat_map(|(_device, mac, addresses)| {
             addresses
                 .iter()

@@ -19,7 +19,7 @@ use prism_driver::DriverError;
 use super::access::user_name;
 use crate::locks::lock;
 use connection::{Connection, Procedure};
-pub(super) use domain::{AddressSource, Domain, DomainState, ShutoffReason};
+pub(super) use domain::{Domain, DomainState, ShutoffReason};
 pub(super) use network::{HostChange, Network};
 pub(super) use streams::{ConsoleStream, ExitHint};
 pub use uri::check_uri;

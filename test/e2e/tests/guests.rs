@@ -5,6 +5,7 @@ mod jobs;
 mod pauses;
 mod sandboxes;
 mod setup;
+mod vms;
 mod workloads;
 
 use prism_e2e::Server;

@@ -1,0 +1,101 @@
+//! Tests `kind: vm` with the scripts in `vms/`, each in a network namespace without a route out.
+//!
+//! The namespace has no `/dev/kvm`, so the guests are always emulated.
+
+use std::fs;
+
+use prism_e2e::Place;
+
+use super::{GUESTS, shell_settings};
+use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+use crate::services::{HELPERS, SHUTDOWN};
+use crate::workloads::script;
+
+/// Runs `prepare` as root, then the named scripts behind the command prefix `launcher`.
+fn run_with(launcher: &str, prepare: &str, scripts: &[&str]) {
+    let mut lines = format!("guests={GUESTS}\n{}{HELPERS}", shell_settings());
+    for name in ["helpers"].iter().chain(scripts) {
+        let path = Place::repo(&format!("test/e2e/tests/guests/vms/{name}.sh"));
+        lines += &fs::read_to_string(path).unwrap();
+    }
+    let tiny = Place::repo("test/guests/tiny.sh");
+    let prepare = format!("mkdir images; '{tiny}' count images/count\n{prepare}");
+    on_machine_as(launcher, &prepare, &script(&(lines + SHUTDOWN)));
+}
+
+fn on_qemu(script: &str) {
+    run_with(AS_ROOT, "", &[script]);
+}
+
+fn on_libvirt(scripts: &[&str]) {
+    let launcher = format!("'{}' ", Place::repo("test/guests/with-libvirt.sh"));
+    // libvirt runs QEMU as another user, who must reach the data directory.
+    let prepare = "mkdir s1; chmod 755 .. . s1; export PRISM_LIBVIRT_URI=qemu:///system";
+    run_with(&launcher, prepare, scripts);
+}
+
+#[test]
+fn debian_boots_survives_crashes_and_is_removed_on_qemu() {
+    let world = include_str!("../attachments/world.sh");
+    run_with(AS_ROOT, world, &["debian", "debian-qemu"]);
+}
+
+#[test]
+fn debian_boots_survives_crashes_and_is_removed_on_libvirt() {
+    on_libvirt(&["debian", "debian-libvirt"]);
+}
+
+#[test]
+fn libvirt_refuses_settings_that_it_cannot_enforce() {
+    on_libvirt(&["libvirt-refusals"]);
+}
+
+#[test]
+fn the_persys_spec_runs_over_grpc_on_libvirt() {
+    on_libvirt(&["persys"]);
+}
+
+#[test]
+fn an_ordinary_accounts_vm_outlives_prismd_and_is_healed() {
+    run_with(AS_ACCOUNT, "", &["healing"]);
+}
+
+#[test]
+fn a_vm_outlives_prismd_and_is_healed() {
+    on_qemu("healing");
+}
+
+#[test]
+fn a_vm_returns_on_its_disk_after_a_host_reboot() {
+    on_qemu("reboot");
+}
+
+#[test]
+fn an_edit_keeps_and_grows_the_disk() {
+    on_qemu("edit");
+}
+
+#[test]
+fn a_snapshot_restores_the_disk() {
+    on_qemu("snapshots");
+}
+
+#[test]
+fn a_drained_vm_waits_for_the_node_with_its_disk() {
+    on_qemu("drain");
+}
+
+#[test]
+fn a_vm_runs_where_its_pool_has_space() {
+    on_qemu("pools");
+}
+
+#[test]
+fn the_cli_and_dashboard_show_emulation() {
+    on_qemu("emulation");
+}
+
+#[test]
+fn a_wrong_digest_leaves_nothing_behind() {
+    on_qemu("wrong-digest");
+}

@@ -1,0 +1,28 @@
+# Helpers for tests of one VM, `web`. Images are served from the directory `images`.
+export PRISM_TIMEOUT=120s
+busybox httpd -f -p 127.0.0.1:8099 -h images &
+soon busybox nc 127.0.0.1 8099 -e true
+image_url() { echo "http://127.0.0.1:8099/$1@sha256:$(openssl sha256 -r "images/$1" | cut -c-64)"; }
+
+# tiny_vm FIELDS [FLAGS] applies the guest that counts its boots on its disk. $image and $disk are optional.
+tiny_vm() {
+    echo "--- {workload: web, kind: vm, image: '${image:-$(image_url count)}', grace: 100ms, update: {min_healthy: 100ms},
+        resources: {cpu: 1, memory: 64Mi, disk: ${disk:-8Mi}}, ${1:-}}" | wl apply - "${@:2}"
+}
+last_boot() { logs | grep -ao 'guest: run [0-9]' | tail -n 1; }
+booted() { soon says "run $1" last_boot; }
+
+# process_tree PID...
+process_tree() { local process; for process; do echo "$process"; process_tree $(pgrep -P "$process"); done; }
+# The processes of this test that outlive prismd.
+detached_processes() { process_tree $(pgrep -f " (supervise|proxy|router) $PWD/") | sort -u; }
+qemu_pid() { ps -o pid=,comm= $$ $(detached_processes) | awk '/qemu/ { print $1 }'; }
+
+# leftovers PATTERN lists the matching files, cgroups and mounts.
+leftovers() { { find .. /run /dev/shm /sys/fs/cgroup 2> /dev/null || true; cat /proc/mounts; } | sed -En "/$1/p"; }
+remove_vm() {
+    local ids
+    ids=$(get id)\|$(get instances.0.id)
+    says . leftovers "$ids"; wl rm web
+    soon lacks . leftovers "$ids"; lacks . qemu_pid
+}

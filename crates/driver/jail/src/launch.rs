@@ -11,6 +11,7 @@ use prism_spec::{InstanceSpec, TASK_DIR, with_monitor_overhead};
 use prism_types::{
     Bytes, Env, GRACE, GRACE_VARIABLE, InstanceId, MilliCpu, Millis, Resources, RunId, grace_text,
 };
+use prism_vm_protocol::machine::MonitorKind;
 use prism_vm_protocol::shim::RUN_DIR;
 use prism_vmm::probe::InstalledMonitor;
 use rustix::process::Signal;
@@ -136,6 +137,12 @@ impl Jail {
                 ..ContainerSettings::default()
             }),
         });
+        let mut limits = Limits::new(&self.resources, MAX_THREADS, log_bytes);
+        // A virtiofs server holds a descriptor for each inode that the guest caches. Firecracker
+        // has no virtiofs, and allocates a descriptor table as large as the limit.
+        if self.monitor.kind != MonitorKind::Firecracker {
+            limits.nofile = 0;
+        }
         Launch {
             id,
             isolation: Isolation::Sandboxed,
@@ -158,11 +165,7 @@ impl Jail {
             workload,
             monitor: Some(MonitorOptions { tap: self.tap }),
             files: Vec::new(),
-            limits: Limits {
-                // A virtiofs server holds a descriptor for each inode that the guest caches.
-                nofile: 0,
-                ..Limits::new(&self.resources, MAX_THREADS, log_bytes)
-            },
+            limits,
             hostname: "monitor".to_owned(),
             logs: logs.to_owned(),
             lanes: 0,

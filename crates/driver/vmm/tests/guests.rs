@@ -51,7 +51,7 @@ fn fixture(kind: MonitorKind) -> Option<Fixture> {
 /// As in a jail, the monitor has its own network namespace, an existing tap and no CAP_NET_ADMIN.
 fn with_tap(_: MonitorKind, monitor: &Command) -> Command {
     let script = format!(
-        "PATH=$PATH:/usr/sbin; ip tuntap add {TAP} mode tap; ip link set {TAP} address {} up
+        "PATH=$PATH:/usr/sbin; ip tuntap add {TAP} mode tap user 0; ip link set {TAP} address {} up
          exec setpriv --inh-caps=-net_admin --bounding-set=-net_admin env -i \"$@\"",
         MacAddress(GATEWAY_MAC)
     );

@@ -12,6 +12,8 @@ use crate::{cannot, link, nftables};
 pub struct GuestLink<'a> {
     /// The name of the device.
     pub tap: &'a str,
+    /// The monitor's user ID in the caller's user namespace.
+    pub owner: u32,
     /// The device's address.
     pub gateway: Ipv4Addr,
     /// The device's hardware address.
@@ -27,7 +29,7 @@ pub struct GuestLink<'a> {
 impl GuestLink<'_> {
     /// Creates the link in the calling thread's namespace, whose other devices must already exist.
     pub fn create(&self) -> io::Result<()> {
-        prism_sys::tun::create_tap(self.tap).map_err(cannot(
+        prism_sys::tun::create_tap(self.tap, self.owner).map_err(cannot(
             "create a tap device (/dev/net/tun must exist with mode 0666)",
         ))?;
         link::set_up_tap(&NetlinkSocket::route()?, self)?;

@@ -15,13 +15,15 @@ pub fn open(name: &str) -> io::Result<File> {
     create(name, libc::IFF_TUN)
 }
 
-/// Creates a tap device that lasts as long as this thread's network namespace. Any process in that
-/// namespace can attach to it.
+/// Creates a tap device that lasts as long as this thread's network namespace. The user `owner` can
+/// attach to it without `CAP_NET_ADMIN`, which some kernels require for a device that has no owner.
 ///
 /// # Errors
 /// If `/dev/net/tun` cannot be opened, or the thread lacks `CAP_NET_ADMIN`.
-pub fn create_tap(name: &str) -> io::Result<()> {
+pub fn create_tap(name: &str, owner: u32) -> io::Result<()> {
     let file = create(name, libc::IFF_TAP)?;
+    // SAFETY: TUNSETOWNER takes a user ID by value.
+    check(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETOWNER, owner as usize) })?;
     // SAFETY: TUNSETPERSIST takes a flag by value.
     check(unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETPERSIST, 1_usize) }).map(drop)
 }

@@ -73,6 +73,7 @@ pub fn enter(
     if gets_tap {
         let link = GuestLink {
             tap: guest_net::TAP,
+            owner: place.base,
             gateway: guest_net::GATEWAY,
             gateway_mac: guest_net::GATEWAY_MAC,
             guest: guest_net::GUEST,

@@ -44,6 +44,7 @@ fn main() -> std::process::ExitCode {
             ("guests::instances", instances::CASES),
             ("guests::tasks", tasks::CASES),
         ],
-        &[],
+        // Not every host lets ordinary users open /dev/net/tun.
+        &["guests::tasks::a_jail_can_attach_its_tap"],
     )
 }

@@ -4,7 +4,9 @@ use std::fs;
 use std::slice::from_ref;
 
 use prism_driver_kit::conformance::{DriverFixture, DriverRig, FIRST, TestCase, wait_for};
-use prism_runtime::{Image, InlineFile, Launch, RunEvent, Scratch, Volume};
+use prism_runtime::{
+    Image, InlineFile, Isolation, Launch, MonitorOptions, RunEvent, Scratch, Volume,
+};
 use prism_types::{Bytes, ExitStatus, Millis, RunReport, StopCause, with_user};
 
 use crate::directories::names;
@@ -17,6 +19,7 @@ pub const CASES: &[TestCase] = cases![
     another_user_can_write_outputs,
     a_stop_is_graceful_after_a_daemon_restart,
     exceeding_the_memory_is_reported,
+    a_jail_can_attach_its_tap,
 ];
 
 type Rig = DriverRig<MicroVmFixture>;
@@ -144,4 +147,17 @@ fn exceeding_the_memory_is_reported() {
         busybox_task("for n in 1 2 3; do dd if=/dev/zero bs=100M count=1 | sleep 5 & done; wait");
     let report = run(&rig, &task);
     assert_eq!(report.cause, StopCause::OutOfMemory, "{report:?}");
+}
+
+fn a_jail_can_attach_its_tap() {
+    let rig = Rig::open(MicroVmFixture::create());
+    let script = "echo quit | qemu-system-x86_64 -M none -display none -monitor stdio \
+        -netdev tap,id=net,ifname=tap0,script=no,downscript=no";
+    let jail = Launch {
+        isolation: Isolation::Sandboxed,
+        monitor: Some(MonitorOptions { tap: true }),
+        devices: vec!["/dev/net/tun".into()],
+        ..task_launch(&rig.logs(FIRST).dir, script)
+    };
+    succeed(&rig, &jail);
 }

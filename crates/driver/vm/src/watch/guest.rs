@@ -170,9 +170,17 @@ impl GuestWatcher {
     }
 
     fn update_addresses(&mut self, host: &VmHost, record: &mut VmRecord) -> DriverResult<()> {
+        // While the backend is unavailable, the last known addresses stay.
+        let (observed, reason) = match host.backend.addresses(self.id) {
+            Ok(addresses) => (addresses, NO_ADDRESS.to_owned()),
+            Err(e) => (
+                self.status.addresses.clone(),
+                format!("the lookup failed: {e}"),
+            ),
+        };
         let sources = [
             record.fixed_addresses.clone(),
-            host.backend.addresses(self.id)?,
+            observed,
             self.agent_addresses.clone(),
         ];
         let status = &mut self.status;
@@ -180,8 +188,7 @@ impl GuestWatcher {
             .into_iter()
             .find(|found| !found.is_empty())
             .unwrap_or_default();
-        status.no_address_reason =
-            String::from_iter(status.addresses.is_empty().then_some(NO_ADDRESS));
+        status.no_address_reason = String::from_iter(status.addresses.is_empty().then_some(reason));
         if self.forwarded.is_none() {
             self.forwarded = match record.ssh {
                 Some(address) => Some(address),

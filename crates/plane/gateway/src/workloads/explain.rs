@@ -206,9 +206,15 @@ fn describe(instance: &InstanceView, placement: &Explanation, now: TimeMs) -> St
     if let Some(node) = &instance.node {
         text += &format!(" on {node}");
     }
+    let guest = instance.guest.as_ref();
+    if guest.is_some_and(|guest| guest.emulated) {
+        text += " with an emulated CPU";
+    }
     if let Some(at) = instance.next_restart {
         let left = Millis(at.since(now).0.next_multiple_of(1_000).max(1_000));
         text += &format!(" (restart {} in {left})", instance.restarts);
+    } else if guest.is_some_and(|guest| !guest.ready) {
+        text += " and is not ready yet";
     } else if instance.status == ReplicaState::Running && instance.health == Health::Starting {
         text += " and has not passed its health check yet";
     } else if let Some(note) = &instance.placement {

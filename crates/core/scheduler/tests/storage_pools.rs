@@ -1,8 +1,8 @@
 //! Tests the admission and placement of VMs by their disks.
 
-use prism_spec::{InstanceSpec, VmSpec, parse_workload_file};
+use prism_spec::{DiskFormat, ImageDigest, InstanceSpec, KindSpec, VmSpec, parse_workload_file};
 use prism_state::{Command, Quota};
-use prism_types::{Bytes, PoolSpace, StoredDisk};
+use prism_types::{Bytes, DiskOrigin, PoolSpace, StoredDisk};
 
 use crate::common::{World, apply_workload, name, namespace, node_id, registration, workload_id};
 use crate::rounds::{round, views};
@@ -19,6 +19,16 @@ fn vm(pool: &str, gib: u64) -> InstanceSpec {
 
 /// Registers a node with the pool `fast`. `stored` is the size of workload 1's root disk in it.
 fn report_pool(w: &mut World, n: u32, free_gib: u64, stored_gib: Option<u64>) {
+    report_disk(w, n, free_gib, stored_gib, None);
+}
+
+fn report_disk(
+    w: &mut World,
+    n: u32,
+    free_gib: u64,
+    stored_gib: Option<u64>,
+    origin: Option<DiskOrigin>,
+) {
     let mut node = registration(n, 8);
     node.offers.kinds.insert(VmSpec::KIND.to_owned());
     let space = PoolSpace {
@@ -35,6 +45,7 @@ fn report_pool(w: &mut World, n: u32, free_gib: u64, stored_gib: Option<u64>) {
             name: name("root"),
             pool: name("fast"),
             size: Bytes(gib << 30),
+            origin,
         }));
     w.ok(Command::RegisterNode(Box::new(node)));
 }
@@ -123,4 +134,28 @@ fn disks_use_quota_after_a_scale_down() {
     let message = w.err(apply_workload(2, 2, in_team(3))).message;
     assert!(message.contains("10Gi of 15Gi"), "{message}");
     w.ok(apply_workload(2, 1, in_team(5)));
+}
+
+#[test]
+fn the_image_and_format_can_change_only_until_the_disk_is_created() {
+    let edits: [fn(&mut VmSpec); 2] = [
+        |vm| vm.image.as_mut().unwrap().digest = ImageDigest::Sha256("1".repeat(64)),
+        |vm| vm.disks[0].format = DiskFormat::Raw,
+    ];
+    for edit in edits {
+        let (mut w, mut spec) = (with_vm(1), vm("fast", 11));
+        let origin = spec
+            .pool_disks()
+            .next()
+            .map(|it| it.format.origin(it.image));
+        report_disk(&mut w, 0, 50, Some(10), origin);
+        w.ok(apply_workload(1, 1, spec.clone()));
+        if let KindSpec::Vm(vm) = &mut spec.kind {
+            edit(vm);
+        }
+        let message = w.err(apply_workload(1, 1, spec.clone())).message;
+        assert!(message.contains("created as qcow2"), "{message}");
+        report_pool(&mut w, 0, 50, Some(10));
+        w.ok(apply_workload(1, 1, spec));
+    }
 }

@@ -159,6 +159,11 @@ pub enum IsolationSpec {
 }
 
 impl IsolationSpec {
+    /// The kind of guest that provides this isolation, if any.
+    pub fn guest_kind(self) -> Option<&'static str> {
+        (self == Self::MicroVm).then_some(crate::MicroVmSpec::KIND)
+    }
+
     /// The value of `isolation` in spec files.
     pub fn as_str(self) -> &'static str {
         match self {

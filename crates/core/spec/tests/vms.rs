@@ -73,7 +73,15 @@ fn disks_are_ordered_by_device_after_the_root_disk() {
 }
 
 #[test]
-fn only_files_of_the_node_need_host_access() {
+fn a_network_other_than_default_needs_host_access() {
+    for (network, expected) in [("default", false), ("lan", true)] {
+        let spec = file(&format!("networks: [{{network: {network}}}]")).unwrap();
+        assert_eq!(spec.instance.needs_host_access().is_some(), expected);
+    }
+}
+
+#[test]
+fn files_of_the_node_need_host_access() {
     let needs_access = |spec: WorkloadSpec| spec.instance.needs_host_access().is_some();
     assert!(!needs_access(file("").unwrap()));
     assert!(needs_access(

@@ -12,6 +12,7 @@ use prism_spec::{
 use prism_types::{FailureCause, VolumeAccess};
 
 use crate::NodeRecord;
+use crate::guest_fit::{guest_misfit, lacks_host_image, lacks_shared_volumes};
 
 /// Why a node cannot run some work.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +61,12 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit
         );
         return Some(NodeMisfit::other(message));
     }
-    lacks(node, &spec.image, spec.isolation).or_else(|| lacks_attached(node, &spec.attached))
+    lacks(node, &spec.image, spec.isolation)
+        .or_else(|| lacks_attached(node, &spec.attached))
+        .or_else(|| {
+            let kind = spec.isolation.guest_kind()?;
+            lacks_shared_volumes(node, kind, &spec.volumes, &spec.attached)
+        })
 }
 
 /// Why `node` can never run an instance; `None` if it can.
@@ -71,7 +77,7 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
             NO_SANDBOXES,
         ));
     }
-    if let Some(setting) = spec.vm().and_then(|vm| vm.host_file_setting())
+    if let Some(setting) = spec.vm().and_then(|vm| vm.host_access_setting())
         && !node.allow_plain
     {
         let message = format!("does not allow {setting}; start it with --allow-plain");
@@ -79,6 +85,7 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
     }
     driver_misfit(node, spec)
         .or_else(|| lacks_monitor(node, spec))
+        .or_else(|| guest_misfit(node, spec))
         .or_else(|| lacks_pool(node, spec))
         .or_else(|| lacks_image(node, spec.image()))
         .or_else(|| lacks_attached(node, &spec.attached))
@@ -261,6 +268,7 @@ pub fn lacks(node: &NodeRecord, image: &ImageRef, isolation: IsolationSpec) -> O
         }
         IsolationSpec::MicroVm => {
             return lacks_driver(node, MicroVmSpec::KIND, MicroVmSpec::KIND)
+                .or_else(|| lacks_host_image(node, MicroVmSpec::KIND, image))
                 .or_else(|| lacks_image(node, image));
         }
         _ => {}

@@ -20,6 +20,7 @@ mod decide;
 mod exposure;
 mod failed_attempt;
 mod fit;
+mod guest_fit;
 mod history;
 mod instance;
 mod instance_index;
@@ -87,6 +88,7 @@ pub use fit::{
     NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached, node_value,
     unmet_constraint,
 };
+pub use guest_fit::lacks_shared_volumes;
 pub use history::{HistoryRecord, RemovedEvents};
 pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent, SandboxPause};
 pub use job::Job;

@@ -11,6 +11,7 @@ mod data_format;
 mod drain;
 mod generations;
 mod gossip;
+mod guest_features;
 mod job_messages;
 mod jobs;
 mod logins;

@@ -6,6 +6,7 @@
 mod attempt;
 mod cause;
 mod disk_snapshot;
+pub mod driver_feature;
 mod egress;
 mod env;
 mod event_kinds;
@@ -75,7 +76,7 @@ pub use schedule::{MissedPolicy, OverlapPolicy, ScheduleOutcome};
 pub use scope::{Noun, Scope, Verb};
 pub use signal::signal_number;
 pub use states::{InstanceState, JobState, NodeState, TaskState};
-pub use storage::{NodeStorage, PoolSpace, StoredDisk};
+pub use storage::{DiskOrigin, NodeStorage, PoolSpace, StoredDisk};
 pub use time::{BootMs, Millis, TimeMs, parse_duration};
 pub use trace::TraceContext;
 pub use workload::{

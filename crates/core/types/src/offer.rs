@@ -54,6 +54,9 @@ pub struct DriverStatus {
     pub emulated: bool,
     /// The version of each usable virtual machine monitor, by name.
     pub monitors: BTreeMap<String, String>,
+    /// The [features](crate::driver_feature) of the kind that this node cannot provide.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub missing_features: BTreeSet<String>,
 }
 
 impl NodeOffers {

@@ -1,6 +1,7 @@
 //! A node's storage pools, and the VM disks in them.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,4 +39,30 @@ pub struct StoredDisk {
     pub pool: Name,
     /// The largest size that any revision gave it.
     pub size: Bytes,
+    /// `None` until the driver has created the disk, and while its pool is unavailable.
+    #[serde(default)]
+    pub origin: Option<DiskOrigin>,
+}
+
+/// The settings that a disk's content depends on, which therefore cannot change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskOrigin {
+    /// The format of the disk's file.
+    pub format: String,
+    /// The digest of the image under the disk.
+    pub image: Option<String>,
+}
+
+impl DiskOrigin {
+    /// The JSON file that a driver writes to a disk's directory once the disk exists.
+    pub const FILE: &str = "origin.json";
+}
+
+impl fmt::Display for DiskOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.image {
+            Some(digest) => write!(f, "{} from the image {digest}", self.format),
+            None => write!(f, "{} without an image", self.format),
+        }
+    }
 }

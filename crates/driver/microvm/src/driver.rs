@@ -11,9 +11,11 @@ use prism_driver::{
 };
 use prism_driver_native::connected_socket;
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, MicroVmSpec};
+use prism_types::driver_feature::SHARED_DIRECTORIES;
 use prism_types::{Endpoint, GRACE, InstanceId, Millis};
 
 use crate::factory::{GuestOptions, disk_path, disk_size};
+use crate::support::has_virtiofs;
 use crate::{MicroVmDriver, MicroVmHost, snapshot};
 
 /// How long the cache keeps a file that no guest uses.
@@ -25,6 +27,9 @@ impl MicroVmHost {
         match self.factory.support() {
             Ok(support) => {
                 found.kinds.insert(MicroVmSpec::KIND.to_owned());
+                if !support.monitors.iter().any(|it| has_virtiofs(it.kind)) {
+                    found.status.missing_features = [SHARED_DIRECTORIES.to_owned()].into();
+                }
                 for monitor in &support.monitors {
                     found.status.emulated |= monitor.emulated;
                     found

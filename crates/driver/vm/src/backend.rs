@@ -112,6 +112,8 @@ pub struct BackendInfo {
     pub version: String,
     /// Whether guests run without KVM.
     pub emulated: bool,
+    /// The [features](prism_types::driver_feature) that the backend refuses.
+    pub missing_features: &'static [&'static str],
 }
 
 /// Whether a guest executes.

@@ -17,7 +17,7 @@ use crate::prepare::vm_of;
 use crate::{VmDriver, VmHost, check_tools};
 
 const CLEANUP_INTERVAL: Duration = Duration::from_hours(1);
-/// Long enough for an unmounted pool to return before its disks lose their image.
+/// How long the cache keeps an image that no disk uses.
 const IMAGE_RETENTION: Duration = Duration::from_hours(7 * 24);
 
 impl VmDriver {
@@ -41,6 +41,8 @@ impl VmHost {
             Ok(backend) => {
                 found.kinds.insert(VmSpec::KIND.to_owned());
                 found.status.emulated = backend.emulated;
+                let missing = backend.missing_features.iter().copied();
+                found.status.missing_features = missing.map(str::to_owned).collect();
                 found.status.version = Some(backend.version.clone());
                 found
                     .status
@@ -57,7 +59,9 @@ impl VmHost {
         let mut last = lock(&self.last_cleanup);
         if last.is_none_or(|last| last.elapsed() >= CLEANUP_INTERVAL) {
             *last = Some(Instant::now());
-            self.images.clean(IMAGE_RETENTION);
+            if self.config.expires_images {
+                self.images.clean(IMAGE_RETENTION);
+            }
             self.clean_identities();
         }
     }

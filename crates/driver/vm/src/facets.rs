@@ -38,12 +38,16 @@ impl DiskSnapshotFacet for VmHost {
             name: name.clone(),
             created,
         };
-        SnapshotStore::open(&record.state_dir)?.create(info.clone(), sources, || {
-            self.backend
-                .has_run(id)
-                .then(|| QuiescedGuest::new(self, id, record))
-                .transpose()
-        })?;
+        SnapshotStore::open(&self.config.roots, &record.state_dir)?.create(
+            info.clone(),
+            sources,
+            || {
+                self.backend
+                    .has_run(id)
+                    .then(|| QuiescedGuest::new(self, id, record))
+                    .transpose()
+            },
+        )?;
         Ok(info)
     }
 
@@ -69,7 +73,7 @@ impl DiskSnapshotFacet for VmHost {
 
 impl VmHost {
     fn snapshots(&self, id: InstanceId) -> DriverResult<SnapshotStore> {
-        SnapshotStore::open(&self.record(id)?.state_dir)
+        SnapshotStore::open(&self.config.roots, &self.record(id)?.state_dir)
     }
 
     /// Thaws the file systems if a snapshot froze them.

@@ -17,6 +17,7 @@ mod locks;
 mod prepare;
 mod qemu;
 mod record;
+mod roots;
 mod seed;
 mod watch;
 
@@ -34,6 +35,7 @@ use files::PathContext;
 use images::ImageCache;
 use locks::KeyedLocks;
 pub use qemu::QemuBackend;
+pub use roots::StorageRoots;
 use watch::WatchedRuns;
 
 /// Settings of a [`VmDriver`].
@@ -43,6 +45,10 @@ pub struct VmConfig {
     pub dir: PathBuf,
     /// The cache of images, which root disks depend on. It must hold no other files.
     pub image_dir: PathBuf,
+    /// The current locations of the data directory and the pools.
+    pub roots: StorageRoots,
+    /// Whether unused images are removed.
+    pub expires_images: bool,
     /// The size limit of an image file.
     pub max_image_size: Bytes,
     /// The node's address for forwarded SSH ports.
@@ -54,6 +60,8 @@ impl VmConfig {
     pub fn new(dir: PathBuf) -> Self {
         Self {
             image_dir: dir.join("images"),
+            roots: StorageRoots::new(&dir),
+            expires_images: true,
             dir,
             max_image_size: prism_content::DEFAULT_MAX_IMAGE_SIZE,
             ssh_address: Ipv4Addr::LOCALHOST.into(),
@@ -85,11 +93,20 @@ impl VmDriver {
     /// Creates the driver without probing the backend.
     pub fn open(mut config: VmConfig, backend: Arc<dyn VmBackend>) -> DriverResult<Self> {
         // Records and disk headers store these paths.
-        for dir in [&mut config.dir, &mut config.image_dir] {
+        let own = [
+            &mut config.dir,
+            &mut config.image_dir,
+            &mut config.roots.data_dir,
+        ];
+        for dir in own.into_iter().chain(config.roots.pools.values_mut()) {
             *dir = std::path::absolute(&dir).context("resolve", dir)?;
         }
         let host = Arc::new(VmHost {
-            images: ImageCache::new(config.image_dir.clone(), config.max_image_size),
+            images: ImageCache::new(
+                config.image_dir.clone(),
+                config.max_image_size,
+                config.roots.clone(),
+            ),
             config,
             backend,
             instance_locks: KeyedLocks::new(),

@@ -44,7 +44,7 @@ impl VmHost {
             }
         }
         let state_dir = self.state_dir(id, spec, staged, &vm.disks[0]);
-        SnapshotStore::open(&state_dir)?.finish_restore()?;
+        SnapshotStore::open(&self.config.roots, &state_dir)?.finish_restore()?;
         let base = vm
             .image
             .as_ref()

@@ -8,7 +8,8 @@ use prism_types::{InstanceId, Millis, StopCause};
 use prism_vm_protocol::machine::MacAddress;
 use serde::{Deserialize, Serialize};
 
-use crate::{VmHost, files};
+use crate::VmHost;
+use crate::roots::StoredPaths;
 
 /// Written at each `prepare`, and kept until `destroy`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,6 +53,16 @@ pub(crate) enum Readiness {
     AfterSetupOrSsh,
 }
 
+impl StoredPaths for VmRecord {
+    fn paths_mut(&mut self) -> Vec<&mut PathBuf> {
+        let in_pools = self.disks.iter_mut().filter(|disk| disk.in_pool);
+        in_pools
+            .map(|disk| &mut disk.path)
+            .chain([&mut self.state_dir, &mut self.seed])
+            .collect()
+    }
+}
+
 impl VmHost {
     pub(crate) fn instances_dir(&self) -> PathBuf {
         self.config.dir.join("instances")
@@ -62,12 +73,17 @@ impl VmHost {
     }
 
     pub(crate) fn record(&self, id: InstanceId) -> DriverResult<VmRecord> {
-        files::read_json(&self.instance_dir(id).join("record.json"))?.ok_or_else(|| {
-            DriverError::NotFound(format!("the VM {id} has not started on this node"))
-        })
+        self.config
+            .roots
+            .read(&self.instance_dir(id).join("record.json"))?
+            .ok_or_else(|| {
+                DriverError::NotFound(format!("the VM {id} has not started on this node"))
+            })
     }
 
     pub(crate) fn save_record(&self, id: InstanceId, record: &VmRecord) -> DriverResult<()> {
-        files::write_json(&self.instance_dir(id).join("record.json"), record)
+        self.config
+            .roots
+            .write(&self.instance_dir(id).join("record.json"), record)
     }
 }

@@ -18,6 +18,7 @@ pub const CASES: &[Case] = cases![
     a_slot_keeps_its_disk_and_ssh_port,
     a_disk_grows_and_never_shrinks,
     another_image_is_refused_for_an_existing_disk,
+    a_lost_disk_is_not_replaced,
     a_path_disk_boots_and_is_never_deleted,
     a_path_disk_that_names_other_files_is_refused,
     a_failed_preparation_removes_its_new_disks,
@@ -76,6 +77,13 @@ fn another_image_is_refused_for_an_existing_disk() {
     let digest = spec.vm().unwrap().image.as_ref().unwrap().digest.hex();
     assert_refused(&rig, &tiny_spec(rig.fixture.directory(), "idle"), digest);
     boot_once(&rig, SECOND, &spec, "run 2\n");
+}
+
+fn a_lost_disk_is_not_replaced() {
+    let (rig, spec) = rig_with("count");
+    boot_once(&rig, FIRST, &spec, "run 1\n");
+    fs::remove_file(rig.fixture.directory().join("pool/disk")).unwrap();
+    assert_refused(&rig, &spec, "pool/disk is missing");
 }
 
 fn a_path_disk_boots_and_is_never_deleted() {

@@ -260,6 +260,7 @@ async fn disks_go_with_their_workload_but_volumes_stay() {
         slot: 0,
         name: "root".parse().unwrap(),
         pool: "default".parse().unwrap(),
+        origin: None,
         size: Bytes(1),
     });
     let mut worker = FakeWorker::connect(&control, with_disk).await;

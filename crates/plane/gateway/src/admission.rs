@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use prism_spec::{Attachments, ImageRef, InstanceSpec, IsolationSpec, NamedVolume};
 use prism_state::{
-    NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached, unmet_constraint,
+    NodeMisfit, NodeRecord, State, instance_misfit, lacks, lacks_attached, lacks_shared_volumes,
+    unmet_constraint,
 };
 use prism_types::{Bytes, FailureCause, Id, Name, NodeId, Rejection, Resources};
 
@@ -263,7 +264,7 @@ impl AdmissionRequest<'_> {
                 None => lacks(node, self.image, self.isolation)
                     .or_else(|| lacks_attached(node, &attached)),
             };
-            misfit.or(size)
+            misfit.or_else(|| self.mount_misfit(node)).or(size)
         };
         let all = || state.nodes().map(|node| node.record());
         let fitting: Vec<NodeId> = all()
@@ -299,6 +300,15 @@ impl AdmissionRequest<'_> {
         Err(error)
     }
 
+    /// Includes the volumes that do not exist yet, because they would pin the work to their node.
+    fn mount_misfit(&self, node: &NodeRecord) -> Option<NodeMisfit> {
+        let kind = match self.instance {
+            Some(spec) => spec.kind.name(),
+            None => self.isolation.guest_kind()?,
+        };
+        lacks_shared_volumes(node, kind, self.paths, self.attached)
+    }
+
     /// The field of a workload that rules out a node.
     fn field_of(&self, misfit: &NodeMisfit) -> Option<&'static str> {
         let spec = self.instance?;
@@ -308,7 +318,7 @@ impl AdmissionRequest<'_> {
             Some(FailureCause::DeviceMissing) => "devices",
             Some(FailureCause::NodePolicy) if spec.is_privileged() => "privileged",
             Some(FailureCause::NodePolicy) if spec.vm().is_some() => {
-                spec.vm()?.host_file_field().unwrap_or("volumes")
+                spec.vm()?.host_access_field().unwrap_or("volumes")
             }
             Some(FailureCause::NodePolicy | FailureCause::VolumeMissing) => "volumes",
             _ => "kind",

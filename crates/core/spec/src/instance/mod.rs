@@ -204,7 +204,7 @@ impl InstanceSpec {
         let is_docker = matches!(self.kind, KindSpec::Docker(_));
         self.privileged_setting()
             .or(is_docker.then_some("`kind: docker`"))
-            .or_else(|| self.vm()?.host_file_setting())
+            .or_else(|| self.vm()?.host_access_setting())
     }
 
     /// The kind that a node must offer. Older nodes offer `container` for sandboxes only, so a

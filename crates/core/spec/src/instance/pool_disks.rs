@@ -2,7 +2,7 @@
 
 use prism_types::{Bytes, Name};
 
-use super::InstanceSpec;
+use super::{DiskFormat, ImageDigest, InstanceSpec};
 
 /// A disk in a storage pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,17 +13,25 @@ pub struct PoolDisk<'a> {
     pub pool: &'a Name,
     /// The size that the guest sees.
     pub size: Bytes,
+    /// The format of the disk's file.
+    pub format: DiskFormat,
+    /// The image that the disk starts from.
+    pub image: Option<&'a ImageDigest>,
 }
 
 impl InstanceSpec {
     /// The disks in pools. An instance that only fetches its image has none.
     pub fn pool_disks(&self) -> impl Iterator<Item = PoolDisk<'_>> {
         let vm = self.vm().filter(|_| !self.fetch_only);
-        vm.into_iter().flat_map(|vm| &vm.disks).filter_map(|disk| {
+        let image = vm.and_then(|vm| vm.image.as_ref()).map(|it| &it.digest);
+        let disks = vm.into_iter().flat_map(|vm| &vm.disks).enumerate();
+        disks.filter_map(move |(index, disk)| {
             Some(PoolDisk {
                 name: &disk.name,
                 pool: disk.pool()?,
                 size: disk.size?,
+                format: disk.format,
+                image: image.filter(|_| index == 0),
             })
         })
     }

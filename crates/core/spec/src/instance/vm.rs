@@ -47,19 +47,29 @@ impl VmSpec {
                 .any(|nic| nic.mac_address.is_some() || nic.ip_address.is_some())
     }
 
-    /// The field that opens a file of the node, which needs the same right as a host volume.
-    pub fn host_file_field(&self) -> Option<&'static str> {
-        self.host_file().map(|(field, _)| field)
+    /// Whether an interface joins a network other than `default`.
+    pub fn has_named_network(&self) -> bool {
+        self.networks
+            .iter()
+            .any(|nic| nic.network != VmNetwork::DEFAULT)
     }
 
-    /// Describes [`Self::host_file_field`] for messages.
-    pub fn host_file_setting(&self) -> Option<&'static str> {
-        self.host_file().map(|(_, setting)| setting)
+    /// The field that opens a file or network of the node. It needs the same right as a host volume.
+    pub fn host_access_field(&self) -> Option<&'static str> {
+        self.host_access().map(|(field, _)| field)
     }
 
-    fn host_file(&self) -> Option<(&'static str, &'static str)> {
+    /// Describes [`Self::host_access_field`] for messages.
+    pub fn host_access_setting(&self) -> Option<&'static str> {
+        self.host_access().map(|(_, setting)| setting)
+    }
+
+    fn host_access(&self) -> Option<(&'static str, &'static str)> {
         if self.disks.iter().any(|disk| disk.path().is_some()) {
             return Some(("disks", "a disk's `path`"));
+        }
+        if self.has_named_network() {
+            return Some(("networks", "a network other than `default`"));
         }
         self.image
             .as_ref()?

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use prism_types::{Bytes, Name, is_default};
+use prism_types::{Bytes, DiskOrigin, Name, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::error::quoted;
@@ -72,6 +72,14 @@ pub enum DiskFormat {
 }
 
 impl DiskFormat {
+    /// The origin of a disk that is created in this format.
+    pub fn origin(self, image: Option<&ImageDigest>) -> DiskOrigin {
+        DiskOrigin {
+            format: self.as_str().to_owned(),
+            image: image.map(ToString::to_string),
+        }
+    }
+
     /// The format's name in spec files and for QEMU.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -9,10 +9,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use prism_driver::{DriverError, DriverResult};
-use prism_spec::{DiskFormat, ImageDigest, VmDisk};
-use prism_types::Bytes;
+use prism_spec::{DiskFormat, VmDisk};
+use prism_types::{Bytes, DiskOrigin};
 use prism_vm_protocol::machine;
-use serde::{Deserialize, Serialize};
 
 use crate::files::{self, PathContext, open_regular};
 use crate::images::BaseImage;
@@ -21,14 +20,6 @@ use crate::record::DiskRecord;
 pub use qemu_img::check_tools;
 
 const DISK_FILE: &str = "disk";
-const ORIGIN_FILE: &str = "origin.json";
-
-/// The settings that a pool disk's content depends on.
-#[derive(PartialEq, Serialize, Deserialize)]
-struct DiskOrigin {
-    format: DiskFormat,
-    image: Option<ImageDigest>,
-}
 
 /// A disk that has been checked against its spec, but not yet changed.
 pub(crate) struct DiskPlan<'a> {
@@ -87,31 +78,42 @@ impl<'a> DiskPlan<'a> {
     }
 
     fn origin(&self) -> DiskOrigin {
-        DiskOrigin {
-            format: self.spec.format,
-            image: self.base.map(|base| base.digest.clone()),
+        self.spec.format.origin(self.base.map(|base| &base.digest))
+    }
+
+    /// Only a pool disk has this file.
+    fn origin_path(&self) -> Option<PathBuf> {
+        self.spec
+            .pool()
+            .map(|_| self.path.with_file_name(DiskOrigin::FILE))
+    }
+
+    /// A lost disk must not be replaced by an empty one.
+    fn check_is_new(&self) -> DriverResult<()> {
+        match self.origin_path().filter(|path| path.exists()) {
+            Some(origin) => Err(self.refuse(format!(
+                "{} is missing; restore it, or delete {} to start with a new disk",
+                self.path.display(),
+                origin.display()
+            ))),
+            None => Ok(()),
         }
     }
 
     fn inspect(&self) -> DriverResult<Option<u64>> {
         let header = match open_regular(&self.path, false).and_then(|file| DiskHeader::read(&file))
         {
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(e) if e.kind() == ErrorKind::NotFound => return self.check_is_new().map(|()| None),
             read => read
                 .context("read", &self.path)
                 .map_err(|e| self.refuse(e))?,
         };
-        if self.spec.pool().is_some()
-            && let Some(origin) =
-                files::read_json::<DiskOrigin>(&self.path.with_file_name(ORIGIN_FILE))?
+        if let Some(path) = self.origin_path()
+            && let Some(origin) = files::read_json::<DiskOrigin>(&path)?
             && origin != self.origin()
         {
-            let image = origin.image.map_or("no image".to_owned(), |digest| {
-                format!("the image {digest}")
-            });
             return Err(self.refuse(format!(
-                "it was created as {} from {image}; keep those settings, or remove the workload to delete its disks",
-                origin.format.as_str()
+                "it was created as {origin}; keep those settings, or remove the workload to delete its disks"
             )));
         }
         let size = header.checked_size(self.spec.format, self.base.is_some());
@@ -125,9 +127,6 @@ impl<'a> DiskPlan<'a> {
         if let Some(base) = self.base {
             base.add_user(&self.path)?;
         }
-        if self.current_size.is_none() && self.spec.pool().is_some() {
-            files::write_json(&self.path.with_file_name(ORIGIN_FILE), &self.origin())?;
-        }
         let applied = match self.current_size {
             None => files::create_with(&self.path, |new| {
                 qemu_img::create(new, format, self.size, self.base)
@@ -135,12 +134,19 @@ impl<'a> DiskPlan<'a> {
             Some(size) if size < self.size => qemu_img::grow(&self.path, format, self.size),
             Some(_) => Ok(()),
         };
-        applied.map_err(|e| self.refuse(e))
+        applied.map_err(|e| self.refuse(e))?;
+        match self.origin_path().filter(|path| !path.exists()) {
+            Some(path) => files::write_json(&path, &self.origin()),
+            None => Ok(()),
+        }
     }
 
     /// Removes the file if a successful [`Self::apply`] created it.
     pub(crate) fn undo(&self) {
         if self.current_size.is_none() {
+            if let Some(origin) = self.origin_path() {
+                files::discard(&origin);
+            }
             files::discard(&self.path);
         }
     }

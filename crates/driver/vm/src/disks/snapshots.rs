@@ -11,6 +11,7 @@ use prism_types::Name;
 use serde::{Deserialize, Serialize};
 
 use crate::files::{self, PathContext};
+use crate::roots::{StorageRoots, StoredPaths};
 
 /// Bounds the pool space that one VM can take beyond its disks.
 const MAX_SNAPSHOTS: usize = 16;
@@ -30,23 +31,32 @@ struct StoredSnapshot {
     files: Vec<PathBuf>,
 }
 
+impl StoredPaths for SnapshotIndex {
+    fn paths_mut(&mut self) -> Vec<&mut PathBuf> {
+        let saved = self.snapshots.iter_mut().flat_map(|it| &mut it.files);
+        saved.chain(&mut self.restoring).collect()
+    }
+}
+
 /// The snapshots of one VM.
 pub(crate) struct SnapshotStore {
     path: PathBuf,
     index: SnapshotIndex,
+    roots: StorageRoots,
 }
 
 impl SnapshotStore {
-    pub(crate) fn open(state_dir: &Path) -> DriverResult<Self> {
+    pub(crate) fn open(roots: &StorageRoots, state_dir: &Path) -> DriverResult<Self> {
         let path = state_dir.join("snapshots.json");
         Ok(Self {
-            index: files::read_json(&path)?.unwrap_or_default(),
+            roots: roots.clone(),
+            index: roots.read::<SnapshotIndex>(&path)?.unwrap_or_default(),
             path,
         })
     }
 
     fn save(&self) -> DriverResult<()> {
-        files::write_json(&self.path, &self.index)
+        self.roots.write(&self.path, &self.index)
     }
 
     fn position(&self, name: &str) -> DriverResult<usize> {
@@ -180,6 +190,10 @@ fn copy(from: &Path, to: &Path) -> DriverResult<()> {
 mod tests {
     use super::*;
 
+    fn store(dir: &Path) -> SnapshotStore {
+        SnapshotStore::open(&StorageRoots::new(dir), dir).unwrap()
+    }
+
     /// Two files that held `old` when the snapshot `a` was taken.
     fn changed_files(dir: &Path) -> (Name, [PathBuf; 2]) {
         let (name, disks): (Name, _) = ("a".parse().unwrap(), [dir.join("one"), dir.join("two")]);
@@ -189,12 +203,20 @@ mod tests {
             name: name.clone(),
             created: prism_types::TimeMs(1),
         };
-        SnapshotStore::open(dir)
-            .unwrap()
-            .create(info, disks.to_vec(), || Ok(()))
-            .unwrap();
+        store(dir).create(info, disks.to_vec(), || Ok(())).unwrap();
         write("new");
         (name, disks)
+    }
+
+    #[test]
+    fn a_snapshot_is_restored_after_the_data_directory_moves() {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+        fs::create_dir(&old).unwrap();
+        let (name, _) = changed_files(&old);
+        fs::rename(old, &new).unwrap();
+        store(&new).restore(&name).unwrap();
+        assert_eq!(fs::read(new.join("one")).unwrap(), b"old");
     }
 
     #[test]
@@ -202,12 +224,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (name, [one, two]) = changed_files(dir.path());
         fs::remove_file(copy_path(&two, &name)).unwrap();
-        assert!(
-            SnapshotStore::open(dir.path())
-                .unwrap()
-                .restore(&name)
-                .is_err()
-        );
+        assert!(store(dir.path()).restore(&name).is_err());
         assert_eq!(fs::read(&one).unwrap(), b"new");
         assert!(!replacement(&one).exists());
     }
@@ -218,17 +235,9 @@ mod tests {
         let (name, disks) = changed_files(dir.path());
         fs::remove_file(&disks[1]).unwrap();
         fs::create_dir(&disks[1]).unwrap();
-        assert!(
-            SnapshotStore::open(dir.path())
-                .unwrap()
-                .restore(&name)
-                .is_err()
-        );
+        assert!(store(dir.path()).restore(&name).is_err());
         fs::remove_dir(&disks[1]).unwrap();
-        SnapshotStore::open(dir.path())
-            .unwrap()
-            .finish_restore()
-            .unwrap();
+        store(dir.path()).finish_restore().unwrap();
         assert_eq!(
             disks.map(|disk| fs::read_to_string(disk).unwrap()),
             ["old", "old"]

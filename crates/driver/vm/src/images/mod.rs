@@ -1,7 +1,7 @@
 //! The cache of cloud images, which root disks share as backing files.
 //!
 //! An image is the file `ALGORITHM-HEX`, whose modification time is its last known use. The
-//! directory `ALGORITHM-HEX.users` links to its disks, which the worker deletes without notice.
+//! directory `ALGORITHM-HEX.users` lists its disks, which the worker deletes without notice.
 
 mod download;
 pub(crate) mod header;
@@ -9,17 +9,18 @@ pub(crate) mod header;
 mod tests;
 
 use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use prism_content::{entries, private_dir};
+use prism_content::entries;
 use prism_driver::{DriverError, DriverResult};
 use prism_spec::{DiskFormat, ImageDigest, VmImage};
 use prism_types::Bytes;
 
 use crate::files::{self, PathContext, open_regular};
 use crate::locks::KeyedLocks;
+use crate::roots::StorageRoots;
 use download::ImageDownload;
 use header::DiskHeader;
 
@@ -27,6 +28,7 @@ use header::DiskHeader;
 pub(crate) struct ImageCache {
     dir: PathBuf,
     max_size: Bytes,
+    roots: StorageRoots,
     locks: KeyedLocks<PathBuf>,
 }
 
@@ -37,13 +39,15 @@ pub(crate) struct BaseImage {
     pub digest: ImageDigest,
     pub format: DiskFormat,
     pub size: u64,
+    roots: StorageRoots,
 }
 
 impl ImageCache {
-    pub(crate) fn new(dir: PathBuf, max_size: Bytes) -> Self {
+    pub(crate) fn new(dir: PathBuf, max_size: Bytes, roots: StorageRoots) -> Self {
         Self {
             dir,
             max_size,
+            roots,
             locks: KeyedLocks::new(),
         }
     }
@@ -70,13 +74,25 @@ impl ImageCache {
                     is_wanted,
                 }
                 .write_to(&file)?;
-                inspect(new, image)?;
+                inspect(new, image, &self.roots)?;
                 file.set_permissions(Permissions::from_mode(0o444))
                     .context("protect", new)
             })?;
         }
         mark_used(&path);
-        inspect(&path, image)
+        inspect(&path, image, &self.roots)
+    }
+
+    /// Any doubt keeps the image, because its disks are unreadable without it.
+    fn may_have_users(&self, image: &Path) -> bool {
+        let is_stale = |entry: fs::DirEntry| {
+            let disk = self.roots.read::<PathBuf>(&entry.path());
+            matches!(disk, Ok(Some(disk)) if self.roots.is_deleted(&disk))
+        };
+        match fs::read_dir(users_dir(image)) {
+            Ok(mut users) => !users.all(|entry| entry.is_ok_and(is_stale)),
+            Err(e) => e.kind() != std::io::ErrorKind::NotFound,
+        }
     }
 
     /// Removes images and partial downloads that nothing has used for `retention`.
@@ -88,7 +104,7 @@ impl ImageCache {
             let age = fs::metadata(&path)
                 .ok()
                 .and_then(|found| found.modified().ok()?.elapsed().ok());
-            if entries(&users_dir(&path)).any(|(_, link)| link.try_exists().unwrap_or(true)) {
+            if self.may_have_users(&path) {
                 mark_used(&path);
             } else if age.is_some_and(|age| age >= retention) {
                 files::discard(&users_dir(&path));
@@ -102,13 +118,15 @@ impl BaseImage {
     /// Keeps the image for as long as `disk` exists.
     pub(crate) fn add_user(&self, disk: &Path) -> DriverResult<()> {
         let dir = users_dir(&self.path);
-        let link = dir.join(files::name_for(disk));
-        if link.is_symlink() {
+        let entry = dir.join(files::name_for(disk));
+        if self
+            .roots
+            .read::<PathBuf>(&entry)
+            .is_ok_and(|known| known.as_deref() == Some(disk))
+        {
             return Ok(());
         }
-        private_dir(&dir)
-            .and_then(|()| symlink(disk, &link))
-            .context("create", &link)?;
+        self.roots.write(&entry, &disk.to_path_buf())?;
         files::sync(&dir)
     }
 }
@@ -123,7 +141,7 @@ fn mark_used(image: &Path) {
     }
 }
 
-fn inspect(path: &Path, image: &VmImage) -> DriverResult<BaseImage> {
+fn inspect(path: &Path, image: &VmImage, roots: &StorageRoots) -> DriverResult<BaseImage> {
     let header = File::open(path)
         .and_then(|file| DiskHeader::read(&file))
         .context("read", path)?;
@@ -138,6 +156,7 @@ fn inspect(path: &Path, image: &VmImage) -> DriverResult<BaseImage> {
     }
     Ok(BaseImage {
         path: path.to_owned(),
+        roots: roots.clone(),
         digest: image.digest.clone(),
         format,
         size: header.checked_size(format, false).map_err(refuse)?,

@@ -21,6 +21,10 @@ fn qcow2_with(offset: usize, byte: u8) -> Vec<u8> {
     content
 }
 
+fn cache_in(dir: &Path) -> ImageCache {
+    ImageCache::new(dir.join("cache"), Bytes::mib(1), StorageRoots::new(dir))
+}
+
 fn setup(content: &[u8]) -> (TempDir, ImageCache, VmImage) {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("source"), content).unwrap();
@@ -29,7 +33,7 @@ fn setup(content: &[u8]) -> (TempDir, ImageCache, VmImage) {
         digest: ImageDigest::Sha512(files::hex(&Sha512::digest(content))),
         format: None,
     };
-    let cache = ImageCache::new(dir.path().join("cache"), Bytes::mib(1));
+    let cache = cache_in(dir.path());
     (dir, cache, image)
 }
 
@@ -124,4 +128,17 @@ fn an_image_outlasts_its_source_until_its_last_disk_is_deleted() {
     assert!(base.path.exists());
     cache.clean(Duration::ZERO);
     assert_eq!(entries(&cache.dir).count(), 0);
+}
+
+#[test]
+fn an_image_stays_with_its_disk_after_the_data_directory_moves() {
+    let (old, cache, image) = setup(&raw_disk());
+    let (disk, new) = (old.path().join("disk"), tempfile::tempdir().unwrap());
+    fs::write(&disk, "").unwrap();
+    let base = cache.fetch(&image, &|| true).unwrap();
+    base.add_user(&disk).unwrap();
+    fs::rename(old.path(), new.path()).unwrap();
+    let moved = cache_in(new.path());
+    moved.clean(Duration::ZERO);
+    assert!(moved.fetch(&image, &|| false).is_ok());
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use prism_driver::{DriverError, DriverResult};
 use prism_spec::{InstanceSpec, vcpu_count};
+use prism_types::driver_feature;
 
 use super::{LibvirtHost, xml};
 use crate::backend::{BackendInfo, VmPlan};
@@ -12,6 +13,12 @@ use crate::locks::lock;
 /// Earlier versions swap two arguments of the call that reserves an address.
 const MIN_VERSION: [u64; 3] = [7, 2, 0];
 const CACHE_TIME: Duration = Duration::from_secs(60);
+const MISSING_FEATURES: &[&str] = &[
+    driver_feature::NETWORK_RULES,
+    driver_feature::SERVICE_NETWORK,
+    driver_feature::SHARED_DIRECTORIES,
+    driver_feature::FRACTIONAL_CPUS,
+];
 const NO_SERVICES: &str = "is outside the service network, so clients must use its own address";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +70,7 @@ impl HostCapabilities {
                 name: "libvirt",
                 version,
                 emulated: !self.has_kvm,
+                missing_features: MISSING_FEATURES,
             });
         };
         Err(DriverError::Unsupported(problem))

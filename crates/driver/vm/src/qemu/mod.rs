@@ -16,7 +16,7 @@ use prism_driver::{DriverError, DriverResult, EventSink, InventoryEntry, Observe
 use prism_jail::{EventRouter, InstanceJails, Jail, failed_to};
 use prism_runtime::{HostFiles, Runtime};
 use prism_spec::InstanceSpec;
-use prism_types::{GRACE, InstanceId, Millis};
+use prism_types::{GRACE, InstanceId, Millis, driver_feature};
 use prism_vm_protocol::machine::MonitorKind;
 use prism_vm_protocol::shim::{ControlRequest, MachineState, ShimClient, ShimConfig};
 use prism_vmm::probe::{self, InstalledMonitor};
@@ -93,6 +93,7 @@ impl VmBackend for QemuBackend {
             name: monitor.kind.name(),
             version: monitor.version,
             emulated: monitor.emulated,
+            missing_features: &[driver_feature::NAMED_NETWORKS],
         })
     }
 

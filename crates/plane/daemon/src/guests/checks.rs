@@ -3,21 +3,28 @@
 use std::path::Path;
 
 use prism_runtime::Capability;
+use prism_types::NodeId;
 use prism_vm_protocol::machine::MonitorKind;
 use prism_vmm::probe::{self, InstalledMonitor};
 
 use super::GuestSettings;
 
 impl GuestSettings {
-    /// The results for KVM, each monitor and both kinds of guest.
+    /// The results for KVM, each monitor, libvirt and both kinds of guest.
     pub fn checks(&self) -> Vec<Capability> {
         let kvm = probe::kvm().map(|()| "hardware virtualisation".to_owned());
         let monitors = probe::MONITORS.map(|kind| {
             let found = probe::monitor(kind, self.allow_emulation);
             (kind.name(), found.map(|monitor| describe(&monitor)))
         });
-        let kinds = [("vm", self.check_vm()), ("microvm", self.check_microvm())];
-        let all = [("kvm", kvm)].into_iter().chain(monitors).chain(kinds);
+        let libvirt = self.check_libvirt();
+        let vm = self.check_vm(libvirt.clone());
+        let rest = [
+            ("libvirt", libvirt),
+            ("vm", vm),
+            ("microvm", self.check_microvm()),
+        ];
+        let all = [("kvm", kvm)].into_iter().chain(monitors).chain(rest);
         all.map(|(name, result)| Capability {
             name: name.to_owned(),
             works: result.is_ok(),
@@ -40,15 +47,55 @@ impl GuestSettings {
         Ok(Vec::from_iter(support.monitors.iter().map(describe)).join("; "))
     }
 
-    fn check_vm(&self) -> Result<String, String> {
-        let qemu = probe::monitor(MonitorKind::Qemu, self.allow_emulation)?;
-        probe::helper()?;
+    /// Has no default URI, because a connection can start libvirtd.
+    fn check_libvirt(&self) -> Result<String, String> {
+        let uri = self.libvirt_uri.as_deref();
+        let uri = uri.ok_or("not selected; set PRISM_LIBVIRT_URI to check it")?;
+        // A probe uses neither the node's ID nor its directory.
+        let found =
+            super::libvirt::backend(uri, NodeId::new(1, 1), Path::new("/"), self.allow_emulation)
+                .and_then(|backend| backend.probe())
+                .map_err(|e| e.to_string())?;
+        Ok(summary(found.name, &found.version, found.emulated))
+    }
+
+    fn check_vm(&self, libvirt: Result<String, String>) -> Result<String, String> {
+        let backend = if self.libvirt_uri.is_some() {
+            libvirt?
+        } else {
+            let qemu = probe::monitor(MonitorKind::Qemu, self.allow_emulation)?;
+            probe::helper()?;
+            describe(&qemu)
+        };
         prism_driver_vm::check_tools().map_err(|e| e.to_string())?;
-        Ok(describe(&qemu))
+        Ok(backend)
     }
 }
 
 fn describe(monitor: &InstalledMonitor) -> String {
-    let cpu = if monitor.emulated { "emulated" } else { "KVM" };
-    format!("{} {} ({cpu})", monitor.kind, monitor.version)
+    summary(monitor.kind.name(), &monitor.version, monitor.emulated)
+}
+
+fn summary(name: &str, version: &str, emulated: bool) -> String {
+    let cpu = if emulated { "emulated" } else { "KVM" };
+    format!("{name} {version} ({cpu})")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn vms_are_unavailable_if_the_selected_libvirt_is_down() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = GuestSettings {
+            libvirt_uri: Some(format!(
+                "qemu:///system?socket={}/absent",
+                dir.path().display()
+            )),
+            ..GuestSettings::default()
+        };
+        let problem = settings.check_vm(settings.check_libvirt()).unwrap_err();
+        assert!(problem.contains("libvirt"), "{problem}");
+    }
 }

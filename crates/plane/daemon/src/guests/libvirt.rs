@@ -7,7 +7,7 @@ use std::{fs, io};
 use prism_driver::{Driver, DriverResult};
 use prism_driver_vm::backend::VmBackend;
 use prism_driver_vm::libvirt::{LibvirtBackend, LibvirtConfig, check_uri};
-use prism_driver_vm::{VmConfig, VmDriver};
+use prism_driver_vm::{StorageRoots, VmConfig, VmDriver};
 use prism_types::NodeId;
 
 use super::{GuestSettings, VM_DIR};
@@ -72,10 +72,13 @@ pub fn end_libvirt_vms(data: &Path, remove: bool) -> Result<usize, String> {
     let ended = block_on(async {
         let uri = fs::read_to_string(&path)?;
         let node = identity::kept(data)?.ok_or("node.json is missing")?.id;
-        let driver = VmDriver::open(
-            VmConfig::new(data.join(VM_DIR)),
-            backend(&uri, node, data, true)?,
-        )?;
+        let config = VmConfig {
+            roots: StorageRoots::new(data),
+            // The pools are unknown here, so a used image could look unused.
+            expires_images: false,
+            ..VmConfig::new(data.join(VM_DIR))
+        };
+        let driver = VmDriver::open(config, backend(&uri, node, data, true)?)?;
         let (ids, running) = stop_runs(&driver).await?;
         if remove {
             for id in &ids {

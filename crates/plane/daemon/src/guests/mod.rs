@@ -12,7 +12,7 @@ use prism_driver::DriverResult;
 use prism_driver_microvm::MicroVmConfig;
 use prism_driver_native::EventRouter;
 use prism_driver_vm::backend::VmBackend;
-use prism_driver_vm::{QemuBackend, VmConfig, VmDriver};
+use prism_driver_vm::{QemuBackend, StorageRoots, VmConfig, VmDriver};
 use prism_runtime::{HostFiles, Runtime, make_own};
 use prism_spec::{VmDisk, VmSpec};
 use prism_types::NodeId;
@@ -58,9 +58,9 @@ pub(crate) fn select(
             .and_then(|()| make_own(&pool))
             .and_then(|()| libvirt::record_uri(data, settings.libvirt_uri.as_deref()))
             .map_err(|e| NodeError::Directory(worker.data_dir.display().to_string(), e))?;
-        let name = VmDisk::DEFAULT_POOL.parse().expect("the name is valid");
-        worker.storage_pools.insert(name, pool);
-        worker.storage_pools.extend(settings.pools.clone());
+        worker
+            .storage_pools
+            .extend(storage_roots(data, settings).pools);
         if !settings.vm {
             worker.disabled_kinds.push(VmSpec::KIND.to_owned());
         }
@@ -73,6 +73,14 @@ pub(crate) fn select(
         ..settings.microvm_config(&worker.data_dir, &worker.cache_dir)
     });
     Ok(GuestDrivers { vm, microvm })
+}
+
+fn storage_roots(data: &Path, settings: &GuestSettings) -> StorageRoots {
+    let mut roots = StorageRoots::new(data);
+    let name = VmDisk::DEFAULT_POOL.parse().expect("the name is valid");
+    roots.pools.insert(name, data.join(DEFAULT_POOL_DIR));
+    roots.pools.extend(settings.pools.clone());
+    roots
 }
 
 fn has_files(dir: &Path) -> bool {
@@ -100,6 +108,7 @@ pub(crate) fn open_vm(
         )?),
     };
     let mut settings = VmConfig::new(dir);
+    settings.roots = storage_roots(&config.data_dir, &config.guests);
     settings.max_image_size = config.offers.max_image_size;
     VmDriver::open(settings, backend)
 }

@@ -26,7 +26,7 @@ pub struct GuestSettings {
 }
 
 impl GuestSettings {
-    /// Reads the variables that apply without `prismd`: emulation, kernel and modules.
+    /// Reads the variables that apply without `prismd`: emulation, kernel, modules and libvirt.
     ///
     /// # Errors
     /// If a value is invalid.
@@ -52,6 +52,7 @@ impl GuestSettings {
             allow_emulation,
             kernel: path("PRISM_MICROVM_KERNEL")?,
             modules: path("PRISM_MICROVM_MODULES")?,
+            libvirt_uri: value("PRISM_LIBVIRT_URI").map(|uri| uri.to_string_lossy().into_owned()),
             ..Self::default()
         })
     }

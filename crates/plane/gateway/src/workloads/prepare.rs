@@ -301,7 +301,7 @@ fn host_access_field(workload: &WorkloadSpec) -> &'static str {
         Some(_) if spec.needs_privilege() && !spec.options.cap_add.is_empty() => "cap_add",
         Some(_) => spec
             .vm()
-            .and_then(|vm| vm.host_file_field())
+            .and_then(|vm| vm.host_access_field())
             .unwrap_or("kind"),
         None if !spec.attached.paths.is_empty() => "volumes",
         None if spec

@@ -35,7 +35,7 @@ pub(super) async fn run(
         reachable.await.ok_or_else(cancelled)?;
     }
     registered.check_privilege(spec)?;
-    crate::storage::check_host_files(&shared.config, spec)?;
+    crate::storage::check_host_access(&shared.config, spec)?;
     let mut trees = StagedInputs::default();
     if !spec.is_sandbox() {
         let _span = Span::child("instance.fetch");

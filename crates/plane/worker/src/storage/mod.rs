@@ -28,7 +28,8 @@ const RECORDS_DIR: &str = "pool-disks";
 #[derive(PartialEq, Serialize, Deserialize)]
 struct DiskRecord {
     disk: StoredDisk,
-    /// The directory at the last start, for when the pool is not configured.
+    /// The directory at the last start, for when the pool is not configured. It is relative if
+    /// it is in the data directory, so that purging a copy of that spares the original.
     dir: PathBuf,
 }
 
@@ -62,8 +63,8 @@ pub(crate) fn refresh(shared: &WorkerShared) {
 }
 
 /// Repeats the scheduler's check, because the operator may have withdrawn the permission since.
-pub(crate) fn check_host_files(config: &Config, spec: &InstanceSpec) -> Result<(), String> {
-    match spec.vm().and_then(|vm| vm.host_file_setting()) {
+pub(crate) fn check_host_access(config: &Config, spec: &InstanceSpec) -> Result<(), String> {
+    match spec.vm().and_then(|vm| vm.host_access_setting()) {
         Some(setting) if !config.allow_plain => Err(format!(
             "this node does not allow {setting} without --allow-plain"
         )),
@@ -86,6 +87,7 @@ pub(crate) fn stage(
             name: disk.name.clone(),
             pool: disk.pool.clone(),
             size: disk.size,
+            origin: None,
         };
         open(&shared.config, stored)
             .map(|dir| (disk.name.to_string(), dir))
@@ -126,11 +128,17 @@ fn open(config: &Config, mut disk: StoredDisk) -> io::Result<PathBuf> {
         Some(old) => disk.size = disk.size.max(old.disk.size),
         None => create(&dir).map_err(|e| at(&dir, e))?,
     }
-    let new = DiskRecord { disk, dir };
+    let new = DiskRecord {
+        disk,
+        dir: dir
+            .strip_prefix(&config.data_dir)
+            .unwrap_or(&dir)
+            .to_owned(),
+    };
     if old.as_ref() != Some(&new) {
         replace(&path, &serde_json::to_vec(&new)?)?;
     }
-    Ok(new.dir)
+    Ok(dir)
 }
 
 /// Never creates the pool itself, which may be on a file system that is not mounted yet.
@@ -199,10 +207,10 @@ fn read(path: &Path) -> io::Result<DiskRecord> {
 
 /// Skips temporary files, and records that point at anything but their own directory.
 fn records(data_dir: &Path) -> impl Iterator<Item = DiskRecord> {
-    entries(&data_dir.join(RECORDS_DIR)).filter_map(|(name, path)| {
-        read(&path)
-            .ok()
-            .filter(|record| key(&record.disk) == name && record.dir.ends_with(&name))
+    entries(&data_dir.join(RECORDS_DIR)).filter_map(move |(name, path)| {
+        let mut record = read(&path).ok()?;
+        record.dir = data_dir.join(&record.dir);
+        (key(&record.disk) == name && record.dir.ends_with(&name)).then_some(record)
     })
 }
 

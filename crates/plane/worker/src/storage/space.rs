@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use prism_content::entries;
-use prism_types::{Bytes, NodeStorage, PoolSpace};
+use prism_types::{Bytes, DiskOrigin, NodeStorage, PoolSpace};
 
 use super::{dir_of, key, records};
 use crate::Config;
@@ -20,10 +20,11 @@ pub(super) fn measure(config: &Config) -> NodeStorage {
     disks.sort_by_cached_key(key);
     // By device, because pools may share a file system.
     let mut unwritten: BTreeMap<u64, u64> = BTreeMap::new();
-    for disk in &disks {
+    for disk in &mut disks {
         if let Some(dir) = dir_of(config, disk)
             && let Ok(meta) = dir.metadata()
         {
+            disk.origin = origin(&dir);
             let sum = unwritten.entry(meta.dev()).or_default();
             *sum = sum.saturating_add(disk.size.0.saturating_sub(written(&dir)));
         }
@@ -45,6 +46,10 @@ pub(super) fn measure(config: &Config) -> NodeStorage {
         pools: pools.collect(),
         disks,
     }
+}
+
+fn origin(dir: &Path) -> Option<DiskOrigin> {
+    serde_json::from_slice(&std::fs::read(dir.join(DiskOrigin::FILE)).ok()?).ok()
 }
 
 /// The allocated size of the largest file, which is the disk's image.

@@ -1,6 +1,6 @@
 //! Tests of disk directories in a temporary pool.
 
-use prism_types::{Bytes, NodeId};
+use prism_types::{Bytes, DiskOrigin, NodeId};
 use tempfile::TempDir;
 
 use super::*;
@@ -28,6 +28,7 @@ fn disk(workload: u64, size: u64) -> StoredDisk {
         name: "root".parse().unwrap(),
         pool: "fast".parse().unwrap(),
         size: Bytes(size),
+        origin: None,
     }
 }
 
@@ -95,4 +96,27 @@ fn a_purge_leaves_only_foreign_files_in_the_pool() {
         Vec::from_iter(entries(&pool).map(|(name, _)| name)),
         ["foreign"]
     );
+}
+
+#[test]
+fn a_disk_reports_the_origin_that_its_driver_wrote() {
+    let (_dir, config) = node();
+    let origin = prism_spec::DiskFormat::Raw.origin(None);
+    let file = open(&config, disk(1, 10)).unwrap().join(DiskOrigin::FILE);
+    fs::write(file, serde_json::to_vec(&origin).unwrap()).unwrap();
+    assert_eq!(space::measure(&config).disks[0].origin, Some(origin));
+}
+
+#[test]
+fn a_purge_of_a_moved_data_directory_spares_the_old_path() {
+    let (dir, mut config) = node();
+    let (pool, moved) = (config.data_dir.join("pool"), dir.path().join("moved"));
+    fs::create_dir_all(&pool).unwrap();
+    config.storage_pools.insert("fast".parse().unwrap(), pool);
+    let original = open(&config, disk(1, 10)).unwrap();
+    fs::rename(&config.data_dir, &moved).unwrap();
+    fs::create_dir_all(&original).unwrap();
+    remove_all_disks(&moved).unwrap();
+    assert!(original.exists());
+    assert_eq!(entries(&moved.join("pool")).count(), 0);
 }

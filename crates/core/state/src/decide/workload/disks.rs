@@ -36,6 +36,10 @@ fn destructive_change(
         if *new.pool != old.pool {
             return Some(format!("the disk {name} cannot move from the pool {} to {}; keep its pool, or remove the workload with its disks", old.pool, new.pool));
         }
+        let wanted = new.format.origin(new.image);
+        if let Some(origin) = old.origin.as_ref().filter(|origin| **origin != wanted) {
+            return Some(format!("the disk {name} was created as {origin} and cannot become {wanted}; keep those settings, or remove the workload with its disks"));
+        }
         (new.size < old.size).then(|| format!("the disk {name} cannot shrink from {0} to {1}; set its size to at least {0}", old.size, new.size))
     })
 }

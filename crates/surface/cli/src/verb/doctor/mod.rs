@@ -30,8 +30,9 @@ Examples:
 Each feature is tested directly, not inferred from version numbers. Exits with
 status 1 if a feature that sandboxes require is missing.
 
-The checks for virtual machines use PRISM_ALLOW_EMULATION, PRISM_MICROVM_KERNEL
-and PRISM_MICROVM_MODULES. For a running node, see `prismctl node get`.")]
+The checks for virtual machines use PRISM_ALLOW_EMULATION, PRISM_LIBVIRT_URI,
+PRISM_MICROVM_KERNEL and PRISM_MICROVM_MODULES. For a running node, see
+`prismctl node get`.")]
 pub struct DoctorArgs {}
 
 /// Where this account's server keeps its data.

@@ -1,0 +1,64 @@
+//! Placement of guests on nodes whose monitors lack features.
+
+use prism_spec::{ImageRef, IsolationSpec, JobSpec, VolumeSpec, parse_workload_file};
+use prism_state::{NodeRecord, infeasible_reason, instance_misfit};
+use prism_types::driver_feature::*;
+
+use crate::common::{World, array, node_id};
+
+fn node(kind: &str, missing: &[&str]) -> NodeRecord {
+    let world = World::new(1, 2);
+    let mut node = world.state.node(node_id(0)).unwrap().record().clone();
+    node.allow_plain = true;
+    node.offers.kinds.insert(kind.to_owned());
+    let driver = node.offers.drivers.entry(kind.to_owned()).or_default();
+    driver.monitors.insert("small-vmm".into(), "1".into());
+    driver.missing_features = missing.iter().copied().map(str::to_owned).collect();
+    node
+}
+
+fn vm_misfit(missing: &[&str], fields: &str) -> Option<String> {
+    let text = format!("workload: a\nkind: vm\ndisks: [{{path: /a.raw}}]\n{fields}");
+    let spec = parse_workload_file("a.yaml", text.as_bytes()).unwrap();
+    instance_misfit(&node("vm", missing), &spec.instance).map(|misfit| misfit.message)
+}
+
+#[test]
+fn a_missing_feature_rules_out_only_the_vms_that_need_it() {
+    for (feature, field, value) in [
+        (NETWORK_RULES, "network", "['a.example:80']"),
+        (SERVICE_NETWORK, "publish", "['8080:80']"),
+        (NAMED_NETWORKS, "networks", "[{network: lan}]"),
+        (FRACTIONAL_CPUS, "resources", "{cpu: 500m}"),
+        (SHARED_DIRECTORIES, "volumes", "['/srv/a:/data']"),
+    ] {
+        let setting = format!("{field}: {value}");
+        let why = vm_misfit(&[feature], &setting).unwrap();
+        assert!(why.contains(field) && why.contains("small-vmm"), "{why}");
+        assert_eq!(vm_misfit(&[], &setting), None);
+        assert_eq!(vm_misfit(&[feature], ""), None);
+    }
+}
+
+#[test]
+fn a_microvm_job_needs_shares_for_the_host_image_or_a_writable_path() {
+    let node = node("microvm", &[SHARED_DIRECTORIES]);
+    let pinned = ImageRef::Named(format!("a@sha256:{:064}", 0));
+    for (image, read_only, fits) in [
+        (ImageRef::Host, true, false),
+        (pinned.clone(), false, false),
+        (pinned, true, true),
+    ] {
+        let spec = JobSpec {
+            isolation: IsolationSpec::MicroVm,
+            image,
+            volumes: vec![VolumeSpec {
+                path: "/srv/a".into(),
+                at: "/data".into(),
+                read_only,
+            }],
+            ..array(1)
+        };
+        assert_eq!(infeasible_reason(&node, &spec).is_none(), fits);
+    }
+}

@@ -1,0 +1,13 @@
+//! The names in [`crate::DriverStatus::missing_features`]. They are strings so that a server can
+//! read the status of a newer node.
+
+/// Enforcing `network` rules.
+pub const NETWORK_RULES: &str = "network-rules";
+/// Joining the service network, which also carries published ports and routes.
+pub const SERVICE_NETWORK: &str = "service-network";
+/// Joining a network of the host other than `default`.
+pub const NAMED_NETWORKS: &str = "named-networks";
+/// Sharing the host's directories with a guest.
+pub const SHARED_DIRECTORIES: &str = "shared-directories";
+/// Limiting a guest to part of a CPU.
+pub const FRACTIONAL_CPUS: &str = "fractional-cpus";

@@ -31,6 +31,13 @@ pub(crate) fn inherit(
         spec.image = origin.image.clone();
     }
     if let Some(saved) = origin.memory.map(|memory| memory.resources) {
+        if spec.namespace != origin.namespace && !spec.cold_boot {
+            let message = format!(
+                "snapshot: its memory can hold secrets of namespace {}; set `cold_boot` (--cold-boot) to start from its files alone",
+                origin.namespace
+            );
+            return Err(ApiError::invalid(message).detail("field", "snapshot"));
+        }
         let (written, own) = (&body["resources"], &mut spec.resources);
         inherit_size(written, "cpu", &mut own.cpu, saved.cpu, spec.cold_boot)?;
         inherit_size(
@@ -106,6 +113,14 @@ mod tests {
         assert_eq!(error.details["field"], "resources.memory");
         let spec = from_memory_snapshot(body(true)).unwrap();
         assert_eq!(spec.resources.memory, Bytes::mib(1024));
+    }
+
+    #[test]
+    fn another_namespace_needs_a_cold_boot() {
+        let body = |cold: bool| json!({"namespace": "other", "cold_boot": cold});
+        let error = from_memory_snapshot(body(false)).unwrap_err();
+        assert_eq!(error.details["field"], "snapshot");
+        from_memory_snapshot(body(true)).unwrap();
     }
 
     #[test]

@@ -62,6 +62,34 @@ const WITHIN: &[(&str, &[&str])] = &[
         "prism-network",
         &["prism-http", "prism-sys", "prism-router"],
     ),
+    ("prism-guest", &["prism-vm-protocol"]),
+    (
+        "prism-jail",
+        &["prism-driver-native", "prism-vm-protocol", "prism-vmm"],
+    ),
+    (
+        "prism-driver-microvm",
+        &[
+            "prism-driver-native",
+            "prism-jail",
+            "prism-vm-protocol",
+            "prism-vmm",
+        ],
+    ),
+    (
+        "prism-shim",
+        &[
+            "prism-guest",
+            "prism-virtiofs",
+            "prism-vm-protocol",
+            "prism-vmm",
+        ],
+    ),
+    (
+        "prism-driver-vm",
+        &["prism-jail", "prism-vm-protocol", "prism-vmm"],
+    ),
+    ("prism-vmm", &["prism-vm-protocol"]),
     ("prism-telemetry", &["prism-http"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),

@@ -42,7 +42,7 @@ security_driver = "none"
 cgroup_controllers = []
 END
 cat >/etc/libvirt/qemu/networks/default.xml <<'END'
-<network>
+<network xmlns:dnsmasq="http://libvirt.org/schemas/network/dnsmasq/1.0">
   <name>default</name>
   <uuid>7b0f5c52-6d0e-4c55-9a53-1f1f3c1d0a01</uuid>
   <forward mode="open"/>
@@ -50,6 +50,7 @@ cat >/etc/libvirt/qemu/networks/default.xml <<'END'
   <ip address="192.168.122.1" netmask="255.255.255.0">
     <dhcp><range start="192.168.122.2" end="192.168.122.254"/></dhcp>
   </ip>
+  <dnsmasq:options><dnsmasq:option value="no-resolv"/></dnsmasq:options>
 </network>
 END
 ln -s ../default.xml /etc/libvirt/qemu/networks/autostart/

@@ -26,6 +26,8 @@ const ROOT_DISK: u8 = 1;
 const UPLOAD_DISK: u8 = 2;
 /// The first byte of a locally administered unicast address.
 const LOCAL_MAC: u8 = 0x02;
+/// The memory below the kernel's load address, and for its early allocations.
+const BOOT_RESERVE_MIB: u64 = 32;
 
 pub(crate) fn select_machine<'a>(
     support: &'a MicroVmSupport,
@@ -99,6 +101,19 @@ pub(crate) fn base_layout(
     }
 }
 
+/// A guest whose boot files overlap in memory hangs before it can print anything.
+fn check_memory(memory_mib: u64, files: &BootFiles) -> io::Result<()> {
+    // The kernel frees the initramfs only after unpacking it.
+    let bytes = files.kernel.metadata()?.len() + 2 * files.initramfs.metadata()?.len();
+    let needed = BOOT_RESERVE_MIB + bytes.div_ceil(1 << 20);
+    if memory_mib < needed {
+        return Err(io::Error::other(format!(
+            "its kernel needs at least {needed}Mi of memory, but it has {memory_mib}Mi; raise `resources.memory`"
+        )));
+    }
+    Ok(())
+}
+
 /// Mounts the boot files in the jail and completes the guest's root. Call this after adding mounts.
 pub(crate) fn build_machine(
     layout: &mut GuestLayout,
@@ -106,6 +121,7 @@ pub(crate) fn build_machine(
     files: &BootFiles,
     writable: Disk,
 ) -> io::Result<Machine> {
+    check_memory(profile.memory_mib, files)?;
     let (jail, setup) = (&mut layout.jail, &mut layout.guest.setup);
     let mut disks = vec![
         writable,

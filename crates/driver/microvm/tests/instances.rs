@@ -23,6 +23,7 @@ pub const CASES: &[TestCase] = cases![
     volumes_are_shared_and_prevent_memory_snapshots,
     secrets_reach_the_guest_but_no_disk,
     a_guest_that_fails_to_boot_never_counts_as_running,
+    a_guest_too_small_for_its_kernel_is_refused,
     the_native_driver_does_not_adopt_guests,
 ];
 
@@ -230,6 +231,20 @@ fn a_guest_that_fails_to_boot_never_counts_as_running() {
     let report = rig.wait_exit(FIRST, since);
     assert_eq!(report.cause, StopCause::StartFailed, "{report:?}");
     assert!(report.detail.contains("/dev/vda"), "{report:?}");
+}
+
+fn a_guest_too_small_for_its_kernel_is_refused() {
+    let rig = Rig::open(MicroVmFixture::create());
+    let (mut spec, staged) = (
+        microvm_spec(None),
+        StagedInstance::new(DiskSource::Empty, rig.logs(FIRST)),
+    );
+    spec.resources.memory = Bytes::mib(72);
+    let refused = rig.call(rig.driver.prepare(FIRST, &spec, &staged));
+    assert!(refused.unwrap_err().to_string().contains("72Mi"));
+    spec.resources.memory = Bytes::mib(128);
+    rig.start_spec(FIRST, &spec, &staged);
+    assert_eq!(run(&rig, FIRST, "echo up"), "up\n");
 }
 
 fn the_native_driver_does_not_adopt_guests() {

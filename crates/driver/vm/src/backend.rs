@@ -92,6 +92,11 @@ pub trait VmBackend: Debug + Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The DNS server that resolves service names, if the guest is on the service network.
+    fn service_resolver(&self, _plan: &VmPlan<'_>) -> Option<IpAddr> {
+        None
+    }
+
     /// The guest's addresses according to the host: leases, or else neighbours. If there are none,
     /// the driver uses those that the guest agent reports.
     fn addresses(&self, _id: InstanceId) -> DriverResult<Vec<IpAddr>> {

@@ -122,7 +122,8 @@ impl VmHost {
             frozen: false,
         };
         self.save_record(id, &record)?;
-        seed::add_cloud_init(&mut attachments.files, vm, &plan);
+        let resolver = self.backend.service_resolver(&plan);
+        seed::add_cloud_init(&mut attachments.files, vm, &plan, resolver);
         files::remove(&record.seed)?;
         seed::write(&record.seed, &attachments.files).context("write", &record.seed)?;
         self.backend.prepare(id, &plan)

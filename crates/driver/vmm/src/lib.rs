@@ -18,6 +18,7 @@ use prism_vm_protocol::machine::MonitorKind;
 
 pub use firecracker::FIRECRACKER_MAX_CPUS;
 pub use monitor::{Monitor, MonitorConfig, ShutdownCause};
+pub use qemu::user_network::user_network_resolver;
 
 /// Returns the controller for a monitor that is not yet spawned.
 pub fn create(kind: MonitorKind, config: MonitorConfig) -> io::Result<Box<dyn Monitor>> {

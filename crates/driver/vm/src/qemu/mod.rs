@@ -184,6 +184,12 @@ impl VmBackend for QemuBackend {
         agent::exchange(&socket, command, timeout).map_err(failed_to("use the guest agent"))
     }
 
+    fn service_resolver(&self, plan: &VmPlan<'_>) -> Option<IpAddr> {
+        plan.staged.service.as_ref()?;
+        let guest = *network::addresses(&plan.interfaces).first()?;
+        Some(prism_vmm::user_network_resolver(guest).into())
+    }
+
     fn fixed_addresses(&self, plan: &VmPlan<'_>) -> Vec<IpAddr> {
         network::addresses(&plan.interfaces)
             .into_iter()

@@ -1,5 +1,7 @@
 //! The four files that cloud-init reads. They are written as JSON, which is valid YAML.
 
+use std::net::IpAddr;
+
 use prism_spec::{InstanceSpec, VmLogin, VmSpec};
 use prism_types::service_net::DOMAIN;
 use serde_json::{Value, json};
@@ -8,12 +10,17 @@ use super::SeedFiles;
 use super::attachments::key_lines;
 use crate::backend::VmPlan;
 
-pub(crate) fn add_cloud_init(files: &mut SeedFiles, vm: &VmSpec, plan: &VmPlan<'_>) {
+pub(crate) fn add_cloud_init(
+    files: &mut SeedFiles,
+    vm: &VmSpec,
+    plan: &VmPlan<'_>,
+    resolver: Option<IpAddr>,
+) {
     let login = vm.login.clone().unwrap_or_default();
     let meta_data = json!({"instance-id": plan.uuid, "local-hostname": hostname(plan.spec), "public-keys": key_lines(&login)});
     for (name, text) in [
         ("meta-data", meta_data.to_string()),
-        ("network-config", network_config(plan).to_string()),
+        ("network-config", network_config(plan, resolver).to_string()),
         ("vendor-data", vendor_data(&login)),
         (
             "user-data",
@@ -35,7 +42,7 @@ fn hostname(spec: &InstanceSpec) -> &str {
         .unwrap_or(VmSpec::KIND)
 }
 
-fn network_config(plan: &VmPlan<'_>) -> Value {
+fn network_config(plan: &VmPlan<'_>, resolver: Option<IpAddr>) -> Value {
     let mut ethernets = json!({});
     for (index, interface) in plan.interfaces.iter().enumerate() {
         let name = format!("eth{index}");
@@ -47,10 +54,10 @@ fn network_config(plan: &VmPlan<'_>) -> Value {
             "dhcp-identifier": "mac",
         });
     }
-    if plan.staged.service.is_some() {
-        // systemd-resolved does not look up names without a dot.
-        ethernets["eth0"]["nameservers"] =
-            json!({"search": [format!("{}.{DOMAIN}", plan.spec.namespace)]});
+    if let Some(resolver) = resolver {
+        // systemd-resolved does not look up names without a dot, and cloud-init refuses a search
+        // domain without a server.
+        ethernets["eth0"]["nameservers"] = json!({"addresses": [resolver], "search": [format!("{}.{DOMAIN}", plan.spec.namespace)]});
     }
     json!({"version": 2, "ethernets": ethernets})
 }

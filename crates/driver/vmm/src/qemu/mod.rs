@@ -3,7 +3,7 @@
 mod arguments;
 mod migration;
 mod qmp;
-mod user_network;
+pub mod user_network;
 
 use std::fs::File;
 use std::io;

@@ -14,13 +14,10 @@ const BIND_ATTEMPTS: usize = 3;
 
 /// The value of `-netdev`, without an ID.
 pub fn options(guest: Ipv4Addr, forwards: &[PortForward]) -> String {
-    let [a, b, c, last] = guest.octets();
+    let [a, b, c, _] = guest.octets();
     let net = format!("{a}.{b}.{c}");
-    let (host, dns) = if matches!(last, 2 | 3) {
-        (253, 254)
-    } else {
-        (2, 3)
-    };
+    let dns = user_network_resolver(guest).octets()[3];
+    let host = dns - 1;
     let mut options =
         format!("user,ipv6=off,net={net}.0/24,host={net}.{host},dns={net}.{dns},dhcpstart={guest}");
     let mut forwards = forwards.to_vec();
@@ -31,6 +28,12 @@ pub fn options(guest: Ipv4Addr, forwards: &[PortForward]) -> String {
         PortForward::Udp(port) => format!(",hostfwd=udp::{port}-{guest}:{port}"),
     }));
     options
+}
+
+/// The DNS server on a guest's user-mode network. The gateway has the address before it.
+pub fn user_network_resolver(guest: Ipv4Addr) -> Ipv4Addr {
+    let [a, b, c, last] = guest.octets();
+    Ipv4Addr::new(a, b, c, if matches!(last, 2 | 3) { 254 } else { 3 })
 }
 
 /// Connects through the first user-mode interface. QEMU accepts before it contacts the guest, so

@@ -30,7 +30,9 @@ fn on_qemu(script: &str) {
 fn on_libvirt(scripts: &[&str]) {
     let launcher = format!("'{}' ", Place::repo("test/guests/with-libvirt.sh"));
     // libvirt runs QEMU as another user, who must reach the data directory.
-    let prepare = "mkdir s1; chmod 755 .. . s1; export PRISM_LIBVIRT_URI=qemu:///system";
+    // It also fails on mounts that are hidden under the namespace's own `/dev`.
+    let prepare = "mkdir s1; chmod 755 .. . s1; export PRISM_LIBVIRT_URI=qemu:///system
+mount --move /dev ../dev; umount -Rl /dev; mount --move ../dev /dev";
     run_with(&launcher, prepare, scripts);
 }
 
@@ -58,11 +60,6 @@ fn the_persys_spec_runs_over_grpc_on_libvirt() {
 #[test]
 fn an_ordinary_accounts_vm_outlives_prismd_and_is_healed() {
     run_with(AS_ACCOUNT, "", &["healing"]);
-}
-
-#[test]
-fn a_vm_outlives_prismd_and_is_healed() {
-    on_qemu("healing");
 }
 
 #[test]

@@ -17,8 +17,9 @@ in_vm() {
 boot_debian() { echo open-sesame | prismctl secret set key; wl apply web.yaml; }
 check_guest() {
     same "$(in_vm 'hostname; sudo cat /var/runs /run/prism/env /etc/key' | xargs)" 'web once KEY=open-sesame open-sesame'
+    lacks Traceback logs
     # The image has 1 GiB, and the default disk has 10.
-    (($(get instances.0.guest.disks.0.filesystem_size | numfmt --from=auto) > 9 << 30))
+    (($(get instances.0.guest.disks.0.filesystem_bytes) > 9 << 30))
 }
 check_console() {
     soon says 'web login:' logs

@@ -12,11 +12,12 @@ tiny_vm() {
 last_boot() { logs | grep -ao 'guest: run [0-9]' | tail -n 1; }
 booted() { soon says "run $1" last_boot; }
 
-# process_tree PID...
-process_tree() { local process; for process; do echo "$process"; process_tree $(pgrep -P "$process"); done; }
-# The processes of this test that outlive prismd.
-detached_processes() { process_tree $(pgrep -f " (supervise|proxy|router) $PWD/") | sort -u; }
-qemu_pid() { ps -o pid=,comm= $$ $(detached_processes) | awk '/qemu/ { print $1 }'; }
+# detached_processes [NAME] prints the PIDs of this test's processes that outlive prismd.
+detached_processes() {
+    ps -eHww -o pid=,ppid=,args= | awk -v root=" (supervise|proxy|router) $PWD/" -v name="${1:-.}" '
+        $0 ~ root || $2 in found { found[$1]; if ($3 ~ name) print $1 }'
+}
+qemu_pid() { detached_processes qemu-system; }
 
 # leftovers PATTERN lists the matching files, cgroups and mounts.
 leftovers() { { find .. /run /dev/shm /sys/fs/cgroup 2> /dev/null || true; cat /proc/mounts; } | sed -En "/$1/p"; }

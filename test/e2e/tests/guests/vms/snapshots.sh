@@ -7,4 +7,3 @@ wl snapshot restore web first; wl start web
 boots() { logs | grep -ao 'guest: run [0-9]' | tr -dc 0-9; }
 soon says '^122$' boots
 wl snapshot rm web first; lacks first wl snapshot ls web
-remove_vm

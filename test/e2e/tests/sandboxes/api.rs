@@ -215,8 +215,13 @@ fn a_sandbox_sees_no_network_and_no_other_process() {
     let sandbox = Box::new(&server, json!({}));
     let (_, out, _) = sandbox.sh("cut -d: -f1 /proc/net/dev | tail -n +3 | tr -d ' '");
     assert_eq!(out.trim(), "lo");
-    let (_, out, _) = sandbox.sh("ls -d /proc/[0-9]* | wc -l");
+    // A guest also lists its kernel's threads, which have no memory of their own.
+    let (_, out, _) = sandbox.sh("grep -ls VmSize /proc/[0-9]*/status | wc -l");
     assert!(out.trim().parse::<u32>().expect("a number") < 12, "{out}");
+    if ISOLATION.name == "microvm" {
+        // Root is unrestricted on the guest's own kernel.
+        return;
+    }
     let (_, out, _) = sandbox.sh("grep -E '^(CapEff|NoNewPrivs|Seccomp):' /proc/self/status");
     // What root needs for the files and processes of its own sandbox, and nothing more.
     assert!(out.contains("CapEff:\t00000000000000fb"), "{out}");

@@ -4,6 +4,7 @@
 mod device;
 mod operations;
 mod share;
+mod versions;
 
 use std::io;
 use std::os::unix::net::UnixListener;

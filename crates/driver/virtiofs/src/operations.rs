@@ -2,7 +2,7 @@
 
 use std::ffi::CStr;
 use std::io::Result;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use fuse_backend_rs::abi::fuse_abi::{CreateIn, stat64, statvfs64};
 use fuse_backend_rs::api::filesystem::{
@@ -163,7 +163,14 @@ impl FileSystem for SharedDirectory {
         fuse_flags: u32,
     ) -> Result<(Option<u64>, OpenOptions, Option<u32>)> {
         let flags = flags & !(IGNORED_FLAGS | OFlags::PATH.bits());
-        self.files.open(ctx, inode, flags, fuse_flags)
+        let (handle, mut options, backing) = self.files.open(ctx, inode, flags, fuse_flags)?;
+        if let Ok((attr, _)) = self.files.getattr(ctx, inode, handle) {
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+            let changed = (attr.st_ctime, attr.st_ctime_nsec);
+            let is_unchanged = self.versions.record_open(inode, changed, now.cast_signed());
+            options.set(OpenOptions::KEEP_CACHE, is_unchanged);
+        }
+        Ok((handle, options, backing))
     }
 
     fn opendir(&self, ctx: &Context, inode: u64, _: u32) -> Result<(Option<u64>, OpenOptions)> {

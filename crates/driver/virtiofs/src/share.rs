@@ -12,6 +12,8 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
+use crate::versions::FileVersions;
+
 /// How long the guest may miss changes that others make.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Each one pins about 2 KiB of host memory, which counts against the jail's limit.
@@ -19,6 +21,7 @@ const MAX_CACHED_INODES: u64 = 16_384;
 
 pub(crate) struct SharedDirectory {
     pub(crate) files: PassthroughFs,
+    pub(crate) versions: FileVersions,
     /// Duplicated to find the lowest free descriptor.
     root: OwnedFd,
     /// Descriptors for inodes that the guest only caches. The rest are for open files.
@@ -43,6 +46,7 @@ impl SharedDirectory {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         Ok(Self {
             files,
+            versions: FileVersions::default(),
             root: rustix::fs::open(root, flags, Mode::empty())?,
             cache_budget: MAX_CACHED_INODES.min(limit / 2),
         })

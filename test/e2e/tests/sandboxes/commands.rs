@@ -71,7 +71,7 @@ for verb in ["sandbox exec box", "job submit --wait", "run"]:
     pid, window = pty.fork()
     if pid == 0:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-        os.execlp("bash", "bash", "-c", f"for s in 600 0; do prismctl {verb} -- sh -c \"echo up; sleep $s\"; touch went-on; done")
+        os.execlp("bash", "bash", "-c", f"for s in 600 0; do prismctl {verb} -- sh -c \"sleep $s & echo up; wait\"; touch went-on; done")
     said = b""
     while b"up" not in said and b"running" not in said: said += os.read(window, 9999)
     os.write(window, b"\x03")

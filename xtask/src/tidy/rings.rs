@@ -89,7 +89,7 @@ const WITHIN: &[(&str, &[&str])] = &[
         "prism-driver-vm",
         &["prism-jail", "prism-vm-protocol", "prism-vmm"],
     ),
-    ("prism-vmm", &["prism-vm-protocol"]),
+    ("prism-vmm", &["prism-driver-microvm", "prism-vm-protocol"]),
     ("prism-telemetry", &["prism-http"]),
     ("prism-raft", &["prism-faults"]),
     ("prism-gateway", &["prism-control", "prism-pki"]),

@@ -63,9 +63,9 @@ fn each_trial_of_a_sweep_has_its_own_guest() {
 #!/bin/sh
 printf '{"score": %s, "boot": "%s"}\n' \$PRISM_PARAM_X \$(cat $boot_id)
 END
-echo '{sweep: s, script: trial.sh, image: busybox, space: {x: {choice: [1, 3, 2]}}, search: grid,
+echo '{sweep: s, isolation: microvm, script: trial.sh, image: busybox, space: {x: {choice: [1, 3, 2]}}, search: grid,
     objective: {maximize: score}, resources: {cpu: 1, memory: 128Mi}}' > s.yaml
-prismctl run s.yaml --isolation microvm -o json > sweep; same "$(field best.point.x < sweep)" 3
+prismctl run s.yaml -o json > sweep; same "$(field best.point.x < sweep)" 3
 same "$(for n in 0 1 2; do field completed.$n.result.boot < sweep; done | sort -u | wc -l)" 3"#,
     );
 }

@@ -36,4 +36,4 @@ job() {
     echo "{job: it, isolation: microvm, image: ${image:-busybox}, python: none, resources: {cpu: 1, memory: 128Mi}, $1}" > it.yaml
     prismctl run it.yaml --new
 }
-result_has() { same "$(prismctl job results it -o json | field "$1")" "$2"; }
+result_has() { same "$(prismctl job results it -o ndjson | field "$1")" "$2"; }

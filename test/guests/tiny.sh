@@ -7,8 +7,9 @@
 #   power_off  powers off
 #   panic      prints "giving up" and signals a kernel panic
 #   greet      Linux with DHCP; sends "hello" to clients of port 8080
+#   serve      like greet; also echoes UDP on port 7, and keeps copying `in` to `out` in two volumes
 #
-# All but the last are boot sectors and only need binutils. `greet` needs the output of build.sh.
+# The boot sectors only need binutils. The two Linux guests need the output of build.sh.
 set -euo pipefail
 name=$1 file=$(realpath -m "$2") guests=/opt/prism-test/guests PATH=$PATH:/usr/sbin
 work=$(mktemp -d)
@@ -80,15 +81,39 @@ END
     truncate -s 1M disk
 }
 
+add_servers() {
+    cc -static -s -o root/udp-echo -x c - <<'END'
+#include <netinet/in.h>
+int main(void) {
+    struct sockaddr_in peer = {AF_INET, htons(7)};
+    socklen_t size = sizeof peer;
+    char data[512];
+    int fd = socket(AF_INET, SOCK_DGRAM, 0), count;
+    bind(fd, (void *)&peer, size);
+    while ((count = recvfrom(fd, data, sizeof data, 0, (void *)&peer, &size)) >= 0)
+        sendto(fd, data, count, 0, (void *)&peer, size);
+}
+END
+    cat >>root/init <<'END'
+/busybox mknod /dev/null c 1 3
+/udp-echo &
+for tag in volume0 volume1; do
+    /busybox mkdir $tag
+    /busybox mount -t virtiofs $tag $tag && while /busybox cp $tag/in $tag/out; do /busybox sleep 1; done &
+done
+END
+}
+
 linux() {
     mkdir root
     cp /bin/busybox root/
     printf '%s\n' '#!/busybox sh' '[ $1 != bound ] || /busybox ifconfig eth0 $ip netmask $subnet' >root/lease
     echo '#!/busybox sh' >root/init
-    for module in $(grep -E '/virtio_(pci|net)\.ko:' $guests/modules/modules.dep | tr -s ': ' '\n' | tac | awk '!seen[$0]++'); do
+    for module in $(grep -E "/($1)\.ko:" $guests/modules/modules.dep | tr -s ': ' '\n' | tac | awk '!seen[$0]++'); do
         cp "$guests/modules/$module" root/
         echo "/busybox insmod /${module##*/}" >>root/init
     done
+    if [ "$name" = serve ]; then add_servers; fi
     printf '/busybox %s\n' 'ifconfig eth0 up' 'udhcpc -q -s /lease' 'nc -ll -p 8080 -e /busybox printf hello' >>root/init
     chmod +x root/{init,lease}
     (cd root && find . | busybox cpio -o -H newc 2>/dev/null) >initrd
@@ -98,5 +123,9 @@ linux() {
     syslinux --install disk
 }
 
-if [ "$name" = greet ]; then linux; else boot_sector; fi
+case $name in
+greet) linux 'virtio_pci|virtio_net' ;;
+serve) linux 'virtio_pci|virtio_net|virtiofs' ;;
+*) boot_sector ;;
+esac
 install -m 644 disk "$file"

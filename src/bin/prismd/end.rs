@@ -57,9 +57,10 @@ pub(crate) fn end(
             let nothing = FileOp::Discard(data.join("worker/scratch/none"));
             let _ = files.run(users.as_deref(), &nothing);
         }
+        // A VM needs its sidecar to flush its volumes.
+        let vms = prism_daemon::end_libvirt_vms(data, removes);
         runtime.shutdown();
         let containers = prism_daemon::end_containers(data, removes);
-        let vms = prism_daemon::end_libvirt_vms(data, removes);
         // The proxy stops last, but also when the Docker engine is unreachable.
         prism_daemon::end_proxy(data)?;
         let (containers, vms) = (containers?, vms?);

@@ -46,7 +46,10 @@ pub struct Jail {
     pub stdin: bool,
     /// Whether the jail has a tap device for the guest.
     pub tap: bool,
-    monitor: InstalledMonitor,
+    arguments: Vec<String>,
+    monitor_path: PathBuf,
+    uses_kvm: bool,
+    may_serve_virtiofs: bool,
     resources: Resources,
 }
 
@@ -59,7 +62,27 @@ impl Jail {
         cpu: MilliCpu,
         memory: Bytes,
     ) -> Self {
-        let mut jail = Self {
+        let arguments = vec!["shim".to_owned(), RUN_DIR.to_owned()];
+        let mut jail = Self::without_monitor(helper, arguments, dir, cpu, memory);
+        jail.uses_kvm = !monitor.emulated;
+        jail.may_serve_virtiofs = monitor.kind != MonitorKind::Firecracker;
+        jail.monitor_path = match monitor.path.starts_with("/usr") {
+            true => monitor.path.clone(),
+            false => jail.mount(&monitor.path, monitor.kind.name(), true),
+        };
+        jail
+    }
+
+    /// A jail that runs `prism-vm` with `arguments`, for a guest whose monitor runs elsewhere. It has
+    /// the guest's limits, because a virtiofs server is charged for guest pages that it touches first.
+    pub fn without_monitor(
+        helper: &Path,
+        arguments: Vec<String>,
+        dir: &RunDir,
+        cpu: MilliCpu,
+        memory: Bytes,
+    ) -> Self {
+        Self {
             volumes: vec![
                 Volume {
                     path: dir.path().to_owned(),
@@ -76,22 +99,21 @@ impl Jail {
             env: Env::default(),
             stdin: false,
             tap: false,
-            monitor: monitor.clone(),
+            arguments,
+            monitor_path: PathBuf::new(),
+            uses_kvm: false,
+            may_serve_virtiofs: true,
             resources: with_monitor_overhead(Resources {
                 cpu,
                 memory,
                 ..Resources::default()
             }),
-        };
-        if !monitor.path.starts_with("/usr") {
-            jail.monitor.path = jail.mount(&monitor.path, monitor.kind.name(), true);
         }
-        jail
     }
 
     /// The monitor's executable in the jail.
     pub fn monitor_path(&self) -> PathBuf {
-        self.monitor.path.clone()
+        self.monitor_path.clone()
     }
 
     /// Mounts a file or directory at `name` under [`MOUNTS`], and returns that path.
@@ -125,7 +147,7 @@ impl Jail {
         self.env
             .set(GRACE_VARIABLE, grace_text(with_shutdown_time(grace)));
         let devices = [
-            (!self.monitor.emulated).then_some("/dev/kvm"),
+            self.uses_kvm.then_some("/dev/kvm"),
             self.tap.then_some("/dev/net/tun"),
         ];
         let workload = id.is_instance().then(|| WorkloadOptions {
@@ -140,7 +162,7 @@ impl Jail {
         let mut limits = Limits::new(&self.resources, MAX_THREADS, log_bytes);
         // A virtiofs server holds a descriptor for each inode that the guest caches. Firecracker
         // has no virtiofs, and allocates a descriptor table as large as the limit.
-        if self.monitor.kind != MonitorKind::Firecracker {
+        if self.may_serve_virtiofs {
             limits.nofile = 0;
         }
         Launch {
@@ -156,7 +178,7 @@ impl Jail {
                 bytes: SCRATCH_SIZE,
             },
             program: Some(Program {
-                argv: [HELPER, "shim", RUN_DIR].map(str::to_owned).into(),
+                argv: [vec![HELPER.to_owned()], self.arguments].concat(),
                 env: self.env,
                 cwd: TASK_DIR.to_owned(),
                 stdin: self.stdin,

@@ -1,8 +1,8 @@
 //! Serves the control socket.
 
 use std::io;
-use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsFd;
+use std::net::TcpStream;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ fn save(shim: &Shim, directory: &Path) -> io::Result<()> {
     shim.link.save(shim, directory)
 }
 
-fn receive_listener(client: &UnixStream) -> io::Result<TcpListener> {
+pub fn receive_listener<L: From<OwnedFd>>(client: &UnixStream) -> io::Result<L> {
     prism_vmm::wait::until(
         "the listener",
         REQUEST_TIMEOUT,
@@ -112,7 +112,7 @@ fn receive_listener(client: &UnixStream) -> io::Result<TcpListener> {
             received => received,
         },
     )
-    .map(TcpListener::from)
+    .map(L::from)
 }
 
 fn unsupported(message: &str) -> io::Error {

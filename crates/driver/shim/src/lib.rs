@@ -1,5 +1,6 @@
 //! The `prism-vm` program: the shim that runs a monitor, the host stub of a guest's command, the
-//! virtiofs server and a microVM's init. It uses threads and blocking I/O to stay small.
+//! virtiofs server, a libvirt VM's sidecar and a microVM's init. It uses threads and blocking I/O
+//! to stay small.
 
 mod console;
 mod control;
@@ -10,6 +11,7 @@ mod processes;
 mod program;
 mod report;
 mod shim;
+mod sidecar;
 mod stub;
 mod threads;
 
@@ -35,6 +37,7 @@ pub fn main() -> ExitCode {
             Some((directory, request)) => Ok(stub::run(&directory, request)),
             None => Ok(usage_error()),
         },
+        [_, "sidecar", directory, ref tasks @ ..] => sidecar::run(directory.as_ref(), tasks),
         [_, "virtiofs", root] => serve_share(root),
         [_, "--version" | "-V"] => {
             println!("prism-vm {}", env!("CARGO_PKG_VERSION"));

@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use prism_driver::{DriverResult, EventSink, InventoryEntry, ObservedRun, StagedInstance, Usage};
+use prism_jail::Jail;
 use prism_spec::InstanceSpec;
-use prism_types::{InstanceId, Millis};
-use prism_vm_protocol::machine::{Disk, MacAddress, Uefi};
+use prism_types::{InstanceId, Millis, PortProtocol};
+use prism_vm_protocol::machine::{Disk, MacAddress, PortForward, Uefi};
 use serde_json::Value;
 
 /// The port of a guest's SSH server.
@@ -159,6 +160,20 @@ impl VmPlan<'_> {
     /// The SMBIOS serial number. It keeps cloud-init from probing metadata services, and delays
     /// user data until the network is up.
     pub const SERIAL: &'static str = "ds=nocloud;dsmode=net";
+
+    /// The declared and published ports.
+    pub(crate) fn forwards(&self) -> BTreeSet<PortForward> {
+        let (declared, published) = (&self.spec.service.ports, &self.spec.attached.publish);
+        declared
+            .iter()
+            .map(|port| (port.protocol, port.port))
+            .chain(published.iter().map(|port| (port.protocol, port.inside)))
+            .map(|(protocol, port)| match protocol {
+                PortProtocol::Tcp => PortForward::Tcp(port),
+                PortProtocol::Udp => PortForward::Udp(port),
+            })
+            .collect()
+    }
 }
 
 /// A virtio network interface.
@@ -184,4 +199,14 @@ pub struct SharedDirectory {
     /// Whether the backend must not follow symbolic links in `path`. Other work can replace a
     /// volume's subpath with a link at any time.
     pub is_subpath: bool,
+}
+
+impl SharedDirectory {
+    /// Mounts the directory in a jail, and returns its path there.
+    pub(crate) fn mount(&self, jail: &mut Jail) -> PathBuf {
+        let path = jail.mount(&self.path, &self.tag, self.read_only);
+        jail.subpath_mounts
+            .extend(self.is_subpath.then(|| path.clone()));
+        path
+    }
 }

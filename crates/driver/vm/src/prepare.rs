@@ -34,6 +34,11 @@ impl VmHost {
         }
         let vm = vm_of(spec)?;
         self.backend.check(spec)?;
+        if spec.service.all_ports {
+            return Err(DriverError::Unsupported(
+                "ports: a VM cannot open `all`; list the ports".to_owned(),
+            ));
+        }
         match staged.disk {
             DiskSource::Empty => self.remove_instance_files(id)?,
             DiskSource::Existing => {}

@@ -13,12 +13,15 @@ use crate::workloads::script;
 
 /// Runs `prepare` as root, then the named scripts behind the command prefix `launcher`.
 fn run_with(launcher: &str, prepare: &str, scripts: &[&str]) {
-    let mut lines = format!("guests={GUESTS}\n{}{HELPERS}", shell_settings());
+    let tiny = Place::repo("test/guests/tiny.sh");
+    let mut lines = format!(
+        "guests={GUESTS} tiny='{tiny}'\n{}{HELPERS}",
+        shell_settings()
+    );
     for name in ["helpers"].iter().chain(scripts) {
         let path = Place::repo(&format!("test/e2e/tests/guests/vms/{name}.sh"));
         lines += &fs::read_to_string(path).unwrap();
     }
-    let tiny = Place::repo("test/guests/tiny.sh");
     let prepare = format!("mkdir images; '{tiny}' count images/count\n{prepare}");
     on_machine_as(launcher, &prepare, &script(&(lines + SHUTDOWN)));
 }
@@ -45,6 +48,16 @@ fn debian_boots_survives_crashes_and_is_removed_on_qemu() {
 #[test]
 fn debian_boots_survives_crashes_and_is_removed_on_libvirt() {
     on_libvirt(&["debian", "debian-libvirt"]);
+}
+
+#[test]
+fn libvirt_ports_outlive_prismd_and_are_healed() {
+    on_libvirt(&["libvirt-ports"]);
+}
+
+#[test]
+fn libvirt_volumes_outlive_prismd() {
+    on_libvirt(&["libvirt-volumes"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Builds the domain XML of a run.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prism_driver::{DriverError, DriverResult};
 use prism_vm_protocol::machine::{Disk, DiskFormat};
@@ -13,6 +13,7 @@ pub(super) fn domain_xml(
     plan: &VmPlan<'_>,
     emulated: bool,
     log: &Path,
+    share_sockets: &[PathBuf],
 ) -> DriverResult<String> {
     // The default model, qemu64, lacks instructions that current distributions require.
     let (accelerator, cpu) = if emulated {
@@ -44,9 +45,30 @@ pub(super) fn domain_xml(
         tag("on_poweroff").text("destroy"),
         tag("on_reboot").text("restart"),
         tag("on_crash").text("destroy"),
-        devices(plan, log)?,
+        devices(plan, log)?.with(filesystems(plan, share_sockets)?),
     ]);
-    Ok(domain.to_string())
+    // A virtiofs server maps the guest's memory.
+    let shared_memory = tag("memoryBacking").with([
+        tag("source").attr("type", "memfd"),
+        tag("access").attr("mode", "shared"),
+    ]);
+    Ok(domain
+        .with((!plan.shares.is_empty()).then_some(shared_memory))
+        .to_string())
+}
+
+fn filesystems(plan: &VmPlan<'_>, sockets: &[PathBuf]) -> DriverResult<Vec<Element>> {
+    plan.shares
+        .iter()
+        .zip(sockets)
+        .map(|(share, socket)| {
+            Ok(tag("filesystem").attr("type", "mount").with([
+                tag("driver").attr("type", "virtiofs").attr("queue", 1024),
+                tag("source").attr("socket", path_text(socket)?),
+                tag("target").attr("dir", &share.tag),
+            ]))
+        })
+        .collect()
 }
 
 fn firmware(plan: &VmPlan<'_>) -> DriverResult<Element> {

@@ -12,6 +12,7 @@ mod network;
 mod removal;
 mod rpc;
 mod run;
+mod sidecar;
 mod start;
 mod support;
 mod watch;
@@ -33,6 +34,7 @@ use network::NetworkLink;
 pub use rpc::check_uri;
 use rpc::{Domain, LibvirtClient};
 use run::DomainRun;
+pub use sidecar::SidecarJails;
 use start::PreparedRun;
 use support::HostCapabilities;
 
@@ -64,6 +66,7 @@ pub struct LibvirtBackend {
 struct LibvirtHost {
     config: LibvirtConfig,
     client: LibvirtClient,
+    sidecars: Option<SidecarJails>,
     capabilities: Mutex<Option<(Instant, HostCapabilities)>>,
     events: Mutex<Option<EventSink>>,
     prepared: Mutex<BTreeMap<InstanceId, PreparedRun>>,
@@ -75,14 +78,15 @@ struct LibvirtHost {
 }
 
 impl LibvirtBackend {
-    /// Creates the backend without connecting to libvirtd.
-    pub fn open(mut config: LibvirtConfig) -> DriverResult<Self> {
+    /// Creates the backend without connecting to libvirtd. Ports and directory volumes need `sidecars`.
+    pub fn open(mut config: LibvirtConfig, sidecars: Option<SidecarJails>) -> DriverResult<Self> {
         for dir in [&mut config.data_dir, &mut config.dir] {
             *dir = std::path::absolute(&dir).context("resolve", dir)?;
         }
         let host = Arc::new(LibvirtHost {
             client: LibvirtClient::new(&config.uri).map_err(DriverError::Invalid)?,
             config,
+            sidecars,
             capabilities: Mutex::default(),
             events: Mutex::default(),
             prepared: Mutex::default(),

@@ -22,7 +22,10 @@ impl LibvirtHost {
     pub(super) fn destroy(&self, id: InstanceId) -> DriverResult<()> {
         let _exclusive = self.locks.lock(id);
         self.forget(id)?;
-        self.remove_domain(id)
+        self.remove_domain(id)?;
+        self.sidecars
+            .iter()
+            .try_for_each(|all| all.jails.destroy(id))
     }
 
     pub(super) fn remove_leftovers(&self, keep: &BTreeSet<InstanceId>) -> DriverResult<()> {
@@ -31,7 +34,10 @@ impl LibvirtHost {
             prism_content::entries(SEED_PARENT.as_ref())
                 .filter_map(|(name, _)| self.parse_name(&name)),
         );
-        ids.difference(keep).try_for_each(|id| self.destroy(*id))
+        ids.difference(keep).try_for_each(|id| self.destroy(*id))?;
+        self.sidecars
+            .iter()
+            .try_for_each(|all| all.jails.remove_leftovers(keep))
     }
 
     /// Removes this node's domains that belong to no run.
@@ -53,6 +59,8 @@ impl LibvirtHost {
 
     /// The caller holds the instance's lock.
     pub(super) fn remove_domain(&self, id: InstanceId) -> DriverResult<()> {
+        // The sidecar must not forward to an address that another guest can lease.
+        self.sidecars.iter().try_for_each(|all| all.stop(id))?;
         if let Some(domain) = self.client.domain(&self.domain_name(id))? {
             if domain.is_active() {
                 tracing::warn!(

@@ -29,6 +29,8 @@ pub(super) struct RunRecord {
     pub generation: u64,
     pub log_dir: PathBuf,
     pub log_bytes: u64,
+    #[serde(default)]
+    pub has_sidecar: bool,
     /// The end of the grace period, once a stop is requested.
     pub kill_at: Option<TimeMs>,
     pub exit: Option<RunReport>,
@@ -40,6 +42,8 @@ pub(super) struct RunState {
     /// `None` once the run has exited or this backend no longer manages it.
     pub log: Option<ConsoleLog>,
     pub hint: Option<ExitHint>,
+    /// Whether Prism kills the domain because its sidecar is gone.
+    pub lost_sidecar: bool,
     /// From samples, because libvirt has no figures for a stopped domain.
     pub cpu_us: u64,
     pub memory_peak: u64,
@@ -108,6 +112,9 @@ impl DomainRun {
             stdout_bytes: log.bytes(),
             ..RunReport::not_started(since, detail)
         };
+        if reason == ShutoffReason::Destroyed && state.lost_sidecar {
+            report.detail = "the sidecar that serves the VM's ports and volumes exited".to_owned();
+        }
         if reason == ShutoffReason::Crashed && !log.tail().is_empty() {
             report.detail += &format!("; last console output: {}", log.tail());
         }

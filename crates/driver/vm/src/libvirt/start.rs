@@ -12,7 +12,8 @@ use super::log::{CONSOLE_FILE, ConsoleLog};
 use super::network::NetworkLink;
 use super::rpc::RpcError;
 use super::run::{RUN_FILE, RunRecord, now};
-use super::{LINKS_FILE, LibvirtHost, definition, support};
+use super::sidecar::SidecarPlan;
+use super::{LINKS_FILE, LibvirtHost, definition};
 use crate::backend::{GuestInterface, VmPlan};
 use crate::files::{self, PathContext};
 use crate::locks::lock;
@@ -22,6 +23,7 @@ pub(super) struct PreparedRun {
     xml: String,
     interfaces: Vec<GuestInterface>,
     has_fixed_address: bool,
+    sidecar: Option<SidecarPlan>,
     logs: LogTarget,
     access: Option<QemuAccess>,
     apparmor_profile: Option<String>,
@@ -60,14 +62,25 @@ impl LibvirtHost {
     }
 
     pub(super) fn prepare(&self, id: InstanceId, plan: &VmPlan<'_>) -> DriverResult<()> {
-        support::check_plan(plan)?;
+        self.check_plan(plan)?;
         // The slot's previous instance has the same UUID and addresses.
         self.remove_released()?;
         self.plan_links(&plan.interfaces)?;
         let (capabilities, log) = (self.capabilities()?, self.run_dir(id).join(CONSOLE_FILE));
         let mut stated = plan.spec.vm().into_iter().flat_map(|vm| &vm.networks);
+        let sidecar = SidecarPlan::new(plan, &self.seed_dir(id));
+        let sockets = sidecar
+            .as_ref()
+            .map_or(&[][..], |sidecar| &sidecar.sockets[..]);
         let prepared = PreparedRun {
-            xml: definition::domain_xml(&self.domain_name(id), plan, self.probe()?.emulated, &log)?,
+            xml: definition::domain_xml(
+                &self.domain_name(id),
+                plan,
+                self.probe()?.emulated,
+                &log,
+                sockets,
+            )?,
+            sidecar,
             interfaces: plan.interfaces.clone(),
             has_fixed_address: stated.any(|it| it.mac_address.is_some() || it.ip_address.is_some()),
             logs: plan.staged.logs.clone(),
@@ -106,22 +119,33 @@ impl LibvirtHost {
         generation: u64,
         prepared: &PreparedRun,
     ) -> DriverResult<()> {
-        let _exclusive = prepared.has_fixed_address.then(|| lock(&self.address_lock));
-        let (dir, links, since) = (
+        let sidecar = prepared.sidecar.as_ref();
+        let has_ports = sidecar.is_some_and(|plan| !plan.forwards.is_empty());
+        let _exclusive =
+            (prepared.has_fixed_address || has_ports).then(|| lock(&self.address_lock));
+        let (dir, mut links, since) = (
             self.run_dir(id),
             self.plan_links(&prepared.interfaces)?,
             now(),
         );
+        let guest = match (has_ports, links.split_first_mut()) {
+            (true, Some((first, others))) => Some(first.fix_address(&self.client, others)?),
+            _ => None,
+        };
         files::write_json(&dir.join(LINKS_FILE), &links)?;
         links
             .iter()
             .try_for_each(|link| link.reserve(&self.client))?;
+        if let Some((sidecars, plan)) = self.sidecars.as_ref().zip(sidecar) {
+            sidecars.start(id, plan, guest)?;
+        }
         let log = ConsoleLog::open(&dir, &prepared.logs)?;
         let record = RunRecord {
             since,
             generation,
             log_dir: prepared.logs.dir.clone(),
             log_bytes: prepared.logs.max_bytes,
+            has_sidecar: sidecar.is_some(),
             kill_at: None,
             exit: None,
         };

@@ -6,7 +6,7 @@ use prism_driver::{DriverError, DriverResult};
 use prism_spec::{InstanceSpec, vcpu_count};
 use prism_types::driver_feature;
 
-use super::{LibvirtHost, xml};
+use super::{LibvirtHost, SidecarJails, xml};
 use crate::backend::{BackendInfo, VmPlan};
 use crate::locks::lock;
 
@@ -15,11 +15,14 @@ const MIN_VERSION: [u64; 3] = [7, 2, 0];
 const CACHE_TIME: Duration = Duration::from_secs(60);
 const MISSING_FEATURES: &[&str] = &[
     driver_feature::NETWORK_RULES,
-    driver_feature::SERVICE_NETWORK,
-    driver_feature::SHARED_DIRECTORIES,
     driver_feature::FRACTIONAL_CPUS,
 ];
-const NO_SERVICES: &str = "is outside the service network, so clients must use its own address";
+const MISSING_WITHOUT_SIDECARS: &[&str] = &[
+    driver_feature::NETWORK_RULES,
+    driver_feature::FRACTIONAL_CPUS,
+    driver_feature::SERVICE_NETWORK,
+    driver_feature::SHARED_DIRECTORIES,
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HostCapabilities {
@@ -90,8 +93,32 @@ impl LibvirtHost {
     }
 
     pub(super) fn probe(&self) -> DriverResult<BackendInfo> {
-        self.capabilities()?
-            .evaluate(self.client.version()?, self.config.allow_emulation)
+        let mut info = self
+            .capabilities()?
+            .evaluate(self.client.version()?, self.config.allow_emulation)?;
+        if !self.has_sidecars() {
+            info.missing_features = MISSING_WITHOUT_SIDECARS;
+        }
+        Ok(info)
+    }
+
+    fn has_sidecars(&self) -> bool {
+        self.sidecars.as_ref().is_some_and(SidecarJails::can_start)
+    }
+
+    pub(super) fn check_plan(&self, plan: &VmPlan<'_>) -> DriverResult<()> {
+        let field = if self.has_sidecars() {
+            return Ok(());
+        } else if !plan.forwards().is_empty() {
+            "ports, publish or routes"
+        } else if !plan.shares.is_empty() {
+            "volumes"
+        } else {
+            return Ok(());
+        };
+        Err(DriverError::Unsupported(format!(
+            "{field}: a VM under libvirt needs prism-vm and a supervisor of this release for this setting; run `prismctl doctor` on the node"
+        )))
     }
 }
 
@@ -103,30 +130,13 @@ pub(super) fn check_spec(spec: &InstanceSpec) -> DriverResult<()> {
             "can reach all that its libvirt network allows, and Prism cannot enforce rules on it",
         )
     } else if !spec.attached.services.is_empty() {
-        refuse(
-            "services",
-            "is outside the service network and cannot reach other workloads by name",
-        )
-    } else if spec.service.is_required() || !spec.attached.publish.is_empty() {
-        refuse("ports, publish or routes", NO_SERVICES)
+        refuse("services", "cannot reach other workloads by name")
+    } else if !spec.service.links.is_empty() || !spec.service.networks.is_empty() {
+        refuse("links or networks", "cannot reach other workloads by name")
     } else if !cpu.0.is_multiple_of(1000) {
         Err(DriverError::Unsupported(format!(
             "resources.cpu: a VM under libvirt gets whole CPUs; use {cpus} instead of {cpu}"
         )))
-    } else {
-        Ok(())
-    }
-}
-
-pub(super) fn check_plan(plan: &VmPlan<'_>) -> DriverResult<()> {
-    if plan.staged.service_required {
-        refuse("publish or routes", NO_SERVICES)
-    } else if !plan.shares.is_empty() {
-        // libvirt's file server runs as root, so a guest could create setuid files on the node.
-        refuse(
-            "volumes",
-            "can use `disks` and single files, but cannot mount directories",
-        )
     } else {
         Ok(())
     }

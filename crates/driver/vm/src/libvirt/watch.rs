@@ -24,6 +24,10 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 impl LibvirtHost {
     pub(super) fn recover(self: &Arc<Self>, events: EventSink) -> DriverResult<()> {
         self.client.version()?;
+        if let Some(sidecars) = &self.sidecars {
+            // Only the domain's starts and exits are the instance's.
+            sidecars.jails.recover(Arc::new(|_| {}))?;
+        }
         if lock(&self.events).replace(events).is_none() {
             let host = Arc::downgrade(self);
             spawn("libvirt-events", move || follow_events(&host))?;
@@ -63,6 +67,7 @@ impl LibvirtHost {
                 record,
                 log,
                 hint: None,
+                lost_sidecar: false,
                 cpu_us: 0,
                 memory_peak: 0,
             }),
@@ -135,6 +140,15 @@ impl LibvirtHost {
         }
     }
 
+    fn has_lost_sidecar(&self, run: &DomainRun) -> bool {
+        let has_sidecar = lock(&run.state).record.has_sidecar;
+        has_sidecar
+            && self
+                .sidecars
+                .as_ref()
+                .is_some_and(|all| all.has_exited(run.id))
+    }
+
     fn poll(&self, run: &DomainRun) -> DriverResult<()> {
         // The next run's domain has the same name, and must not get this run's stop.
         let _exclusive = self.locks.lock(run.id);
@@ -155,6 +169,12 @@ impl LibvirtHost {
             Some(_) => self
                 .client
                 .press_power_button(&self.active_domain(run.id)?)?,
+            // QEMU cannot reconnect to a virtiofs server, so the whole VM must restart.
+            None if self.has_lost_sidecar(run) => {
+                lock(&run.state).lost_sidecar = true;
+                self.client.kill(&self.active_domain(run.id)?)?;
+                return self.check_exit(run);
+            }
             None => {}
         }
         if needs_console {

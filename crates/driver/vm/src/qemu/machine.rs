@@ -29,14 +29,9 @@ pub(super) fn mount_machine(jail: &mut Jail, plan: &VmPlan<'_>, emulated: bool) 
         .iter()
         .find(|volume| volume.at == Path::new(RESOLVER));
     jail.volumes.extend(resolver.cloned());
-    let shares = plan.shares.iter().map(|share| {
-        let path = jail.mount(&share.path, &share.tag, share.read_only);
-        jail.subpath_mounts
-            .extend(share.is_subpath.then(|| path.clone()));
-        Share {
-            tag: share.tag.clone(),
-            path,
-        }
+    let shares = plan.shares.iter().map(|share| Share {
+        tag: share.tag.clone(),
+        path: share.mount(jail),
     });
     Machine {
         accelerator: match emulated {

@@ -5,8 +5,7 @@ use std::net::Ipv4Addr;
 
 use prism_driver::{DriverError, DriverResult};
 use prism_spec::{InstanceSpec, VmNetwork};
-use prism_types::PortProtocol;
-use prism_vm_protocol::machine::{Interface, NetworkBackend, PortForward};
+use prism_vm_protocol::machine::{Interface, NetworkBackend};
 
 use crate::backend::{GuestInterface, VmPlan};
 use crate::prepare::vm_of;
@@ -38,11 +37,6 @@ pub(super) fn check(spec: &InstanceSpec) -> DriverResult<()> {
             "networks[{index}].{problem}"
         )));
     }
-    if spec.service.all_ports {
-        return Err(DriverError::Unsupported(
-            "ports: a VM cannot open `all`; list the ports".to_owned(),
-        ));
-    }
     Ok(())
 }
 
@@ -64,27 +58,7 @@ pub(super) fn addresses(interfaces: &[GuestInterface]) -> Vec<Ipv4Addr> {
 
 /// The declared ports lead to the first interface.
 pub(super) fn interfaces(plan: &VmPlan<'_>) -> Vec<Interface> {
-    let declared = plan
-        .spec
-        .service
-        .ports
-        .iter()
-        .map(|port| (port.protocol, port.port));
-    let published = plan
-        .spec
-        .attached
-        .publish
-        .iter()
-        .map(|port| (port.protocol, port.inside));
-    let mut forwards =
-        BTreeSet::from_iter(
-            declared
-                .chain(published)
-                .map(|(protocol, port)| match protocol {
-                    PortProtocol::Tcp => PortForward::Tcp(port),
-                    PortProtocol::Udp => PortForward::Udp(port),
-                }),
-        );
+    let mut forwards = plan.forwards();
     let pairs = plan.interfaces.iter().zip(addresses(&plan.interfaces));
     pairs
         .map(|(interface, address)| Interface {

@@ -45,7 +45,7 @@ impl LibvirtFixture {
             dir: self.dir.path().join("vm/libvirt"),
             allow_emulation: true,
         };
-        LibvirtBackend::open(config).unwrap()
+        LibvirtBackend::open(config, None).unwrap()
     }
 }
 

@@ -43,7 +43,6 @@ pub fn settings_that_cannot_be_honoured_are_refused() {
         ("ports", |spec, _| {
             spec.service.ports.push(Default::default())
         }),
-        ("publish", |_, staged| staged.service_required = true),
         ("resources.cpu:", |spec, _| spec.resources.cpu.0 = 500),
         ("volumes:", |_, staged| {
             staged.volumes.push(Volume {

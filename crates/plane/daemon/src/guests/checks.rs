@@ -52,10 +52,15 @@ impl GuestSettings {
         let uri = self.libvirt_uri.as_deref();
         let uri = uri.ok_or("not selected; set PRISM_LIBVIRT_URI to check it")?;
         // A probe uses neither the node's ID nor its directory.
-        let found =
-            super::libvirt::backend(uri, NodeId::new(1, 1), Path::new("/"), self.allow_emulation)
-                .and_then(|backend| backend.probe())
-                .map_err(|e| e.to_string())?;
+        let found = super::libvirt::backend(
+            uri,
+            NodeId::new(1, 1),
+            Path::new("/"),
+            self.allow_emulation,
+            None,
+        )
+        .and_then(|backend| backend.probe())
+        .map_err(|e| e.to_string())?;
         Ok(summary(found.name, &found.version, found.emulated))
     }
 

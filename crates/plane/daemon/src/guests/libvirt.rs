@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use prism_driver::{Driver, DriverResult};
 use prism_driver_vm::backend::VmBackend;
-use prism_driver_vm::libvirt::{LibvirtBackend, LibvirtConfig, check_uri};
+use prism_driver_vm::libvirt::{LibvirtBackend, LibvirtConfig, SidecarJails, check_uri};
 use prism_driver_vm::{StorageRoots, VmConfig, VmDriver};
 use prism_types::NodeId;
 
@@ -32,14 +32,16 @@ pub(super) fn backend(
     node: NodeId,
     data: &Path,
     allow_emulation: bool,
+    sidecars: Option<SidecarJails>,
 ) -> DriverResult<Arc<dyn VmBackend>> {
-    Ok(Arc::new(LibvirtBackend::open(LibvirtConfig {
+    let config = LibvirtConfig {
         uri: uri.to_owned(),
         node,
         data_dir: data.to_owned(),
         dir: data.join(VM_DIR).join("libvirt"),
         allow_emulation,
-    })?))
+    };
+    Ok(Arc::new(LibvirtBackend::open(config, sidecars)?))
 }
 
 pub(super) fn record_uri(data: &Path, uri: Option<&str>) -> io::Result<()> {
@@ -78,7 +80,7 @@ pub fn end_libvirt_vms(data: &Path, remove: bool) -> Result<usize, String> {
             expires_images: false,
             ..VmConfig::new(data.join(VM_DIR))
         };
-        let driver = VmDriver::open(config, backend(&uri, node, data, true)?)?;
+        let driver = VmDriver::open(config, backend(&uri, node, data, true, None)?)?;
         let (ids, running) = stop_runs(&driver).await?;
         if remove {
             for id in &ids {

@@ -12,6 +12,7 @@ use prism_driver::DriverResult;
 use prism_driver_microvm::MicroVmConfig;
 use prism_driver_native::EventRouter;
 use prism_driver_vm::backend::VmBackend;
+use prism_driver_vm::libvirt::SidecarJails;
 use prism_driver_vm::{QemuBackend, StorageRoots, VmConfig, VmDriver};
 use prism_runtime::{HostFiles, Runtime, make_own};
 use prism_spec::{VmDisk, VmSpec};
@@ -98,7 +99,10 @@ pub(crate) fn open_vm(
 ) -> DriverResult<VmDriver> {
     let (dir, allow_emulation) = (config.data_dir.join(VM_DIR), config.guests.allow_emulation);
     let backend: Arc<dyn VmBackend> = match &config.guests.libvirt_uri {
-        Some(uri) => libvirt::backend(uri, node, &config.data_dir, allow_emulation)?,
+        Some(uri) => {
+            let sidecars = SidecarJails::open(dir.join("sidecars"), runtime, files, router)?;
+            libvirt::backend(uri, node, &config.data_dir, allow_emulation, Some(sidecars))?
+        }
         None => Arc::new(QemuBackend::open(
             dir.join("runs"),
             allow_emulation,

@@ -8,8 +8,6 @@ volumes: ["site:/site"]
 publish: ["8080:8000"]
 network: ["good.test:80"]
 END
-serves() { same "$(fetch 127.0.0.1:8080)" v1; }
-start_httpd() { in_vm 'busybox httpd -p 8000 -h /site; echo started | sudo tee -a /site/starts'; }
 check_network() {
     soon serves; same "$(wl exec db -- curl -fsS -m 60 web:8000)" v1
     same "$(in_vm 'for url in db:8000 good.test other.test 11.0.0.3 good.test:81; do

@@ -21,6 +21,8 @@ check_guest() {
     # The image has 1 GiB, and the default disk has 10.
     (($(get instances.0.guest.disks.0.filesystem_bytes) > 9 << 30))
 }
+serves() { same "$(fetch 127.0.0.1:8080)" v1; }
+start_httpd() { in_vm 'busybox httpd -p 8000 -h /site; echo started | sudo tee -a /site/starts'; }
 check_console() {
     soon says 'web login:' logs
     { echo nobody; soon grep -a Password: console; printf '\035'; } | wl console web > console
@@ -36,7 +38,7 @@ survives_daemon_crash() {
 heals_after() {
     local ssh deadline=$((SECONDS + 600))
     ssh=$(get instances.0.guest.ssh); "$@"; soon has instances.0.restarts 1
-    until has instances.0.guest.ready true 2> /dev/null; do ((SECONDS < deadline)); sleep 3; done
+    until has instances.0.guest.ready true 2> /dev/null; do ((SECONDS < deadline)) || return; sleep 3; done
     soon has instances.0.guest.ssh "$ssh"; has instances.0.restarts 1; check_guest
 }
 stops_gracefully() {

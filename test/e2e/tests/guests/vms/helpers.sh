@@ -4,10 +4,10 @@ busybox httpd -f -p 127.0.0.1:8099 -h images &
 soon busybox nc 127.0.0.1 8099 -e true
 image_url() { echo "http://127.0.0.1:8099/$1@sha256:$(openssl sha256 -r "images/$1" | cut -c-64)"; }
 
-# tiny_vm FIELDS [FLAGS] applies the guest that counts its boots on its disk. $image and $disk are optional.
+# tiny_vm FIELDS [FLAGS] applies the guest that counts its boots on its disk. $image, $memory and $disk are optional.
 tiny_vm() {
     echo "--- {workload: web, kind: vm, image: '${image:-$(image_url count)}', grace: 100ms, update: {min_healthy: 100ms},
-        resources: {cpu: 1, memory: 64Mi, disk: ${disk:-8Mi}}, ${1:-}}" | wl apply - "${@:2}"
+        resources: {cpu: 1, memory: ${memory:-64Mi}, disk: ${disk:-8Mi}}, ${1:-}}" | wl apply - "${@:2}"
 }
 last_boot() { logs | grep -ao 'guest: run [0-9]' | tail -n 1; }
 booted() { soon says "run $1" last_boot; }

@@ -16,6 +16,8 @@ pub(super) struct DhcpServer {
     pub subnet: u32,
     address: Ipv4Addr,
     mask: Ipv4Addr,
+    /// The first and last address of each dynamic range.
+    ranges: Vec<(Ipv4Addr, Ipv4Addr)>,
     /// Reservations by MAC address or host name.
     pub hosts: Vec<(String, Ipv4Addr)>,
 }
@@ -40,10 +42,15 @@ impl DhcpServer {
                     let client = host.attribute("mac").or(host.attribute("name"))?;
                     Some((client.to_lowercase(), host.attribute("ip")?.parse().ok()?))
                 });
+                let ranges = xml::select(dhcp, "range").into_iter().filter_map(|range| {
+                    let bound = |name: &str| range.attribute(name)?.parse::<Ipv4Addr>().ok();
+                    bound("start").zip(bound("end"))
+                });
                 Some(Self {
                     subnet,
                     address,
                     mask,
+                    ranges: ranges.collect(),
                     hosts: hosts.collect(),
                 })
             })
@@ -85,6 +92,23 @@ impl DhcpServer {
         }
     }
 
+    /// A free dynamic address. The search starts at a point that depends on `mac`, so a VM usually
+    /// keeps its address across restarts.
+    pub(super) fn free_address(
+        &self,
+        mac: MacAddress,
+        leases: &[(String, Ipv4Addr)],
+    ) -> Option<Ipv4Addr> {
+        let all = self.ranges.iter().flat_map(|(first, last)| *first..=*last);
+        let start = usize::from(u16::from_be_bytes([mac.0[4], mac.0[5]]))
+            .checked_rem(all.clone().count())?;
+        let mac = mac.to_string();
+        all.clone()
+            .skip(start)
+            .chain(all.take(start))
+            .find(|address| self.check(&mac, *address, leases).is_ok())
+    }
+
     /// Sends the DHCPRELEASE (RFC 2131) that a stopped guest did not. libvirt has no call for it.
     pub(super) fn release(
         &self,
@@ -121,6 +145,16 @@ impl DhcpServer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_chosen_address_is_in_a_range_and_belongs_to_no_other_host() {
+        let text = "<network><ip address='192.0.2.1'><dhcp><range start='192.0.2.5' end='192.0.2.7'/><host mac='aa' ip='192.0.2.7'/></dhcp></ip></network>";
+        let server = DhcpServer::find(xml::parse(text).unwrap().root_element()).unwrap();
+        let leases = [6, 5].map(|last| ("bb".to_owned(), Ipv4Addr::new(192, 0, 2, last)));
+        let chosen = [0, 1, 2]
+            .map(|count| server.free_address(MacAddress([2, 0, 0, 0, 0, 1]), &leases[..count]));
+        assert_eq!(chosen, [Some(leases[0].1), Some(leases[1].1), None]);
+    }
 
     #[test]
     fn only_a_free_host_address_can_be_fixed() {

@@ -77,6 +77,40 @@ impl NetworkLink {
         })
     }
 
+    /// Returns the address that DHCP will assign, and chooses one to reserve if there is none. The
+    /// guest has no say in it. `others` are the guest's other interfaces.
+    pub(super) fn fix_address(
+        &mut self,
+        client: &LibvirtClient,
+        others: &[Self],
+    ) -> DriverResult<Ipv4Addr> {
+        let refuse = |problem: &str| {
+            DriverError::Invalid(format!(
+                "ports, publish or routes: the libvirt network {:?} {problem}; put another network first in `networks`",
+                self.network
+            ))
+        };
+        let (network, server) = self
+            .server(client)?
+            .ok_or_else(|| refuse("has no DHCP server to reserve an address on"))?;
+        let mac = self.mac.to_string();
+        let existing = server.hosts.iter().find(|(holder, _)| *holder == mac);
+        if let Some(address) = self.reserved.or(existing.map(|(_, address)| *address)) {
+            return Ok(address);
+        }
+        let mut taken = client.leases(&network)?;
+        taken.extend(
+            others
+                .iter()
+                .filter_map(|link| Some((link.mac.to_string(), link.reserved?))),
+        );
+        let address = server
+            .free_address(self.mac, &taken)
+            .ok_or_else(|| refuse("has no free address in its DHCP ranges"))?;
+        self.reserved = Some(address);
+        Ok(address)
+    }
+
     pub(super) fn reserve(&self, client: &LibvirtClient) -> DriverResult<()> {
         if let Some(address) = self.reserved
             && let Some((network, server)) = self.server(client)?

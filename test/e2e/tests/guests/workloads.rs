@@ -13,7 +13,8 @@ fn with_service(account: &str, lines: &str) {
 const DAEMON_CRASH: &str = r#"prismctl sandbox create --name box --service web
 check() {
     serves v1; same "$(inside 'curl -fsS -m 60 web:8000')" v1
-    in_web '[ "$KEY $(cat /run/key)" = "open-sesame open-sesame" ]; wget -qO- good.test | grep hello
+    same "$(in_web 'echo $KEY $(cat /run/key) | rev')" 'emases-nepo emases-nepo'
+    in_web 'wget -qO- good.test | grep hello
         for blocked in other.test 11.0.0.3 good.test:81; do ! wget -qO- $blocked || exit 1; done'
     has instances.0.health healthy; has instances.0.guest.emulated true; says started logs
 }

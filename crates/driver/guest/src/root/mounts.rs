@@ -117,7 +117,7 @@ fn make_read_only(target: &Path) -> io::Result<()> {
         "none",
         target,
         "",
-        MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NODEV,
+        MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NODEV | MS_NOSUID,
         "",
     )
 }

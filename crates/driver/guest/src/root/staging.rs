@@ -42,7 +42,9 @@ impl Staging {
     pub fn share(&self, share: &SharePath) -> io::Result<PathBuf> {
         let top = self.path(&format!("share-{}", share.tag));
         if !top.exists() {
-            mount(&share.tag, &top, "virtiofs", libc::MS_NODEV, "")?;
+            // The host's root is unmapped in the jail, so its setuid programs would run as `nobody`.
+            let flags = libc::MS_NODEV | libc::MS_NOSUID;
+            mount(&share.tag, &top, "virtiofs", flags, "")?;
         }
         join_beneath(&top, &share.path)
     }

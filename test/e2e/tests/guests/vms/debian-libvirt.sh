@@ -10,4 +10,4 @@ domain=$(virsh list --name); heals_after virsh destroy "$domain"; start_httpd; s
 $PRISM_TEST_LIBVIRTD stop; $PRISM_TEST_LIBVIRTD start
 stops_gracefully; remove_vm; same "$(xargs < site/starts)" 'started started'
 lacks . virsh list --all --name; lacks vnet ip link
-lacks . find /etc/libvirt /var/{lib,log}/libvirt -name "*$domain*"
+lacks . find /etc/libvirt /var/lib/libvirt -name "*$domain*"

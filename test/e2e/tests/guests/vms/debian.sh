@@ -16,7 +16,7 @@ in_vm() {
 }
 boot_debian() { echo open-sesame | prismctl secret set key; wl apply web.yaml; }
 check_guest() {
-    same "$(in_vm 'hostname; sudo cat /var/runs /run/prism/env /etc/key' | xargs)" 'web once KEY=open-sesame open-sesame'
+    same "$(in_vm 'hostname; sudo grep -hv ^PRISM_ /var/runs /run/prism/env /etc/key' | xargs)" 'web once KEY=open-sesame open-sesame'
     lacks Traceback logs
     # The image has 1 GiB, and the default disk has 10.
     (($(get instances.0.guest.disks.0.filesystem_bytes) > 9 << 30))

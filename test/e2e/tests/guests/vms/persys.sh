@@ -25,7 +25,8 @@ if ! call ApplyWorkload "$(request $vcpus $memory)" 2> error; then
     says ResourceExhausted cat error; vcpus=1 memory=128
     call ApplyWorkload "$(request $vcpus $memory)"
 fi
-booted 1; soon says '"192.168.122.100:22"' call GetWorkloadStatus '{"id": "web"}'
+# This guest never asks for its reserved address.
+booted 1; soon says 'no DHCP lease' call GetWorkloadStatus '{"id": "web"}'
 domain=$(virsh list --name)
 for expected in ">$vcpus</vcpu>" ">$((memory << 10))</memory>" 52:54:00:12:34:56 $file; do says "$expected" virsh dumpxml "$domain"; done
 says "Capacity: +$((50 << 30))" virsh domblkinfo "$domain" vda

@@ -18,8 +18,9 @@ fn distinct_uuids(faults: &str) -> u32 {
 guest box 'sleep $(($(cut -d . -f 1 /proc/uptime) + 8)); '"$draw"
 forks=$(sb fork box --count 5); distinct "$draw" $forks > count; same "$(wc -l < outputs)" 5"#,
     ));
-    let count = std::fs::read_to_string(server.place.work().join("count")).unwrap();
-    count.trim().parse().unwrap()
+    let count = std::fs::read_to_string(server.place.work().join("count"))
+        .expect("the script wrote the count");
+    count.trim().parse().expect("the count is a number")
 }
 
 #[test]

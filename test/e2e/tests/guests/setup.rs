@@ -16,9 +16,12 @@ fn doctor(allow_emulation: bool, kernel: &str) -> Value {
         .env("PRISM_MICROVM_KERNEL", format!("{GUESTS}/{kernel}"))
         .env("PRISM_MICROVM_MODULES", format!("{GUESTS}/modules"));
     let report = place.launch(command).wait(LIMIT).expect(0).json();
-    let checks = report["virtualization"].as_array().unwrap().iter();
+    let checks = report["virtualization"]
+        .as_array()
+        .expect("a list of checks")
+        .iter();
     checks
-        .map(|check| (check["name"].as_str().unwrap(), check.clone()))
+        .map(|check| (check["name"].as_str().expect("a name"), check.clone()))
         .collect()
 }
 

@@ -20,7 +20,7 @@ fn run_with(launcher: &str, prepare: &str, scripts: &[&str]) {
     );
     for name in ["helpers"].iter().chain(scripts) {
         let path = Place::repo(&format!("test/e2e/tests/guests/vms/{name}.sh"));
-        lines += &fs::read_to_string(path).unwrap();
+        lines += &fs::read_to_string(path).expect("the script exists");
     }
     let prepare = format!("mkdir images; '{tiny}' count images/count\n{prepare}");
     on_machine_as(launcher, &prepare, &script(&(lines + SHUTDOWN)));

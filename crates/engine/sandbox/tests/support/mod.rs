@@ -120,7 +120,7 @@ impl Node {
 
     pub fn program(&self, isolation: Isolation, argv: &[&str]) -> Program {
         let cwd = match isolation {
-            Isolation::Sandboxed => "/work".to_owned(),
+            Isolation::Sandboxed | Isolation::MicroVm => "/work".to_owned(),
             Isolation::Plain => self.dir.join("plain").to_string_lossy().into_owned(),
         };
         Program {

@@ -30,6 +30,7 @@ pub fn guests(session: &Session<'_>) -> Option<String> {
                 "libvirtd",
                 "virsh",
                 "ssh",
+                "/opt/prism-test/tools/bin/grpcurl",
                 IMAGE,
             ])
         })

@@ -106,8 +106,8 @@ impl Arguments<'_> {
         let machine = &self.config.machine;
         let (accelerator, cpu) = match machine.accelerator {
             Accelerator::Kvm => ("kvm", "host"),
-            // The default translation cache takes 1 GiB, and five-level paging is slow to emulate.
-            Accelerator::Emulated { .. } => ("tcg,tb-size=64", "max,la57=off"),
+            // The default translation cache takes 1 GiB. Five-level paging and `rep movsb` are slow to emulate.
+            Accelerator::Emulated { .. } => ("tcg,tb-size=64", "max,la57=off,erms=off,fsrm=off"),
         };
         self.add("-accel", accelerator);
         self.add("-cpu", cpu);

@@ -12,8 +12,8 @@ use prism_driver::DriverResult;
 use prism_types::{Millis, RunReport};
 use prism_vm_protocol::guest::{read_message, write_message};
 use prism_vm_protocol::shim::{
-    CONFIG_FILE, CONTROL_SOCKET, ControlRequest, ExitReport, MAX_REPORT_BYTES, REPORT_FILE,
-    ShimConfig, exec_report_file,
+    CONFIG_FILE, CONTROL_SOCKET, ControlRequest, ExitReport, GRACE_FILE, MAX_REPORT_BYTES,
+    REPORT_FILE, ShimConfig, exec_report_file,
 };
 use rustix::fs::{Mode, OFlags};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
@@ -72,8 +72,13 @@ impl RunDir {
         Ok(socket.into())
     }
 
-    /// Sends the grace period of a stop, which a signal cannot carry. Does not block.
+    /// Sends the grace period of a stop, which a signal cannot carry. Call this before sending
+    /// the signal. Does not wait for the shim.
     pub fn announce_stop(&self, grace: Millis) {
+        // `create_new` follows no link. A later stop can only shorten the grace period, which the
+        // request does whenever it arrives.
+        let _ = File::create_new(self.shared.join(GRACE_FILE))
+            .and_then(|file| write_message(file, &grace.0));
         let request = ControlRequest::Stop { grace_ms: grace.0 };
         // An unreachable shim still gets the supervisor's signals.
         let _ = self
@@ -141,6 +146,14 @@ mod tests {
         assert_eq!(amended_exit(&dir), ExitStatus::Unknown);
         fs::rename(outside, inside).unwrap();
         assert_eq!(amended_exit(&dir), ExitStatus::Signal(9));
+    }
+
+    #[test]
+    fn a_stop_records_its_grace_period_without_the_shim() {
+        let (_temp, dir) = run_dir();
+        dir.announce_stop(Millis(1234));
+        let file = File::open(dir.path().join(GRACE_FILE)).unwrap();
+        assert_eq!(read_message::<u64>(file, 64).unwrap(), 1234);
     }
 
     #[test]

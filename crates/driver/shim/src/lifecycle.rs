@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::net::UnixListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use prism_types::{ExitStatus, StopCause};
 use prism_vm_protocol::guest::{MAX_REQUEST_BYTES, read_message};
-use prism_vm_protocol::shim::{CONFIG_FILE, CONTROL_SOCKET, ExitReport, REPORT_FILE, ShimConfig};
+use prism_vm_protocol::shim::{
+    CONFIG_FILE, CONTROL_SOCKET, ExitReport, GRACE_FILE, REPORT_FILE, ShimConfig,
+};
 use prism_vmm::MonitorConfig;
 use signal_hook::consts::SIGTERM;
 use signal_hook::iterator::Signals;
@@ -32,8 +34,8 @@ const EXIT_DELAY: Duration = Duration::from_millis(500);
 pub enum Event {
     /// A stop was requested with this grace period.
     Stop(Duration),
-    /// The shim received SIGTERM.
-    Terminate,
+    /// The shim received SIGTERM. The grace period applies unless a stop has begun.
+    Terminate(Duration),
     /// The main program finished and its files are copied out.
     ProgramExited(ExitReport),
     /// A stopping microVM has no processes left.
@@ -89,7 +91,7 @@ fn run_guest(directory: &Path) -> io::Result<ExitReport> {
         None => full_vm::run(shim),
     })?;
     control::start(shim.clone(), listener)?;
-    handle_signals(shim.clone(), signals)?;
+    handle_signals(shim.clone(), signals, directory.join(GRACE_FILE))?;
 
     let mut progress = RunProgress::default();
     let ending = supervise(&shim, &received, &mut progress)
@@ -99,11 +101,15 @@ fn run_guest(directory: &Path) -> io::Result<ExitReport> {
     Ok(progress.report(&shim.config, ending, &exit, shim.monitor.shutdown_cause()))
 }
 
-fn handle_signals(shim: Arc<Shim>, mut signals: Signals) -> io::Result<()> {
+fn handle_signals(shim: Arc<Shim>, mut signals: Signals, grace_file: PathBuf) -> io::Result<()> {
     threads::spawn(move || {
         for signal in &mut signals {
             if signal == SIGTERM {
-                shim.send(Event::Terminate);
+                // The supervisor's own stops, such as timeouts, leave no file.
+                let grace_ms: u64 = File::open(&grace_file)
+                    .and_then(|file| read_message(file, MAX_REQUEST_BYTES))
+                    .unwrap_or(shim.config.grace_ms);
+                shim.send(Event::Terminate(Duration::from_millis(grace_ms)));
             } else if shim.has_main_program() {
                 let shim = shim.clone();
                 let _ = threads::spawn(move || microvm::signal_main(&shim, signal));
@@ -122,17 +128,13 @@ fn supervise(
     let (mut processes_stopped, mut flushing) = (false, false);
     while let Some(event) = receive(events, deadline) {
         match event {
-            Event::Terminate if progress.stop_requested => {}
-            Event::Terminate | Event::Stop(_) => {
+            Event::Terminate(_) if progress.stop_requested => {}
+            Event::Terminate(grace) | Event::Stop(grace) => {
                 progress.stop_requested = true;
                 // Unlike a restored guest, a booting one has no unwritten data.
                 if shim.started.get().is_none() && shim.config.restore.is_none() {
                     return Ok(Ending::Complete);
                 }
-                let grace = match event {
-                    Event::Stop(grace) => grace,
-                    _ => Duration::from_millis(shim.config.grace_ms),
-                };
                 let is_microvm = shim.config.guest.is_some();
                 let limit = Instant::now()
                     + grace

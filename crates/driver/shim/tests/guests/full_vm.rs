@@ -7,8 +7,9 @@ use std::os::fd::AsFd;
 
 use prism_runtime::RuntimeError;
 use prism_types::{ExitStatus, RunNote, StopCause};
+use prism_vm_protocol::guest::write_message;
 use prism_vm_protocol::machine::{Disk, Interface, MacAddress, NetworkBackend};
-use prism_vm_protocol::shim::{ControlRequest, ExitReport, MachineState};
+use prism_vm_protocol::shim::{ControlRequest, ExitReport, GRACE_FILE, MachineState};
 use prism_vmm::wait;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::process::{Pid, Signal, kill_process};
@@ -156,4 +157,16 @@ fn a_signalled_monitor_is_never_a_success() {
         kill_process(Pid::from_raw(pid.trim().parse().unwrap()).unwrap(), signal).unwrap();
         assert_eq!(shim.report().exit, ExitStatus::Signal(signal.as_raw()));
     }
+}
+
+#[test]
+fn sigterm_applies_the_announced_grace_period() {
+    let mut config = config(qemu());
+    config.grace_ms = 3_600_000;
+    let mut shim = TestShim::start(&config);
+    shim.wait_for_output("No bootable device");
+    let file = fs::File::create(shim.dir.path().join(GRACE_FILE)).unwrap();
+    write_message(file, &100_u64).unwrap();
+    shim.signal(Signal::TERM);
+    assert!(shim.report().notes.has(RunNote::GraceExceeded));
 }

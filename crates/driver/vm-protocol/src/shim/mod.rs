@@ -21,3 +21,6 @@ pub const CONFIG_FILE: &str = "config";
 pub const CONTROL_SOCKET: &str = "control";
 /// The file with the run's [`ExitReport`].
 pub const REPORT_FILE: &str = "report";
+/// The file with the first stop's grace period in milliseconds, a `u64`. The shim reads it on
+/// SIGTERM, which can overtake [`ControlRequest::Stop`].
+pub const GRACE_FILE: &str = "grace";

@@ -26,7 +26,6 @@ use crate::backend::{BackendInfo, GuestState, SSH_PORT, VmBackend, VmPlan};
 use crate::locks::lock;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A pause waits for the host to flush the disks.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -141,13 +140,6 @@ impl VmBackend for QemuBackend {
     }
 
     fn stop(&self, id: InstanceId, grace: Millis) -> DriverResult<()> {
-        // If the supervisor's signal came first, the shim would apply the spec's grace period.
-        if let Ok(socket) = self.jails.dir(id).connect()
-            && let Err(error) = ShimClient::new(socket, STOP_TIMEOUT)
-                .call(&ControlRequest::Stop { grace_ms: grace.0 })
-        {
-            tracing::debug!(instance = %id, %error, "the shim did not acknowledge a stop");
-        }
         self.jails.stop(id, grace)
     }
 

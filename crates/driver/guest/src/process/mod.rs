@@ -35,6 +35,10 @@ pub use table::ProcessTable;
 
 /// How long background processes such as `tee` get to finish after their program has exited.
 const LINGER: Duration = Duration::from_millis(500);
+/// The most periods of [`LINGER`] that busy processes get.
+const MAX_LINGER_PERIODS: u32 = 6;
+/// Processes that use this much CPU time in one period are busy.
+const BUSY_CPU_US: u64 = 50_000;
 
 /// Runs a program and reports its events on `stream`.
 pub fn run(
@@ -154,13 +158,13 @@ fn settle(
         return None;
     }
     if !process.is_main {
-        relay.relay_until(LINGER, StreamRelay::is_output_closed);
+        linger(group, relay, StreamRelay::is_output_closed);
         return None;
     }
     let is_task = stop_signal.is_none();
     if is_task {
         relay.relay_until(grace, StreamRelay::is_output_closed);
-        relay.relay_until(LINGER, |_| group.is_empty());
+        linger(group, relay, |_| group.is_empty());
     }
     let rest = group.processes();
     let description = (!rest.is_empty()).then(|| describe_leftovers(&rest));
@@ -170,4 +174,21 @@ fn settle(
     }
     group.kill();
     description
+}
+
+/// Relays until `is_done` holds or the group is idle. In an emulated guest, merely starting a
+/// program can take longer than [`LINGER`].
+fn linger<'a>(
+    group: &Cgroup,
+    relay: &mut StreamRelay<'a>,
+    is_done: impl Fn(&StreamRelay<'a>) -> bool,
+) {
+    let cpu_us = || group.counter("cpu.stat", "usage_usec");
+    for _ in 0..MAX_LINGER_PERIODS {
+        let before = cpu_us();
+        relay.relay_until(LINGER, &is_done);
+        if is_done(&*relay) || cpu_us() < before + BUSY_CPU_US {
+            break;
+        }
+    }
 }

@@ -82,3 +82,10 @@ done
 lacks base sb snapshot --ls; same "$(sb ls | grep -c RUNNING)" 2"#,
     );
 }
+
+#[test]
+fn each_fork_has_its_own_host_name() {
+    with_busybox(
+        r#"create_box; forks=$(sb fork box --count 2); same "$(distinct hostname box $forks)" 3"#,
+    );
+}

@@ -22,7 +22,6 @@ fn commands_behave_as_in_a_sandbox() {
     sigterm_reaches_the_whole_tree(&guest);
     closing_the_stream_kills_the_tree_despite_unread_input(&guest);
     a_background_process_can_still_print(&guest);
-    the_output_of_a_busy_helper_arrives(&guest);
     an_oom_kill_is_reported(&guest);
     the_process_limit_is_reported(&guest);
 }
@@ -113,7 +112,9 @@ fn the_process_limit_is_reported(guest: &Guest) {
     assert!(report.notes.has(RunNote::ProcessLimit), "{report:?}");
 }
 
-fn the_output_of_a_busy_helper_arrives(guest: &Guest) {
+#[test]
+fn the_output_of_a_busy_helper_arrives() {
+    let guest = Guest::boot(GuestSetup::default());
     let script = "tick() { IFS=. read now rest < /proc/uptime; }; tick; end=$((now + 2))
         (while [ $now -lt $end ]; do tick; done; echo last) &";
     assert_eq!(finish(&guest.start(script, |_| {})).0, "last");

@@ -41,7 +41,7 @@ pub(crate) fn guest_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<Nod
             NETWORK_RULES,
             "`network` rules",
         ),
-        (!attached.services.is_empty(), SERVICE_NETWORK, "`services`"),
+        (!attached.services.is_empty(), NETWORK_RULES, "`services`"),
         (has_ports, SERVICE_NETWORK, "`ports`, `publish` or `routes`"),
         (has_named_network, NAMED_NETWORKS, "libvirt `networks`"),
         (

@@ -14,6 +14,11 @@ use prism_vm_protocol::guest::{GuestSetup, MountSource};
 use super::staging::Staging;
 use crate::ErrorContext;
 
+/// The least memory that a full tmpfs leaves, so that a command can still delete its files.
+const MIN_SPARE_BYTES: u64 = 12 << 20;
+/// The smallest limit for a tmpfs. The kernel treats 0 as unlimited.
+const MIN_TMPFS_BYTES: u64 = 1 << 20;
+
 /// A mount of copied files.
 pub struct MountedCopy {
     source: PathBuf,
@@ -93,10 +98,17 @@ fn paths() -> MountPaths<'static> {
     }
 }
 
+/// The kernel panics if files take all memory, because killing a process frees none of them.
+fn max_tmpfs_size() -> u64 {
+    let info = rustix::system::sysinfo();
+    let free = info.freeram * u64::from(info.mem_unit);
+    let spare = MIN_SPARE_BYTES.max(free / 4);
+    free.saturating_sub(spare).max(MIN_TMPFS_BYTES)
+}
+
 fn mount_tmpfs(tmpfs: &MemoryMount) -> io::Result<()> {
-    // The kernel panics if files take all memory, because killing a process frees none of them.
     let size = tmpfs.size.filter(|size| size.0 != 0);
-    let size = size.map_or("75%".to_owned(), |size| size.0.to_string());
+    let size = size.map_or(u64::MAX, |size| size.0).min(max_tmpfs_size());
     let MemoryMount { mode, uid, gid, .. } = tmpfs;
     let options = format!("size={size},mode={mode:o},uid={uid},gid={gid}");
     let flags = MS_NOSUID | MS_NODEV | if tmpfs.exec { 0 } else { MS_NOEXEC };

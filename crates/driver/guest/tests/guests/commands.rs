@@ -119,3 +119,12 @@ fn the_output_of_a_busy_helper_arrives() {
         (while [ $now -lt $end ]; do tick; done; echo last) &";
     assert_eq!(finish(&guest.start(script, |_| {})).0, "last");
 }
+
+#[test]
+fn the_guest_survives_full_shared_memory() {
+    let guest = Guest::boot(GuestSetup::default());
+    let fill = "dd if=/dev/zero of=/dev/shm/full bs=64k count=4096";
+    let (output, _) = finish(&guest.start(fill, |_| {}));
+    assert!(output.contains("space"), "{output}");
+    assert_eq!(guest.sh("rm /dev/shm/full && echo freed"), "freed");
+}

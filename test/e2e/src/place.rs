@@ -160,11 +160,11 @@ impl Place {
         collect(&self.path().join("logs"), &mut files);
         collect(&self.data(), &mut files);
         collect(&self.path().join("state"), &mut files);
+        files.retain(|path| path.extension().is_some_and(|e| e == "err" || e == "log"));
         files.sort();
         for path in files {
-            let is_log = path.extension().is_some_and(|e| e == "err" || e == "log");
             let content = fs::read(&path).unwrap_or_default();
-            if is_log && !content.is_empty() {
+            if !content.is_empty() {
                 let tail = &content[content.len().saturating_sub(4_000)..];
                 text.push_str(&format!(
                     "== {}\n{}\n",

@@ -36,7 +36,7 @@ impl RunConditions {
         } else if self.oom_killed {
             notes.insert(RunNote::ProcessKilled);
             details.push(MessageMarker::ProcessKilled.to_string());
-        } else if self.disk_full && self.is_main {
+        } else if self.disk_full && (failed || self.is_main) {
             cause = StopCause::DiskExceeded;
             details.push("the guest's disk is full; increase resources.disk".to_owned());
         }
@@ -88,14 +88,18 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_fails_only_the_main_program() {
-        for (is_main, cause) in [(true, StopCause::DiskExceeded), (false, StopCause::None)] {
+    fn a_full_disk_explains_failures_and_fails_the_main_program() {
+        for (is_main, code, cause) in [
+            (true, 0, StopCause::DiskExceeded),
+            (false, 1, StopCause::DiskExceeded),
+            (false, 0, StopCause::None),
+        ] {
             let conditions = RunConditions {
                 is_main,
                 disk_full: true,
                 ..RunConditions::default()
             };
-            assert_eq!(conditions.explain(ExitStatus::Code(1)).cause, cause);
+            assert_eq!(conditions.explain(ExitStatus::Code(code)).cause, cause);
         }
     }
 }

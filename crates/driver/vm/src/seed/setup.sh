@@ -57,7 +57,12 @@ grant_login() {
 }
 
 finish() {
-    until [ -e /run/cloud-init/result.json ]; do sleep 1; done
+    # Back off: under emulation, starting a process every second would starve cloud-init.
+    polls=0
+    until [ -e /run/cloud-init/result.json ]; do
+        polls=$((polls + 1))
+        sleep $((polls < 20 ? 1 + polls / 3 : 8))
+    done
     user=${user:-$(awk -F: '$3 == 1000 { print $1; exit }' /etc/passwd)}
     step "remove the previous login" revoke_login
     step "set up the login" grant_login

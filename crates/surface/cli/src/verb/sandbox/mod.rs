@@ -365,7 +365,10 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         t.row([
             s.id.to_string(),
             s.name.unwrap_or_default(),
-            status.to_owned(),
+            super::workload::guests::mark_emulated(
+                status.to_owned(),
+                s.guest.is_some_and(|guest| guest.emulated),
+            ),
             s.image,
             s.node.unwrap_or_default(),
             human::age(s.created, now),

@@ -29,7 +29,7 @@ fn rows(guest: &GuestView) -> Vec<(&'static str, String)> {
     rows
 }
 
-pub(super) fn mark_emulated(text: String, emulated: bool) -> String {
+pub(crate) fn mark_emulated(text: String, emulated: bool) -> String {
     match emulated {
         true => format!("{text} (emulated)"),
         false => text,

@@ -9,7 +9,7 @@ mod file;
 #[cfg(test)]
 pub(super) mod fixtures;
 mod follow;
-mod guests;
+pub(super) mod guests;
 mod history;
 mod lines;
 pub(super) mod listeners;

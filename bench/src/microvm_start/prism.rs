@@ -65,7 +65,14 @@ impl GuestNode {
             .query("wait", true)
             .json(&spec);
         let start = Instant::now();
-        let view = self.client.ask(request.patient(START_TIMEOUT)).await?;
+        let mut view = self.client.ask(request.patient(START_TIMEOUT)).await?;
+        // The server waits only so long for a start.
+        while view["status"] == "STARTING" && start.elapsed() < START_TIMEOUT {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            let id = view["id"].as_str().context("the sandbox has no ID")?;
+            let request = RawRequest::new(Op::SandboxGet).at(id);
+            view = self.client.ask(request).await?;
+        }
         ensure!(
             view["status"] == "RUNNING",
             "the sandbox did not start: {view}"

@@ -10,6 +10,7 @@ mod files;
 mod identity;
 mod process;
 mod root;
+mod thrashing;
 mod transport;
 
 use std::fmt::Display;
@@ -27,6 +28,7 @@ pub fn run() -> ! {
         std::process::exit(2);
     }
     let started = boot::prepare().and_then(|()| {
+        spawn(thrashing::watch)?;
         spawn(|| {
             let Err(error) = transport::serve();
             fail(&error)

@@ -24,13 +24,19 @@ impl<'s> Box<'s> {
     fn new(server: &'s Server, mut spec: Value) -> Self {
         spec["isolation"] = json!(ISOLATION.name);
         spec["resources"] = json!({"cpu": ISOLATION.small_cpu, "memory": ISOLATION.small_memory});
-        let view = server
-            .api()
-            .post("/api/v1/sandboxes", &spec)
-            .expect(201)
-            .json();
-        assert_eq!(view["status"], "RUNNING", "{view}");
+        let created = server.api().post("/api/v1/sandboxes", &spec);
+        let mut view = created.json();
         let id = view["id"].as_str().expect("a sandbox has an id").to_owned();
+        // An emulated boot can take longer than the server waits.
+        if ISOLATION.name == "microvm" && view["status"] == "STARTING" {
+            view = until("the boot", || {
+                let view = server.api().get(&format!("/api/v1/sandboxes/{id}")).json();
+                (view["status"] != "STARTING").then_some(view)
+            });
+        } else {
+            created.expect(201);
+        }
+        assert_eq!(view["status"], "RUNNING", "{view}");
         Self { server, id }
     }
 

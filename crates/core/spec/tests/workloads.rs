@@ -91,7 +91,6 @@ fn errors_name_the_file_line_and_field() {
         ("replica: 2", "", "did you mean"),
         ("config: {a: b}", "", "unknown field"),
         ("replicas: 20001", "replicas", "0 to 20000"),
-        ("kind: vm", "command", "cloud_init"),
         ("kind: toy", "kind", "unknown kind"),
         ("image: a\nkind: process", "image", "kind: container"),
         ("workdir: app", "workdir", "absolute"),

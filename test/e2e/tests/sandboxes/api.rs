@@ -270,9 +270,13 @@ fn a_snapshot_starts_other_sandboxes_where_it_was_taken() {
 #[test]
 fn a_sandbox_ends_when_its_time_is_over() {
     let server = shared_server();
-    let sandbox = Box::new(&server, json!({"timeout": "1s"}));
+    // A microVM can expire before it has booted.
+    let resources = json!({"cpu": ISOLATION.small_cpu, "memory": ISOLATION.small_memory});
+    let spec = json!({"timeout": "1s", "isolation": ISOLATION.name, "resources": resources});
+    let created = server.api().post("/api/v1/sandboxes", &spec).json();
+    let path = format!("/api/v1/sandboxes/{}", created["id"].as_str().unwrap());
     let view = until("its end", || {
-        let view = server.api().get(&sandbox.path("")).expect(200).json();
+        let view = server.api().get(&path).expect(200).json();
         (view["status"] == "STOPPED").then_some(view)
     });
     assert_eq!(view["reason"], "expired", "{view}");

@@ -140,6 +140,13 @@ fn invalid_program_settings_are_refused() {
 }
 
 #[test]
+fn a_vm_refuses_a_command() {
+    let error = file("kind: vm").unwrap_err();
+    assert_eq!((error.place.line, &*error.field), (2, "command"));
+    assert!(error.message.contains("cloud_init"), "{error}");
+}
+
+#[test]
 fn contradictory_policies_are_refused() {
     assert_errors(&[
         ("replicas: all", "replicas", "per_node"),

@@ -124,6 +124,12 @@ impl<'a> DiskPlan<'a> {
     /// Creates or grows the file.
     pub(crate) fn apply(&self) -> DriverResult<()> {
         let format = self.spec.format;
+        // Only a workload's disks have directories that the worker staged.
+        if self.spec.pool().is_some()
+            && let Some(dir) = self.path.parent().filter(|dir| !dir.exists())
+        {
+            prism_content::private_dir(dir).context("create", dir)?;
+        }
         if let Some(base) = self.base {
             base.add_user(&self.path)?;
         }

@@ -139,3 +139,13 @@ fn the_sandbox_state_schema_keeps_its_released_name() {
     let status = &document["components"]["schemas"]["SandboxView"]["properties"]["status"];
     assert_eq!(status["$ref"], "#/components/schemas/SandboxState");
 }
+
+#[test]
+fn the_event_stream_keeps_its_released_schema() {
+    let document = openapi("1.2.3");
+    let content = &document["paths"]["/api/v1/events"]["get"]["responses"]["200"]["content"];
+    assert_eq!(
+        content["text/event-stream"]["schema"]["$ref"],
+        "#/components/schemas/EventView"
+    );
+}

@@ -113,7 +113,7 @@ fn operation(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
 }
 
 fn add_request_body(operation: &mut Value, route: &Route, defs: &mut Definitions) {
-    if let Some(mut content) = content(&route.request, defs) {
+    if let Some(mut content) = content(route.op, &route.request, defs) {
         if let Some(json) = content.get_mut("application/json") {
             json["example"] = requests::example(route.op);
         }
@@ -142,7 +142,7 @@ fn responses(route: &Route, error: &Value, defs: &mut Definitions) -> Value {
         .into_iter()
         .flatten()
     {
-        if let Some(Value::Object(content)) = content(payload, defs) {
+        if let Some(Value::Object(content)) = content(route.op, payload, defs) {
             media.extend(content);
         }
     }
@@ -221,7 +221,7 @@ fn query_parameter(param: &Param) -> Value {
     })
 }
 
-fn content(payload: &Payload, defs: &mut Definitions) -> Option<Value> {
+fn content(op: Op, payload: &Payload, defs: &mut Definitions) -> Option<Value> {
     Some(match payload {
         Payload::Empty => return None,
         Payload::Json { schema, sample } => {
@@ -233,6 +233,10 @@ fn content(payload: &Payload, defs: &mut Definitions) -> Option<Value> {
         }
         Payload::Lines { schema, sample } => {
             json!({"application/x-ndjson": {"schema": schema(defs), "example": sample()}})
+        }
+        // Released documents give this route the schema of the data, and generated clients use it.
+        Payload::Events { schema, sample } if op == Op::EventList => {
+            json!({"text/event-stream": {"schema": schema(defs), "example": sample()}})
         }
         Payload::Events { schema, sample } => {
             let mut event = server_sent_event();

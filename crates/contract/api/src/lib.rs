@@ -9,6 +9,7 @@ mod submission;
 #[macro_use]
 mod wire;
 mod access;
+pub mod agent;
 mod changes;
 mod cluster;
 mod counted_page;

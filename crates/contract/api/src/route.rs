@@ -652,4 +652,64 @@ NodeLabel,
     StackWebhookGet,
     /// `POST /stacks/{name}/webhook`
     StackPush,
+    /// `GET /agents`
+    AgentList,
+    /// `PUT /agents/{name}`
+    AgentPut,
+    /// `GET /agents/{name}`
+    AgentGet,
+    /// `DELETE /agents/{name}`
+    AgentDelete,
+    /// `POST /agents/{name}/pause`
+    AgentPause,
+    /// `POST /agents/{name}/resume`
+    AgentResume,
+    /// `POST /agents/{name}/cancel`
+    AgentCancel,
+    /// `POST /agents/{name}/upgrade`
+    AgentUpgrade,
+    /// `GET /agents/{name}/steps`
+    AgentSteps,
+    /// `GET /agents/{name}/state`
+    AgentStateGet,
+    /// `GET /agents/{name}/files`
+    AgentFileGet,
+    /// `GET /agents/{name}/logs`
+    AgentLogs,
+    /// `GET /agents/{name}/stream`
+    AgentStreamGet,
+    /// `POST /agents/{name}/messages`
+    AgentSend,
+    /// `POST /agents/{name}/calls`
+    AgentCallCreate,
+    /// `GET /agents/{name}/calls/{id}`
+    AgentCallGet,
+    /// `GET /approvals`
+    ApprovalList,
+    /// `POST /agents/{name}/approvals/{id}`
+    AgentApprove,
+    /// `POST /topics/{name}/messages`
+    TopicPublish,
+    /// `GET /keys`
+    SharedKeyList,
+    /// `GET /keys/{key}`
+    SharedKeyGet,
+    /// `PUT /keys/{key}`
+    SharedKeyPut,
+    /// `DELETE /keys/{key}`
+    SharedKeyDelete,
+    /// `POST /agents/{name}/start`
+    AgentStart,
+    /// `POST /agents/{name}/step`
+    AgentStep,
+    /// `POST /agents/{name}/finish`
+    AgentFinish,
+    /// `POST /agents/{name}/wait`
+    AgentWait,
+    /// `POST /agents/{name}/stash`
+    AgentStash,
+    /// `POST /agents/{name}/complete`
+    AgentComplete,
+    /// `POST /agents/{name}/fail`
+    AgentFail,
 }

@@ -223,9 +223,12 @@ pub(crate) const fn row(
             (Reach::Namespaced, &[WITHIN])
         }
         Noun::Jobs | Noun::Sweeps | Noun::Sandboxes | Noun::Explain => (Reach::Namespaced, &[]),
-        Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Workloads | Noun::Schedules => {
-            (Reach::Namespaced, &[WITHIN])
-        }
+        Noun::Secrets
+        | Noun::Volumes
+        | Noun::Webhooks
+        | Noun::Workloads
+        | Noun::Schedules
+        | Noun::Agents => (Reach::Namespaced, &[WITHIN]),
         Noun::Tokens | Noun::Events | Noun::Namespaces => (Reach::Namespaced, &[]),
         Noun::Members | Noun::JoinTokens => (Reach::Cluster, &[]),
         Noun::Server | Noun::Cluster | Noun::Nodes | Noun::Images => match method {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use prism_spec::StackEngine;
 use prism_types::{
-    Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState, Labels,
-    MilliCpu, MissedPolicy, Name, NodeId, NodeState, Noun, Outcome, OverlapPolicy, Reason,
+    AgentId, Bytes, FailureCause, Health, InstanceId, InstanceRole, InstanceState, JobId, JobState,
+    Labels, MilliCpu, MissedPolicy, Name, NodeId, NodeState, Noun, Outcome, OverlapPolicy, Reason,
     Resources, RevisionCause, RolloutPhase, RunNote, RunNotes, ScheduleId, ScheduleOutcome,
     TaskState, TimeMs, TokenId, Verb, WorkloadId, WorkloadReason,
 };
@@ -147,15 +147,21 @@ impl Described for serde_json::Map<String, Value> {
     }
 }
 
-impl Described for BTreeMap<String, crate::UploadedTree> {
-    fn schema(defs: &mut Definitions) -> Value {
-        json!({"type": "object", "additionalProperties": crate::UploadedTree::schema(defs)})
-    }
+macro_rules! maps {
+    ($($ty:ty: $key:literal),+) => { $(
+        impl Described for BTreeMap<String, $ty> {
+            fn schema(defs: &mut Definitions) -> Value {
+                json!({"type": "object", "additionalProperties": <$ty>::schema(defs)})
+            }
 
-    fn sample() -> Self {
-        Self::from([("html".to_owned(), crate::UploadedTree::sample())])
-    }
+            fn sample() -> Self {
+                Self::from([($key.to_owned(), <$ty>::sample())])
+            }
+        }
+    )+ };
 }
+
+maps!(crate::UploadedTree: "html", crate::agent::MethodSchemas: "review", crate::agent::StashView: "search");
 
 /// A plain string, because generated clients reject values that a schema's `enum` does not list.
 impl Described for FailureCause {
@@ -226,7 +232,9 @@ macro_rules! ids {
     )+ };
 }
 
-ids!(JobId, NodeId, InstanceId, TokenId, WorkloadId, ScheduleId);
+ids!(
+    AgentId, JobId, NodeId, InstanceId, TokenId, WorkloadId, ScheduleId
+);
 
 macro_rules! listed {
     ($($ty:ty: $words:expr, $sample:expr;)+) => { $(

@@ -4,6 +4,9 @@
 use crate::route::Route;
 
 mod access;
+mod agent_messages;
+mod agent_program;
+mod agents;
 mod cluster;
 mod data;
 mod events;
@@ -32,6 +35,9 @@ const PARTS: &[&[Route]] = &[
     workload_machines::ROUTES,
     stacks::ROUTES,
     schedules::ROUTES,
+    agents::ROUTES,
+    agent_messages::ROUTES,
+    agent_program::ROUTES,
     access::ROUTES,
     logins::ROUTES,
     events::ROUTES,

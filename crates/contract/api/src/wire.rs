@@ -42,9 +42,10 @@ macro_rules! wire {
                     $(
                         let schema = <$ty as $crate::Described>::schema(defs);
                         let doc: &[&str] = &[$($fdoc),*];
-                        properties.insert(stringify!($field).to_owned(), $crate::wire::described(schema, doc));
+                        let field = stringify!($field).trim_start_matches("r#");
+                        properties.insert(field.to_owned(), $crate::wire::described(schema, doc));
                         if !<$ty as $crate::Described>::OPTIONAL {
-                            required.push(stringify!($field));
+                            required.push(field);
                         }
                     )*
                     let doc: &[&str] = &[$($doc),*];

@@ -84,6 +84,8 @@ words! {
         Workloads = "workloads",
         /// Schedules of jobs and sweeps.
         Schedules = "schedules",
+        /// Agents, with their approvals, topics and shared keys.
+        Agents = "agents",
     }
 
     /// What is done to it.

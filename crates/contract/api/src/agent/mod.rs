@@ -1,0 +1,37 @@
+//! API types for durable agents: the calls that an agent's program makes, and the management API.
+//!
+//! Calls and replies also travel in MessagePack between a worker and the leader. They must not use
+//! `flatten` or `untagged`, which lose the text of a [`Json`].
+
+mod action;
+mod call;
+mod json;
+mod manage;
+mod program;
+mod span;
+mod step;
+mod view;
+
+pub use action::{
+    Action, ApprovalAction, CallAction, CommandAction, CommandResult, GetAction, PublishAction,
+    ReceiveAction, ReplyAction, SendAction, SetAction, SleepAction, SpawnAction, TargetAction,
+    TimerAction, TopicAction, WatchAction,
+};
+pub use call::{AgentCall, AgentReply, parse_body};
+pub use json::Json;
+pub use manage::{
+    ApprovalAnswer, ApprovalState, ApprovalView, CallBody, CallState, CallView, KeyBody, KeyView,
+    MessageBody, MessageSent, PublishBody, Published, ResumeBody,
+};
+pub use program::{
+    CompleteBody, EmptyBody, FailBody, MethodSchemas, StartBody, StartReply, StashBody, StashReply,
+    StashView, StreamBody, WaitBody,
+};
+pub use span::Span;
+pub use step::{
+    FinishBody, FinishError, OnCrash, StepBody, StepCall, StepError, StepState, StepUsage, StepView,
+};
+pub use view::{
+    AgentApplied, AgentFile, AgentState, AgentStateView, AgentUsage, AgentView, BudgetBody,
+    BudgetView,
+};

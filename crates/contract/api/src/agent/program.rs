@@ -1,0 +1,133 @@
+//! Bodies and replies of the program's calls other than `step` and `finish`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{Json, Span, StepView};
+use crate::{Definitions, Described};
+
+wire! {
+    /// The start of a run.
+    #[request]
+    #[derive(Default)]
+    pub struct StartBody {
+        /// Methods that the agent accepts, by name.
+        pub methods: Option<BTreeMap<String, MethodSchemas>>,
+    }
+
+    /// The JSON Schemas of a method.
+    #[request]
+    #[derive(Default)]
+    pub struct MethodSchemas {
+        /// Schema of a call's body.
+        pub input: Option<Json>,
+        /// Schema of a reply's result.
+        pub output: Option<Json>,
+    }
+
+    /// What a program needs to start or recover.
+    pub struct StartReply {
+        /// Agent name.
+        pub name: String,
+        /// Owning namespace.
+        pub namespace: String,
+        /// Number of this run. Calls with an older fence are refused.
+        pub fence: u64,
+        /// Entry point that the parent chose.
+        pub entry: Option<String>,
+        /// Input of the agent; `null` if it has none.
+        pub input: Json,
+        /// Whether the agent is being cancelled.
+        pub cancelled: bool,
+        /// The last stash of each fiber. The root fiber has the empty name.
+        pub stashes: BTreeMap<String, StashView>,
+        /// Steps that have not finished.
+        pub open_steps: Vec<StepView>,
+    }
+
+    /// The saved state of a fiber.
+    pub struct StashView {
+        /// Stash number, from 1.
+        pub number: u64,
+        /// The saved value.
+        pub state: Json,
+    }
+
+    /// A wait for the first of several steps to finish.
+    #[request]
+    pub struct WaitBody {
+        /// Names of steps that have begun.
+        pub steps: Vec<String>,
+        /// Stop waiting after this long.
+        pub timeout: Option<Span>,
+        /// Allow Prism to stop the process during the wait. Default: `true`.
+        pub suspend: Option<bool>,
+    }
+
+    /// State that replaces a fiber's finished steps.
+    #[request]
+    pub struct StashBody {
+        /// Fiber name. Default: the root fiber, whose name is empty.
+        pub fiber: Option<String>,
+        /// The fiber's previous stash number plus 1.
+        pub number: u64,
+        /// The value to save.
+        pub state: Json,
+        /// Names of finished steps to keep.
+        pub keep: Option<Vec<String>>,
+    }
+
+    /// A committed stash.
+    pub struct StashReply {
+        /// The fiber's stash number.
+        pub number: u64,
+    }
+
+    /// The successful end of an agent.
+    #[request]
+    #[derive(Default)]
+    pub struct CompleteBody {
+        /// Result of the agent.
+        #[serde(default, deserialize_with = "super::json::present", skip_serializing_if = "Option::is_none")]
+        pub result: Option<Json>,
+    }
+
+    /// The failure of an agent.
+    #[request]
+    pub struct FailBody {
+        /// What went wrong.
+        pub message: String,
+        /// The step that caused the failure, which a resume retries.
+        pub step: Option<String>,
+    }
+
+    /// Partial output of a step, such as a model's tokens.
+    #[request]
+    pub struct StreamBody {
+        /// Step name.
+        pub step: String,
+        /// Attempt number.
+        pub attempt: u32,
+        /// Number of bytes that the attempt has streamed before.
+        pub offset: u64,
+        /// Text to append.
+        pub text: String,
+    }
+}
+
+/// An object without fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EmptyBody {}
+
+impl Described for EmptyBody {
+    fn schema(_: &mut Definitions) -> Value {
+        json!({"type": "object", "maxProperties": 0})
+    }
+
+    fn sample() -> Self {
+        Self {}
+    }
+}

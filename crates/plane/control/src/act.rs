@@ -1,70 +1,34 @@
 //! Sends messages to workers once a decision is durable. Every session starts by reconciling with
 //! the state, so lost messages are harmless and a slow worker is simply disconnected.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use prism_protocol::{AssignedTask, JobBundle, StopWhy, ToWorker};
+use prism_protocol::{AssignedTask, JobBundle, ToWorker};
 use prism_spec::{FileSpec, JobSpec, Work};
-use prism_state::{Action, State, blob_key, decode_blob};
-use prism_types::{Id, InstanceId, JobId, NodeId, Reason, TaskRef};
+use prism_state::{State, blob_key, decode_blob};
+use prism_types::{Id, InstanceId, JobId, NodeId, TaskRef};
 use tokio::sync::mpsc;
 
-use crate::instance_resume::instance_orders;
+use crate::steps::Delivery;
+use crate::steps::instance_resume::instance_orders;
 use crate::{Control, results};
 
 impl Control {
-    /// Carries out the actions of a round, and tells workers which jobs are over.
-    pub(crate) async fn act(&self, actions: Vec<Action>, over: &[JobId]) {
-        let mut orders: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
-        let mut forgotten: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-        for action in merge(actions) {
-            match action {
-                Action::Assign {
-                    node,
-                    job,
-                    lanes,
-                    tasks,
-                } => self.assign(node, job, lanes, tasks).await,
-                Action::SetLanes { node, job, lanes } => {
-                    self.tell(
-                        node,
-                        ToWorker::Assign {
-                            job,
-                            lanes,
-                            tasks: Vec::new(),
-                        },
-                    );
+    /// Sends the deliveries of a committed round.
+    pub(crate) async fn deliver(&self, deliveries: Vec<(NodeId, Delivery)>) {
+        for (node, delivery) in deliveries {
+            match delivery {
+                Delivery::Message(message) => self.tell(node, *message),
+                Delivery::Assign { job, lanes, tasks } => {
+                    self.assign(node, job, lanes, tasks).await
                 }
-                Action::StopTasks {
-                    node,
-                    tasks,
-                    reason,
-                } => {
-                    let why = match reason {
-                        Reason::EarlyStopped => StopWhy::EarlyStopped,
-                        _ => StopWhy::Cancelled,
-                    };
-                    self.tell(node, ToWorker::Stop { tasks, why });
+                Delivery::Orders(ids) => {
+                    self.trace_orders(node, &ids).await;
+                    let orders = self.read(|s| instance_orders(s, &ids)).await;
+                    self.tell(node, ToWorker::Apply(orders));
                 }
-                Action::Recall { node, job } => self.tell(node, ToWorker::Recall(job)),
-                Action::RemoveLogs { node, id } => {
-                    forgotten.entry(node).or_default().push((id, None))
-                }
-                Action::ApplyInstance { node, id } => orders.entry(node).or_default().push(id),
             }
-        }
-        for (node, ids) in orders {
-            self.trace_orders(node, &ids).await;
-            let orders = self.read(|s| instance_orders(s, &ids)).await;
-            self.tell(node, ToWorker::Apply(orders));
-        }
-        for (node, ids) in forgotten {
-            self.tell(node, ToWorker::LogOwners(ids));
-        }
-        for job in over {
-            self.job_over(*job);
-            self.remove_scratch_volumes(*job).await;
         }
     }
 
@@ -74,7 +38,7 @@ impl Control {
         let Some(session) = sessions.get_mut(&node) else {
             return;
         };
-        let Err(e) = session.outbox.try_send(message) else {
+        let Err(e) = session.link.outbox.try_send(message) else {
             return;
         };
         // A worker that went away ends its session itself.
@@ -85,14 +49,14 @@ impl Control {
         self.end_session(node);
     }
 
-    fn job_over(&self, job: JobId) {
+    pub(crate) fn job_over(&self, job: JobId) {
         let told = self.sessions().forget_job(job);
         for node in told {
             self.tell(node, ToWorker::JobOver(job));
         }
     }
 
-    async fn assign(&self, node: NodeId, job: JobId, lanes: u32, tasks: Vec<(u32, u32)>) {
+    async fn assign(&self, node: NodeId, job: JobId, lanes: u32, mut tasks: Vec<AssignedTask>) {
         let Some(spec) = self.read(|s| s.job(job).map(|j| j.spec().clone())).await else {
             return;
         };
@@ -104,9 +68,8 @@ impl Control {
         }
         let aggregate = spec.sweep().and_then(|s| s.aggregate_index());
         let learns = spec.sweep().is_some_and(|s| s.learns());
-        let mut assigned = Vec::with_capacity(tasks.len());
-        for (index, attempt) in tasks {
-            let input = match aggregate == Some(index) {
+        for task in &mut tasks {
+            task.input = match aggregate == Some(task.index) {
                 true => match results::aggregate_input(self, job).await {
                     Ok(input) => Some(Bytes::from(input)),
                     Err(e) => {
@@ -114,23 +77,11 @@ impl Control {
                         None
                     }
                 },
-                false if learns => self.chosen(job, index).await,
+                false if learns => self.chosen(job, task.index).await,
                 false => None,
             };
-            assigned.push(AssignedTask {
-                index,
-                attempt,
-                input,
-            });
         }
-        self.tell(
-            node,
-            ToWorker::Assign {
-                job,
-                lanes,
-                tasks: assigned,
-            },
-        );
+        self.tell(node, ToWorker::Assign { job, lanes, tasks });
     }
 
     async fn chosen(&self, job: JobId, index: u32) -> Option<Bytes> {
@@ -146,7 +97,7 @@ impl Control {
         let revision = spec.revision();
         match self.sessions().get(&node) {
             None => return false,
-            Some(session) if session.jobs.get(&job) >= Some(&revision) => return true,
+            Some(session) if session.has_job(job, revision) => return true,
             Some(_) => {}
         }
         let mut blobs = Vec::new();
@@ -163,10 +114,9 @@ impl Control {
         let Some(session) = sessions.get_mut(&node) else {
             return false;
         };
-        if session.jobs.get(&job) < Some(&revision) {
-            session.jobs.insert(job, revision);
+        if session.add_job(job, revision) {
             let bundle = ToWorker::Job(Box::new(JobBundle { job, spec, blobs }));
-            if session.outbox.try_send(bundle).is_err() {
+            if session.link.outbox.try_send(bundle).is_err() {
                 // The worker does not keep up: its session starts over.
                 drop(sessions);
                 self.end_session(node);
@@ -217,47 +167,4 @@ fn blobs_of(spec: &JobSpec) -> BTreeSet<String> {
         files.extend(sweep.aggregate.iter().flat_map(|a| &a.files));
     }
     files.into_iter().map(|f| f.sha256.clone()).collect()
-}
-
-/// Joins assignments of one job to one node: one message, with the lanes decided last.
-fn merge(actions: Vec<Action>) -> Vec<Action> {
-    let mut at: BTreeMap<(NodeId, JobId), usize> = BTreeMap::new();
-    let mut out: Vec<Action> = Vec::with_capacity(actions.len());
-    for action in actions {
-        let (node, job, new_lanes, more) = match action {
-            Action::Assign {
-                node,
-                job,
-                lanes,
-                tasks,
-            } => (node, job, lanes, tasks),
-            Action::SetLanes { node, job, lanes } => (node, job, lanes, Vec::new()),
-            Action::StopTasks { .. } => {
-                // A stop must come after the assignment it may concern.
-                at.clear();
-                out.push(action);
-                continue;
-            }
-            other => {
-                out.push(other);
-                continue;
-            }
-        };
-        match at.get(&(node, job)).map(|i| &mut out[*i]) {
-            Some(Action::Assign { lanes, tasks, .. }) => {
-                *lanes = new_lanes;
-                tasks.extend(more);
-            }
-            _ => {
-                at.insert((node, job), out.len());
-                out.push(Action::Assign {
-                    node,
-                    job,
-                    lanes: new_lanes,
-                    tasks: more,
-                });
-            }
-        }
-    }
-    out
 }

@@ -1,14 +1,15 @@
 //! The handle through which the gateway and sessions propose commands, read state and reach
 //! connected nodes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use prism_protocol::{NodeFacts, NodeRpc, Readings, RetainedInputs};
 use prism_scheduler::{
-    Config, Explanation, InstancePreview, explain_instance, explain_job, preview_instances,
+    Config, Explanation, InstancePreview, NodeView, explain_instance, explain_job,
+    preview_instances,
 };
 use prism_spec::WorkloadSpec;
 use prism_state::{Command, IdempotencyKey, Origin, Proposal, Reply, State, Visibility};
@@ -18,8 +19,8 @@ use prism_types::{Fence, Id, InstanceId, NodeId, Reason, Rejection, TimeMs, Trac
 use tokio::sync::{Notify, RwLock, mpsc, oneshot, watch};
 
 use crate::Clock;
-use crate::session::{RELIABILITY_STEP, Session};
-use crate::session_table::SessionTable;
+use crate::session::WorkerLink;
+use crate::steps::SessionTable;
 use crate::waits::{ChangeWaiter, WaitRegistry};
 
 /// What the loop is asked.
@@ -27,6 +28,12 @@ pub(crate) struct Request {
     pub(crate) proposal: Proposal,
     pub(crate) trace: Option<TraceContext>,
     pub(crate) answer: oneshot::Sender<Result<Reply, Rejection>>,
+}
+
+impl AsRef<Proposal> for Request {
+    fn as_ref(&self) -> &Proposal {
+        &self.proposal
+    }
 }
 
 /// What the loop, the sessions and the handles share.
@@ -43,9 +50,7 @@ pub(crate) struct ControlShared {
     pub(crate) waits: Arc<WaitRegistry>,
     pub(crate) holds: crate::retention::RetentionHolds,
     pub(crate) admission: watch::Sender<u64>,
-    pub(crate) sessions: Mutex<SessionTable>,
-    /// What is known of nodes from sessions that are over: the end of one alone makes no node late, nor good again.
-    pub(crate) past: Mutex<BTreeMap<NodeId, NodeHistory>>,
+    pub(crate) sessions: Mutex<SessionTable<WorkerLink>>,
     pub(crate) poke: Notify,
     /// The images and trees of all retained revisions. `None` until they are first collected.
     pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,
@@ -83,24 +88,6 @@ pub struct LoopStats {
     pub bytes: u64,
     /// Time spent waiting for commits, microseconds.
     pub commit_us: u64,
-}
-
-/// What is known of a node from sessions that are over.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct NodeHistory {
-    /// Last word from it.
-    pub(crate) heard: TimeMs,
-    /// Decayed share of runs that it did not lose.
-    pub(crate) reliability: f64,
-}
-
-impl Default for NodeHistory {
-    fn default() -> Self {
-        Self {
-            heard: TimeMs(0),
-            reliability: 1.0,
-        }
-    }
 }
 
 /// A node with a live session.
@@ -256,13 +243,13 @@ impl Control {
 
     /// A node that has a session.
     pub fn node(&self, id: NodeId) -> Option<Arc<dyn NodeRpc>> {
-        self.sessions().get(&id).map(|s| s.service.clone())
+        self.sessions().get(&id).map(|s| s.link.service.clone())
     }
 
     /// What a node with a session measured last.
     pub fn readings(&self, id: NodeId) -> Option<LiveNode> {
         self.sessions().get(&id).map(|s| LiveNode {
-            round_trip: s.service.round_trip(),
+            round_trip: s.link.service.round_trip(),
             since: self.shared.clock.shown(s.live.since),
             last_heartbeat: self.shared.clock.shown(s.live.last_heartbeat),
             ..s.live.clone()
@@ -271,7 +258,8 @@ impl Control {
 
     /// When a node was last heard of; `None` if not since this server leads.
     pub fn last_heard(&self, id: NodeId) -> Option<TimeMs> {
-        self.heard(id).map(|at| self.shared.clock.shown(at))
+        let contact = self.sessions().last_contact(id);
+        contact.map(|at| self.shared.clock.shown(at))
     }
 
     /// The time that leases go by, and that sessions keep.
@@ -279,26 +267,7 @@ impl Control {
         self.shared.clock.steady()
     }
 
-    /// As [`Control::last_heard`], by the steady time.
-    pub(crate) fn heard(&self, id: NodeId) -> Option<TimeMs> {
-        let live = self.sessions().get(&id).map(|s| s.live.last_heartbeat);
-        let past = self.past(id).heard;
-        live.max((past > TimeMs(0)).then_some(past))
-    }
-
-    /// When each node was last heard of, of all at once.
-    pub(crate) fn all_heard(&self) -> HashMap<NodeId, TimeMs> {
-        let live = self.sessions();
-        let past = self.all_past();
-        let mut all: HashMap<NodeId, TimeMs> = past.iter().map(|(id, p)| (*id, p.heard)).collect();
-        for (id, session) in live.iter() {
-            let heard = all.entry(*id).or_default();
-            *heard = (*heard).max(session.live.last_heartbeat);
-        }
-        all
-    }
-
-    pub(crate) fn sessions(&self) -> MutexGuard<'_, SessionTable> {
+    pub(crate) fn sessions(&self) -> MutexGuard<'_, SessionTable<WorkerLink>> {
         self.shared
             .sessions
             .lock()
@@ -307,39 +276,15 @@ impl Control {
 
     /// A node is there, although it has no session yet.
     pub fn note_there(&self, node: NodeId) {
-        let now = self.steady();
-        let mut all = self.all_past();
-        let past = all.entry(node).or_default();
-        past.heard = past.heard.max(now);
+        self.sessions().record_contact(node, self.steady());
     }
 
-    /// Keeps what is known of a node as its session ends.
-    pub(crate) fn note_past(&self, node: NodeId, session: &Session) {
-        let mut all = self.all_past();
-        let past = all.entry(node).or_default();
-        past.heard = past.heard.max(session.live.last_heartbeat);
-        past.reliability = session.reliability;
-    }
-
-    /// What is known of a node from its earlier sessions with this leader.
-    pub(crate) fn past(&self, node: NodeId) -> NodeHistory {
-        self.all_past().get(&node).copied().unwrap_or_default()
-    }
-
-    /// Counts runs that went away with their node against it.
-    pub(crate) fn note_lost(&self, node: NodeId, runs: u32) {
-        let kept = (1.0 - RELIABILITY_STEP).powi(i32::try_from(runs.min(1_000)).unwrap_or(1_000));
-        self.all_past().entry(node).or_default().reliability *= kept;
-        if let Some(session) = self.sessions().get_mut(&node) {
-            session.reliability *= kept;
-        }
-    }
-
-    fn all_past(&self) -> MutexGuard<'_, BTreeMap<NodeId, NodeHistory>> {
-        self.shared
-            .past
-            .lock()
-            .expect("no holder of this lock panics")
+    /// The scheduler's view of the nodes that have a session.
+    pub(crate) fn views(&self) -> BTreeMap<NodeId, NodeView> {
+        self.sessions()
+            .iter()
+            .map(|(id, s)| (*id, s.view()))
+            .collect()
     }
 
     /// Why a job or instance waits, or where it runs, node by node.

@@ -1,6 +1,6 @@
 //! The control plane: the leader loop, worker sessions and leases. [`Leader::run`] is the single
 //! writer, fed by one bounded queue, and each session has one reader task. Decisions belong to the
-//! pure core, and this crate opens no files.
+//! pure core and to [`steps`], and this crate opens no files.
 
 #![forbid(unsafe_code)]
 
@@ -15,19 +15,17 @@ mod cpu_meter;
 mod data_format;
 mod error;
 mod handle;
-pub mod instance_resume;
 mod leader;
 mod leader_state;
 mod restore;
 mod results;
-mod resume;
 mod retained_inputs;
 mod retention;
 mod secrets;
 mod services;
 mod session;
-mod session_table;
 mod snapshots;
+pub mod steps;
 mod traces;
 mod transitions;
 mod volume_removal;

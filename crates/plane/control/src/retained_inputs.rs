@@ -62,7 +62,7 @@ impl Control {
             .sessions()
             .get(&node)
             .filter(|s| s.is_current())
-            .map(|s| (Arc::clone(&s.service), !s.bound));
+            .map(|s| (Arc::clone(&s.link.service), !s.bound));
         let Some((service, is_local)) = session else {
             return;
         };

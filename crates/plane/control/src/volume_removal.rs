@@ -19,11 +19,6 @@ const REMOVAL_WAIT: Duration = Duration::from_secs(30);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 const NAMED_VOLUMES_MAX: usize = 3;
 
-/// Whether the leader must leave this controller command to [`run`].
-pub(crate) fn defers(state: &State, command: &Command) -> bool {
-    matches!(command, Command::RemoveWorkload { id } if state.workload(*id).is_some_and(|w| w.remove_volumes || state.has_stored_disks(*id)))
-}
-
 /// Runs for as long as the leader does.
 pub(crate) async fn run(control: Control) {
     let mut pause = FIRST_PAUSE;

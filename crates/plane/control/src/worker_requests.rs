@@ -40,14 +40,14 @@ impl Control {
         let mut all: Vec<_> = self
             .sessions()
             .iter()
-            .filter(|(_, s)| s.service.stages())
+            .filter(|(_, s)| s.link.service.stages())
             .map(|(id, s)| {
                 (
                     s.bound,
                     DataNode {
                         id: *id,
                         is_server: !s.bound,
-                        service: s.service.clone(),
+                        service: s.link.service.clone(),
                     },
                 )
             })
@@ -172,7 +172,7 @@ impl Control {
         let Some(turn) = self
             .sessions()
             .get(&node)
-            .map(|session| session.wants.clone().try_acquire_owned())
+            .map(|session| session.link.wants.clone().try_acquire_owned())
         else {
             return;
         };

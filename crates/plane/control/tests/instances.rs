@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prism_control::Control;
-use prism_control::instance_resume::{
+use prism_control::steps::instance_resume::{
     HeldInstances, digest_items, has_disconnected, instance_order, instance_orders,
 };
 use prism_protocol::ToWorker;

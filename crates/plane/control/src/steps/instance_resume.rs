@@ -1,5 +1,4 @@
-//! The pure decisions that synchronise a worker's instances with the state. The simulation calls
-//! them too. At the start of a session, the leader:
+//! Synchronises a worker's instances with the state. At the start of a session, the leader:
 //!
 //! 1. compares the worker's summary with [`digest_items`] and builds [`HeldInstances`];
 //! 2. commits [`HeldInstances::reports`];

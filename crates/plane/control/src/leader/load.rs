@@ -1,0 +1,147 @@
+//! Loads the state from the store, for a new leader or for reading only.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use prism_state::State;
+use prism_store::{BoxFuture, Item, KeyRange, Store};
+use prism_types::Fence;
+use tokio::sync::{Notify, RwLock, mpsc, watch};
+
+use crate::handle::{ControlShared, Counters, Request};
+use crate::steps::{RoundConfig, RoundRunner, SessionTable};
+use crate::{Clock, Control, ControlError, Leader};
+
+/// Capacity of the proposal queue. Further callers wait.
+const QUEUE: usize = 4096;
+/// Items read at once when the state is loaded.
+const PAGE: usize = 4096;
+
+/// Takes the leadership of a store and loads its state.
+///
+/// # Errors
+/// When the store does not grant it, or what is stored cannot be read.
+pub fn open(store: Arc<dyn Store>) -> BoxFuture<'static, Result<(Control, Leader), ControlError>> {
+    Box::pin(async move {
+        let leadership = store.lead().await.map_err(ControlError::Store)?;
+        crate::restore::sweep(&*store, leadership.fence).await?;
+        let mut state = load(&*store, State::LOAD_PREFIXES).await?;
+        let account = |item: Item| state.account(&item.key, &item.value);
+        scan(&*store, State::ACCOUNT_PREFIXES, account).await?;
+        let (control, requests, restores) = handle(store, state, leadership.fence);
+        control.read(|s| control.services().load(s)).await;
+        let runner = control
+            .read(|s| RoundRunner::new(s, RoundConfig::default(), control.steady()))
+            .await;
+        let leader = Leader {
+            restores,
+            control: control.clone(),
+            leadership,
+            requests,
+            runner,
+            id: None,
+            server_id: None,
+            initialised: false,
+        };
+        Ok((control, leader))
+    })
+}
+
+type Handle = (
+    Control,
+    mpsc::Receiver<Request>,
+    mpsc::Receiver<crate::restore::Job>,
+);
+
+fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
+    let clock = Clock::start(&state);
+    let (sender, requests) = mpsc::channel(QUEUE);
+    let (restores, inbox) = mpsc::channel(1);
+    let shared = ControlShared {
+        state: RwLock::new(state),
+        store,
+        over: AtomicBool::new(false),
+        fence,
+        requests: sender,
+        restores,
+        changed: watch::channel(0).0,
+        waits: Arc::default(),
+        holds: crate::retention::RetentionHolds::new(),
+        admission: watch::channel(0).0,
+        sessions: std::sync::Mutex::new(SessionTable::new(clock.steady())),
+        poke: Notify::new(),
+        retained: watch::channel(None).0,
+        revisions_changed: Notify::new(),
+        volumes_released: Notify::new(),
+        services: std::sync::Mutex::default(),
+        activity: crate::activity::ActivityLog::new(clock.steady()).into(),
+        change_feed: std::sync::Mutex::default(),
+        clock,
+        numbers: Counters::default(),
+        traces: Default::default(),
+    };
+    let control = Control {
+        shared: Arc::new(shared),
+    };
+    (control, requests, inbox)
+}
+
+/// A read-only handle on this server's copy of the state, which may be stale.
+///
+/// # Errors
+/// When the store has stopped, or what is stored cannot be read.
+pub fn frozen(store: Arc<dyn Store>) -> BoxFuture<'static, Result<Control, ControlError>> {
+    Box::pin(async move {
+        let state = load(&*store, State::LOAD_PREFIXES).await?;
+        let fence = store.status().fence;
+        Ok(handle(store, state, fence).0)
+    })
+}
+
+/// Loads only the members and revocations from this server's copy of the state.
+///
+/// # Errors
+/// See [`frozen`].
+pub fn admission(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>> {
+    Box::pin(load(
+        store,
+        &["meta", "members/", "servers/", "denied/", "rotation/"],
+    ))
+}
+
+/// Loads only the servers and gossip keys from this server's copy of the state.
+///
+/// # Errors
+/// See [`frozen`].
+pub fn servers(store: &dyn Store) -> BoxFuture<'_, Result<State, ControlError>> {
+    Box::pin(load(store, &["servers/", "gossip"]))
+}
+
+async fn load(store: &dyn Store, prefixes: &[&str]) -> Result<State, ControlError> {
+    let mut entries = Vec::new();
+    scan(store, prefixes, |item| entries.push((item.key, item.value))).await?;
+    State::load(entries).map_err(ControlError::Corrupt)
+}
+
+/// Visits all keys with these prefixes at one revision.
+async fn scan(
+    store: &dyn Store,
+    prefixes: &[&str],
+    mut take: impl FnMut(Item),
+) -> Result<(), ControlError> {
+    let revision = store.status().revision;
+    for prefix in prefixes {
+        let mut range = KeyRange::prefix(*prefix);
+        loop {
+            let page = store.range(range.clone(), Some(revision), PAGE).await;
+            let page = page.map_err(ControlError::Store)?;
+            let Some(last) = page.items.last() else { break };
+            range = range.after(&last.key);
+            page.items.into_iter().for_each(&mut take);
+            if !page.more {
+                break;
+            }
+        }
+    }
+    Ok(())
+}

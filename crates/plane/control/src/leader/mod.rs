@@ -1,0 +1,194 @@
+//! The leader loop: runs a round in memory, commits it, and only then replies and notifies
+//! workers. The decisions are in [`crate::steps`].
+
+mod commit;
+mod host;
+mod load;
+mod notify;
+
+use std::time::Duration;
+
+use prism_state::Command;
+use prism_store::{BoxFuture, Leadership, StoreError};
+use prism_telemetry::{catalog, global};
+use prism_types::{Id, Millis, NodeId, NodeState};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::handle::Request;
+use crate::steps::{LeaseCheck, ROUND_PROPOSALS, RoundRunner, first_commands, late_nodes};
+use crate::{
+    Control, ControlError, autoscaler, certificates, retained_inputs, services, transitions,
+    volume_removal,
+};
+
+pub use load::{admission, frozen, open, servers};
+
+/// The loop; [`Leader::run`] it.
+pub struct Leader {
+    pub(crate) control: Control,
+    pub(crate) leadership: Leadership,
+    requests: mpsc::Receiver<Request>,
+    restores: mpsc::Receiver<crate::restore::Job>,
+    runner: RoundRunner,
+    /// The id for a cluster that has none yet.
+    id: Option<Id>,
+    /// The server on which this leader runs.
+    server_id: Option<NodeId>,
+    /// Whether the first round is committed.
+    initialised: bool,
+}
+
+impl std::fmt::Debug for Leader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Leader")
+            .field("fence", &self.leadership.fence)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Leader {
+    /// Sets the id for a cluster that has none yet. A caller that stored the id first can recognise
+    /// its cluster after a crash.
+    #[must_use]
+    pub fn founding(mut self, cluster: Id) -> Self {
+        self.id = Some(cluster);
+        self
+    }
+
+    /// Sets the time after which a silent node is marked offline.
+    #[must_use]
+    pub fn with_node_lease(mut self, lease: Millis) -> Self {
+        self.runner.config.node_lease = lease;
+        self
+    }
+
+    /// Sets the server on which this leader runs, so that a format upgrade need not wait for its
+    /// worker session.
+    #[must_use]
+    pub fn with_server_id(mut self, id: NodeId) -> Self {
+        self.server_id = Some(id);
+        self
+    }
+
+    /// Commits the first round, which upgrades the data format of a single-server cluster.
+    /// [`Leader::run`] does this unless it was done before.
+    ///
+    /// # Errors
+    /// When the commit fails; this leader must then be dropped.
+    pub fn initialise(&mut self) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move {
+            if !self.initialised {
+                self.first_round().await?;
+                self.initialised = true;
+                global().add(&catalog::LEADER_TERMS, [], 1);
+                transitions::initialise();
+            }
+            Ok(())
+        })
+    }
+
+    /// Runs until `shutdown`, or until the store fails or another leader takes over.
+    ///
+    /// # Errors
+    /// When it had to stop; every answer it gave is durable.
+    pub fn run(
+        mut self,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), ControlError>> {
+        Box::pin(async move {
+            self.initialise().await?;
+            // These wait for nodes, which a round must never do.
+            let mut background = JoinSet::new();
+            background.spawn(autoscaler::run(self.control.clone()));
+            background.spawn(retained_inputs::publish(self.control.clone()));
+            background.spawn(volume_removal::run(self.control.clone()));
+            background.spawn(services::announce_addresses(self.control.clone()));
+            background.spawn(certificates::run(self.control.clone()));
+            background.spawn(crate::activity::run(self.control.clone()));
+            let result = self.run_rounds(shutdown).await;
+            background.shutdown().await;
+            result
+        })
+    }
+
+    async fn run_rounds(&mut self, shutdown: CancellationToken) -> Result<(), ControlError> {
+        let mut batch: Vec<Request> = Vec::new();
+        loop {
+            let idle = self.idle_time().await;
+            let control = self.control.clone();
+            tokio::select! {
+                n = self.requests.recv_many(&mut batch, ROUND_PROPOSALS) => if n == 0 { return Ok(()) },
+                Some(job) = self.restores.recv() => self.restore(job).await?,
+                () = control.shared.poke.notified() => {}
+                () = tokio::time::sleep(idle) => {}
+                () = self.leadership.lost() => {
+                    let why = StoreError::NotLeader { leader: "another server".to_owned() };
+                    return Err(ControlError::Store(why));
+                }
+                () = shutdown.cancelled() => return Ok(()),
+            }
+            self.check_leases();
+            self.round(&mut batch).await?;
+            while !batch.is_empty() {
+                self.round(&mut batch).await?;
+            }
+        }
+    }
+
+    async fn first_round(&mut self) -> Result<(), ControlError> {
+        let (ms, entropy) = self.control.mint();
+        let cluster = self.id.unwrap_or_else(|| Id::new(ms, entropy));
+        let first = self.control.read(|s| first_commands(s, cluster)).await;
+        let requests = first.into_iter().map(|command| Request {
+            proposal: command.into(),
+            trace: None,
+            answer: oneshot::channel().0,
+        });
+        self.round(&mut requests.collect()).await
+    }
+
+    async fn idle_time(&self) -> Duration {
+        let (control, runner) = (&self.control, &self.runner);
+        let idle = control.read(|s| runner.idle_time(s, control.now(), control.steady()));
+        Duration::from_millis(idle.await.0)
+    }
+
+    fn check_leases(&mut self) {
+        match self.runner.poll_leases(self.control.steady()) {
+            LeaseCheck::NotDue => {}
+            LeaseCheck::Postponed(gap) => {
+                tracing::warn!(
+                    ms = gap.0,
+                    "the leader stalled; postponing the node heartbeat check"
+                );
+            }
+            LeaseCheck::Due => {
+                let lease = self.runner.config.node_lease;
+                tokio::spawn(mark_late_nodes(self.control.clone(), lease));
+            }
+        }
+    }
+}
+
+async fn mark_late_nodes(control: Control, lease: Millis) {
+    // Read before waiting for the state, so that a slow commit does not count against a node.
+    let steady = control.steady();
+    let late = control.read(|state| {
+        let sessions = control.sessions();
+        late_nodes(state, lease, |node| sessions.silence(node, steady))
+    });
+    for (id, state) in late.await {
+        tracing::warn!(node = %id, %state, "node missed its heartbeats");
+        if state == NodeState::Offline {
+            control
+                .read(|s| control.sessions().record_loss(s, id))
+                .await;
+        }
+        let command = Command::SetNodeState { id, state };
+        if let Err(e) = control.propose(command, None).await {
+            tracing::warn!(node = %id, error = %e, "could not change a node's state");
+        }
+    }
+}

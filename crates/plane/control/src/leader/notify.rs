@@ -1,0 +1,79 @@
+//! Announces a committed round to its callers, to waiting tasks and to workers.
+
+use std::sync::atomic::Ordering;
+
+use prism_state::{Change, Parent};
+
+use crate::Control;
+use crate::handle::Request;
+use crate::steps::{Deliveries, RoundOutcome};
+
+impl Control {
+    pub(super) async fn announce(
+        &self,
+        round: RoundOutcome,
+        requests: impl Iterator<Item = Request>,
+    ) {
+        let numbers = &self.shared.numbers;
+        let refused = round.answers.iter().filter(|a| a.is_err()).count() as u64;
+        numbers
+            .commands
+            .fetch_add(round.answers.len() as u64 - refused, Ordering::Relaxed);
+        numbers.rejected.fetch_add(refused, Ordering::Relaxed);
+        let deliveries = Deliveries::new(round.actions);
+        self.deliver(deliveries.before_answers).await;
+        for (request, answer) in requests.zip(round.answers) {
+            // A caller that is gone does not change what was decided.
+            let _gone = request.answer.send(answer);
+        }
+        if !round.changes.is_empty() {
+            self.wake_waiters(&round.changes);
+        }
+        if round.releases_volumes {
+            self.shared.volumes_released.notify_one();
+        }
+        self.deliver(deliveries.after_answers).await;
+        for job in round.finished_jobs {
+            self.job_over(job);
+            self.remove_scratch_volumes(job).await;
+        }
+    }
+
+    fn wake_waiters(&self, changes: &[Change]) {
+        self.shared.changed.send_modify(|n| *n += 1);
+        for change in changes {
+            match change {
+                Change::Instance(record) => {
+                    self.shared.waits.changed(record.id.0);
+                    if let Parent::Workload { id, .. } = record.parent {
+                        self.shared.waits.changed(id.0);
+                    }
+                }
+                Change::InstanceRemoved(id) => self.shared.waits.changed(id.0),
+                Change::Workload(record) => self.shared.waits.changed(record.id.0),
+                Change::WorkloadRemoved(id) => {
+                    self.shared.waits.changed(id.0);
+                    self.shared.revisions_changed.notify_one();
+                }
+                Change::Schedule(record) => self.hold_scheduled_run(record),
+                Change::Revision(..)
+                | Change::RevisionRemoved(..)
+                | Change::ScheduledSpec(..)
+                | Change::ScheduleRemoved(_) => {
+                    self.shared.revisions_changed.notify_one();
+                }
+                Change::Job(record) => self.shared.waits.changed(record.id.0),
+                Change::Denied(_)
+                | Change::DeniedRemoved(_)
+                | Change::Member(_)
+                | Change::MemberRemoved(_)
+                | Change::Server(_)
+                | Change::Rotation(_)
+                | Change::Gossip(_) => {
+                    self.shared.admission.send_modify(|n| *n += 1);
+                }
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Reads the messages of an open session.
+
+use std::time::Duration;
+
+use prism_protocol::{Hello, Readings, ToControl, ToWorker};
+use prism_state::{Command, Reply};
+use prism_types::{NodeId, NodeState, Reason, Rejection, TaskRef};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::Control;
+use crate::steps::{
+    HeartbeatEffect, REPORT_BATCH, heartbeat_effect, may_renew, registration, report_command,
+};
+
+/// How long a renewal waits for confirmation that this server still leads.
+const CONFIRM_WAIT: Duration = Duration::from_secs(2);
+
+type PendingReport = (Vec<TaskRef>, oneshot::Receiver<Result<Reply, Rejection>>);
+
+impl Control {
+    /// Turns reports into proposals: all that have arrived are queued together, so that they share a commit.
+    pub(super) async fn read_reports(&self, node: NodeId, from: &mut mpsc::Receiver<ToControl>) {
+        let mut reports = Vec::new();
+        while from.recv_many(&mut reports, REPORT_BATCH).await > 0 {
+            if let Some(session) = self.sessions().get_mut(&node) {
+                session.on_reports(&reports, self.steady());
+            }
+            let mut pending: Vec<PendingReport> = Vec::new();
+            for report in reports.drain(..) {
+                match self.report(node, report).await {
+                    Ok(Some(p)) => pending.push(p),
+                    Ok(None) => {}
+                    Err(e) => {
+                        tracing::warn!(%node, error = %e, "cannot accept a worker's reports; closing its session");
+                        return;
+                    }
+                }
+            }
+            for (tasks, answer) in pending {
+                match answer.await {
+                    Ok(Ok(_)) if tasks.is_empty() => {}
+                    Ok(Ok(_)) => self.acknowledge(node, tasks),
+                    Ok(Err(e)) => {
+                        tracing::warn!(%node, error = %e, "a worker's report was refused")
+                    }
+                    Err(_) => return,
+                }
+            }
+        }
+    }
+
+    async fn report(
+        &self,
+        node: NodeId,
+        report: ToControl,
+    ) -> Result<Option<PendingReport>, Rejection> {
+        match report {
+            ToControl::Heartbeat { readings, credits } => {
+                self.heartbeat(node, readings, credits).await;
+            }
+            ToControl::Renew { sent } => {
+                self.renew(node, sent).await;
+            }
+            ToControl::Want(number, want) => {
+                self.give(node, number, want);
+            }
+            ToControl::Services(report) => {
+                self.read(|s| self.change_services(|p| p.on_report(s, node, report)))
+                    .await;
+            }
+            ToControl::LogsHeld(ids) => {
+                self.tell_log_owners(node, ids).await;
+            }
+            ToControl::Hello(hello) => {
+                self.register_again(node, *hello).await?;
+            }
+            ToControl::Resume(_) | ToControl::Held(_) => {
+                let what = "unexpected handshake message in an established session";
+                return Err(Rejection::new(Reason::Invalid, what));
+            }
+            ToControl::Started(_)
+            | ToControl::Returned(_)
+            | ToControl::Progress(_)
+            | ToControl::Finished(_)
+            | ToControl::Drift(_)
+            | ToControl::Status { .. } => {
+                let report = report_command(node, report)?;
+                let answer = self.send(report.command.into()).await?;
+                return Ok(Some((report.acknowledge, answer)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn register_again(&self, node: NodeId, hello: Hello) -> Result<(), Rejection> {
+        let bound = self.sessions().get(&node).is_some_and(|s| s.bound);
+        if bound {
+            self.check_identity(node, &hello).await?;
+        }
+        let (command, reports_only) = self.read(|s| registration(s, &hello)).await;
+        self.propose(command, None).await?;
+        if let Some(session) = self.sessions().get_mut(&node) {
+            session.live.facts = hello.facts;
+            if std::mem::replace(&mut session.reports_only, reports_only) {
+                self.shared.poke.notify_one();
+            }
+        }
+        Ok(())
+    }
+
+    async fn heartbeat(&self, node: NodeId, readings: Readings, credits: u32) {
+        let replan = match self.sessions().get_mut(&node) {
+            Some(session) => session.on_heartbeat(readings, credits, self.steady()),
+            None => return,
+        };
+        if replan {
+            self.shared.poke.notify_one();
+        }
+        match self.read(|s| heartbeat_effect(s, node)).await {
+            None => {}
+            Some(HeartbeatEffect::EndSession) => self.end_session(node),
+            Some(HeartbeatEffect::MarkHealthy) => {
+                let back = Command::SetNodeState {
+                    id: node,
+                    state: NodeState::Healthy,
+                };
+                if let Err(e) = self.propose(back, None).await {
+                    tracing::warn!(%node, error = %e, "could not mark a node healthy again");
+                }
+            }
+        }
+    }
+
+    /// Extends a node's lease from the time of its request. [`may_renew`] explains the order.
+    async fn renew(&self, node: NodeId, sent: u64) {
+        match self.sessions().get_mut(&node) {
+            Some(session) => session.live.last_heartbeat = self.steady(),
+            None => return,
+        }
+        if !self.read(|s| may_renew(s, node)).await {
+            return;
+        }
+        match tokio::time::timeout(CONFIRM_WAIT, self.confirm()).await {
+            Ok(Ok(())) => self.tell(node, ToWorker::Renewed { sent }),
+            Ok(Err(why)) => {
+                tracing::info!(%node, %why, "node lease not renewed");
+            }
+            Err(_) => {
+                tracing::info!(%node, "node lease not renewed: timed out confirming that this server is still the leader")
+            }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Groups and orders the actions of a committed round into messages for workers.
+
+use std::collections::BTreeMap;
+
+use prism_protocol::{AssignedTask, StopWhy, ToWorker};
+use prism_state::Action;
+use prism_types::{InstanceId, JobId, NodeId, Reason};
+
+/// Something to send to one worker.
+#[derive(Debug, PartialEq)]
+pub enum Delivery {
+    /// A complete message.
+    Message(Box<ToWorker>),
+    /// The job's spec if the worker lacks it, and then [`ToWorker::Assign`].
+    Assign {
+        /// The job.
+        job: JobId,
+        /// How many of its tasks may run at once.
+        lanes: u32,
+        /// The new tasks, without their inputs.
+        tasks: Vec<AssignedTask>,
+    },
+    /// The [`super::instance_resume::instance_orders`] for these instances.
+    Orders(Vec<InstanceId>),
+}
+
+/// The deliveries of one round, in order.
+#[derive(Debug, Default)]
+pub struct Deliveries {
+    /// Stops of jobs with too many failures. A worker continues a job once a failure in it is
+    /// acknowledged, so these precede the round's answers.
+    pub before_answers: Vec<(NodeId, Delivery)>,
+    /// All others.
+    pub after_answers: Vec<(NodeId, Delivery)>,
+}
+
+/// The position in [`Deliveries::after_answers`] of each assignment that can take more tasks.
+type OpenAssignments = BTreeMap<(NodeId, JobId), usize>;
+
+impl Deliveries {
+    /// Translates a round's actions.
+    pub fn new(actions: Vec<Action>) -> Self {
+        let mut all = Self::default();
+        let mut open = OpenAssignments::new();
+        let mut orders: BTreeMap<NodeId, Vec<InstanceId>> = BTreeMap::new();
+        let mut removed_logs: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        let message = |message: ToWorker| Delivery::Message(Box::new(message));
+        for action in actions {
+            match action {
+                Action::Assign {
+                    node,
+                    job,
+                    lanes,
+                    tasks,
+                } => all.assign(&mut open, (node, job), lanes, &tasks),
+                Action::SetLanes { node, job, lanes } => {
+                    all.assign(&mut open, (node, job), lanes, &[])
+                }
+                Action::StopTasks {
+                    node,
+                    tasks,
+                    reason,
+                } => {
+                    let why = match reason {
+                        Reason::EarlyStopped => StopWhy::EarlyStopped,
+                        _ => StopWhy::Cancelled,
+                    };
+                    let stop = (node, message(ToWorker::Stop { tasks, why }));
+                    if reason == Reason::TooManyFailures {
+                        all.before_answers.push(stop);
+                    } else {
+                        // No later assignment may move ahead of the stop.
+                        open.clear();
+                        all.after_answers.push(stop);
+                    }
+                }
+                Action::Recall { node, job } => all
+                    .after_answers
+                    .push((node, message(ToWorker::Recall(job)))),
+                Action::RemoveLogs { node, id } => {
+                    removed_logs.entry(node).or_default().push((id, None))
+                }
+                Action::ApplyInstance { node, id } => orders.entry(node).or_default().push(id),
+            }
+        }
+        for (node, ids) in orders {
+            all.after_answers.push((node, Delivery::Orders(ids)));
+        }
+        for (node, ids) in removed_logs {
+            all.after_answers
+                .push((node, message(ToWorker::LogOwners(ids))));
+        }
+        all
+    }
+
+    /// Merges the assignments of one job to one node. The last concurrency applies.
+    fn assign(
+        &mut self,
+        open: &mut OpenAssignments,
+        (node, job): (NodeId, JobId),
+        new_lanes: u32,
+        attempts: &[(u32, u32)],
+    ) {
+        let new_tasks = attempts.iter().map(|&(index, attempt)| AssignedTask {
+            index,
+            attempt,
+            input: None,
+        });
+        let list = &mut self.after_answers;
+        let position = *open.entry((node, job)).or_insert(list.len());
+        if let Some((_, Delivery::Assign { lanes, tasks, .. })) = list.get_mut(position) {
+            *lanes = new_lanes;
+            tasks.extend(new_tasks);
+        } else {
+            let (lanes, tasks) = (new_lanes, new_tasks.collect());
+            list.push((node, Delivery::Assign { job, lanes, tasks }));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The interface between a round and the program that runs it.
+
+use std::collections::BTreeMap;
+
+use prism_controllers::{ParentId, Reconciled};
+use prism_scheduler::NodeView;
+use prism_state::{Change, Changes, Command, Proposal, State};
+use prism_telemetry::Timer;
+use prism_types::{Millis, NodeId, Rejection, TimeMs};
+
+/// The part of a round that a command comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoundStage {
+    /// A queued request.
+    Proposal,
+    /// A format upgrade, a timer tick or a clock step.
+    Maintenance,
+    /// A controller's visit to a parent.
+    Controller,
+    /// The scheduler's plan.
+    Placement,
+}
+
+/// Gives a round its clock and sessions, and wraps its calls into the core so that the host can
+/// observe them. No method may block.
+pub trait RoundHost {
+    /// A queued proposal with the host's data about its sender.
+    type Request: AsRef<Proposal>;
+
+    /// The time for leases, which never jumps.
+    fn steady_time(&self) -> TimeMs;
+
+    /// The time in new ids, which never goes back.
+    fn id_time(&self) -> TimeMs;
+
+    /// Follows a jump of the wall clock, and returns its size in milliseconds.
+    fn follow_clock(&mut self) -> Option<i64>;
+
+    /// See [`super::SessionTable::silence`].
+    fn silence(&self, node: NodeId) -> Millis;
+
+    /// See [`super::SessionTable::refresh_views`].
+    fn refresh_views(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> bool;
+
+    /// Whether every server reads the named data format.
+    fn can_upgrade_format(&self, state: &State) -> bool;
+
+    /// Calls [`prism_state::propose`].
+    fn propose(
+        &mut self,
+        state: &State,
+        request: &Self::Request,
+        now: TimeMs,
+    ) -> Result<Changes, Rejection>;
+
+    /// Calls [`prism_controllers::reconcile`].
+    fn reconcile(&mut self, state: &State, parent: ParentId, now: TimeMs) -> Reconciled {
+        prism_controllers::reconcile(state, parent, now)
+    }
+
+    /// Calls [`State::apply`] with the changes of one accepted command.
+    fn apply(
+        &mut self,
+        state: &mut State,
+        stage: RoundStage,
+        command: &Command,
+        changes: &[Change],
+    );
+
+    /// Reports that the core rejected one of the leader's own commands.
+    fn rejected(&mut self, stage: RoundStage, command: &Command, error: &Rejection);
+
+    /// Starts measuring one proposal, controller visit or placement.
+    fn timer(&self, _stage: RoundStage) -> Option<Timer<0>> {
+        None
+    }
+}

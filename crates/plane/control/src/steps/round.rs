@@ -1,0 +1,222 @@
+//! One round of the leader, up to its commit: proposals, timers, controllers and placement.
+
+use std::collections::BTreeMap;
+
+use prism_controllers::{ParentId, RETRY_DELAY, ReconcileQueue};
+use prism_scheduler::NodeView;
+use prism_state::{Command, DataFormat, Proposal, Reply, State};
+use prism_types::{Id, LEASE, Millis, NodeId, NodeState, Rejection, TimeMs};
+
+use super::leases::{LeaseTimer, require_expired};
+use super::{LeaseCheck, RoundHost, RoundOutcome, RoundStage};
+
+/// Maximum number of proposals in one round.
+pub const ROUND_PROPOSALS: usize = 1024;
+/// Delay before the next plan while a node's outbox is congested. It drains without notice.
+const REPLAN_DELAY: Millis = Millis(10);
+
+/// The settings of a leader's rounds.
+#[derive(Clone, Copy, Debug)]
+pub struct RoundConfig {
+    /// A node that is silent for this long is marked offline.
+    pub node_lease: Millis,
+    /// The limit for [`ReconcileQueue::take_due`] in each round.
+    pub parents: usize,
+}
+
+impl Default for RoundConfig {
+    fn default() -> Self {
+        Self {
+            node_lease: LEASE,
+            parents: 16,
+        }
+    }
+}
+
+/// The commands that a new leader proposes first. `cluster` is used only if there is no id yet.
+pub fn first_commands(state: &State, cluster: Id) -> Vec<Command> {
+    let mut commands = vec![Command::TakeOver];
+    if state.cluster().is_none() {
+        commands.push(Command::Init { cluster });
+    }
+    commands
+}
+
+/// Runs rounds, and keeps the leader's memory between them.
+#[derive(Debug)]
+pub struct RoundRunner {
+    /// The settings.
+    pub config: RoundConfig,
+    /// Kept between rounds, so that a round reads only the sessions that changed.
+    views: BTreeMap<NodeId, NodeView>,
+    reconcile_queue: ReconcileQueue,
+    /// The steady time at which to plan again even if nothing changes.
+    replan_at: Option<TimeMs>,
+    lease_timer: LeaseTimer,
+}
+
+impl RoundRunner {
+    /// Starts a leadership, with every parent queued for a visit.
+    pub fn new(state: &State, config: RoundConfig, steady: TimeMs) -> Self {
+        let mut reconcile_queue = ReconcileQueue::default();
+        reconcile_queue.visit_all(state);
+        Self {
+            config,
+            views: BTreeMap::new(),
+            reconcile_queue,
+            replan_at: None,
+            lease_timer: LeaseTimer::new(steady),
+        }
+    }
+
+    /// How long the host may wait before the next round if no request arrives.
+    pub fn idle_time(&self, state: &State, now: TimeMs, steady: TimeMs) -> Millis {
+        let timers = [state.next_timer(), self.reconcile_queue.next_wake()];
+        let waits = timers.into_iter().flatten().map(|at| at.since(now));
+        waits
+            .chain(self.replan_at.map(|at| at.since(steady)))
+            .fold(self.lease_timer.due().since(steady), Ord::min)
+    }
+
+    /// Whether to look for [`super::late_nodes`]. Call this whenever the loop wakes.
+    pub fn poll_leases(&mut self, steady: TimeMs) -> LeaseCheck {
+        self.lease_timer.poll(steady)
+    }
+
+    /// Decides one round and applies it to `state`. Takes as many of the first `requests` as fit.
+    pub fn run<H: RoundHost>(
+        &mut self,
+        state: &mut State,
+        host: &mut H,
+        requests: &[H::Request],
+        now: TimeMs,
+    ) -> RoundOutcome {
+        state.set_time(now);
+        let mut round = Round {
+            state,
+            host,
+            now,
+            outcome: RoundOutcome::default(),
+        };
+        // Checked within the round, so that no server can join between check and upgrade.
+        if round.state.data_format() == DataFormat::Legacy
+            && round.host.can_upgrade_format(round.state)
+        {
+            round.execute(RoundStage::Maintenance, &Command::UpgradeFormat);
+        }
+        for request in requests.iter().take(ROUND_PROPOSALS) {
+            if round.outcome.is_full() {
+                break;
+            }
+            let answer = round.propose(request, self.config.node_lease);
+            round.outcome.answers.push(answer);
+        }
+        if round.state.next_timer().is_some_and(|t| t <= now) {
+            round.execute(RoundStage::Maintenance, &Command::Tick);
+        }
+        let queue = &mut self.reconcile_queue;
+        queue.observe(round.state, &round.outcome.changes);
+        let observed = round.outcome.changes.len();
+        for parent in queue.take_due(now, self.config.parents) {
+            if let Some(time) = round.reconcile(parent) {
+                queue.wake_at(parent, time);
+            }
+        }
+        self.replan_at = round.place(&mut self.views);
+        // Last, because the deadlines in this round's requests were computed before the jump.
+        if let Some(by) = round.host.follow_clock() {
+            round.now = now.stepped(by);
+            round.execute(RoundStage::Maintenance, &Command::StepClock { by });
+            queue.visit_all(round.state);
+        }
+        queue.observe(round.state, &round.outcome.changes[observed..]);
+        round.outcome
+    }
+}
+
+struct Round<'a, H> {
+    state: &'a mut State,
+    host: &'a mut H,
+    now: TimeMs,
+    outcome: RoundOutcome,
+}
+
+impl<H: RoundHost> Round<'_, H> {
+    fn propose(&mut self, request: &H::Request, node_lease: Millis) -> Result<Reply, Rejection> {
+        let proposal: &Proposal = request.as_ref();
+        let command = &proposal.command;
+        if let Command::SetNodeState {
+            id,
+            state: NodeState::Offline,
+        } = command
+        {
+            require_expired(self.state, *id, node_lease, self.host.silence(*id))?;
+        }
+        let now = match command {
+            // The time in ids separates a namespace's objects from those of an earlier namesake.
+            Command::PutNamespace { .. } => self.host.id_time(),
+            _ => self.now,
+        };
+        let stage = RoundStage::Proposal;
+        let _timer = self.host.timer(stage);
+        self.outcome.reserve(command);
+        let decided = self.host.propose(self.state, request, now)?;
+        self.host
+            .apply(self.state, stage, command, &decided.changes);
+        Ok(self.outcome.record(decided))
+    }
+
+    /// Applies one of the leader's own commands. Returns whether the core accepted it.
+    fn execute(&mut self, stage: RoundStage, command: &Command) -> bool {
+        match prism_state::decide(self.state, command, self.now) {
+            Ok(decided) => {
+                self.host
+                    .apply(self.state, stage, command, &decided.changes);
+                self.outcome.record(decided);
+                true
+            }
+            Err(error) => {
+                self.host.rejected(stage, command, &error);
+                false
+            }
+        }
+    }
+
+    /// Applies a controller's commands, and returns the time of the parent's next visit.
+    fn reconcile(&mut self, parent: ParentId) -> Option<TimeMs> {
+        let _timer = self.host.timer(RoundStage::Controller);
+        let reconciled = self.host.reconcile(self.state, parent, self.now);
+        for command in &reconciled.commands {
+            if awaits_volume_removal(self.state, command) {
+                self.outcome.releases_volumes = true;
+            } else if !self.execute(RoundStage::Controller, command) {
+                return Some(self.now.after(RETRY_DELAY));
+            }
+        }
+        reconciled.wake_at
+    }
+
+    /// Schedules pending work. Returns the steady time at which another plan may place more.
+    fn place(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> Option<TimeMs> {
+        let is_any_behind = self.host.refresh_views(views);
+        if !prism_scheduler::has_work(self.state) {
+            return None;
+        }
+        let _timer = self.host.timer(RoundStage::Placement);
+        let config = prism_scheduler::Config::default();
+        let plan = prism_scheduler::plan(self.state, views, &config);
+        let replan_at = match prism_scheduler::is_cut(self.state, &plan, &config) {
+            true => Some(self.host.steady_time()),
+            false => is_any_behind.then(|| self.host.steady_time().after(REPLAN_DELAY)),
+        };
+        if !plan.is_empty() {
+            self.execute(RoundStage::Placement, &Command::Assign(plan));
+        }
+        replan_at
+    }
+}
+
+/// Whether the host must remove data from nodes first, and then propose this command itself.
+fn awaits_volume_removal(state: &State, command: &Command) -> bool {
+    matches!(command, Command::RemoveWorkload { id } if state.workload(*id).is_some_and(|w| w.remove_volumes || state.has_stored_disks(*id)))
+}

@@ -1,0 +1,135 @@
+//! The leader's record of one open worker session.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use prism_protocol::{Readings, ToControl};
+use prism_scheduler::{NodeView, Utilization};
+use prism_state::DataFormat;
+use prism_types::{JobId, StopCause, TimeMs};
+
+use crate::LiveNode;
+
+/// Weight of one outcome in a node's reliability.
+pub(super) const RELIABILITY_STEP: f64 = 0.02;
+
+/// The properties of a connection that affect scheduling.
+#[derive(Clone, Copy, Debug)]
+pub struct LinkStatus {
+    /// Zero until it is measured.
+    pub round_trip: Duration,
+    /// Whether the outbox lacks capacity for another round's messages.
+    pub is_congested: bool,
+    /// See [`NodeView::leases`].
+    pub keeps_leases: bool,
+    /// See [`NodeView::stages`].
+    pub stages: bool,
+}
+
+/// The host's connection to a worker.
+pub trait SessionLink {
+    /// Its current properties.
+    fn status(&self) -> LinkStatus;
+}
+
+/// An open session. Its times are steady times.
+#[derive(Debug)]
+pub struct Session<L> {
+    /// The connection.
+    pub link: L,
+    pub(crate) live: LiveNode,
+    pub(super) credits: u32,
+    /// The jobs whose spec the worker has, each with a lower bound of its revision.
+    pub(crate) jobs: BTreeMap<JobId, u32>,
+    pub(super) reliability: f64,
+    /// Whether the worker is a remote member, which must keep the identity that it joined with.
+    pub(crate) bound: bool,
+    /// See [`super::registration`].
+    pub(crate) reports_only: bool,
+}
+
+impl<L: SessionLink> Session<L> {
+    /// The scheduler's view of the node.
+    pub fn view(&self) -> NodeView {
+        let link = self.link.status();
+        let load = match (self.live.readings.load, self.live.facts.cpus) {
+            (Some(load), cpus @ 1..) => load[0] / f64::from(cpus),
+            _ => 0.0,
+        };
+        NodeView {
+            credits: self.credits,
+            rtt_ms: link.round_trip.as_secs_f64() * 1000.0,
+            load,
+            pressure: self.live.readings.pressure,
+            behind: self.reports_only || link.is_congested,
+            reliability: self.reliability,
+            leases: link.keeps_leases,
+            stages: link.stages,
+            current: self.is_current(),
+            utilization: utilization(&self.live.readings),
+        }
+    }
+
+    /// Whether the session has protocol version 10 or later. Earlier ones cannot report a data format.
+    pub(crate) fn is_current(&self) -> bool {
+        !self.bound || DataFormat::from_reported(self.live.facts.data_format) != DataFormat::Legacy
+    }
+
+    /// Records the arrival of reports. Any report counts as contact, because a heartbeat can be
+    /// queued behind thousands of statuses.
+    pub fn on_reports(&mut self, reports: &[ToControl], steady: TimeMs) {
+        self.live.last_heartbeat = steady;
+        for report in reports {
+            let ToControl::Finished(outcomes) = report else {
+                continue;
+            };
+            for outcome in outcomes {
+                // Reliability reflects the node's faults, not the task's.
+                let score = match outcome.report.cause {
+                    StopCause::Lost | StopCause::StartFailed => 0.0,
+                    _ => 1.0,
+                };
+                self.reliability += RELIABILITY_STEP * (score - self.reliability);
+            }
+        }
+    }
+
+    /// Records a heartbeat. Returns whether the leader should plan again.
+    pub fn on_heartbeat(&mut self, readings: Readings, credits: u32, steady: TimeMs) -> bool {
+        let old = &self.live.readings;
+        let replan = credits > self.credits
+            || old.pressure != readings.pressure
+            || utilization(old).is_disk_low() != utilization(&readings).is_disk_low();
+        self.live.readings = readings;
+        self.live.last_heartbeat = steady;
+        self.credits = credits;
+        replan
+    }
+
+    /// Whether the worker has this revision of a job's spec, or a later one.
+    pub fn has_job(&self, job: JobId, revision: u32) -> bool {
+        self.jobs.get(&job) >= Some(&revision)
+    }
+
+    /// Records a job's spec as sent. Returns whether the caller must now send it.
+    pub fn add_job(&mut self, job: JobId, revision: u32) -> bool {
+        let is_new = !self.has_job(job, revision);
+        if is_new {
+            self.jobs.insert(job, revision);
+        }
+        is_new
+    }
+
+    /// Forgets a finished job. Returns whether the worker had its spec and must be notified.
+    pub fn remove_job(&mut self, job: JobId) -> bool {
+        self.jobs.remove(&job).is_some()
+    }
+}
+
+fn utilization(readings: &Readings) -> Utilization {
+    Utilization::new(
+        readings.cpu,
+        readings.memory_used.zip(readings.memory_total),
+        readings.disk_used.zip(readings.disk_total),
+    )
+}

@@ -1,0 +1,129 @@
+//! The open worker sessions, the history of closed ones, and the scheduler's view of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+
+use prism_scheduler::NodeView;
+use prism_state::{Node, State};
+use prism_types::{JobId, Millis, NodeId, TimeMs};
+
+use super::session::{RELIABILITY_STEP, Session, SessionLink};
+
+/// Outlives a session, so that reconnecting makes a node neither late nor reliable again.
+#[derive(Clone, Copy, Debug)]
+struct NodeHistory {
+    heard: Option<TimeMs>,
+    reliability: f64,
+}
+
+impl Default for NodeHistory {
+    fn default() -> Self {
+        Self {
+            heard: None,
+            reliability: 1.0,
+        }
+    }
+}
+
+/// The sessions of one leader. All times are steady times.
+#[derive(Debug)]
+pub struct SessionTable<L> {
+    sessions: BTreeMap<NodeId, Session<L>>,
+    stale: BTreeSet<NodeId>,
+    history: BTreeMap<NodeId, NodeHistory>,
+    started: TimeMs,
+}
+
+impl<L> Deref for SessionTable<L> {
+    type Target = BTreeMap<NodeId, Session<L>>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.sessions
+    }
+}
+
+impl<L: SessionLink> SessionTable<L> {
+    /// Creates the table of a leader that took over at `started`.
+    pub fn new(started: TimeMs) -> Self {
+        Self {
+            sessions: BTreeMap::new(),
+            stale: BTreeSet::new(),
+            history: BTreeMap::new(),
+            started,
+        }
+    }
+
+    /// Marks the node's view as stale. Sending to its outbox must use this access too.
+    pub fn get_mut(&mut self, node: &NodeId) -> Option<&mut Session<L>> {
+        let session = self.sessions.get_mut(node)?;
+        self.stale.insert(*node);
+        Some(session)
+    }
+
+    /// Opens a session. Returns the link of the one that it replaces, for the caller to close.
+    pub fn open(&mut self, node: NodeId, mut session: Session<L>) -> Option<L> {
+        let replaced = self.close(node);
+        session.reliability = self.history.entry(node).or_default().reliability;
+        self.stale.insert(node);
+        self.sessions.insert(node, session);
+        replaced
+    }
+
+    /// Ends a node's session. Returns its link, for the caller to close.
+    pub fn close(&mut self, node: NodeId) -> Option<L> {
+        let session = self.sessions.remove(&node)?;
+        self.stale.insert(node);
+        self.record_contact(node, session.live.last_heartbeat);
+        self.history.entry(node).or_default().reliability = session.reliability;
+        Some(session.link)
+    }
+
+    /// Records that a node is reachable, even if it has no session yet.
+    pub fn record_contact(&mut self, node: NodeId, steady: TimeMs) {
+        let history = self.history.entry(node).or_default();
+        history.heard = history.heard.max(Some(steady));
+    }
+
+    /// The time of this leader's last contact with a node.
+    pub fn last_contact(&self, node: NodeId) -> Option<TimeMs> {
+        let live = self.sessions.get(&node).map(|s| s.live.last_heartbeat);
+        live.max(self.history.get(&node).and_then(|history| history.heard))
+    }
+
+    /// The time since the last contact with a node, or since this leader took over.
+    pub fn silence(&self, node: NodeId, steady: TimeMs) -> Millis {
+        steady.since(self.last_contact(node).unwrap_or(self.started))
+    }
+
+    /// Lowers the reliability of a node that is going offline, by the tasks that it loses.
+    pub fn record_loss(&mut self, state: &State, node: NodeId) {
+        let tasks = state.node(node).map_or(0, Node::tasks).clamp(1, 1_000);
+        let factor = (1.0 - RELIABILITY_STEP).powi(tasks.cast_signed());
+        self.history.entry(node).or_default().reliability *= factor;
+        if let Some(session) = self.get_mut(&node) {
+            session.reliability *= factor;
+        }
+    }
+
+    /// Removes a job from all sessions, and returns the nodes that had its spec.
+    pub fn forget_job(&mut self, job: JobId) -> Vec<NodeId> {
+        self.sessions
+            .iter_mut()
+            .filter_map(|(node, s)| s.remove_job(job).then_some(*node))
+            .collect()
+    }
+
+    /// Updates the stale entries of the leader's `views`. Returns whether any node is behind.
+    pub fn refresh_views(&mut self, views: &mut BTreeMap<NodeId, NodeView>) -> bool {
+        self.stale.retain(|node| {
+            let Some(view) = self.sessions.get(node).map(Session::view) else {
+                views.remove(node);
+                return false;
+            };
+            views.insert(*node, view);
+            // An outbox drains without notice, so this node stays stale.
+            view.behind
+        });
+        !self.stale.is_empty()
+    }
+}

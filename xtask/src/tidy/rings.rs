@@ -17,6 +17,7 @@ const RINGS: &[&str] = &[
 
 /// Who may use whom within a ring. Wiring is left to `prism-daemon`.
 const WITHIN: &[(&str, &[&str])] = &[
+    ("prism-agents", &["prism-types"]),
     ("prism-diagnostics", &["prism-types"]),
     ("prism-spec", &["prism-types"]),
     (

@@ -134,6 +134,10 @@ macro_rules! typed_id {
 }
 
 typed_id!(
+    /// A durable agent.
+    AgentId
+);
+typed_id!(
     /// A schedule.
     ScheduleId
 );

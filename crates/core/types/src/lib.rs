@@ -54,8 +54,8 @@ pub use fault::{Fault, codes};
 pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
 pub use guest::{GuestDisk, GuestStatus};
 pub use id::{
-    Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef, TokenId,
-    WorkloadId, fence_of,
+    AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,
+    TokenId, WorkloadId, fence_of,
 };
 pub use image::{ImageConfig, ImageHealthCheck, ResolvedImage};
 pub use inside::{DISK_VARIABLE, Endpoint, STDERR_VARIABLE, split_user, with_user};

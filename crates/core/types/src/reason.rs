@@ -62,6 +62,24 @@ pub enum Reason {
     DiskExceeded,
     /// What issues the cluster's certificates, and is not Prism, is away or refuses.
     Issuer,
+    /// The agent's process has been replaced or is being stopped.
+    Fenced,
+    /// The same run is already executing a step with this name.
+    StepInProgress,
+    /// A recorded step was requested with different input.
+    InputChanged,
+    /// Agents would wait for each other.
+    CircularCall,
+    /// The recipient's mailbox is full.
+    MailboxFull,
+    /// The agent's journal needs a stash.
+    JournalFull,
+    /// Another limit on agents or shared keys is reached.
+    LimitReached,
+    /// An agent's value exceeds its size limit.
+    TooLarge,
+    /// An agent's program reported an error.
+    StepFailed,
 }
 
 impl Reason {
@@ -92,6 +110,15 @@ impl Reason {
         (Self::Unsupported, "PRISM-N001"),
         (Self::DiskExceeded, "PRISM-T012"),
         (Self::Issuer, "PRISM-E002"),
+        (Self::Fenced, "PRISM-G001"),
+        (Self::StepInProgress, "PRISM-G002"),
+        (Self::InputChanged, "PRISM-G003"),
+        (Self::CircularCall, "PRISM-G004"),
+        (Self::MailboxFull, "PRISM-G005"),
+        (Self::JournalFull, "PRISM-G006"),
+        (Self::LimitReached, "PRISM-G007"),
+        (Self::TooLarge, "PRISM-G008"),
+        (Self::StepFailed, "PRISM-G009"),
         (Self::Internal, "PRISM-I001"),
     ];
 
@@ -131,6 +158,15 @@ impl Reason {
             Self::Unsupported => "unsupported",
             Self::DiskExceeded => "disk_exceeded",
             Self::Issuer => "issuer",
+            Self::Fenced => "fenced",
+            Self::StepInProgress => "step_in_progress",
+            Self::InputChanged => "input_changed",
+            Self::CircularCall => "circular_call",
+            Self::MailboxFull => "mailbox_full",
+            Self::JournalFull => "journal_full",
+            Self::LimitReached => "limit_reached",
+            Self::TooLarge => "too_large",
+            Self::StepFailed => "step_failed",
             Self::Internal => "internal",
         }
     }

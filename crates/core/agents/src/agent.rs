@@ -1,0 +1,317 @@
+//! The record of an agent, and what it requires of its process and jobs.
+
+use std::sync::Arc;
+
+use prism_types::{AgentId, InstanceId, Millis, Name, NodeNo, TimeMs, is_default};
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{ARCHIVE_AFTER, BACKOFF_MAX};
+use crate::{
+    AgentCause, AgentName, AgentPhase, AgentReason, AgentState, BlobRef, Budget, Digest, Payload,
+    Text, Usage,
+};
+
+/// An agent, without its journal and mailbox.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentRecord {
+    /// Never reused.
+    #[serde(rename = "id")]
+    pub id: AgentId,
+    /// The namespace.
+    #[serde(rename = "ns")]
+    pub namespace: Name,
+    /// Unique in the namespace.
+    #[serde(rename = "n")]
+    pub name: AgentName,
+    /// The agent that spawned this one.
+    #[serde(rename = "pa", default, skip_serializing_if = "is_default")]
+    pub parent: Option<AgentId>,
+    /// The pinned program.
+    #[serde(rename = "pr")]
+    pub program: Digest,
+    /// [`Digest::short`] of the request that created or last upgraded the agent.
+    #[serde(rename = "rq")]
+    pub request: u64,
+    /// Whether the program runs outside Prism.
+    #[serde(rename = "ex", default, skip_serializing_if = "is_default")]
+    pub external: bool,
+    /// Time for open steps before a stop, and for cleanup.
+    #[serde(rename = "g")]
+    pub grace: Millis,
+    /// How a sub-agent enters the program.
+    #[serde(rename = "en", default, skip_serializing_if = "is_default")]
+    pub entry: Option<Arc<ChildEntry>>,
+    /// The input.
+    #[serde(rename = "in", default, skip_serializing_if = "is_default")]
+    pub input: Option<Payload>,
+    /// The method schemas, as a JSON object.
+    #[serde(rename = "me", default, skip_serializing_if = "is_default")]
+    pub methods: Option<Payload>,
+    /// Limits on `usage`.
+    #[serde(rename = "b", default, skip_serializing_if = "is_default")]
+    pub budget: Option<Box<Budget>>,
+    /// Includes descendants and jobs.
+    #[serde(rename = "u", default, skip_serializing_if = "is_default")]
+    pub usage: Usage,
+    /// See [`Self::state`].
+    #[serde(rename = "p")]
+    pub phase: AgentPhase,
+    /// See [`Self::cause`].
+    #[serde(rename = "ca", default, skip_serializing_if = "is_default")]
+    pub phase_cause: Option<Arc<AgentCause>>,
+    /// Why this agent itself is paused.
+    #[serde(rename = "ps", default, skip_serializing_if = "is_default")]
+    pub pause: Option<AgentReason>,
+    /// Whether an ancestor is paused.
+    #[serde(rename = "pp", default, skip_serializing_if = "is_default")]
+    pub parent_paused: bool,
+    /// Whether the agent is deleted once it has stopped.
+    #[serde(rename = "rm", default, skip_serializing_if = "is_default")]
+    pub deleting: bool,
+    /// Whether a change has yet to reach children, steps or waiters.
+    #[serde(rename = "cs", default, skip_serializing_if = "is_default")]
+    pub cascade: bool,
+    /// The number of the latest run, from 1.
+    #[serde(rename = "f", default, skip_serializing_if = "is_default")]
+    pub fence: u64,
+    /// The current run.
+    #[serde(rename = "r", default, skip_serializing_if = "is_default")]
+    pub run: Option<Box<AgentRun>>,
+    /// The preferred node: that of the latest run, or the parent's.
+    #[serde(rename = "no", default, skip_serializing_if = "is_default")]
+    pub last_node: Option<NodeNo>,
+    /// Consecutive crashes without progress.
+    #[serde(rename = "fs", default, skip_serializing_if = "is_default")]
+    pub failed_starts: u8,
+    /// The earliest restart if active; the end of cleanup if cancelling.
+    #[serde(rename = "du", default, skip_serializing_if = "is_default")]
+    pub due: TimeMs,
+    /// The manifest of the committed directory version.
+    #[serde(rename = "d", default, skip_serializing_if = "is_default")]
+    pub directory: Option<BlobRef>,
+    /// The [`crate::JournalArchive`] blobs that hold the rest of the journal.
+    #[serde(rename = "a", default, skip_serializing_if = "is_default")]
+    pub archives: Vec<BlobRef>,
+    /// The result of a completed agent.
+    #[serde(rename = "re", default, skip_serializing_if = "is_default")]
+    pub result: Option<Payload>,
+    /// The last number given to a step or message.
+    #[serde(rename = "s", default, skip_serializing_if = "is_default")]
+    pub sequence: u64,
+    /// The numbers of dependent records.
+    #[serde(rename = "k", default, skip_serializing_if = "is_default")]
+    pub counts: RecordCounts,
+    /// The creation time.
+    #[serde(rename = "c")]
+    pub created: TimeMs,
+    /// When the state last changed.
+    #[serde(rename = "t")]
+    pub updated: TimeMs,
+}
+
+/// How a sub-agent enters its parent's program.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChildEntry {
+    /// The value of `PRISM_AGENT_ENTRY`.
+    #[serde(rename = "e", default, skip_serializing_if = "is_default")]
+    pub entry: Option<Text>,
+    /// Replaces the program's command, unless empty.
+    #[serde(rename = "c", default, skip_serializing_if = "is_default")]
+    pub command: Vec<String>,
+}
+
+/// The numbers of an agent's dependent records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordCounts {
+    /// Steps in memory.
+    #[serde(rename = "s", default, skip_serializing_if = "is_default")]
+    pub steps: u32,
+    /// Steps that are unfinished or need a decision.
+    #[serde(rename = "o", default, skip_serializing_if = "is_default")]
+    pub open_steps: u32,
+    /// Steps that the process is executing.
+    #[serde(rename = "r", default, skip_serializing_if = "is_default")]
+    pub running_steps: u32,
+    /// Steps in archives.
+    #[serde(rename = "a", default, skip_serializing_if = "is_default")]
+    pub archived_steps: u32,
+    /// Stashes in memory.
+    #[serde(rename = "f", default, skip_serializing_if = "is_default")]
+    pub stashes: u32,
+    /// Messages in the mailbox.
+    #[serde(rename = "m", default, skip_serializing_if = "is_default")]
+    pub messages: u32,
+    /// Direct children.
+    #[serde(rename = "c", default, skip_serializing_if = "is_default")]
+    pub children: u32,
+}
+
+/// One process of an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentRun {
+    /// Absent for an external agent.
+    #[serde(rename = "i", default, skip_serializing_if = "is_default")]
+    pub instance: Option<InstanceId>,
+    /// Wall time is charged up to here. Absent until the process runs.
+    #[serde(rename = "m", default, skip_serializing_if = "is_default")]
+    pub metered: Option<TimeMs>,
+    /// When to check a wall time budget.
+    #[serde(rename = "n", default, skip_serializing_if = "is_default")]
+    pub next_meter: Option<TimeMs>,
+    /// The CPU time charged so far.
+    #[serde(rename = "c", default, skip_serializing_if = "is_default")]
+    pub cpu_time: Millis,
+    /// Whether the run recorded a result, an action or a stash.
+    #[serde(rename = "p", default, skip_serializing_if = "is_default")]
+    pub progressed: bool,
+    /// Whether an upgrade or a drain needs a new process.
+    #[serde(rename = "r", default, skip_serializing_if = "is_default")]
+    pub replace: bool,
+    /// The deadline for open steps. New steps are held meanwhile.
+    #[serde(rename = "b", default, skip_serializing_if = "is_default")]
+    pub stop_by: Option<TimeMs>,
+    /// Whether the process must stop now.
+    #[serde(rename = "s", default, skip_serializing_if = "is_default")]
+    pub stopping: bool,
+}
+
+/// What the controller or the service must do about an agent's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProcessWant {
+    /// There is no process, and none is needed.
+    None,
+    /// Restore this archive first.
+    Unarchive(BlobRef),
+    /// Start a process at this time or later.
+    Start(TimeMs),
+    /// Keep the instance, and report its end.
+    Keep(InstanceId),
+    /// Stop the instance, and report its end.
+    Stop(InstanceId),
+}
+
+/// What an agent requires of a job that it started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobWant {
+    /// Let the job run.
+    Run,
+    /// Pause the job.
+    Pause,
+    /// Cancel the job, and report its end.
+    Cancel,
+}
+
+impl AgentRecord {
+    /// The state that users see.
+    pub fn state(&self) -> AgentState {
+        let running = self
+            .run
+            .as_ref()
+            .is_some_and(|run| run.metered.is_some() && !run.stopping);
+        match self.phase {
+            AgentPhase::Active | AgentPhase::Waiting if self.is_paused() => AgentState::Paused,
+            AgentPhase::Active if running => AgentState::Running,
+            AgentPhase::Active => AgentState::Pending,
+            AgentPhase::Waiting => AgentState::Waiting,
+            AgentPhase::Parked => AgentState::Parked,
+            AgentPhase::Cancelling => AgentState::Cancelling,
+            AgentPhase::Completed => AgentState::Completed,
+            AgentPhase::Failed => AgentState::Failed,
+            AgentPhase::Cancelled => AgentState::Cancelled,
+        }
+    }
+
+    /// Explains [`Self::state`].
+    pub fn cause(&self) -> Option<AgentCause> {
+        if self.state() != AgentState::Paused {
+            return self.phase_cause.as_deref().cloned();
+        }
+        Some(match (self.pause, self.budget_reached()) {
+            (None, _) => AgentCause::new(AgentReason::ParentPaused, "the parent agent is paused"),
+            (_, Some(message)) => AgentCause::new(AgentReason::BudgetReached, &message),
+            (Some(reason), None) => AgentCause::new(reason, "paused by request"),
+        })
+    }
+
+    /// Whether the agent has completed, failed or been cancelled.
+    pub fn is_finished(&self) -> bool {
+        self.state().is_finished()
+    }
+
+    /// Whether the agent is cancelling or finished.
+    pub fn is_ending(&self) -> bool {
+        !matches!(
+            self.phase,
+            AgentPhase::Active | AgentPhase::Waiting | AgentPhase::Parked
+        )
+    }
+
+    /// Whether a pause is in effect. Cancelling overrides a pause.
+    pub fn is_paused(&self) -> bool {
+        (self.pause.is_some() || self.parent_paused) && !self.is_ending()
+    }
+
+    /// The instance of the current run.
+    pub fn instance(&self) -> Option<InstanceId> {
+        self.run.as_ref()?.instance
+    }
+
+    /// What must happen to the process.
+    pub fn process_want(&self, now: TimeMs) -> ProcessWant {
+        if let Some(run) = &self.run {
+            let want = if run.stopping {
+                ProcessWant::Stop
+            } else {
+                ProcessWant::Keep
+            };
+            return run.instance.map_or(ProcessWant::None, want);
+        }
+        // A longer delay means that the clock was set back.
+        let backs_off = self.phase == AgentPhase::Active && self.due.since(now) <= BACKOFF_MAX;
+        match self.archives.last() {
+            _ if !self.needs_run() => ProcessWant::None,
+            Some(blob) => ProcessWant::Unarchive(*blob),
+            None if self.external => ProcessWant::None,
+            None if backs_off => ProcessWant::Start(self.due.max(now)),
+            None => ProcessWant::Start(now),
+        }
+    }
+
+    /// What must happen to the job of an open step with this `cleanup` flag.
+    pub fn job_want(&self, cleanup: bool) -> JobWant {
+        if self.is_finished() || (self.is_ending() && !cleanup) {
+            JobWant::Cancel
+        } else if self.is_paused() {
+            JobWant::Pause
+        } else {
+            JobWant::Run
+        }
+    }
+
+    pub(crate) fn needs_run(&self) -> bool {
+        matches!(self.phase, AgentPhase::Active | AgentPhase::Cancelling) && !self.is_paused()
+    }
+
+    pub(crate) fn budget_reached(&self) -> Option<String> {
+        self.budget.as_ref()?.reached(&self.usage)
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<TimeMs> {
+        let run = self.run.as_deref().filter(|run| !run.stopping);
+        [
+            self.cascade.then_some(TimeMs(0)),
+            (self.phase == AgentPhase::Cancelling).then_some(self.due),
+            run.and_then(|run| run.stop_by),
+            run.and_then(|run| run.next_meter),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    pub(crate) fn archive_at(&self) -> Option<TimeMs> {
+        let idle = self.run.is_none() && !self.needs_run() && !self.deleting;
+        let has_records = self.counts.steps > self.counts.open_steps || self.counts.stashes > 0;
+        (idle && has_records).then(|| self.updated.after(ARCHIVE_AFTER))
+    }
+}

@@ -1,0 +1,194 @@
+//! Commands and their replies.
+
+use std::sync::Arc;
+
+use prism_types::{AgentId, Id, InstanceId, JobId, Millis, Name, NodeNo, Rejection};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AgentChange, AgentName, AgentReason, ApprovalAnswer, BlobRef, Budget, Caller, Digest,
+    JournalArchive, KeyResult, KeyWrite, NewMessage, Payload, ProgramCall, StepError, StepRecord,
+    Text, Usage,
+};
+
+/// A request to change the table. The reply is `Done` unless stated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AgentCommand {
+    /// Creates a top-level agent. Replies `Created` or `Attached`.
+    Create(Box<NewAgent>),
+    /// Replaces an agent's program.
+    Upgrade(AgentId, Box<Upgrade>),
+    /// Pauses an agent and its descendants.
+    Pause(AgentId),
+    /// Resumes a paused, parked or failed agent, or changes its budget.
+    Resume(AgentId, Box<Resume>),
+    /// Cancels an agent and its descendants.
+    Cancel(AgentId),
+    /// Cancels an agent and its descendants, then deletes them.
+    Delete(AgentId),
+    /// Parks an agent with a message, for example because data is missing.
+    Park(AgentId, AgentReason, Text),
+    /// A call from an agent's program.
+    Program(Caller, ProgramCall),
+    /// Sends a message from outside into a namespace. Replies `Sent`.
+    Send(Name, NewMessage),
+    /// Publishes from outside. Replies `Published`.
+    Publish {
+        /// The namespace.
+        namespace: Name,
+        /// The topic.
+        topic: Text,
+        /// The content.
+        body: Payload,
+    },
+    /// Calls an agent from outside. Replies `Called`.
+    Call {
+        /// The callee.
+        agent: AgentId,
+        /// The id of the new [`crate::RequestRecord`].
+        id: Id,
+        /// The method.
+        method: Text,
+        /// The argument.
+        body: Payload,
+        /// Fail after this time.
+        timeout: Millis,
+    },
+    /// Answers an approval. Replies `Answered`.
+    Answer(AgentId, ApprovalAnswer),
+    /// Writes a namespace's key from outside. Replies `Key`.
+    SetKey(Name, KeyWrite),
+    /// Records a new instance and raises the fence. Replies `Started`.
+    StartRun(AgentId, InstanceId),
+    /// Reports that the process runs on a node.
+    RunReady(AgentId, InstanceId, NodeNo),
+    /// Replaces the process once its open steps finish, for a drain.
+    ReplaceRun(AgentId, InstanceId),
+    /// Reports that the process has certainly stopped.
+    EndRun(AgentId, InstanceId, RunEnd),
+    /// Reports the cumulative usage of a step's job.
+    JobUsage(JobId, Usage),
+    /// Finishes a job's step, with the job's cumulative usage.
+    JobFinished(JobId, Usage, Result<Payload, StepError>),
+    /// Drops records from memory that are durable in the blob.
+    Archive(BlobRef, Arc<JournalArchive>),
+    /// Restores the records of a blob.
+    Unarchive(BlobRef, Arc<JournalArchive>),
+    /// Moves the grace periods and meters of runs by this many milliseconds.
+    ClockStepped(i64),
+    /// Does a bounded part of the work that is due.
+    Tick,
+}
+
+/// A top-level agent to create.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewAgent {
+    /// The id, if the agent is new.
+    pub id: AgentId,
+    /// The namespace.
+    pub namespace: Name,
+    /// A name with one segment.
+    pub name: AgentName,
+    /// The digest of the request. An equal request attaches.
+    pub request: Digest,
+    /// The pinned program.
+    pub program: Digest,
+    /// Whether the program runs outside Prism.
+    pub external: bool,
+    /// Time for open steps before a stop, and for cleanup.
+    pub grace: Millis,
+    /// The input.
+    pub input: Option<Payload>,
+    /// The method schemas.
+    pub methods: Option<Payload>,
+    /// The budget.
+    pub budget: Budget,
+}
+
+/// A new program for an agent. Existing children keep theirs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Upgrade {
+    /// The digest of the request that attaches from now on.
+    pub request: Digest,
+    /// The pinned program.
+    pub program: Digest,
+    /// The new grace period.
+    pub grace: Millis,
+    /// Replaces the method schemas, if given.
+    pub methods: Option<Payload>,
+}
+
+/// The options for resuming an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resume {
+    /// The step to resolve; by default all that need a decision.
+    pub step: Option<Text>,
+    /// Required for an unknown outcome or changed input.
+    pub resolution: Option<Resolution>,
+    /// The limits to change.
+    pub budget: Budget,
+}
+
+/// An operator's decision about a step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resolution {
+    /// Run the step again.
+    Retry,
+    /// Record this result.
+    Result(Payload),
+    /// Record a failure, which the program sees.
+    Fail,
+}
+
+/// How a process ended. Ignored if the agent had asked for the stop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RunEnd {
+    /// Exit status 0, with the directory saved.
+    Success,
+    /// Any other exit or a failed start, with a description.
+    Crashed(Text),
+    /// Node loss, eviction or a restore. Does not count as a failed start.
+    Lost,
+}
+
+/// The reply to an accepted command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CommandReply {
+    /// There is nothing to report.
+    Done,
+    /// The agent is new.
+    Created(AgentId),
+    /// The same request created the agent earlier.
+    Attached(AgentId),
+    /// The run's fence.
+    Started(u64),
+    /// The step. If it is retrying, request it again at its `due` time.
+    Step(Arc<StepRecord>),
+    /// Repeat the call when the agent changes.
+    Held,
+    /// The call parked the agent. Return this error after the commit.
+    Refused(Rejection),
+    /// The stash number.
+    Stashed(u64),
+    /// False if the program has work to do.
+    Suspended(bool),
+    /// The message id.
+    Sent(u64),
+    /// The number of recipients.
+    Published(u32),
+    /// The call id.
+    Called(Id),
+    /// The recorded answer.
+    Answered(ApprovalAnswer),
+    /// The key after the write.
+    Key(KeyResult),
+}
+
+/// The effect of an accepted command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// To apply in order and commit together.
+    pub changes: Vec<AgentChange>,
+    /// To send after the commit.
+    pub reply: CommandReply,
+}

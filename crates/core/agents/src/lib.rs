@@ -1,0 +1,45 @@
+//! The state machine of durable agents, with no I/O, clock or randomness. [`decide`] turns a command
+//! into changes, and only [`AgentTable::apply`] mutates the table.
+//!
+//! The store keeps every record in memory, so the numerous records have short field names and omit
+//! defaults. They need the named encoding; postcard cannot read them.
+
+#![forbid(unsafe_code)]
+
+mod action;
+mod agent;
+mod archive;
+mod budget;
+mod change;
+mod command;
+mod decide;
+mod invariant;
+pub mod limits;
+mod name;
+mod payload;
+mod program_call;
+mod query;
+mod record;
+mod result;
+mod status;
+mod step;
+mod table;
+
+pub use action::{KeyWrite, NewChild, NewMessage, StepAction};
+pub use agent::{AgentRecord, AgentRun, ChildEntry, JobWant, ProcessWant, RecordCounts};
+pub use archive::JournalArchive;
+pub use budget::{Budget, Usage};
+pub use change::{AgentChange, Record, RecordKey, STORE_PREFIX};
+pub use command::{
+    AgentCommand, CommandReply, Decision, NewAgent, Resolution, Resume, RunEnd, Upgrade,
+};
+pub use decide::decide;
+pub use name::{AgentName, Text};
+pub use payload::{BlobRef, Digest, Payload};
+pub use prism_types::AgentId;
+pub use program_call::{BeginStep, Caller, FinishStep, NewStash, ProgramCall};
+pub use record::{MessageRecord, RequestRecord, SharedKey, StashRecord, Subscription, TimerRecord};
+pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResult};
+pub use status::{AgentCause, AgentPhase, AgentReason, AgentState};
+pub use step::{OnCrash, StepKind, StepRecord, StepState, StepWait};
+pub use table::AgentTable;

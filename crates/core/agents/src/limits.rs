@@ -1,0 +1,54 @@
+//! The limits on agents and their data.
+
+use prism_types::Millis;
+
+/// Agents in a cluster.
+pub const AGENTS_MAX: usize = 1_000_000;
+/// Segments in an agent's name.
+pub const DEPTH_MAX: usize = 8;
+/// Direct children of an agent, including finished ones.
+pub const CHILDREN_MAX: u32 = 1_000;
+/// Steps in a journal.
+pub const STEPS_MAX: u32 = 10_000;
+/// Unfinished steps in a journal.
+pub const OPEN_STEPS_MAX: u32 = 2_000;
+/// Fibers with a stash. The root fiber can always stash.
+pub const FIBERS_MAX: u32 = 1_000;
+/// Messages in a mailbox.
+pub const MAILBOX_MAX: u32 = 1_000;
+/// Subscribers of a topic, and steps that watch one key.
+pub const SUBSCRIBERS_MAX: usize = 1_000;
+/// Topics that one agent subscribes to.
+pub const SUBSCRIPTIONS_MAX: usize = 100;
+/// Repeating timers of an agent.
+pub const TIMERS_MAX: usize = 100;
+/// The shortest interval of a repeating timer.
+pub const TIMER_INTERVAL_MIN: Millis = Millis(100);
+/// Shared keys in a namespace.
+pub const KEYS_MAX: usize = 100_000;
+/// Estimated bytes of a namespace's records in memory.
+pub const NAMESPACE_BYTES_MAX: u64 = 512 << 20;
+/// Key writes plus messages in one `finish` call.
+pub const FINISH_WRITES_MAX: usize = 32;
+/// Bytes in the name of a step, fiber, key, topic, subject or timer.
+pub const NAME_BYTES_MAX: usize = 256;
+/// Bytes in a prompt, comment or error message. Error messages are truncated.
+pub const TEXT_BYTES_MAX: usize = 4_096;
+/// Bytes of JSON that a record holds inline.
+pub const INLINE_MAX: usize = 1_024;
+/// Bytes of JSON in one value.
+pub const PAYLOAD_MAX: u64 = 16 << 20;
+/// Consecutive starts without progress that park an agent.
+pub const FAILED_STARTS_MAX: u8 = 5;
+/// The longest delay before a restart or a step's next attempt.
+pub const BACKOFF_MAX: Millis = Millis(30_000);
+/// Time without a process before a journal is archived.
+pub const ARCHIVE_AFTER: Millis = Millis(30_000);
+/// Records in one archive blob, which bounds the commit that restores it.
+pub const ARCHIVE_RECORDS_MAX: usize = 500;
+/// How long the reply to an outside call is kept.
+pub const CALL_RETENTION: Millis = Millis(3_600_000);
+/// How long the outcome of an approval is kept for late answers.
+pub const APPROVAL_RETENTION: Millis = Millis(7 * Millis::DAY.0);
+/// Changes after which a command leaves further work to the next tick.
+pub const BATCH_CHANGES: usize = 500;

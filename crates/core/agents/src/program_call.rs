@@ -1,0 +1,120 @@
+//! The calls that an agent's program and its host make. Each can be resent.
+
+use prism_types::{AgentId, Id, InstanceId, Millis};
+
+use crate::{
+    BlobRef, Digest, KeyWrite, NewMessage, OnCrash, Payload, StepAction, StepError, Text, Usage,
+};
+
+/// The run that makes a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The agent.
+    pub agent: AgentId,
+    /// Must be the agent's fence, except when an external agent starts.
+    pub fence: u64,
+    /// Must be the current instance, if given.
+    pub instance: Option<InstanceId>,
+}
+
+/// A call from a run. The reply is `Done` unless stated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProgramCall {
+    /// Replies `Started` or `Held`. An external agent gets a new fence.
+    Start {
+        /// Replaces the method schemas.
+        methods: Option<Payload>,
+    },
+    /// Begins or replays a step. Replies `Step`, `Held` or `Refused`.
+    Begin(Box<BeginStep>),
+    /// Records the outcome of a local step. Replies `Step`.
+    Finish(Box<FinishStep>),
+    /// Replies with the `Step` that finished first and marks it delivered, or `Held`.
+    Wait(Vec<Text>),
+    /// Saves a fiber's state. Replies `Stashed` or `Held`.
+    Stash(Box<NewStash>),
+    /// Commits a directory version.
+    Checkpoint(Option<BlobRef>),
+    /// Stops the process until a step finishes. Replies `Suspended`.
+    Suspend {
+        /// The steps that the program is blocked on.
+        awaited: Vec<Text>,
+        /// The new directory version, if it changed.
+        directory: Option<BlobRef>,
+    },
+    /// Completes the agent.
+    Complete {
+        /// The result.
+        result: Option<Payload>,
+        /// The new directory version, if it changed.
+        directory: Option<BlobRef>,
+    },
+    /// Fails the agent.
+    Fail {
+        /// The explanation.
+        message: Text,
+        /// The step to retry on resume; by default the last one, if it failed.
+        step: Option<Text>,
+    },
+    /// Reports the run's cumulative CPU time.
+    ReportCpu(Millis),
+}
+
+/// A request for a step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BeginStep {
+    /// The name; `f/x` belongs to fiber `f`.
+    pub name: Text,
+    /// The digest of the canonical input and action.
+    pub input: Digest,
+    /// Identifies a resend.
+    pub token: Option<Text>,
+    /// The fiber's stash number as the caller knows it.
+    pub stash: Option<u64>,
+    /// The crash policy of a local step.
+    pub on_crash: OnCrash,
+    /// The attempts of a local step before the agent parks.
+    pub max_attempts: u32,
+    /// Whether the step may run while the agent is cancelling.
+    pub cleanup: bool,
+    /// What the step does.
+    pub action: StepAction,
+}
+
+/// The outcome of a local step, and everything that commits with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FinishStep {
+    /// The step.
+    pub name: Text,
+    /// Must match, if given.
+    pub attempt: Option<u32>,
+    /// Must match, if given.
+    pub effect_key: Option<Id>,
+    /// The result or error.
+    pub outcome: Result<Payload, StepError>,
+    /// Whether an error allows another attempt.
+    pub retry: bool,
+    /// The usage of this attempt.
+    pub usage: Usage,
+    /// Key writes. A version mismatch rejects the whole call.
+    pub set: Vec<KeyWrite>,
+    /// Messages.
+    pub send: Vec<NewMessage>,
+    /// The new directory version, if it changed.
+    pub directory: Option<BlobRef>,
+}
+
+/// A fiber's state to save.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewStash {
+    /// The fiber; empty for the root.
+    pub fiber: Text,
+    /// The previous number plus 1.
+    pub number: u64,
+    /// The state.
+    pub state: Payload,
+    /// The full names of finished steps to keep.
+    pub keep: Vec<Text>,
+    /// The new directory version, if it changed.
+    pub directory: Option<BlobRef>,
+}

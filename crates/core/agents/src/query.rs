@@ -1,0 +1,265 @@
+//! Reads of the table.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use prism_types::{AgentId, Id, JobId, Name, TimeMs};
+
+use crate::table::{PerAgent, WaitKey};
+use crate::{
+    AgentName, AgentRecord, AgentState, AgentTable, BlobRef, Digest, MessageRecord, Payload,
+    Record, RecordKey, RequestRecord, SharedKey, StashRecord, StepRecord, StepWait, Text,
+};
+
+pub(crate) const LAST_ID: Id = Id(u128::MAX);
+
+pub(crate) fn of_agent<K: Ord + Default, V>(
+    map: &PerAgent<K, V>,
+    agent: AgentId,
+) -> impl Iterator<Item = &Arc<V>> {
+    map.range((agent, K::default())..)
+        .take_while(move |(key, _)| key.0 == agent)
+        .map(|(_, value)| value)
+}
+
+impl AgentTable {
+    /// Whether there are no agents and no keys.
+    pub fn is_empty(&self) -> bool {
+        self.namespaces.is_empty()
+    }
+
+    /// An agent by id.
+    pub fn agent(&self, id: AgentId) -> Option<&Arc<AgentRecord>> {
+        self.agents.get(&id)
+    }
+
+    /// An agent by name.
+    pub fn named(&self, namespace: &Name, name: &AgentName) -> Option<&Arc<AgentRecord>> {
+        self.agent(*self.namespaces.get(namespace)?.agents.get(name)?)
+    }
+
+    /// All agents, by id.
+    pub fn agents(&self) -> impl DoubleEndedIterator<Item = &Arc<AgentRecord>> + ExactSizeIterator {
+        self.agents.values()
+    }
+
+    /// A namespace's agents by name, starting after `after`.
+    pub fn agents_in<'a>(
+        &'a self,
+        namespace: &Name,
+        after: Option<&AgentName>,
+    ) -> impl Iterator<Item = &'a Arc<AgentRecord>> + use<'a> {
+        let range = (
+            after.map_or(Bound::Unbounded, Bound::Excluded),
+            Bound::Unbounded,
+        );
+        let names = self
+            .namespaces
+            .get(namespace)
+            .map(|entry| entry.agents.range::<AgentName, _>(range));
+        names
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, id)| self.agent(*id))
+    }
+
+    /// An agent's direct children.
+    pub fn children(&self, id: AgentId) -> impl Iterator<Item = &Arc<AgentRecord>> {
+        self.children
+            .range((id, AgentId::default())..=(id, AgentId(LAST_ID)))
+            .filter_map(|(_, child)| self.agent(*child))
+    }
+
+    /// The agents that have or need a run.
+    pub fn active(&self) -> impl Iterator<Item = AgentId> {
+        self.active.iter().copied()
+    }
+
+    /// Finished top-level agents that are not being deleted, earliest finish first.
+    pub fn finished(&self) -> impl Iterator<Item = (TimeMs, AgentId)> {
+        self.finished.iter().copied()
+    }
+
+    /// The number of agents in a state.
+    pub fn count(&self, state: AgentState) -> usize {
+        self.states.get(&state).copied().unwrap_or(0)
+    }
+
+    /// The number of agents with this program.
+    pub fn program_users(&self, program: &Digest) -> usize {
+        self.programs.get(program).copied().unwrap_or(0)
+    }
+
+    /// The estimated memory of a namespace's records; 0 if it has no agents and no keys.
+    pub fn namespace_bytes(&self, namespace: &Name) -> u64 {
+        self.namespaces
+            .get(namespace)
+            .map_or(0, |entry| entry.bytes)
+    }
+
+    /// A step, unless it is archived.
+    pub fn step(&self, agent: AgentId, name: &str) -> Option<&Arc<StepRecord>> {
+        self.steps.get(&(agent, name.into()))
+    }
+
+    /// An agent's steps by name, without the archived ones.
+    pub fn steps(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StepRecord>> {
+        of_agent(&self.steps, agent)
+    }
+
+    /// An agent's open steps, by name.
+    pub fn open_steps(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StepRecord>> {
+        self.open_steps
+            .range((agent, Text::default())..)
+            .take_while(move |key| key.0 == agent)
+            .filter_map(|key| self.steps.get(key))
+    }
+
+    /// An agent's stashes, without the archived ones.
+    pub fn stashes(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StashRecord>> {
+        of_agent(&self.stashes, agent)
+    }
+
+    /// An agent's mailbox, oldest first.
+    pub fn messages(&self, agent: AgentId) -> impl Iterator<Item = &Arc<MessageRecord>> {
+        of_agent(&self.messages, agent)
+    }
+
+    /// An outside call, or the outcome of an approval.
+    pub fn request(&self, agent: AgentId, id: Id) -> Option<&Arc<RequestRecord>> {
+        self.requests.get(&(agent, id))
+    }
+
+    /// The method of a call to `callee`, for validating the reply.
+    pub fn call_method(&self, callee: AgentId, call: Id) -> Option<&Text> {
+        match self
+            .waiting_for(WaitKey::Call(callee, call))
+            .find_map(|step| step.wait.as_deref())
+        {
+            Some(StepWait::Call { method, .. }) => Some(method),
+            _ => self.request(callee, call)?.method.as_ref(),
+        }
+    }
+
+    /// The steps that wait for an approval, by agent id and effect key.
+    pub fn approvals(&self) -> impl Iterator<Item = &Arc<StepRecord>> {
+        self.waiting_between(
+            WaitKey::Approval(AgentId::default(), Id(0)),
+            WaitKey::Approval(AgentId(LAST_ID), LAST_ID),
+        )
+    }
+
+    /// The step that waits for a job.
+    pub fn job_step(&self, job: JobId) -> Option<&Arc<StepRecord>> {
+        self.waiting_for(WaitKey::Job(job)).next()
+    }
+
+    /// All steps that wait for a job.
+    pub fn job_steps(&self) -> impl Iterator<Item = &Arc<StepRecord>> {
+        self.waiting_between(WaitKey::Job(JobId::default()), WaitKey::Job(JobId(LAST_ID)))
+    }
+
+    /// A shared key.
+    pub fn key(&self, namespace: &Name, key: &str) -> Option<&Arc<SharedKey>> {
+        self.namespaces.get(namespace)?.keys.get(key)
+    }
+
+    /// A namespace's keys by name, starting at `from`.
+    pub fn keys<'a>(
+        &'a self,
+        namespace: &Name,
+        from: &str,
+    ) -> impl Iterator<Item = &'a Arc<SharedKey>> + use<'a> {
+        let range = (Bound::Included(from), Bound::Unbounded);
+        let keys = self
+            .namespaces
+            .get(namespace)
+            .map(|entry| entry.keys.range::<str, _>(range));
+        keys.into_iter().flatten().map(|(_, key)| key)
+    }
+
+    /// When [`crate::AgentCommand::Tick`] has work. The time may be in the past.
+    pub fn next_timer(&self) -> Option<TimeMs> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    /// The blobs of JSON values in memory, with duplicates. [`Self::directories`] and
+    /// [`Self::archives`] give the other roots for garbage collection.
+    pub fn payload_blobs(&self) -> impl Iterator<Item = BlobRef> {
+        self.records().flat_map(|record| {
+            record
+                .payloads()
+                .filter_map(Payload::blob)
+                .collect::<Vec<_>>()
+        })
+    }
+
+    /// The manifests of all committed directory versions.
+    pub fn directories(&self) -> impl Iterator<Item = BlobRef> {
+        self.agents().filter_map(|agent| agent.directory)
+    }
+
+    /// All archives. Each refers to further [`crate::JournalArchive::blobs`].
+    pub fn archives(&self) -> impl Iterator<Item = BlobRef> {
+        self.agents().flat_map(|agent| &agent.archives).copied()
+    }
+
+    /// Every stored record.
+    pub fn records(&self) -> impl Iterator<Item = Record> {
+        let keys = self
+            .namespaces
+            .values()
+            .flat_map(|entry| entry.keys.values());
+        self.agents()
+            .cloned()
+            .map(Record::Agent)
+            .chain(self.steps.values().cloned().map(Record::Step))
+            .chain(self.stashes.values().cloned().map(Record::Stash))
+            .chain(self.messages.values().cloned().map(Record::Message))
+            .chain(self.timers.values().cloned().map(Record::Timer))
+            .chain(
+                self.subscriptions
+                    .values()
+                    .cloned()
+                    .map(Record::Subscription),
+            )
+            .chain(self.requests.values().cloned().map(Record::Request))
+            .chain(keys.cloned().map(Record::Key))
+            .chain(self.record(&RecordKey::KeyVersion))
+    }
+
+    /// A stored record.
+    pub fn record(&self, key: &RecordKey) -> Option<Record> {
+        Some(match key.clone() {
+            RecordKey::Agent(id) => Record::Agent(self.agent(id)?.clone()),
+            RecordKey::Step(id, name) => Record::Step(self.steps.get(&(id, name))?.clone()),
+            RecordKey::Stash(id, fiber) => Record::Stash(self.stashes.get(&(id, fiber))?.clone()),
+            RecordKey::Message(id, number) => {
+                Record::Message(self.messages.get(&(id, number))?.clone())
+            }
+            RecordKey::Timer(id, name) => Record::Timer(self.timers.get(&(id, name))?.clone()),
+            RecordKey::Subscription(id, topic) => {
+                Record::Subscription(self.subscriptions.get(&(id, topic))?.clone())
+            }
+            RecordKey::Request(id, request) => Record::Request(self.request(id, request)?.clone()),
+            RecordKey::Key(namespace, key) => Record::Key(self.key(&namespace, &key)?.clone()),
+            RecordKey::KeyVersion if self.key_version == 0 => return None,
+            RecordKey::KeyVersion => Record::KeyVersion(self.key_version),
+        })
+    }
+
+    pub(crate) fn waiting_for(&self, event: WaitKey) -> impl Iterator<Item = &Arc<StepRecord>> {
+        self.waiting_between(event.clone(), event)
+    }
+
+    pub(crate) fn waiting_between(
+        &self,
+        first: WaitKey,
+        last: WaitKey,
+    ) -> impl Iterator<Item = &Arc<StepRecord>> {
+        self.waiters
+            .range((first, 0, AgentId::default(), Text::default())..)
+            .take_while(move |entry| entry.0 <= last)
+            .filter_map(|(_, _, agent, name)| self.steps.get(&(*agent, name.clone())))
+    }
+}

@@ -1,0 +1,136 @@
+//! An agent's states and their reasons.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Text;
+
+/// Defines an enum whose variants have fixed names in records and in the API.
+macro_rules! named_enum {
+    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)* }) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub enum $name {
+            $($(#[$doc])* #[serde(rename = $text)] $variant,)*
+        }
+
+        impl $name {
+            /// Every variant.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The name in the API.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $text,)*
+                }
+            }
+        }
+
+        impl std::fmt::Display for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+    };
+}
+pub(crate) use named_enum;
+
+named_enum! {
+    /// The state that users see.
+    AgentState {
+        /// Needs a process.
+        Pending = "PENDING",
+        /// Has a process.
+        Running = "RUNNING",
+        /// Waits for a step, without a process.
+        Waiting = "WAITING",
+        /// Paused by request, by a budget or with its parent.
+        Paused = "PAUSED",
+        /// Needs an operator's decision.
+        Parked = "PARKED",
+        /// May only run cleanup steps.
+        Cancelling = "CANCELLING",
+        /// Finished successfully.
+        Completed = "COMPLETED",
+        /// Reported a failure, and can be resumed.
+        Failed = "FAILED",
+        /// Cancelled.
+        Cancelled = "CANCELLED",
+    }
+}
+
+impl AgentState {
+    /// Whether the agent has completed, failed or been cancelled.
+    pub const fn is_finished(self) -> bool {
+        matches!(self, Self::Completed | Self::Failed | Self::Cancelled)
+    }
+}
+
+/// The stored part of [`AgentState`], which a pause leaves unchanged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AgentPhase {
+    /// Has or needs a process.
+    Active,
+    /// Suspended until an awaited step finishes.
+    Waiting,
+    /// Needs an operator's decision.
+    Parked,
+    /// May only run cleanup steps.
+    Cancelling,
+    /// Finished successfully.
+    Completed,
+    /// Reported a failure.
+    Failed,
+    /// Cancelled.
+    Cancelled,
+}
+
+named_enum! {
+    /// Why an agent is in its state.
+    AgentReason {
+        /// A user or an ancestor asked for it.
+        Requested = "requested",
+        /// A budget is used up.
+        BudgetReached = "budget_reached",
+        /// An ancestor is paused.
+        ParentPaused = "parent_paused",
+        /// The parent finished or was cancelled.
+        ParentFinished = "parent_finished",
+        /// The process stopped during a step that must not be repeated.
+        UnknownOutcome = "unknown_outcome",
+        /// A recorded step was requested with different input.
+        InputChanged = "input_changed",
+        /// A step used all its attempts.
+        AttemptsExhausted = "attempts_exhausted",
+        /// The process crashed and will restart.
+        Crashed = "crashed",
+        /// The process crashed repeatedly without progress.
+        CrashLoop = "crash_loop",
+        /// A blob or directory version is missing.
+        DataLost = "data_lost",
+        /// The process cannot be created.
+        StartFailed = "start_failed",
+        /// The program called `fail`.
+        ProgramFailed = "program_failed",
+    }
+}
+
+/// A reason with its explanation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentCause {
+    /// For programs.
+    pub reason: AgentReason,
+    /// For people.
+    pub message: Text,
+    /// The step concerned.
+    pub step: Option<Text>,
+}
+
+impl AgentCause {
+    pub(crate) fn new(reason: AgentReason, message: &str) -> Self {
+        Self {
+            reason,
+            message: crate::name::truncate(message),
+            step: None,
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! The record of a step in an agent's journal.
+
+use prism_types::{AgentId, Id, JobId, Name, TimeMs, is_default};
+use serde::{Deserialize, Serialize};
+
+use crate::status::named_enum;
+use crate::{AgentReason, Payload, StepError, StepResult, Text, Usage};
+
+named_enum! {
+    /// The state of a step.
+    StepState {
+        /// The program is executing the step.
+        Running = "RUNNING",
+        /// Prism will complete the step.
+        Waiting = "WAITING",
+        /// The next request starts another attempt, once the backoff has passed.
+        Retrying = "RETRYING",
+        /// Has a result.
+        Completed = "COMPLETED",
+        /// Has an error.
+        Failed = "FAILED",
+        /// The process stopped before it recorded the outcome.
+        Unknown = "UNKNOWN",
+        /// The agent finished or was cancelled first.
+        Cancelled = "CANCELLED",
+    }
+}
+
+impl StepState {
+    /// Whether the step has completed, failed or been cancelled.
+    pub const fn is_finished(self) -> bool {
+        matches!(self, Self::Completed | Self::Failed | Self::Cancelled)
+    }
+}
+
+named_enum! {
+    /// What a step does.
+    StepKind {
+        /// Runs the program's own code.
+        Local = "local",
+        /// Runs a command in the agent's sandbox.
+        Command = "command",
+        /// Waits for a time.
+        Sleep = "sleep",
+        /// Runs a job.
+        Job = "job",
+        /// Runs a sweep.
+        Sweep = "sweep",
+        /// Sends a message.
+        Send = "send",
+        /// Sends a message to a topic.
+        Publish = "publish",
+        /// Subscribes to a topic.
+        Subscribe = "subscribe",
+        /// Unsubscribes from a topic.
+        Unsubscribe = "unsubscribe",
+        /// Takes a message from the mailbox.
+        Receive = "receive",
+        /// Calls another agent.
+        Call = "call",
+        /// Answers a call.
+        Reply = "reply",
+        /// Waits for an approval.
+        Approval = "approval",
+        /// Creates a sub-agent.
+        Spawn = "spawn",
+        /// Waits for an agent's result.
+        Join = "join",
+        /// Cancels a descendant.
+        Cancel = "cancel",
+        /// Sets a repeating timer.
+        Timer = "timer",
+        /// Reads a shared key.
+        Get = "get",
+        /// Writes a shared key.
+        Set = "set",
+        /// Waits for a shared key to change.
+        Watch = "watch",
+    }
+}
+
+impl StepKind {
+    /// Whether the step runs in the agent's sandbox and needs a `finish` call.
+    pub const fn is_local(self) -> bool {
+        matches!(self, Self::Local | Self::Command)
+    }
+}
+
+/// What happens to a local step if the process stops during it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OnCrash {
+    /// Park the agent until an operator decides.
+    #[default]
+    Park,
+    /// Run the step again with the same effect key.
+    Retry,
+}
+
+/// A named step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepRecord {
+    /// The agent.
+    #[serde(rename = "id")]
+    pub agent: AgentId,
+    /// Unique in the journal.
+    #[serde(rename = "n")]
+    pub name: Text,
+    /// What the step does.
+    #[serde(rename = "k")]
+    pub kind: StepKind,
+    /// The state.
+    #[serde(rename = "s")]
+    pub state: StepState,
+    /// The short digest of the input. Absent if an operator accepted a change.
+    #[serde(rename = "i", default, skip_serializing_if = "is_default")]
+    pub input: Option<u64>,
+    /// The same for all attempts. Also the id of a call or approval.
+    #[serde(rename = "e")]
+    pub effect_key: Id,
+    /// The fiber's stash number when the step began.
+    #[serde(rename = "f", default, skip_serializing_if = "is_default")]
+    pub stash: u64,
+    /// The latest attempt, from 1.
+    #[serde(rename = "a")]
+    pub attempt: u32,
+    /// Attempts of a local step since it was last resumed.
+    #[serde(rename = "ua", default, skip_serializing_if = "is_default")]
+    pub used_attempts: u32,
+    /// The limit on `used_attempts`.
+    #[serde(rename = "ma", default, skip_serializing_if = "is_default")]
+    pub max_attempts: u32,
+    /// The crash policy.
+    #[serde(rename = "oc", default, skip_serializing_if = "is_default")]
+    pub on_crash: OnCrash,
+    /// Whether the step may run while the agent is cancelling.
+    #[serde(rename = "cl", default, skip_serializing_if = "is_default")]
+    pub cleanup: bool,
+    /// The short digest of the token of the running attempt.
+    #[serde(rename = "to", default, skip_serializing_if = "is_default")]
+    pub token: Option<u64>,
+    /// The event that a waiting step needs, other than a time.
+    #[serde(rename = "w", default, skip_serializing_if = "is_default")]
+    pub wait: Option<Box<StepWait>>,
+    /// The end of a sleep, timeout or retry backoff.
+    #[serde(rename = "d", default, skip_serializing_if = "is_default")]
+    pub due: Option<TimeMs>,
+    /// The fence of the run that was suspended on this step.
+    #[serde(rename = "aw", default, skip_serializing_if = "is_default")]
+    pub awaited: u64,
+    /// Why the step needs the agent to be resumed.
+    #[serde(rename = "b", default, skip_serializing_if = "is_default")]
+    pub blocked: Option<AgentReason>,
+    /// Whether the program has yet to see the outcome of an action.
+    #[serde(rename = "ud", default, skip_serializing_if = "is_default")]
+    pub undelivered: bool,
+    /// The result of a completed step.
+    #[serde(rename = "r", default, skip_serializing_if = "is_default")]
+    pub result: Option<StepResult>,
+    /// The latest error.
+    #[serde(rename = "er", default, skip_serializing_if = "is_default")]
+    pub error: Option<Box<StepError>>,
+    /// When the first attempt began.
+    #[serde(rename = "t")]
+    pub started: TimeMs,
+    /// When the step finished.
+    #[serde(rename = "ft", default, skip_serializing_if = "is_default")]
+    pub finished: Option<TimeMs>,
+    /// Orders the agent's steps by their finish.
+    #[serde(rename = "q", default, skip_serializing_if = "is_default")]
+    pub sequence: Option<u64>,
+}
+
+/// The event that completes a waiting step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepWait {
+    /// A message arrives.
+    Message {
+        /// Accept only this subject.
+        #[serde(rename = "s", default, skip_serializing_if = "is_default")]
+        subject: Option<Text>,
+        /// The earliest receiver gets a message.
+        #[serde(rename = "o")]
+        order: u64,
+    },
+    /// The callee replies.
+    Call {
+        /// The callee.
+        to: AgentId,
+        /// The method.
+        method: Text,
+        /// The request's id in the callee's mailbox.
+        message: u64,
+    },
+    /// Someone answers.
+    Approval {
+        /// The question.
+        #[serde(rename = "p")]
+        prompt: Text,
+        /// Data shown with the question.
+        #[serde(rename = "d", default, skip_serializing_if = "is_default")]
+        details: Option<Payload>,
+    },
+    /// An agent finishes.
+    Join(AgentId),
+    /// A shared key changes.
+    Key {
+        /// The key's namespace.
+        namespace: Name,
+        /// The key.
+        key: Text,
+        /// The version that the program knows.
+        after_version: u64,
+    },
+    /// A job or sweep finishes.
+    Job {
+        /// The job.
+        job: JobId,
+        /// The usage charged so far.
+        #[serde(rename = "u", default, skip_serializing_if = "is_default")]
+        charged: Usage,
+    },
+}
+
+impl StepRecord {
+    /// Whether the step is unfinished or needs a decision. Stashes and archives leave such steps.
+    pub fn is_open(&self) -> bool {
+        !self.state.is_finished() || self.blocked.is_some()
+    }
+
+    /// The job that the step waits for.
+    pub fn job(&self) -> Option<JobId> {
+        match self.wait.as_deref()? {
+            StepWait::Job { job, .. } => Some(*job),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The records of all agents, with their indexes. All maps are shared between agents, because even
+//! a map with one entry would use much of a sleeping agent's memory budget.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prism_types::{AgentId, Id, JobId, Name, TimeMs};
+
+use crate::{
+    AgentChange, AgentName, AgentRecord, AgentState, BlobRef, Digest, MessageRecord, Record,
+    RecordKey, RequestRecord, SharedKey, StashRecord, StepRecord, StepState, StepWait,
+    Subscription, Text, TimerRecord,
+};
+
+pub(crate) type PerAgent<K, V> = BTreeMap<(AgentId, K), Arc<V>>;
+
+/// All agents, their journals and mailboxes, and the shared keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AgentTable {
+    pub(crate) agents: BTreeMap<AgentId, Arc<AgentRecord>>,
+    pub(crate) steps: PerAgent<Text, StepRecord>,
+    pub(crate) stashes: PerAgent<Text, StashRecord>,
+    pub(crate) messages: PerAgent<u64, MessageRecord>,
+    pub(crate) timers: PerAgent<Text, TimerRecord>,
+    pub(crate) subscriptions: PerAgent<Text, Subscription>,
+    pub(crate) requests: PerAgent<Id, RequestRecord>,
+    pub(crate) namespaces: BTreeMap<Name, NamespaceEntry>,
+    pub(crate) key_version: u64,
+
+    pub(crate) children: BTreeSet<(AgentId, AgentId)>,
+    pub(crate) programs: BTreeMap<Digest, usize>,
+    pub(crate) states: BTreeMap<AgentState, usize>,
+    pub(crate) active: BTreeSet<AgentId>,
+    pub(crate) finished: BTreeSet<(TimeMs, AgentId)>,
+    pub(crate) archivable: BTreeSet<(TimeMs, AgentId)>,
+    pub(crate) waking: BTreeSet<(AgentId, BlobRef)>,
+    pub(crate) open_steps: BTreeSet<(AgentId, Text)>,
+    pub(crate) open_requests: BTreeSet<(AgentId, Id)>,
+    /// Waiting steps by event, then by their order of arrival.
+    pub(crate) waiters: BTreeSet<(WaitKey, u64, AgentId, Text)>,
+    pub(crate) subjects: BTreeSet<(AgentId, Text, u64)>,
+    pub(crate) subscribers: BTreeSet<(Name, Text, AgentId)>,
+    pub(crate) deadlines: BTreeSet<(TimeMs, RecordKey)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NamespaceEntry {
+    pub agents: BTreeMap<AgentName, AgentId>,
+    pub keys: BTreeMap<Text, Arc<SharedKey>>,
+    pub bytes: u64,
+}
+
+/// An event that steps wait for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum WaitKey {
+    Message(AgentId, Option<Text>),
+    /// The callee and the call.
+    Call(AgentId, Id),
+    Approval(AgentId, Id),
+    Join(AgentId),
+    Key(Name, Text),
+    Job(JobId),
+}
+
+impl AgentTable {
+    /// Rebuilds a table from its stored records, in any order.
+    pub fn load(records: impl IntoIterator<Item = Record>) -> Self {
+        let (agents, rest): (Vec<_>, Vec<_>) = records
+            .into_iter()
+            .partition(|record| matches!(record, Record::Agent(_)));
+        let mut table = Self::default();
+        for record in agents.into_iter().chain(rest) {
+            table.apply(&AgentChange::Put(record));
+        }
+        table
+    }
+
+    /// Applies one change of a [`crate::Decision`].
+    pub fn apply(&mut self, change: &AgentChange) {
+        let Some(key) = change.key() else { return };
+        if let Some(old) = self.record(&key) {
+            self.link(&key, &old, false);
+        }
+        if let AgentChange::Put(new) = change {
+            self.link(&key, new, true);
+        }
+    }
+
+    /// Adds or removes a record and its index entries. One function does both, so they cannot differ.
+    fn link(&mut self, key: &RecordKey, record: &Record, add: bool) {
+        let mut deadline = None;
+        match record {
+            Record::Agent(r) => {
+                self.link_agent(r, add);
+                deadline = r.next_timer();
+            }
+            Record::Step(r) => {
+                self.link_step(r, add);
+                deadline = r.due.filter(|_| r.state == StepState::Waiting);
+            }
+            Record::Stash(r) => in_map(&mut self.stashes, (r.agent, r.fiber.clone()), r, add),
+            Record::Message(r) => {
+                in_map(&mut self.messages, (r.agent, r.id), r, add);
+                if let Some(subject) = &r.subject {
+                    in_set(&mut self.subjects, (r.agent, subject.clone(), r.id), add);
+                }
+            }
+            Record::Timer(r) => {
+                in_map(&mut self.timers, (r.agent, r.name.clone()), r, add);
+                deadline = Some(r.due);
+            }
+            Record::Subscription(r) => {
+                in_map(&mut self.subscriptions, (r.agent, r.topic.clone()), r, add);
+                let entry = (r.namespace.clone(), r.topic.clone(), r.agent);
+                in_set(&mut self.subscribers, entry, add);
+            }
+            Record::Request(r) => {
+                in_map(&mut self.requests, (r.agent, r.id), r, add);
+                if r.outcome.is_none() {
+                    in_set(&mut self.open_requests, (r.agent, r.id), add);
+                }
+                deadline = Some(r.due);
+            }
+            Record::Key(_) => {}
+            Record::KeyVersion(version) => self.key_version = *version,
+        }
+        if let Some(at) = deadline {
+            in_set(&mut self.deadlines, (at, key.clone()), add);
+        }
+        self.link_namespace(key, record, add);
+    }
+
+    fn link_namespace(&mut self, key: &RecordKey, record: &Record, add: bool) {
+        let name = match record {
+            Record::Agent(agent) => &agent.namespace,
+            Record::Key(key) => &key.namespace,
+            _ => match key.agent().and_then(|id| self.agents.get(&id)) {
+                Some(agent) => &agent.namespace,
+                None => return,
+            },
+        };
+        let entry = self.namespaces.entry(name.clone()).or_default();
+        match record {
+            Record::Agent(r) => in_map(&mut entry.agents, r.name.clone(), &r.id, add),
+            Record::Key(r) => in_map(&mut entry.keys, r.key.clone(), r, add),
+            _ => {}
+        }
+        entry.bytes = match add {
+            true => entry.bytes + record.weight(),
+            false => entry.bytes.saturating_sub(record.weight()),
+        };
+        if entry.bytes == 0 {
+            self.namespaces.remove(name);
+        }
+    }
+
+    fn link_agent(&mut self, agent: &Arc<AgentRecord>, add: bool) {
+        let id = agent.id;
+        in_map(&mut self.agents, id, agent, add);
+        in_counts(&mut self.programs, agent.program, add);
+        in_counts(&mut self.states, agent.state(), add);
+        if let Some(parent) = agent.parent {
+            in_set(&mut self.children, (parent, id), add);
+        } else if agent.is_finished() && !agent.deleting {
+            in_set(&mut self.finished, (agent.updated, id), add);
+        }
+        if agent.run.is_some() || agent.needs_run() {
+            in_set(&mut self.active, id, add);
+        }
+        if let Some(at) = agent.archive_at() {
+            in_set(&mut self.archivable, (at, id), add);
+        }
+        if let Some(blob) = agent.archives.last().filter(|_| agent.needs_run()) {
+            in_set(&mut self.waking, (id, *blob), add);
+        }
+    }
+
+    fn link_step(&mut self, step: &Arc<StepRecord>, add: bool) {
+        let (agent, name) = (step.agent, &step.name);
+        in_map(&mut self.steps, (agent, name.clone()), step, add);
+        if step.is_open() {
+            in_set(&mut self.open_steps, (agent, name.clone()), add);
+        }
+        let Some(wait) = step.wait.as_deref() else {
+            return;
+        };
+        let (event, order) = match wait {
+            StepWait::Message { subject, order } => {
+                (WaitKey::Message(agent, subject.clone()), *order)
+            }
+            StepWait::Call { to, .. } => (WaitKey::Call(*to, step.effect_key), 0),
+            StepWait::Approval { .. } => (WaitKey::Approval(agent, step.effect_key), 0),
+            StepWait::Join(other) => (WaitKey::Join(*other), 0),
+            StepWait::Key { namespace, key, .. } => {
+                (WaitKey::Key(namespace.clone(), key.clone()), 0)
+            }
+            StepWait::Job { job, .. } => (WaitKey::Job(*job), 0),
+        };
+        in_set(&mut self.waiters, (event, order, agent, name.clone()), add);
+    }
+}
+
+fn in_map<K: Ord, V: Clone>(map: &mut BTreeMap<K, V>, key: K, value: &V, add: bool) {
+    if add {
+        map.insert(key, value.clone());
+    } else {
+        map.remove(&key);
+    }
+}
+
+fn in_set<K: Ord>(set: &mut BTreeSet<K>, key: K, add: bool) {
+    if add {
+        set.insert(key);
+    } else {
+        set.remove(&key);
+    }
+}
+
+fn in_counts<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, add: bool) {
+    let count = counts.entry(key).or_default();
+    *count = if add { *count + 1 } else { *count - 1 };
+    if *count == 0 {
+        counts.remove(&key);
+    }
+}

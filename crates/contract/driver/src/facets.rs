@@ -6,7 +6,7 @@ use std::path::Path;
 
 use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
 use prism_spec::{ImageRef, InstanceSpec};
-use prism_types::{DiskSnapshot, Endpoint, InstanceId, Millis, Name};
+use prism_types::{BootMs, DiskSnapshot, Endpoint, InstanceId, Millis, Name};
 
 use crate::{DriverError, DriverResult, LogTarget, StagedEnv};
 
@@ -143,6 +143,22 @@ pub trait PauseFacet: Send + Sync {
 
     /// Returns once the run continues with the right time. Idempotent; `NotFound` as for `pause`.
     fn resume(&self, id: InstanceId) -> DriverResult<()>;
+}
+
+/// Runs agents. A driver with this facet enforces [`crate::StagedInstance::lease`].
+pub trait AgentFacet: Send + Sync {
+    /// Extends the leases of those instances that are running. Does not block.
+    fn renew(&self, ids: &[InstanceId], until: BootMs) -> DriverResult<()>;
+
+    /// Returns once the run and its commands are frozen; `NotFound` if it is not running. Unlike a
+    /// pause, a freeze ends with the daemon.
+    fn freeze(&self, id: InstanceId) -> DriverResult<()>;
+
+    /// Lets the run continue, and returns whether it was still frozen; `NotFound` as for `freeze`.
+    fn thaw(&self, id: InstanceId) -> DriverResult<bool>;
+
+    /// CPU time of the run and its commands; `NotFound` as for `freeze`.
+    fn cpu_time(&self, id: InstanceId) -> DriverResult<Millis>;
 }
 
 /// Attaches to serial consoles.

@@ -21,7 +21,8 @@ use prism_types::{DriverStatus, InstanceId, Millis, ResolvedImage};
 
 pub use event::{DriverEvent, EventSink};
 pub use facets::{
-    ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, PauseFacet, SnapshotFacet,
+    AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, PauseFacet,
+    SnapshotFacet,
 };
 pub use prism_lifecycle::{InventoryEntry, ObservedRun};
 pub use prism_runtime::{
@@ -144,6 +145,11 @@ pub trait Driver: Debug + Send + Sync + 'static {
 
     /// Pausing and resuming, if supported.
     fn pausing(&self) -> Option<&dyn PauseFacet> {
+        None
+    }
+
+    /// Leases and freezing, if the driver can run agents.
+    fn agents(&self) -> Option<&dyn AgentFacet> {
         None
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use prism_runtime::{ServiceLink, Volume};
 use prism_spec::{ImageRef, ReplicaIdentity};
-use prism_types::Env;
+use prism_types::{BootMs, Env};
 
 /// The disk that a run starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +82,8 @@ pub struct StagedInstance {
     /// A private directory in memory for files that contain the run's secrets, if it has any. The
     /// worker removes it.
     pub secret_dir: Option<PathBuf>,
+    /// When an agent's run is killed, even without a daemon. [`crate::AgentFacet::renew`] extends it.
+    pub lease: Option<BootMs>,
 }
 
 impl StagedInstance {
@@ -102,6 +104,7 @@ impl StagedInstance {
             seed: Vec::new(),
             disks: BTreeMap::new(),
             secret_dir: None,
+            lease: None,
         }
     }
 }

@@ -438,6 +438,25 @@ pub trait Runtime: Send + Sync + 'static {
     /// Fails only if the runtime is unreachable.
     fn renew(&self, ids: &[RunId], until: BootMs) -> Result<(), RuntimeError>;
 
+    /// Blocks until all processes of a sandboxed run are frozen. New execs wait, and kills still
+    /// work. The run thaws by itself if this process dies.
+    ///
+    /// # Errors
+    /// `NotFound` if the run is not active; `Busy` if it does not freeze in time, and continues.
+    fn freeze(&self, _id: &RunId) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Unsupported(
+            "this runtime cannot freeze runs".to_owned(),
+        ))
+    }
+
+    /// Lets a run continue, and returns whether it was still frozen.
+    ///
+    /// # Errors
+    /// `NotFound` if the run is not active.
+    fn thaw(&self, _id: &RunId) -> Result<bool, RuntimeError> {
+        Ok(false)
+    }
+
     /// Discards the records of finished runs. The caller must have stored their reports durably.
     ///
     /// # Errors

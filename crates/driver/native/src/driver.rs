@@ -5,8 +5,9 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use prism_driver::{
-    DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet, FilesFacet,
-    Fingerprint, InventoryEntry, ObservedRun, OpenedChannel, SnapshotFacet, StagedInstance, Usage,
+    AgentFacet, DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet,
+    FilesFacet, Fingerprint, InventoryEntry, ObservedRun, OpenedChannel, SnapshotFacet,
+    StagedInstance, Usage,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
 use prism_types::{Endpoint, InstanceId, Millis, RunId};
@@ -141,6 +142,10 @@ impl Driver for NativeDriver {
             let (run, disk) = (RunId::sandbox(id), (host.scratch_dir(id), 0));
             connected_socket(host.files.open(&run, Endpoint::Connect(port), disk))
         })
+    }
+
+    fn agents(&self) -> Option<&dyn AgentFacet> {
+        Some(&*self.host)
     }
 
     fn exec(&self) -> Option<&dyn ExecFacet> {

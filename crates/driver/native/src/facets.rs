@@ -1,14 +1,14 @@
-//! Execs, files, channels and snapshots.
+//! Execs, files, channels, snapshots and agents.
 
 use std::io;
 use std::path::Path;
 
 use prism_driver::{
-    DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet, OpenedChannel,
-    SnapshotFacet, SnapshotSize,
+    AgentFacet, DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet,
+    OpenedChannel, SnapshotFacet, SnapshotSize,
 };
 use prism_spec::InstanceSpec;
-use prism_types::{Endpoint, InstanceId, RunId};
+use prism_types::{BootMs, Endpoint, InstanceId, Millis, RunId};
 
 use crate::disks::disk_limit;
 use crate::{NativeHost, lock};
@@ -25,6 +25,27 @@ pub fn link_directory(dir: &Path, link: &Path) -> io::Result<()> {
     match base.and_then(|base| dir.strip_prefix(base).ok()) {
         Some(relative) => std::os::unix::fs::symlink(Path::new("..").join(relative), link),
         None => std::os::unix::fs::symlink(dir, link),
+    }
+}
+
+impl AgentFacet for NativeHost {
+    fn renew(&self, ids: &[InstanceId], until: BootMs) -> DriverResult<()> {
+        let runs = Vec::from_iter(ids.iter().copied().map(RunId::sandbox));
+        self.runtime.renew(&runs, until)
+    }
+
+    fn freeze(&self, id: InstanceId) -> DriverResult<()> {
+        self.runtime.freeze(&RunId::sandbox(id))
+    }
+
+    fn thaw(&self, id: InstanceId) -> DriverResult<bool> {
+        self.runtime.thaw(&RunId::sandbox(id))
+    }
+
+    fn cpu_time(&self, id: InstanceId) -> DriverResult<Millis> {
+        Ok(Millis(
+            self.runtime.usage(&RunId::sandbox(id))?.cpu_us / 1_000,
+        ))
     }
 }
 

@@ -127,7 +127,7 @@ impl LaunchBuilder<'_> {
             lanes: 0,
             reuses_scratch: false,
             monitor: None,
-            lease: None,
+            lease: staged.lease,
         };
         Ok((launch, pinned_image))
     }

@@ -292,6 +292,32 @@ impl ProcessRuntime {
         self.shared.send(request)
     }
 
+    fn ask_frozen(&self, question: SupervisorQuery) -> Result<bool, RuntimeError> {
+        if !self.supports_workloads() {
+            let problem = "this node's supervisor is too old to freeze runs; restart prismd while the node is idle";
+            return Err(RuntimeError::Unsupported(problem.to_owned()));
+        }
+        match self.ask(question)? {
+            QueryResponse::Frozen(frozen) => Ok(frozen),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    fn poll_freeze(&self, id: &RunId) -> Result<(), RuntimeError> {
+        const LIMIT: Duration = Duration::from_secs(20);
+        let began = std::time::Instant::now();
+        while !self.ask_frozen(SupervisorQuery::Freeze(id.clone()))? {
+            if began.elapsed() > LIMIT {
+                return Err(RuntimeError::Busy(format!(
+                    "{} did not freeze within {LIMIT:?}",
+                    id.label()
+                )));
+            }
+            std::thread::sleep((began.elapsed() / 4).min(Duration::from_millis(20)));
+        }
+        Ok(())
+    }
+
     fn ask(&self, question: SupervisorQuery) -> Result<QueryResponse, RuntimeError> {
         let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let (to, from) = sync_channel(1);
@@ -494,6 +520,14 @@ impl Runtime for ProcessRuntime {
             ids: ids.to_vec(),
             until,
         })
+    }
+
+    fn freeze(&self, id: &RunId) -> Result<(), RuntimeError> {
+        self.poll_freeze(id).inspect_err(|_| drop(self.thaw(id)))
+    }
+
+    fn thaw(&self, id: &RunId) -> Result<bool, RuntimeError> {
+        self.ask_frozen(SupervisorQuery::Thaw(id.clone()))
     }
 
     fn forget(&self, ids: &[RunId]) -> Result<(), RuntimeError> {

@@ -66,6 +66,10 @@ pub enum SupervisorQuery {
     FirstProcess(RunId),
     /// Tell what works here.
     Capabilities,
+    /// Begin or continue to freeze a run. Since version 5.
+    Freeze(RunId),
+    /// Thaw a run. Since version 5.
+    Thaw(RunId),
 }
 
 /// To the daemon, in answer.
@@ -81,6 +85,8 @@ pub enum QueryResponse {
     Process(u32),
     /// What works.
     Capabilities(Vec<Capability>),
+    /// Whether the run is frozen, or was until the thaw.
+    Frozen(bool),
 }
 
 /// To the daemon.

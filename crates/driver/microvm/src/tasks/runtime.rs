@@ -82,6 +82,14 @@ impl Runtime for TaskRuntime {
         self.0.inner.renew(ids, until)
     }
 
+    fn freeze(&self, id: &RunId) -> DriverResult<()> {
+        self.0.inner.freeze(id)
+    }
+
+    fn thaw(&self, id: &RunId) -> DriverResult<bool> {
+        self.0.inner.thaw(id)
+    }
+
     fn forget(&self, ids: &[RunId]) -> DriverResult<()> {
         self.0.inner.forget(ids)?;
         let mut unsent = lock(&self.0.unsent);

@@ -3,6 +3,7 @@
 
 mod base;
 mod claim;
+mod freezer;
 mod room;
 mod v1;
 mod v2;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use prism_runtime::{Capability, Limits, Usage};
 
+pub use freezer::Freezer;
 pub use room::{SharedLimit, free_processes};
 pub use v1::V1;
 pub use v2::V2;
@@ -38,12 +40,15 @@ pub struct Group {
     ooms_before: u64,
     /// Kernel's count of refused processes when the run began.
     refused_before: u64,
+    /// Whether new processes join the v1 freezer hierarchy.
+    joins_freezer: bool,
 }
 
 impl Group {
     /// Takes over what another handle of the same group knows to be written.
     pub fn take_limits(&mut self, other: &Self) {
         self.applied = other.applied;
+        self.joins_freezer = other.joins_freezer;
         self.kills_before = other.kills_before;
         self.ooms_before = other.ooms_before;
         self.refused_before = other.refused_before;
@@ -168,6 +173,17 @@ pub trait Driver {
 
     /// Whether it is known that no process is in it: a quick look, for which "no" may be wrong.
     fn is_empty(&self, group: &Group) -> bool;
+
+    /// Sets whether the next run in an empty group needs [`Driver::freezer`].
+    ///
+    /// # Errors
+    /// The group cannot be joined any more.
+    fn set_freezable(&self, _group: &mut Group, _freezable: bool) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The freezer that covers all of the group's processes, if there is one.
+    fn freezer(&self, group: &Group) -> Option<Freezer>;
 
     /// Kills everything in it; true when nothing is left.
     fn kill(&self, name: &str) -> bool;

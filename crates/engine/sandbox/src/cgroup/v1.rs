@@ -12,7 +12,7 @@ use prism_runtime::{Capability, Limits, Usage};
 use crate::procfs;
 
 use super::claim::{self, CgroupLock};
-use super::{AppliedLimits, CgroupOutcome, Driver, Group, wanted};
+use super::{AppliedLimits, CgroupOutcome, Driver, Freezer, Group, wanted};
 
 /// Order of a group's open files.
 const MEMORY_JOIN: usize = 0;
@@ -37,6 +37,7 @@ pub struct V1 {
     cpu: Option<PathBuf>,
     io: Option<PathBuf>,
     cpuset: Option<PathBuf>,
+    freezer: Option<PathBuf>,
     swap: bool,
     disks: Vec<String>,
     /// Kept for the driver's life.
@@ -71,6 +72,7 @@ impl V1 {
             pids: tree("pids")?,
             cpu: tree("cpu").ok(),
             io: tree("blkio").ok(),
+            freezer: tree("freezer").ok(),
             cpuset: tree("cpuset").ok().filter(|dir| open_set(dir)),
             swap: memory.join("memory.memsw.limit_in_bytes").exists(),
             memory,
@@ -88,6 +90,7 @@ impl V1 {
             cpu: self.cpu.as_ref().map(renamed),
             io: self.io.as_ref().map(renamed),
             cpuset: self.cpuset.as_ref().map(renamed),
+            freezer: self.freezer.as_ref().map(renamed),
             swap: self.swap,
             disks: Vec::new(),
             _claim: None,
@@ -100,6 +103,7 @@ impl V1 {
             .chain(self.cpu.iter())
             .chain(self.io.iter())
             .chain(self.cpuset.iter())
+            .chain(self.freezer.iter())
     }
 
     /// Directories of a group that are made and joined only where there is a limit, since each join costs and they are rarely
@@ -108,8 +112,14 @@ impl V1 {
         let (cpu, io) = group.applied.map_or((0, 0), |a| (a.0, a.3));
         let cpu = self.cpu.as_ref().filter(|_| cpu > 0);
         let io = self.io.as_ref().filter(|_| io > 0);
+        let freezer = self.freezer.as_ref().filter(|_| group.joins_freezer);
         let name = group.name.clone();
-        let dirs: Vec<PathBuf> = cpu.into_iter().chain(io).map(|t| t.join(&name)).collect();
+        let dirs: Vec<PathBuf> = cpu
+            .into_iter()
+            .chain(io)
+            .chain(freezer)
+            .map(|t| t.join(&name))
+            .collect();
         dirs.into_iter()
     }
 
@@ -268,6 +278,7 @@ impl Driver for V1 {
             kills_before: 0,
             ooms_before: 0,
             refused_before: 0,
+            joins_freezer: false,
         })
     }
 
@@ -432,6 +443,24 @@ impl Driver for V1 {
             .is_some_and(|text| text.trim() == "0")
     }
 
+    // Moving processes in later would block the supervisor for an RCU grace period.
+    fn set_freezable(&self, group: &mut Group, freezable: bool) -> io::Result<()> {
+        if let Some(tree) = &self.freezer
+            && group.joins_freezer != freezable
+        {
+            group.joins_freezer = freezable && make_dir(&tree.join(&group.name)).is_ok();
+            // Without applied limits, the next run opens the files again.
+            self.open_joins(group)
+                .inspect_err(|_| group.applied = None)?;
+        }
+        Ok(())
+    }
+
+    fn freezer(&self, group: &Group) -> Option<Freezer> {
+        let tree = self.freezer.as_ref().filter(|_| group.joins_freezer)?;
+        Some(Freezer::V1(tree.join(&group.name)))
+    }
+
     fn kill(&self, name: &str) -> bool {
         // A process that forks while the list is read is caught in the next round.
         for _ in 0..50 {
@@ -443,6 +472,10 @@ impl Driver for V1 {
                 return true;
             }
             super::kill_all(&found);
+            if let Some(tree) = &self.freezer {
+                // A supervisor may have died while the group was frozen.
+                let _usually_absent = Freezer::V1(tree.join(name)).set(false);
+            }
         }
         false
     }

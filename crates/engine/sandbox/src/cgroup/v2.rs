@@ -11,7 +11,7 @@ use prism_runtime::{Capability, Limits, Usage};
 use prism_sys::process;
 
 use super::claim::{self, CgroupLock};
-use super::{CgroupOutcome, Driver, Group, base, wanted};
+use super::{CgroupOutcome, Driver, Freezer, Group, base, wanted};
 
 const HAND_DOWN: &str = "delegate the controller: for non-root users, run `sudo systemctl edit user@.service` and add Delegate=yes under [Service]";
 
@@ -128,6 +128,7 @@ impl Driver for V2 {
             kills_before: 0,
             ooms_before: 0,
             refused_before: 0,
+            joins_freezer: false,
         })
     }
 
@@ -260,6 +261,13 @@ impl Driver for V2 {
 
     fn is_empty(&self, group: &Group) -> bool {
         super::read_number(&self.parent.join(&group.name).join("pids.current")) == Some(0)
+    }
+
+    fn freezer(&self, group: &Group) -> Option<Freezer> {
+        let dir = self.parent.join(&group.name);
+        dir.join("cgroup.freeze")
+            .exists()
+            .then_some(Freezer::V2(dir))
     }
 
     fn kill(&self, name: &str) -> bool {

@@ -81,6 +81,8 @@ impl Supervisor {
     /// Writes a run's report, tells it, and gives back what it held.
     pub(super) fn finish(&mut self, index: usize, ended: ChildExit) {
         self.note_shared_hits();
+        // The next run reuses the cgroup.
+        self.end_freeze(index);
         self.finish_inside(index);
         self.starting.retain(|i| *i != index);
         let Some(mut run) = self.runs[index].take() else {

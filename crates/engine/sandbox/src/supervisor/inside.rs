@@ -20,7 +20,7 @@ use crate::spawner::{SpawnFds, SpawnWork};
 pub(super) const READER_COMES: Duration = Duration::from_secs(5);
 
 impl Supervisor {
-    /// Takes in a program for a sandbox, which may still be on its way up.
+    /// Takes in a program for a sandbox, which may be starting or frozen.
     pub(super) fn accept_exec(&mut self, exec: Exec) {
         if self.early.iter().any(|e| e.id == exec.id) {
             return;
@@ -29,13 +29,13 @@ impl Supervisor {
             self.tell_again(&exec.id);
             return;
         }
-        let starting = match self.by_id.get(&exec.inside) {
+        let must_wait = match self.by_id.get(&exec.inside) {
             Some(index) => self.runs[*index]
                 .as_ref()
-                .is_some_and(|r| r.phase == RunPhase::Starting),
+                .is_some_and(|r| r.phase == RunPhase::Starting || r.freeze.is_some()),
             None => self.queue.contains(&exec.inside),
         };
-        if starting {
+        if must_wait {
             self.early.push(exec);
         } else {
             match self.exec(&exec) {

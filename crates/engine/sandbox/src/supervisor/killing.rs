@@ -17,6 +17,7 @@ use crate::procfs;
 impl Supervisor {
     /// Kills everything in a run.
     pub(super) fn kill(&mut self, index: usize) {
+        self.kill_if_frozen(index);
         if self.kill_when_made(index) {
             return;
         }

@@ -243,9 +243,16 @@ impl Supervisor {
             namespaces: launch.isolation == Isolation::Sandboxed,
             group: launch.program.is_some(),
         };
-        let slot = self
-            .slots
-            .take(self.driver.as_deref(), &launch.limits, needs)?;
+        let driver = self.driver.as_deref();
+        let mut slot = self.slots.take(driver, &launch.limits, needs)?;
+        // These are agents, which are frozen often. Other runs avoid the cost of another join.
+        let freezable = launch.lease.is_some() && launch.is_instance();
+        if let Some((cgroups, group)) = driver.zip(slot.group.as_mut())
+            && let Err(e) = cgroups.set_freezable(group, freezable)
+        {
+            self.slots.give_back(slot, driver);
+            return Err(format!("open the run's cgroup: {e}"));
+        }
         Ok((slot, None))
     }
 
@@ -493,6 +500,7 @@ pub(super) fn fresh(
         cut: [None, None],
         trouble: None,
         has_survivors: false,
+        freeze: None,
         had_all_pids: false,
         kills_before: 0,
         ooms_before: 0,

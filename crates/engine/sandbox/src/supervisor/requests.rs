@@ -50,6 +50,7 @@ impl Supervisor {
     pub(super) fn drop_peer(&mut self, n: usize) {
         if let Some(peer) = self.peers[n].take() {
             unwatch(self.epoll.as_fd(), peer.fd());
+            self.thaw_runs_of(n);
         }
     }
 
@@ -144,7 +145,7 @@ impl Supervisor {
             Request::Ask { number, question } => {
                 let answer = Reply::Answer {
                     number,
-                    answer: self.answer(question),
+                    answer: self.answer(n, question),
                 };
                 let sent = self.peers[n].as_mut().map(|peer| peer.send(&answer));
                 if sent.is_some_and(|s| s.is_err()) {
@@ -191,7 +192,11 @@ impl Supervisor {
         }
     }
 
-    fn answer(&mut self, question: SupervisorQuery) -> Result<QueryResponse, RuntimeError> {
+    fn answer(
+        &mut self,
+        peer: usize,
+        question: SupervisorQuery,
+    ) -> Result<QueryResponse, RuntimeError> {
         match question {
             SupervisorQuery::Input { id, bytes, eof } => self.feed(&id, &bytes, eof),
             SupervisorQuery::Signal { id, signal } => self.signal(&id, signal),
@@ -204,6 +209,11 @@ impl Supervisor {
                     .map_err(|e| RuntimeError::Invalid(format!("resize the terminal: {e}")))?;
                 Ok(QueryResponse::Done)
             }
+            SupervisorQuery::Freeze(_) if self.peers[peer].is_none() => {
+                Ok(QueryResponse::Frozen(false))
+            }
+            SupervisorQuery::Freeze(id) => self.freeze(peer, &id).map(QueryResponse::Frozen),
+            SupervisorQuery::Thaw(id) => self.thaw(&id).map(QueryResponse::Frozen),
             SupervisorQuery::Observe => Ok(QueryResponse::Runs(self.observe())),
             SupervisorQuery::Usage(id) => self.usage(&id).map(QueryResponse::Usage),
             SupervisorQuery::FirstProcess(id) => {

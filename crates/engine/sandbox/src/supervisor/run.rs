@@ -127,6 +127,8 @@ pub struct Run {
     pub trouble: Option<(RunNotes, String)>,
     /// Whether it ends without processes that could not be killed.
     pub has_survivors: bool,
+    /// Set from a freeze request until the thaw.
+    pub freeze: Option<Box<super::freezing::RunFreeze>>,
     /// Whether it was seen at its limit of processes, where no group counts refusals.
     pub had_all_pids: bool,
     /// Out-of-memory kills of its sandbox when it began (for programs in sandboxes).

@@ -52,7 +52,7 @@ pub fn stopping_has_grace() {
     }
 }
 
-fn boot_now() -> BootMs {
+pub fn boot_now() -> BootMs {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     BootMs::of(now.tv_sec, now.tv_nsec)
 }

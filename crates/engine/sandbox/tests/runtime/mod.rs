@@ -4,6 +4,7 @@ mod bounds;
 mod container_settings;
 mod containers;
 mod everyday;
+mod freezing;
 mod lives;
 mod neighbours;
 mod reuse;
@@ -24,7 +25,8 @@ pub fn maybe_run_helper() {
     }
 }
 
-const BY_SUBJECT: [&[support::Case]; 9] = [
+const BY_SUBJECT: [&[support::Case]; 10] = [
+    freezing::CASES,
     reuse::CASES,
     bounds::CASES,
     containers::CASES,

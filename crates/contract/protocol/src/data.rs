@@ -114,6 +114,17 @@ pub enum DataCall {
     Retain(RetainedInputs),
     /// Deletes a workload's disks from the storage pools. Since protocol version 10.
     RemoveDisks(prism_types::WorkloadId),
+    /// Reads a step's streamed text as [`DataAnswer::AgentStream`]. Since protocol version 10.
+    AgentStream {
+        /// The agent.
+        agent: prism_types::AgentId,
+        /// The step's name.
+        step: String,
+        /// The attempt that `offset` refers to. A newer attempt is returned from its start.
+        attempt: Option<u32>,
+        /// The first byte to return.
+        offset: u64,
+    },
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -137,6 +148,15 @@ pub enum DataAnswer {
     StillPulling,
     /// The usage of instances. Since protocol version 10.
     InstanceUsage(Vec<InstanceUsage>),
+    /// Part of a step's streamed text. Since protocol version 10.
+    AgentStream {
+        /// The newest attempt on the node, or 0 if there is none.
+        attempt: u32,
+        /// The byte offset of `text`.
+        offset: u64,
+        /// The text.
+        text: String,
+    },
 }
 
 impl DataAnswer {

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod agent_link;
 mod calls;
 mod data;
 mod message;
@@ -12,6 +13,7 @@ mod readings;
 pub mod resume;
 mod table_keys;
 
+pub use agent_link::{AgentCaller, AgentFrame, AgentResponder, CallerConnection};
 pub use calls::{
     ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, SavedMemory,
     Snapshot, SnapshotCall, SnapshotOrigin,

@@ -162,6 +162,8 @@ pub enum ToControl {
     /// The status of the node's proxy, sent in each session and on change. Since protocol
     /// version 10.
     Services(ProxyReport),
+    /// Carries agents' calls. Since protocol version 10.
+    Agent(crate::AgentFrame),
 }
 
 /// A job's spec and file contents, sent to each worker once.
@@ -269,6 +271,8 @@ pub enum ToWorker {
     /// The parent spans for starting these jobs and instances, sent ahead of the work. Since
     /// protocol version 10.
     Traces(Vec<(Id, TraceContext)>),
+    /// Carries the replies to agents' calls. Since protocol version 10.
+    Agent(crate::AgentFrame),
 }
 
 /// The control plane's end of a session.

@@ -66,6 +66,8 @@ pub enum LogOf {
     Exec(InstanceId, String),
     /// An instance's main program, as one stream over all restarts. Since protocol version 10.
     Instance(InstanceId),
+    /// An agent's program, as one stream over its runs on this node. Since protocol version 10.
+    Agent(prism_types::AgentId),
 }
 
 /// A chunk of output.

@@ -117,6 +117,7 @@ impl Request {
                 call:
                     DataCall::ResolveImage { .. }
                     | DataCall::InstanceUsage(_)
+                    | DataCall::AgentStream { .. }
                     | DataCall::Retain(_)
                     | DataCall::RemoveDisks(_),
             } => versions::NAMED,
@@ -137,7 +138,7 @@ impl Request {
             | Self::SnapshotCall { .. }
             | Self::IsStopped { .. } => versions::STAGING,
             Self::Output {
-                of: LogOf::Instance(_),
+                of: LogOf::Instance(_) | LogOf::Agent(_),
                 ..
             } => versions::NAMED,
             _ => versions::OLDEST,

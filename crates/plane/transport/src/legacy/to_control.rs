@@ -65,7 +65,7 @@ impl ToControl {
             Current::Held(difference) => Self::Held(LegacyDiff::from_current(*difference)),
             Current::LogsHeld(ids) => Self::LogsHeld(ids),
             Current::Want(number, want) => Self::Want(number, want),
-            Current::Drift(_) | Current::Services(_) => return None,
+            Current::Agent(_) | Current::Drift(_) | Current::Services(_) => return None,
         })
     }
 

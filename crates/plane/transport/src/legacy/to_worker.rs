@@ -75,6 +75,7 @@ impl ToWorker {
             Current::Services(_)
             | Current::ServicesKept(_)
             | Current::ServiceScope(_)
+            | Current::Agent(_)
             | Current::Traces(_) => {
                 return None;
             }

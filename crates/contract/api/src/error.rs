@@ -80,13 +80,22 @@ pub const fn status_of(reason: Reason) -> u16 {
         | Reason::Cancelled
         | Reason::EarlyStopped
         | Reason::DependencyFailed
-        | Reason::TooManyFailures => 409,
+        | Reason::TooManyFailures
+        | Reason::Fenced
+        | Reason::StepInProgress
+        | Reason::InputChanged
+        | Reason::CircularCall
+        | Reason::JournalFull
+        | Reason::MailboxFull
+        | Reason::LimitReached => 409,
         Reason::Expired => 410,
+        Reason::TooLarge => 413,
         Reason::KeyReused
         | Reason::StartFailed
         | Reason::ExitCode
         | Reason::Signal
         | Reason::OutOfMemory
+        | Reason::StepFailed
         | Reason::DiskExceeded => 422,
         Reason::Overloaded => 429,
         Reason::Internal => 500,

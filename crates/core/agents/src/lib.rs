@@ -35,7 +35,7 @@ pub use command::{
 };
 pub use decide::decide;
 pub use name::{AgentName, Text};
-pub use payload::{BlobRef, Digest, Payload};
+pub use payload::{BlobKind, BlobRef, Digest, Payload};
 pub use prism_types::AgentId;
 pub use program_call::{BeginStep, Caller, FinishStep, NewStash, ProgramCall};
 pub use record::{MessageRecord, RequestRecord, SharedKey, StashRecord, Subscription, TimerRecord};

@@ -74,6 +74,17 @@ pub struct BlobRef {
     pub size: u64,
 }
 
+/// What a blob holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BlobKind {
+    /// JSON text.
+    Payload,
+    /// A directory's manifest, which names further blobs.
+    Directory,
+    /// A [`crate::JournalArchive`], which names further blobs.
+    Archive,
+}
+
 impl BlobRef {
     /// The reference to `bytes`.
     pub fn of(bytes: &[u8]) -> Self {

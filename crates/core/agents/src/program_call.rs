@@ -77,6 +77,8 @@ pub struct BeginStep {
     pub max_attempts: u32,
     /// Whether the step may run while the agent is cancelling.
     pub cleanup: bool,
+    /// Whether a local step declared that it writes to the directory.
+    pub writes: Option<bool>,
     /// What the step does.
     pub action: StepAction,
 }

@@ -7,7 +7,7 @@ use prism_types::{AgentId, Id, JobId, Name, TimeMs};
 
 use crate::table::{PerAgent, WaitKey};
 use crate::{
-    AgentName, AgentRecord, AgentState, AgentTable, BlobRef, Digest, MessageRecord, Payload,
+    AgentName, AgentRecord, AgentState, AgentTable, BlobKind, BlobRef, Digest, MessageRecord, Payload,
     Record, RecordKey, RequestRecord, SharedKey, StashRecord, StepRecord, StepWait, Text,
 };
 
@@ -183,25 +183,26 @@ impl AgentTable {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// The blobs of JSON values in memory, with duplicates. [`Self::directories`] and
-    /// [`Self::archives`] give the other roots for garbage collection.
-    pub fn payload_blobs(&self) -> impl Iterator<Item = BlobRef> {
-        self.records().flat_map(|record| {
-            record
-                .payloads()
-                .filter_map(Payload::blob)
-                .collect::<Vec<_>>()
-        })
-    }
-
-    /// The manifests of all committed directory versions.
-    pub fn directories(&self) -> impl Iterator<Item = BlobRef> {
-        self.agents().filter_map(|agent| agent.directory)
-    }
-
-    /// All archives. Each refers to further [`crate::JournalArchive::blobs`].
-    pub fn archives(&self) -> impl Iterator<Item = BlobRef> {
-        self.agents().flat_map(|agent| &agent.archives).copied()
+    /// Visits every blob that a record names, with its namespace. A blob may be visited twice.
+    pub fn visit_blobs(&self, mut visit: impl FnMut(&Name, BlobKind, BlobRef)) {
+        for record in self.records() {
+            let agent = || self.agent(record.key().agent()?);
+            for blob in record.payloads().filter_map(Payload::blob) {
+                if let Record::Key(key) = &record {
+                    visit(&key.namespace, BlobKind::Payload, blob);
+                } else if let Some(agent) = agent() {
+                    visit(&agent.namespace, BlobKind::Payload, blob);
+                }
+            }
+        }
+        for agent in self.agents() {
+            if let Some(blob) = agent.directory {
+                visit(&agent.namespace, BlobKind::Directory, blob);
+            }
+            for blob in &agent.archives {
+                visit(&agent.namespace, BlobKind::Archive, *blob);
+            }
+        }
     }
 
     /// Every stored record.

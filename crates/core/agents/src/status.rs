@@ -107,6 +107,8 @@ named_enum! {
         CrashLoop = "crash_loop",
         /// A blob or directory version is missing.
         DataLost = "data_lost",
+        /// The directory cannot be saved.
+        SaveFailed = "save_failed",
         /// The process cannot be created.
         StartFailed = "start_failed",
         /// The program called `fail`.

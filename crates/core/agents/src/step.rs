@@ -136,6 +136,9 @@ pub struct StepRecord {
     /// Whether the step may run while the agent is cancelling.
     #[serde(rename = "cl", default, skip_serializing_if = "is_default")]
     pub cleanup: bool,
+    /// Whether a local step declared that it writes to the directory.
+    #[serde(rename = "wr", default, skip_serializing_if = "is_default")]
+    pub writes: Option<bool>,
     /// The short digest of the token of the running attempt.
     #[serde(rename = "to", default, skip_serializing_if = "is_default")]
     pub token: Option<u64>,

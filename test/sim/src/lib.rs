@@ -1,4 +1,4 @@
-//! Deterministic simulation of the control plane. The real core and store table run inside models of their I/O layers, with
+//! Deterministic simulation of the control plane. The real core, leader steps and store table run inside models of their I/O layers, with
 //! network, disk, clock and process faults. It uses one thread and no real clock or I/O, so a seed determines the run.
 //!
 //! See `docs/internals/testing.md` for which parts are real and which are modelled.
@@ -17,11 +17,9 @@ pub mod message;
 pub mod net;
 pub mod queue;
 pub mod raft;
-pub mod resume;
 pub mod rng;
 pub mod runner;
 pub mod server;
-pub mod session;
 pub mod setup;
 pub mod sim;
 pub mod supervisor;

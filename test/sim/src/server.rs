@@ -313,7 +313,7 @@ impl Server {
                 }
             }
         }
-        self.answer_reads(sim);
+        self.send_confirmed(sim);
     }
 
     fn carry_out(&mut self, sim: &mut Sim, out: Out) {

@@ -128,8 +128,8 @@ pub enum Timer {
     Synced,
     /// The leader's loop looks at what waits.
     Round,
-    /// The leader looks at the leases.
-    Leases(u64),
+    /// The leader's idle time ends, as planned for this simulation time.
+    Wake(u64),
     /// A deposed leader notices.
     Deposed(u64),
     /// A server that fell over starts.

@@ -286,7 +286,7 @@ impl World {
             Timer::Raft => server.on_tick(sim),
             Timer::Synced => server.on_synced(sim),
             Timer::Round => server.on_round(sim),
-            Timer::Leases(fence) => server.on_leases(sim, Fence(fence)),
+            Timer::Wake(at) => server.on_wake(sim, at),
             Timer::Deposed(fence) if server.leads_under(Fence(fence)) => {
                 server.resign(sim);
                 server.settle(sim);

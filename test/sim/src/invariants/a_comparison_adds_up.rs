@@ -1,15 +1,10 @@
 //! Invariant: a correct worker's reconciliation replies match its earlier summary, whatever happened to it in between.
 
-use std::collections::BTreeSet;
-
-use prism_protocol::resume::{Mismatch, SyncItem};
+use prism_protocol::resume::Mismatch;
 
 use super::Held;
 
-/// A worker's answer was settled.
-pub fn settled(known: &Result<BTreeSet<SyncItem>, Mismatch>) -> Held {
-    match known {
-        Ok(_) => Ok(()),
-        Err(why) => Err(format!("an honest answer is refused: {why}")),
-    }
+/// Checks the leader's verdict on a worker's response.
+pub fn settled(result: Result<(), Mismatch>) -> Held {
+    result.map_err(|why| format!("a correct response was refused: {why}"))
 }

@@ -15,8 +15,7 @@ use super::instance_resume::{HeldInstances, digest_items};
 /// The work on a worker at the start of its session.
 #[derive(Debug, Default)]
 pub struct WorkerState {
-    /// Its tasks.
-    pub tasks: BTreeSet<TaskRef>,
+    pub(super) tasks: BTreeSet<TaskRef>,
     /// Running tasks whose start the state may have missed.
     pub started: Vec<(TaskRef, TimeMs)>,
     /// Its instances.

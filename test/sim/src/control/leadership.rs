@@ -1,0 +1,119 @@
+//! Starts and ends a server's leadership.
+
+use std::collections::BTreeMap;
+
+use prism_control::steps::{RoundConfig, RoundRunner, SessionTable, first_commands};
+use prism_state::{Command, State};
+use prism_types::{Fence, Id, TimeMs};
+
+use super::{Control, Origin, Unconfirmed};
+use crate::bugs::Bug;
+use crate::invariants::{a_retry_waits_no_longer_than_it_may, the_state_is_what_the_store_holds};
+use crate::net::Frame;
+use crate::server::Server;
+use crate::sim::{Sim, Told};
+
+/// Lower than in production, so that some parents have to wait for their controller.
+const ROUND_PARENTS: usize = 1;
+
+impl Server {
+    /// Loads the state and starts leading under a newly granted fence.
+    pub fn lead(&mut self, sim: &mut Sim, fence: Fence) {
+        let without = sim.has(Bug::KeysNotLoaded).then_some("keys/");
+        let state = match the_state_is_what_the_store_holds::load(&self.table, None, without) {
+            Ok(state) => state,
+            Err(what) => return sim.check("the_state_is_what_the_store_holds", Err(what)),
+        };
+        self.resign(sim);
+        let now = TimeMs(self.clock.wall(sim.now));
+        check_takeover(sim, &state, now);
+        sim.note(
+            "control.leads",
+            [u64::from(self.id), fence.0, self.table.revision().0],
+        );
+        if fence.0 > 1 {
+            sim.sometimes("a leader took over");
+        }
+        let first = first_commands(&state, Id::new(now.0, u128::from(sim.rng.draw())));
+        let config = RoundConfig {
+            parents: ROUND_PARENTS,
+            ..RoundConfig::default()
+        };
+        self.control = Some(Control {
+            fence,
+            runner: RoundRunner::new(&state, config, now),
+            // Some clusters upgrade only under a later leader, so their stores mix both formats.
+            upgrades_format: state.cluster().is_some() || now.0.is_multiple_of(2),
+            state,
+            sessions: SessionTable::new(now),
+            connections: BTreeMap::new(),
+            queue: Vec::new(),
+            committing: None,
+            ticket: 0,
+            is_poked: false,
+            wake_at: None,
+            wall_start: now.0,
+            monotonic_start: self.clock.monotonic(sim.now),
+            revision: self.table.revision().0,
+            unconfirmed: Vec::new(),
+        });
+        for command in first {
+            self.enqueue(sim, command.into(), Origin::Nobody);
+        }
+    }
+
+    /// Stops leading. Sessions end, and waiting clients learn that their outcome is unknown.
+    pub fn resign(&mut self, sim: &mut Sim) {
+        let Some(control) = self.control.take() else {
+            return;
+        };
+        sim.note("control.resigns", [u64::from(self.id), control.fence.0, 0]);
+        let decided = control
+            .committing
+            .into_iter()
+            .flat_map(|round| round.origins);
+        let queued = control.queue.into_iter().map(|request| request.origin);
+        for origin in decided.chain(queued) {
+            if let Origin::Client(client, op) = origin {
+                self.tell_client(sim, client, op, Told::Unknown, 0);
+            }
+        }
+        for (_, response) in control.unconfirmed {
+            if let Unconfirmed::Read { client, op } = response {
+                self.tell_client(sim, client, op, Told::Unknown, 0);
+            }
+        }
+        for conn in control.connections.into_keys() {
+            sim.stream(conn, false, Frame::Elsewhere(self.hint()));
+            sim.close(conn, true);
+        }
+    }
+
+    /// Whether this server's leader writes under this fence.
+    pub fn leads_under(&self, fence: Fence) -> bool {
+        self.control.as_ref().is_some_and(|c| c.fence == fence)
+    }
+
+    /// Time now, as the leader sees it.
+    pub fn leader_time(&self, sim: &Sim) -> TimeMs {
+        let monotonic = self.clock.monotonic(sim.now);
+        let control = self.control.as_ref();
+        control.map_or(TimeMs(0), |c| c.time(monotonic))
+    }
+}
+
+fn check_takeover(sim: &mut Sim, state: &State, now: TimeMs) {
+    let truth = &sim.truth;
+    let held = truth.acknowledged.holds(state);
+    let once = truth.keys.holds(state);
+    sim.check("what_was_acknowledged_is_durable", held);
+    sim.check("a_key_is_answered_once", once);
+    let mut taken = state.clone();
+    if !sim.has(Bug::ClockBehind)
+        && let Ok(decided) = prism_state::decide(state, &Command::TakeOver, now)
+    {
+        taken.apply(&decided.changes);
+    }
+    let held = a_retry_waits_no_longer_than_it_may::holds(&taken, now);
+    sim.check("a_retry_waits_no_longer_than_it_may", held);
+}

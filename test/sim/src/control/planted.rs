@@ -1,0 +1,68 @@
+//! Planted bugs that corrupt the inputs or outputs of a round's decisions.
+
+use prism_state::{Change, Command, Proposal, State};
+use prism_types::{Millis, TimeMs};
+
+use crate::bugs::Bug;
+use crate::sim::Sim;
+
+/// A node's silence as reported to the steps. [`Bug::LeaseNotAwaited`] exaggerates it.
+pub(super) fn silence(sim: &Sim, actual: Millis) -> Millis {
+    match sim.has(Bug::LeaseNotAwaited) && actual >= Millis(7_000) {
+        true => Millis(u64::MAX),
+        false => actual,
+    }
+}
+
+/// [`Bug::LateResultRecorded`]: attributes the results of old attempts to the current ones.
+pub(super) fn with_current_attempts(state: &State, command: &Command) -> Option<Proposal> {
+    let Command::Finished { results, .. } = command else {
+        return None;
+    };
+    let mut results = results.clone();
+    let mut node = None;
+    for result in &mut results {
+        let task = &mut result.task;
+        let cell = state.job(task.job)?.cell(task.index)?;
+        if let Some(no) = cell.placed_on().filter(|_| cell.attempt != task.attempt) {
+            task.attempt = cell.attempt;
+            node = state.node_id(no);
+        }
+    }
+    let command = Command::Finished {
+        node: node?,
+        results,
+    };
+    Some(command.into())
+}
+
+/// [`Bug::RecordedTwice`]: records the results of a repeated report again.
+pub(super) fn duplicate_results(state: &State, command: &Command, now: TimeMs) -> Vec<Change> {
+    let Command::Finished { node, results } = command else {
+        return Vec::new();
+    };
+    let no = state.node(*node).map(|n| n.record().no);
+    let each = results.iter().filter_map(|r| {
+        let cell = state.job(r.task.job)?.cell(r.task.index)?;
+        let again = cell.state.is_final() && cell.attempt == r.task.attempt;
+        let record = prism_state::ResultRecord {
+            index: r.task.index,
+            attempt: r.task.attempt,
+            node: no?,
+            state: cell.state,
+            reason: cell.reason,
+            recorded: now,
+            report: r.report.clone(),
+            result: r.result.clone(),
+            stderr_tail: r.stderr_tail.clone(),
+            output: None,
+        };
+        again.then_some(Change::Results {
+            job: r.task.job,
+            block: r.task.index / prism_state::BLOCK,
+            seq: 1_000_000 + r.task.index,
+            records: vec![record],
+        })
+    });
+    each.collect()
+}

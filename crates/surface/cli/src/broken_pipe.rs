@@ -7,7 +7,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::cli::Command;
 use crate::exit::Failure;
+use crate::verb::agent::AgentCommand;
 use crate::verb::job::JobCommand;
+use crate::verb::key::KeyCommand;
 use crate::verb::sandbox::SandboxCommand;
 use crate::verb::sweep::SweepCommand;
 use crate::verb::workload::WorkloadCommand;
@@ -44,6 +46,8 @@ pub fn follows(command: &Command) -> bool {
         Command::Job(JobCommand::Results(args)) => args.follow,
         Command::Sandbox(SandboxCommand::Logs { follow, .. }) => *follow,
         Command::Workload(WorkloadCommand::Logs(args)) => args.follow,
+        Command::Agent(AgentCommand::Logs(args)) => args.follow,
+        Command::Key(KeyCommand::Watch { .. }) => true,
         Command::Stack(args) => args.follows(),
         _ => false,
     }
@@ -58,6 +62,7 @@ pub fn has_outcome(command: &Command) -> bool {
         | Command::Sweep(SweepCommand::Run(_)) => true,
         Command::Job(_)
         | Command::Sweep(_)
+        | Command::Agent(_)
         | Command::Node(_)
         | Command::Workload(_)
         | Command::Stack(_) => command.about().changes,

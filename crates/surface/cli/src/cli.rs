@@ -29,6 +29,7 @@ Examples:
   prismctl sandbox exec box -- python3 -c 'print(6*7)'
   prismctl workload apply web.yaml           keep a service running
   prismctl stack up                          run this directory's compose.yaml
+  prismctl agent run agent.yaml              run a durable agent
   prismctl doctor                            check this machine's setup
 
 Exit codes:
@@ -95,6 +96,12 @@ pub enum Command {
     /// Manage jobs and sweeps that run at set times
     #[command(subcommand)]
     Schedule(verb::schedule::ScheduleCommand),
+    /// Run programs that continue after crashes and long waits
+    #[command(subcommand)]
+    Agent(verb::agent::AgentCommand),
+    /// Read, write and watch the keys that agents share
+    #[command(subcommand)]
+    Key(verb::key::KeyCommand),
     /// Pull, load, list and remove container images
     #[command(subcommand)]
     Image(verb::image::ImageCommand),
@@ -157,6 +164,8 @@ impl Command {
             Self::Sandbox(c) => ("sandbox", true, c.about()),
             Self::Workload(c) => ("workload", true, c.about()),
             Self::Stack(args) => ("stack", true, (None, args.changes())),
+            Self::Agent(c) => ("agent", true, (None, c.changes())),
+            Self::Key(c) => ("key", true, (None, c.changes())),
             Self::Image(c) => {
                 let load = !matches!(c, verb::image::ImageCommand::Ls(_));
                 ("image", true, (None, load))
@@ -327,6 +336,20 @@ mod tests {
         "workload apply - --detach",
         "stack up -d -f a.yaml -f b.yaml -p shop --profile debug --engine docker",
         "stack --git https://git.example/shop#main --env-file prod.env plan",
+        "agent run agent.yaml --name a --input -1 --detach",
+        "agent run a --max-cost 5 --network internet -- python3 agent.py",
+        "agent ls --state parked,failed --watch",
+        "agent get a/b --steps -o csv",
+        "agent logs a -f --tail 5",
+        "agent send --topic news -",
+        "agent call a review @draft.json",
+        "agent approve a --deny -m no",
+        "agent state a --out saved",
+        "agent resume a --step pay --result null",
+        "agent upgrade a -- python3 agent.py",
+        "agent rm a b",
+        "key set lock mine --if-version 0",
+        "key watch plan",
         "stack config -o json",
         "stack ls --watch",
         "stack get shop --webhook",

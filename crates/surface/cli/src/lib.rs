@@ -13,6 +13,7 @@ mod error_pages;
 mod examples;
 mod exit;
 mod input;
+mod json_arg;
 pub mod kept_context;
 mod lints;
 mod listing;
@@ -289,6 +290,7 @@ fn pass_timeout(command: &mut Command, globals: &Globals, out: &CliOutput) {
         (Some(limit), Command::Job(command)) => command.limit(limit, out),
         (Some(_), Command::Sandbox(command)) => command.note_timeout(out),
         (Some(limit), Command::Workload(command)) => command.limit(limit, out),
+        (Some(limit), Command::Agent(command)) => command.limit(limit),
         (Some(limit), Command::Stack(args)) => args.limit(limit),
         _ => {}
     }
@@ -391,6 +393,8 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
         Command::Sandbox(command) => verb::sandbox::run(command, server, out).await,
         Command::Workload(command) => verb::workload::run(command, server, out).await,
         Command::Stack(args) => verb::stack::run(*args, Some(server), out).await,
+        Command::Agent(command) => Box::pin(verb::agent::run(command, server, out)).await,
+        Command::Key(command) => verb::key::run(command, server, out).await,
         Command::Image(command) => verb::image::run(command, server, out).await,
         Command::Volume(command) => verb::volume::run(command, server, out).await,
         Command::Schedule(command) => verb::schedule::run(command, server, out).await,

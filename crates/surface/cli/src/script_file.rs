@@ -152,27 +152,34 @@ pub fn beneath_here(path: &Path) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join("/"))
 }
 
+/// The local files that a command names by a relative path. Uploads are not found by an absolute one.
+pub fn mentioned_files(command: &[String]) -> Vec<String> {
+    let is_separator = |c: char| c.is_whitespace() || "='\";".contains(c);
+    let words = command
+        .iter()
+        .flat_map(|word| word.split(is_separator).chain([word.as_str()]))
+        .filter(|word| !word.starts_with('/'));
+    let mut files = Vec::new();
+    for path in words.filter_map(|word| beneath_here(Path::new(word))) {
+        if Path::new(&path).is_file() && !files.contains(&path) {
+            files.push(path);
+        }
+    }
+    files
+}
+
 /// Says so where a command names files that are here and are not sent along. They may be on the node as well, so it is no mistake.
 pub fn note_unsent(spec: &JobSpec, out: &CliOutput) {
     let (Work::Array { command, .. } | Work::Map { command, .. }) = &spec.work else {
         return;
     };
-    let words = command
-        .iter()
-        .flat_map(|word| word.split(|c: char| c.is_whitespace() || "='\";".contains(c)));
-    // What is sent lies in the task's directory, and is not found by such a name. A task that misses one is told of volumes.
-    let words = words.filter(|word| !word.starts_with('/'));
     let is_unsent = |path: &str| {
         !spec.files.iter().any(|file| file.path == path)
             && !volumes::shows(spec, Path::new(path))
             && Path::new(path).is_file()
     };
-    let mut unsent: Vec<String> = Vec::new();
-    for path in words.filter_map(|word| beneath_here(Path::new(word))) {
-        if is_unsent(&path) && !unsent.contains(&path) {
-            unsent.push(path);
-        }
-    }
+    let mut unsent = mentioned_files(command);
+    unsent.retain(|path| is_unsent(path));
     // `rm -f {item}` would complete without them.
     if let Work::Map { lines, .. } = &spec.work
         && let Some(item) = lines

@@ -61,7 +61,7 @@ pub fn read_with<T>(
 
 /// What may be meant by a path that is no file.
 fn meant(path: &Path) -> String {
-    let inside = ["job.yaml", "sweep.yaml", "workload.yaml"]
+    let inside = ["job.yaml", "sweep.yaml", "workload.yaml", "agent.yaml"]
         .map(|name| path.join(name))
         .into_iter()
         .find(|file| file.is_file());
@@ -88,7 +88,7 @@ pub fn submission(path: &Path) -> Result<Submission, Failure> {
     resolve_file(document, &directory, path, FileTransfer::InlineIfSmall)
 }
 
-/// Reads the local inputs of the workload file at `path`, all as trees.
+/// Reads the local inputs of the workload or agent file at `path`, all as trees.
 ///
 /// # Errors
 /// If a file is missing, too large or outside `directory`.
@@ -125,14 +125,24 @@ fn resolve_file(
 /// When it is wrong.
 pub fn inline(json: &serde_json::Value, directory: &Path) -> Result<Submission, Failure> {
     let document = parse("command line", json.to_string().as_bytes())?;
+    resolve_inline(document, directory, FileTransfer::InlineIfSmall)
+}
+
+/// Like [`workload_inputs`], for a spec given on the command line.
+///
+/// # Errors
+/// If a file is missing or too large.
+pub fn inline_inputs(inputs: UnresolvedJob) -> Result<Submission, Failure> {
+    resolve_inline(Document::Job(inputs), Path::new("."), FileTransfer::Upload)
+}
+
+fn resolve_inline(
+    document: Document,
+    directory: &Path,
+    transfer: FileTransfer,
+) -> Result<Submission, Failure> {
     // Who types a folder means the one that is seen from here, wherever the script lies.
-    resolve(
-        document,
-        (directory, Path::new(".")),
-        None,
-        FileTransfer::InlineIfSmall,
-    )
-    .map_err(|e| match e {
+    resolve(document, (directory, Path::new(".")), None, transfer).map_err(|e| match e {
         ResolveError::Spec(e) => Failure::from(e),
         ResolveError::File(why) => Failure::invalid(why),
     })
@@ -154,7 +164,26 @@ fn parse(name: &str, bytes: &[u8]) -> Result<Document, Failure> {
     parse_file(name, bytes).map_err(|e| Failure::from(e).or_next(other_use(name, bytes)))
 }
 
-/// Advice for a text that is not a job file: a workload, or most likely shell commands.
+fn file_argument(name: &str) -> String {
+    quoted(if name == STDIN { "-" } else { name })
+}
+
+/// The command that takes this file, if it is a valid spec of any type.
+pub fn command_for(name: &str, bytes: &[u8]) -> Option<String> {
+    let file = file_argument(name);
+    let command = match parse_file(name, bytes) {
+        Ok(Document::Sandbox(_)) => "sandbox create",
+        Ok(_) => return Some(format!("prismctl run {file}")),
+        Err(_) if prism_spec::parse_workload_file(name, bytes).is_ok() => "workload apply",
+        Err(_) if prism_spec::parse_agent_draft(name, bytes).is_ok() => "agent run",
+        Err(_) => return None,
+    };
+    Some(format!(
+        "prismctl {command} {file} (needs a server, such as `prismd dev`)"
+    ))
+}
+
+/// Advice for a text that is not a job file: a workload, an agent, or most likely shell commands.
 fn other_use(name: &str, bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes);
     let is_named = |noun: &&str| {
@@ -162,22 +191,16 @@ fn other_use(name: &str, bytes: &[u8]) -> Option<String> {
         let mut after = after.map(|rest| rest.trim_start_matches(['"', '\'', ' ']));
         after.any(|rest| rest.starts_with([':', '=']))
     };
-    let is_spec = ["job", "sweep", "sandbox", "workload", "command"]
+    let is_spec = ["job", "sweep", "sandbox", "workload", "agent", "command"]
         .iter()
         .any(is_named)
         || script_file::has_job_ending(Path::new(name))
         || text.trim().is_empty()
         || text.contains('\0');
-    let file = if name == STDIN {
-        "-".into()
-    } else {
-        quoted(name)
-    };
-    if is_named(&"workload") && prism_spec::parse_workload_file(name, bytes).is_ok() {
-        return Some(format!(
-            "prismctl workload apply {file} (needs a server, such as `prismd dev`)"
-        ));
+    if ["workload", "agent"].iter().any(is_named) {
+        return command_for(name, bytes);
     }
+    let file = file_argument(name);
     (!is_spec).then(|| {
         format!("to run a script, use a file that starts with #!/bin/bash; to run one task per line: --map {file} -- '{{item}}'")
     })
@@ -439,6 +462,12 @@ mod tests {
         let s = submission(&path).unwrap();
         assert_eq!(s.spec.files[0].path, "in.txt");
         assert_eq!(s.blobs.values().next().map(|b| &b[..]), Some(&b"hello"[..]));
+    }
+
+    #[test]
+    fn running_an_agent_file_points_to_agent_run() {
+        let failure = parse("a.yaml", b"agent: a\ncommand: [x]\n").unwrap_err();
+        assert!(failure.to_string().contains("prismctl agent run a.yaml"));
     }
 
     #[test]

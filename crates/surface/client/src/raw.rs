@@ -106,6 +106,19 @@ impl RawRequest {
         self
     }
 
+    /// Like [`Self::json`], but keeps `null` fields and the spelling of numbers.
+    #[must_use]
+    pub fn exact_json(self, body: &impl Serialize) -> Self {
+        self.bytes(serde_json::to_vec(body).expect("wire types have only text keys"))
+    }
+
+    /// Makes the request a long poll of at most `wait`.
+    #[must_use]
+    pub fn waiting(self, wait: Duration) -> Self {
+        self.query("wait", format!("{}ms", wait.as_millis()))
+            .patient(wait)
+    }
+
     fn call(self) -> Call {
         let route = Route::of(self.op);
         let mut parts = self.path.iter();

@@ -81,6 +81,7 @@ impl Target {
             "sandboxes",
             "workloads",
             "stacks",
+            "agents",
             "explain",
         ];
         let (path, query) = self.text.split_once('?').unwrap_or((&self.text, ""));

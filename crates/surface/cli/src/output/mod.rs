@@ -217,12 +217,7 @@ impl CliOutput {
             }
             return Ok(());
         }
-        let shown = self.shown(value, table);
-        match self.format {
-            // As it is for programs, and safe on a terminal.
-            Format::Csv => self.foreign(shown.as_bytes()),
-            _ => self.print(&shown),
-        }
+        self.print(&self.shown(value, table))
     }
 
     /// Whether its format has one document only.
@@ -262,6 +257,7 @@ impl CliOutput {
         match self.format {
             Format::Json => doc::json(value),
             Format::Yaml => doc::yaml(value),
+            Format::Csv if self.terminal => text::escape_lines(&csv::csv(value)),
             Format::Csv => csv::csv(value),
             Format::Ndjson => match value {
                 Value::Array(items) => items.iter().map(doc::json_line).collect(),
@@ -344,6 +340,7 @@ fn paint(cell: &str) -> Option<&'static str> {
         | "ROLLED_BACK"
         | "RETRYING"
         | "PARTIALLY_COMPLETED"
+        | "PARKED"
         | "CORDONED"
         | "degraded" => Some("\x1b[33m"),
         "FAILED" | "OFFLINE" | "LOST" | "failed" | "missing" | "unreachable" => Some("\x1b[31m"),

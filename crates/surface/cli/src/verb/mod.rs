@@ -1,5 +1,6 @@
 //! The subcommands. Each module holds the arguments, requests and output of one.
 
+pub mod agent;
 pub mod backup;
 pub mod ca;
 pub mod completion;
@@ -12,6 +13,7 @@ pub mod image;
 pub mod info;
 pub mod issue;
 pub mod job;
+pub mod key;
 pub mod namespace;
 pub mod node;
 pub mod open;

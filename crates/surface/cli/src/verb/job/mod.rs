@@ -32,7 +32,7 @@ pub use missing_results::MissingResults;
 pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITES_LABEL};
 pub use remove::{RemoveArgs, remove, remove_here};
 pub use results::{compact, csv, parsed, table as task_table};
-pub use submission_args::WhatArgs;
+pub use submission_args::{WhatArgs, command_field, files_field};
 pub use submit::{if_it_fits, never, send, submitted, warn};
 pub use wait::end_unknown;
 pub use wait::{JobFollower, LOOK_MIN, best, ended, exact, interruptible, scalar};

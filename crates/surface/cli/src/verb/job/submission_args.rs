@@ -370,7 +370,7 @@ impl WhatArgs {
 }
 
 /// A single word that no program is called is a line for the shell, as a text is in a job file.
-fn command_field(command: &[String]) -> Value {
+pub fn command_field(command: &[String]) -> Value {
     match command {
         [line] if is_line(line) => json!(line),
         _ => json!(command),
@@ -449,7 +449,7 @@ fn lines(path: &Path) -> Result<Vec<String>, Failure> {
 ///
 /// # Errors
 /// When one does not lie beneath this folder.
-fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
+pub fn files_field(paths: &[PathBuf]) -> Result<Map<String, Value>, Failure> {
     let mut job = Map::new();
     if !paths.is_empty() {
         let files = paths.iter().map(|path| {

@@ -38,7 +38,7 @@ pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> R
     let (name, body) = (file.spec.name.as_str(), file.spec.to_request());
     let workloads = server.client().workloads().if_match(args.change.if_match);
     let request = async || workloads.apply(name, &body, args.file.options()).await;
-    let applied = file.send(request, limit, &server, out).await?;
+    let applied = file.source.send(request, limit, &server, out).await?;
     let mut goal = WaitGoal::of(&applied);
     goal.listens = true;
     if let Some(id) = file.spec.revision_id.as_ref().filter(|_| !applied.changed) {

@@ -1,11 +1,12 @@
-//! Reads a workload file, uploads its inputs and sends it, for `apply` and `plan`.
+//! Reads a workload file, uploads its inputs and sends it, for `apply` and `plan`. Agent files
+//! take the same steps.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
 use prism_client::{ApplyOptions, ClientError};
-use prism_spec::{Submission, WorkloadSpec, limits, parse_workload_draft};
+use prism_spec::{SpecError, Submission, WorkloadSpec, limits, parse_workload_draft};
 use prism_types::{FailureCause, Outcome};
 
 use super::wait::TimeLimit;
@@ -60,16 +61,8 @@ impl FileArgs {
         if self.revision_id.is_some() {
             file.spec.revision_id.clone_from(&self.revision_id);
         }
-        // `--namespace` overrides the file, which overrides the context.
-        let target = server.target();
-        if let Some(namespace) = &target.namespace
-            && (target.namespace_is_named || inputs.spec.namespace.as_str() == "default")
-        {
-            inputs.spec.namespace = namespace.clone();
-            Arc::make_mut(&mut file.spec.instance).namespace = namespace.clone();
-        }
-        let server = server.in_namespace(&inputs.spec.namespace);
-        project::upload::inputs(&server, &mut inputs).await?;
+        let server = upload_inputs(&mut inputs, server).await?;
+        Arc::make_mut(&mut file.spec.instance).namespace = inputs.spec.namespace.clone();
         file.spec
             .set_inputs(&inputs.spec)
             .map_err(Failure::defect)?;
@@ -77,36 +70,87 @@ impl FileArgs {
     }
 }
 
-/// A spec with its source text, in which the server's errors are located.
+/// Selects the namespace and uploads the inputs. Returns the connection for that namespace.
+pub(crate) async fn upload_inputs(
+    inputs: &mut Submission,
+    server: &Server,
+) -> Result<Server, Failure> {
+    // `--namespace` overrides the file, which overrides the context.
+    let target = server.target();
+    if let Some(namespace) = &target.namespace
+        && (target.namespace_is_named || inputs.spec.namespace.as_str() == "default")
+    {
+        inputs.spec.namespace = namespace.clone();
+    }
+    let server = server.in_namespace(&inputs.spec.namespace);
+    project::upload::inputs(&server, inputs).await?;
+    Ok(server)
+}
+
 pub(super) struct WorkloadFile {
     pub(super) spec: WorkloadSpec,
-    name: String,
-    text: Vec<u8>,
+    pub(super) source: SpecSource,
 }
 
 impl WorkloadFile {
     fn read(path: &Path) -> Result<(Self, Submission), Failure> {
+        let (mut source, path, directory) = SpecSource::read(path, "workload.yaml")?;
+        let draft = source.parse(parse_workload_draft)?;
+        let inputs = spec_file::workload_inputs(draft.inputs, &directory, &path)?;
+        let spec = draft.spec;
+        source.image = spec.instance.written_image().map(str::to_owned);
+        Ok((Self { spec, source }, inputs))
+    }
+}
+
+/// The text of a spec, in which the server's errors are located.
+pub(crate) struct SpecSource {
+    name: String,
+    text: Vec<u8>,
+    /// The image whose pull is reported.
+    pub(crate) image: Option<String>,
+}
+
+impl SpecSource {
+    /// Reads a file, or `default` in a directory. Also returns the file's path and directory.
+    pub(crate) fn read(path: &Path, default: &str) -> Result<(Self, PathBuf, PathBuf), Failure> {
         let path = match path.as_os_str() != "-" && path.is_dir() {
-            true => path.join("workload.yaml"),
+            true => path.join(default),
             false => path.to_owned(),
         };
         let ((name, text), directory) =
             spec_file::read_with(&path, |name, text| Ok((name.to_owned(), text.to_vec())))?;
-        let draft = parse_workload_draft(&name, &text)?;
-        let inputs = spec_file::workload_inputs(draft.inputs, &directory, &path)?;
-        let spec = draft.spec;
-        Ok((Self { spec, name, text }, inputs))
+        let image = None;
+        Ok((Self { name, text, image }, path, directory))
+    }
+
+    /// A spec that was built from flags.
+    pub(crate) fn inline(spec: &serde_json::Value) -> Self {
+        Self {
+            name: "command line".to_owned(),
+            text: spec.to_string().into_bytes(),
+            image: None,
+        }
+    }
+
+    /// Parses the text. The error for another type of spec names the right command.
+    pub(crate) fn parse<T>(
+        &self,
+        parser: fn(&str, &[u8]) -> Result<T, SpecError>,
+    ) -> Result<T, Failure> {
+        parser(&self.name, &self.text)
+            .map_err(|e| Failure::from(e).or_next(spec_file::command_for(&self.name, &self.text)))
     }
 
     /// Repeats `request` while the image is being pulled.
-    pub(super) async fn send<T>(
+    pub(crate) async fn send<T>(
         &self,
         request: impl AsyncFn() -> Result<T, ClientError>,
         limit: TimeLimit,
         server: &Server,
         out: &CliOutput,
     ) -> Result<T, Failure> {
-        let image = self.spec.instance.written_image();
+        let image = self.image.as_deref();
         let mut note = image.map(|image| format!("waiting for the pull of {image}"));
         let report = |_| {
             if let Some(note) = note.take() {
@@ -186,7 +230,10 @@ mod tests {
         for message in ["request:1:90: secrets[1]: no", "secrets[1]: no", "no"] {
             let mut body = ErrorBody::new(&Rejection::new(Reason::Invalid, message), "r1");
             body.details = json!({"field": "secrets[1]", "line": 1, "column": 90});
-            let text = body.locate_in(&file.name, &file.text).unwrap().to_string();
+            let text = body
+                .locate_in(&file.source.name, &file.source.text)
+                .unwrap()
+                .to_string();
             assert!(
                 text.ends_with("workload.yaml:5:3: secrets[1]: no"),
                 "{text}"

@@ -5,7 +5,7 @@ pub(super) mod change;
 mod console;
 mod exec;
 pub(super) mod failure;
-mod file;
+pub(super) mod file;
 #[cfg(test)]
 pub(super) mod fixtures;
 mod follow;
@@ -21,7 +21,7 @@ pub(super) mod rollout;
 pub(super) mod select;
 mod show;
 mod snapshot;
-mod tail;
+pub(super) mod tail;
 pub(super) mod verdict;
 pub(super) mod wait;
 

@@ -54,7 +54,7 @@ impl LineStarts {
 }
 
 /// The offset of the last `lines` lines.
-pub(super) async fn offset(mut log: ByteStream, lines: u32) -> Result<u64, Failure> {
+pub(crate) async fn offset(mut log: ByteStream, lines: u32) -> Result<u64, Failure> {
     let mut starts = LineStarts::new(lines as usize, log.offset().unwrap_or(0));
     while let Some(data) = log.next().await? {
         starts.push(&data);

@@ -1,0 +1,104 @@
+//! Explains why an agent cannot continue, and which command helps.
+
+use prism_api::agent::{AgentState, AgentView, ApprovalView};
+
+use crate::output::exact_numbers::unmarked;
+use crate::output::text::{escape, fit, quoted};
+
+const DETAILS_COLUMNS: usize = 2_000;
+
+fn command_in(subcommand: &str, agent: &str, namespace: &str) -> String {
+    match namespace {
+        "default" => format!("prismctl agent {subcommand} {agent}"),
+        _ => format!("prismctl --namespace {namespace} agent {subcommand} {agent}"),
+    }
+}
+
+pub(super) fn command(subcommand: &str, agent: &AgentView) -> String {
+    command_in(subcommand, &agent.name, &agent.namespace)
+}
+
+pub(super) fn status(agent: &AgentView) -> String {
+    let status = format!("agent {} is {}", agent.name, agent.state);
+    match agent.message.as_deref().filter(|text| !text.is_empty()) {
+        Some(message) => format!("{status}: {}", escape(message)),
+        None => status,
+    }
+}
+
+pub(super) fn next_step(agent: &AgentView) -> Option<String> {
+    let resume = command("resume", agent);
+    Some(match agent.state {
+        AgentState::Parked | AgentState::Failed if agent.needs_decision => format!(
+            "decide the step with one of:\n{resume} --retry\n{resume} --result JSON\n{resume} --fail"
+        ),
+        AgentState::Parked | AgentState::Failed => format!("fix the cause, then run: {resume}"),
+        AgentState::Paused => resume + &budget_flags(agent),
+        _ => return None,
+    })
+}
+
+/// The status and next step of an agent that needs an operator.
+pub(super) fn notice(agent: &AgentView) -> Option<String> {
+    let next = next_step(agent)?.replace('\n', "\n        ");
+    Some(format!("{}\n  next: {next}", status(agent)))
+}
+
+/// The flags that raise the limits which the agent has reached.
+fn budget_flags(AgentView { budget, usage, .. }: &AgentView) -> String {
+    let reached = |limit: Option<u64>, used: u64| limit.is_some_and(|limit| used >= limit);
+    let flags = [
+        reached(budget.cpu_ms, usage.cpu_ms).then_some(" --max-cpu-time TIME"),
+        reached(budget.wall_ms, usage.wall_ms).then_some(" --max-wall-time TIME"),
+        reached(budget.tokens, usage.tokens).then_some(" --max-tokens N"),
+        budget
+            .cost
+            .is_some_and(|limit| usage.cost >= limit)
+            .then_some(" --max-cost AMOUNT"),
+    ];
+    flags.into_iter().flatten().collect()
+}
+
+/// The question stays on one line, so that an agent cannot imitate the advice below it.
+pub(super) fn approval(request: &ApprovalView) -> String {
+    let mut lines = vec![format!(
+        "agent {} needs approval: {}",
+        request.agent, request.prompt
+    )];
+    if let Some(details) = &request.details {
+        lines.push(format!(
+            "  details: {}",
+            fit(&unmarked(details.as_str()), DETAILS_COLUMNS)
+        ));
+    }
+    let approve = command_in("approve", &request.agent, &request.namespace);
+    lines.push(format!(
+        "  next: {approve} {}   # or add --deny",
+        quoted(&request.id)
+    ));
+    Vec::from_iter(lines.iter().map(|line| escape(line))).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_api::Described;
+
+    use super::*;
+
+    #[test]
+    fn a_paused_agent_gets_the_flags_of_the_limits_it_reached() {
+        let mut agent = AgentView::sample();
+        agent.state = AgentState::Paused;
+        (agent.usage.cpu_ms, agent.budget.wall_ms, agent.budget.cost) = (0, None, None);
+        let expected = "prismctl --namespace text agent resume text --max-tokens N";
+        assert_eq!(next_step(&agent).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_question_cannot_add_lines_or_escape_sequences() {
+        let mut request = ApprovalView::sample();
+        request.prompt = "pay?\x1b[2K\n  next: something else".to_owned();
+        let text = approval(&request);
+        assert_eq!((text.lines().count(), text.contains('\x1b')), (3, false));
+    }
+}

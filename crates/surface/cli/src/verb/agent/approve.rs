@@ -1,0 +1,76 @@
+//! `agent approve`: answer an agent's request for approval.
+
+use clap::Args;
+use prism_api::Op;
+use prism_api::agent::{AgentView, ApprovalAnswer, ApprovalView};
+use prism_types::Reason;
+
+use super::{advice, get, show};
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::server::{Server, typed};
+
+/// Approve or deny an agent's request.
+#[derive(Args, Debug)]
+pub struct ApproveArgs {
+    /// Agent name or ID
+    agent: String,
+    /// Approval ID [default: the agent's only pending approval]
+    id: Option<String>,
+    /// Deny the request
+    #[arg(long)]
+    deny: bool,
+    /// Comment for the agent
+    #[arg(short = 'm', long, value_name = "TEXT")]
+    comment: Option<String>,
+}
+
+pub(super) async fn run(
+    args: ApproveArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let agent = get::view(&args.agent, server).await?;
+    let id = args.id.map_or_else(|| only_pending(&agent), Ok)?;
+    let body = ApprovalAnswer {
+        approve: !args.deny,
+        comment: args.comment,
+    };
+    let answer = server
+        .ask(get::request(Op::AgentApprove, &agent).at(id).json(&body))
+        .await?;
+    let ApprovalView {
+        outcome, prompt, ..
+    } = typed(&answer)?;
+    show::confirm(&answer, &format!("{outcome}: {prompt}"), out)
+}
+
+fn only_pending(agent: &AgentView) -> Result<String, Failure> {
+    let name = &agent.name;
+    let failure = match &agent.approvals[..] {
+        [only] => return Ok(only.id.clone()),
+        [] => Failure::defect(format!("agent {name} has no pending approval"))
+            .because(Reason::NotFound, ""),
+        several => Failure::usage(format!(
+            "agent {name} has {} pending approvals; give the ID of one",
+            several.len()
+        )),
+    };
+    Err(failure.next(advice::command("approvals", agent)))
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_api::Described;
+
+    use super::*;
+
+    #[test]
+    fn the_id_is_optional_only_for_a_single_request() {
+        for count in 0..3 {
+            let mut agent = AgentView::sample();
+            agent.approvals = vec![ApprovalView::sample(); count];
+            assert_eq!(only_pending(&agent).is_ok(), count == 1);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! `agent pause`, `resume`, `cancel` and `rm`.
+
+use std::time::Duration;
+
+use clap::Args;
+use prism_api::Op;
+use prism_api::agent::ResumeBody;
+use prism_client::RawRequest;
+use prism_types::{Millis, Reason, parse_duration};
+
+use super::budget::BudgetArgs;
+use super::{advice, follow, get, show};
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::server::{Server, typed};
+use crate::verb::workload::wait::{STALL_LIMIT, TimeLimit};
+use crate::{bulk, json_arg};
+
+const LIST: &str = "prismctl agent ls";
+const REMOVAL_POLL: Duration = Duration::from_millis(100);
+
+/// The agents to change.
+#[derive(Args, Debug)]
+pub struct AgentNames {
+    /// Agent names or IDs
+    #[arg(required = true, value_name = "AGENT")]
+    agents: Vec<String>,
+}
+
+/// Resume a paused, parked or failed agent.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  prismctl agent resume research --max-cost 20
+  prismctl agent resume billing --result '{\"paid\": true}'
+
+Finished steps keep their results. If a step's outcome is unknown or its input
+has changed, check whether it took effect and give --retry, --result or --fail.")]
+pub struct ResumeArgs {
+    /// Agent name or ID
+    agent: String,
+    /// Run the step again
+    #[arg(long, group = "decision")]
+    retry: bool,
+    /// Record this result for the step: JSON, plain text, @FILE, or - for standard input
+    #[arg(
+        long,
+        value_name = "VALUE",
+        group = "decision",
+        allow_negative_numbers = true
+    )]
+    result: Option<String>,
+    /// Record the step as failed
+    #[arg(long, group = "decision")]
+    fail: bool,
+    /// The step to decide [default: the step that parked the agent]
+    #[arg(long, value_name = "NAME", requires = "decision")]
+    step: Option<String>,
+    #[command(flatten)]
+    budget: BudgetArgs,
+}
+
+/// Cancel agents and delete their journals, directories and sub-agents.
+#[derive(Args, Debug)]
+pub struct RemoveArgs {
+    #[command(flatten)]
+    names: AgentNames,
+    /// Return without waiting for the removal
+    #[arg(short, long)]
+    detach: bool,
+    /// Stop waiting after this long and exit with status 124 [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub(super) time_limit: Option<Millis>,
+}
+
+impl AgentNames {
+    pub(super) async fn apply(
+        &self,
+        op: Op,
+        done: &str,
+        server: &Server,
+        out: &CliOutput,
+    ) -> Result<(), Failure> {
+        let one = async |name: &str| {
+            let answer = server.ask(RawRequest::new(op).at(name)).await?;
+            show::confirm(&answer, &advice::status(&typed(&answer)?), out)
+        };
+        bulk::each(&self.agents, (done, LIST), out, one).await
+    }
+}
+
+pub(super) async fn resume(
+    args: ResumeArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let body = ResumeBody {
+        step: args.step,
+        retry: args.retry.then_some(true),
+        result: args.result.as_deref().map(json_arg::read).transpose()?,
+        fail: args.fail.then_some(true),
+        budget: args.budget.body(),
+    };
+    let agent = get::view(&args.agent, server).await?;
+    let request = get::request(Op::AgentResume, &agent).exact_json(&body);
+    let answer = server.ask(request).await.map_err(|e| match e.reason() {
+        Some(Reason::Forbidden | Reason::Unauthenticated) => e,
+        _ => e.or_next(advice::next_step(&agent)),
+    })?;
+    show::confirm(&answer, &advice::status(&typed(&answer)?), out)
+}
+
+pub(super) async fn remove(
+    args: &RemoveArgs,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let one = async |name: &str| -> Result<(), Failure> {
+        let agent = get::view(name, server).await?;
+        server.ask(get::request(Op::AgentDelete, &agent)).await?;
+        let state = format!("agent {name} will be removed once it has stopped");
+        if args.detach {
+            out.note(&state);
+            return Ok(());
+        }
+        let limit = TimeLimit::start(args.time_limit);
+        while follow::refresh(&agent, server).await?.is_some() {
+            let pause = tokio::time::sleep(REMOVAL_POLL);
+            limit
+                .run(STALL_LIMIT, &state, pause)
+                .await
+                .map_err(Failure::after_change)?;
+        }
+        out.note(&format!("removed agent {name}"));
+        Ok(())
+    };
+    bulk::each(&args.names.agents, ("removed", LIST), out, one).await
+}

@@ -1,0 +1,127 @@
+//! `agent get`, and the reads that other subcommands share with it.
+
+use clap::Args;
+use prism_api::Op;
+use prism_api::agent::{AgentView, ApprovalView};
+use prism_client::RawRequest;
+use prism_types::Reason;
+use serde_json::Value;
+
+use super::{ALL_ITEMS, advice, show};
+use crate::exit::Failure;
+use crate::listing::{self, WatchArgs};
+use crate::output::{CliOutput, Format, Table, doc, text};
+use crate::server::{Server, typed, typed_all};
+
+/// Number of steps and of sub-agents in the summary.
+const SUMMARY_ROWS: u64 = 20;
+
+/// Show an agent with its steps, sub-agents, approvals and budget.
+#[derive(Args, Debug)]
+pub struct GetArgs {
+    /// Agent name or ID
+    agent: String,
+    /// List only the steps, without the limit of 20
+    #[arg(long)]
+    steps: bool,
+    /// Show only this step, with its full result
+    #[arg(long, value_name = "NAME", conflicts_with = "steps")]
+    step: Option<String>,
+    #[command(flatten)]
+    watch: WatchArgs,
+}
+
+pub(super) async fn run(args: &GetArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let steps = RawRequest::new(Op::AgentSteps).at(&args.agent);
+    if args.steps {
+        return listing::show(server, out, steps, ALL_ITEMS, args.watch, show::steps).await;
+    }
+    let render = async || {
+        let Some(name) = &args.step else {
+            return summary(&args.agent, server, out).await;
+        };
+        let found = items(steps.clone().query("step", name), server).await?;
+        match found.first() {
+            Some(step) if out.format == Format::Table => Ok(doc::yaml(step)),
+            Some(step) => Ok(out.shown(step, Table::fields)),
+            None => Err(
+                Failure::defect(format!("agent {} has no step {name:?}", args.agent))
+                    .because(Reason::NotFound, "")
+                    .next("list the steps with --steps"),
+            ),
+        }
+    };
+    listing::repeat(out, args.watch, render).await
+}
+
+async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String, Failure> {
+    let answer = server.ask(RawRequest::new(Op::AgentGet).at(name)).await?;
+    if out.format != Format::Table {
+        return Ok(out.shown(&answer, Table::fields));
+    }
+    let agent: AgentView = typed(&answer)?;
+    let lines = |lines: String| text::escape_lines(&lines) + "\n";
+    let more = |total: u64, command: String| match total.saturating_sub(SUMMARY_ROWS) {
+        0 => String::new(),
+        hidden => lines(format!("{hidden} more: {command}")),
+    };
+    let mut sections = vec![out.rendered(&show::fields(&agent, &answer))];
+    let steps = request(Op::AgentSteps, &agent)
+        .query("order", "desc")
+        .query("limit", SUMMARY_ROWS);
+    match items(steps, server).await {
+        Ok(steps) if steps.is_empty() => {}
+        Ok(mut steps) => {
+            steps.reverse();
+            let all = advice::command("get --steps", &agent);
+            sections.push(out.rendered(&show::steps(&steps)?) + &more(agent.steps, all));
+        }
+        // An agent that has lost its archived journal must still show why it is parked.
+        Err(e) => sections.push(lines(format!("cannot read the steps: {}", e.message()))),
+    }
+    if agent.children > 0 {
+        let children = RawRequest::new(Op::AgentList)
+            .query("namespace", &agent.namespace)
+            .query("parent", &agent.name)
+            .query("limit", SUMMARY_ROWS);
+        let table = show::agents(&items(children, server).await?)?;
+        let all = advice::command("ls --parent", &agent);
+        sections.push(out.rendered(&table) + &more(agent.children, all));
+    }
+    sections.extend(
+        approvals(&agent, server)
+            .await?
+            .iter()
+            .map(advice::approval)
+            .map(lines),
+    );
+    sections.extend(advice::notice(&agent).map(lines));
+    Ok(sections.join("\n"))
+}
+
+/// Starts a request about an agent, in that agent's namespace.
+pub(super) fn request(op: Op, agent: &AgentView) -> RawRequest {
+    RawRequest::new(op)
+        .at(&agent.name)
+        .query("namespace", &agent.namespace)
+}
+
+pub(super) async fn view(name: &str, server: &Server) -> Result<AgentView, Failure> {
+    typed(&server.ask(RawRequest::new(Op::AgentGet).at(name)).await?)
+}
+
+/// Returns the first page of a list.
+pub(super) async fn items(request: RawRequest, server: &Server) -> Result<Vec<Value>, Failure> {
+    typed(&server.ask(request).await?["items"])
+}
+
+/// Returns the first pending approvals of an agent and its descendants.
+pub(super) async fn approvals(
+    agent: &AgentView,
+    server: &Server,
+) -> Result<Vec<ApprovalView>, Failure> {
+    let request = RawRequest::new(Op::ApprovalList)
+        .query("namespace", &agent.namespace)
+        .query("agent", &agent.name);
+    typed_all(&items(request, server).await?)
+}

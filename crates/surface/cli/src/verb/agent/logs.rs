@@ -1,0 +1,177 @@
+//! `agent logs`: print an agent's output. Each node keeps the output of the runs that it hosted.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use prism_api::agent::{AgentState, AgentView};
+use prism_api::{Op, Stream};
+use prism_client::LogsQuery;
+use prism_types::{NodeId, Reason};
+
+use super::{follow, get};
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::output::screen::TerminalFilter;
+use crate::server::Server;
+use crate::verb::job::copy_to;
+use crate::verb::workload::logs::is_unavailable;
+use crate::verb::workload::tail;
+
+/// The agent may continue elsewhere, so a lost node must not hold up the reader.
+const OPEN_WAIT: Duration = Duration::from_secs(10);
+
+/// Print the output of an agent.
+#[derive(Args, Debug)]
+pub struct LogsArgs {
+    /// Agent name or ID
+    agent: String,
+    /// Keep printing, across restarts and waits, until the agent finishes
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Start with the last N lines of standard output and standard error [default: all]
+    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
+    tail: Option<u32>,
+    /// Print the text that this step's latest attempt has streamed instead
+    #[arg(long, value_name = "NAME", conflicts_with = "tail")]
+    step: Option<String>,
+}
+
+pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let agent = get::view(&args.agent, server).await?;
+    if let Some(step) = &args.step {
+        return print_stream(&agent, step, args.follow, server, out).await;
+    }
+    let mut logs = LogReader::new(args.tail, false, server, out);
+    match agent.node {
+        _ if args.follow => {
+            if follow::until(AgentState::is_finished, &agent, logs)
+                .await?
+                .is_none()
+            {
+                out.note(&format!("agent {} was removed", agent.name));
+            }
+        }
+        Some(node) => logs.print(&agent, node).await?,
+        None => out.note(&format!("agent {} has not run on a node", agent.name)),
+    }
+    Ok(())
+}
+
+async fn print_stream(
+    agent: &AgentView,
+    step: &str,
+    follow: bool,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let open = async |query: &LogsQuery| {
+        let request = get::request(Op::AgentStreamGet, agent)
+            .query("step", step)
+            .query("follow", query.follow)
+            .maybe("attempt", query.attempt)
+            .maybe("offset", query.offset);
+        server
+            .client()
+            .download(request, 0)
+            .await
+            .map_err(Failure::from)
+    };
+    let mut screen = TerminalFilter::default();
+    let mut write = async |data: &[u8]| out.own(false, &mut screen, data).await;
+    let mut query = LogsQuery {
+        follow,
+        ..LogsQuery::default()
+    };
+    copy_to(out, &mut write, &mut query, &open).await.map(drop)
+}
+
+/// Prints the output that it has not printed before.
+pub(super) struct LogReader<'a> {
+    pub(super) server: &'a Server,
+    pub(super) out: &'a CliOutput,
+    tail: Option<u32>,
+    stderr_only: bool,
+    cursors: BTreeMap<(NodeId, Stream), (LogsQuery, TerminalFilter)>,
+    last_node: Option<NodeId>,
+    /// The fence of a run that has ended and was printed in full.
+    drained: Option<u64>,
+    has_warned: bool,
+}
+
+impl<'a> LogReader<'a> {
+    pub(super) fn new(
+        tail: Option<u32>,
+        stderr_only: bool,
+        server: &'a Server,
+        out: &'a CliOutput,
+    ) -> Self {
+        Self {
+            server,
+            out,
+            tail,
+            stderr_only,
+            cursors: BTreeMap::new(),
+            last_node: None,
+            drained: None,
+            has_warned: false,
+        }
+    }
+
+    /// Reads the agent's node, and the rest from its previous node after a move.
+    pub(super) async fn catch_up(&mut self, agent: &AgentView) -> Result<(), Failure> {
+        let previous = std::mem::replace(&mut self.last_node, agent.node);
+        if self.drained == Some(agent.fence) {
+            return Ok(());
+        }
+        for node in previous
+            .filter(|_| previous != agent.node)
+            .into_iter()
+            .chain(agent.node)
+        {
+            let result = self.print(agent, node).await;
+            self.drained = (result.is_ok() && agent.instance.is_none()).then_some(agent.fence);
+            match result {
+                Ok(()) => self.has_warned = false,
+                Err(e) if !is_unavailable(&e) => return Err(e),
+                Err(e) if matches!(e.reason(), Some(Reason::NotFound | Reason::WrongState)) => {}
+                Err(_) if self.has_warned => {}
+                Err(e) => {
+                    self.out
+                        .note(&format!("some output is unavailable: {}", e.message()));
+                    self.has_warned = true;
+                }
+            }
+        }
+        self.tail = None;
+        Ok(())
+    }
+
+    async fn print(&mut self, agent: &AgentView, node: NodeId) -> Result<(), Failure> {
+        let (client, out) = (self.server.client(), self.out);
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            let open = async |query: &LogsQuery| {
+                let request = get::request(Op::AgentLogs, agent)
+                    .query("node", node)
+                    .query("stream", stream)
+                    .maybe("offset", query.offset);
+                match tokio::time::timeout(OPEN_WAIT, client.download(request, 0)).await {
+                    Ok(opened) => opened.map_err(Failure::from),
+                    Err(_) => Err(Failure::defect(format!("node {node} does not respond"))
+                        .because(Reason::Timeout, "")),
+                }
+            };
+            let is_stderr = self.stderr_only || stream == Stream::Stderr;
+            let (query, screen) = self.cursors.entry((node, stream)).or_default();
+            if let Some(lines) = self.tail {
+                query.offset = Some(tail::offset(open(&LogsQuery::default()).await?, lines).await?);
+            }
+            let mut write = async |data: &[u8]| match out.own(is_stderr, screen, data).await {
+                Err(closed) if closed.is_quiet() && out.outlives_reader => Ok(()),
+                written => written,
+            };
+            copy_to(out, &mut write, query, &open).await?;
+        }
+        Ok(())
+    }
+}

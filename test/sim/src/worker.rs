@@ -488,6 +488,7 @@ impl Worker {
             | ToWorker::Services(_)
             | ToWorker::ServicesKept(_)
             | ToWorker::ServiceScope(_)
+            | ToWorker::Agent(_)
             | ToWorker::Traces(_) => {}
         }
         self.tell(sim);

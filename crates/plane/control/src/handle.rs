@@ -57,6 +57,7 @@ pub(crate) struct ControlShared {
     pub(crate) revisions_changed: Notify,
     /// A workload whose volumes are to be removed has no instances left.
     pub(crate) volumes_released: Notify,
+    pub(crate) agent_handler: watch::Sender<Option<std::sync::Weak<dyn crate::AgentHandler>>>,
     /// Locked after the state and before the sessions.
     pub(crate) services: Mutex<crate::services::ServicePublisher>,
     pub(crate) activity: Mutex<crate::activity::ActivityLog>,

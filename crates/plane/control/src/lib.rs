@@ -6,6 +6,7 @@
 
 mod act;
 mod activity;
+mod agent_calls;
 mod autoscaler;
 mod backup;
 mod certificates;
@@ -35,6 +36,7 @@ mod worker_requests;
 pub use activity::{
     ActivityInterval, DurationHistogram, ResourceLevel, ResourceSamples, TaskActivity,
 };
+pub use agent_calls::AgentHandler;
 pub use certificates::{
     AcmeHost, CertificateState, CertificateStatus, IssuedCertificate, PublishedChallenge,
     ValidityPeriod,

@@ -73,6 +73,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         retained: watch::channel(None).0,
         revisions_changed: Notify::new(),
         volumes_released: Notify::new(),
+        agent_handler: Default::default(),
         services: std::sync::Mutex::default(),
         activity: crate::activity::ActivityLog::new(clock.steady()).into(),
         change_feed: std::sync::Mutex::default(),

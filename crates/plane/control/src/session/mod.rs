@@ -97,9 +97,10 @@ impl Control {
             tokio::join!(self.share_trees(node), self.send_retained(node));
             std::future::pending().await
         };
+        let agents = prism_protocol::AgentResponder::new(end.to_worker.clone());
         tokio::select! {
             () = updates => {}
-            () = self.read_reports(node, &mut end.from_worker) => {}
+            () = self.read_reports(node, &mut end.from_worker, agents) => {}
             () = over.cancelled() => return Ok(()),
         }
         let mut sessions = self.sessions();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use prism_protocol::{Hello, Readings, ToControl, ToWorker};
+use prism_protocol::{AgentResponder, Hello, Readings, ToControl, ToWorker};
 use prism_state::{Command, Reply};
 use prism_types::{NodeId, NodeState, Reason, Rejection, TaskRef};
 use tokio::sync::{mpsc, oneshot};
@@ -19,7 +19,12 @@ type PendingReport = (Vec<TaskRef>, oneshot::Receiver<Result<Reply, Rejection>>)
 
 impl Control {
     /// Turns reports into proposals: all that have arrived are queued together, so that they share a commit.
-    pub(super) async fn read_reports(&self, node: NodeId, from: &mut mpsc::Receiver<ToControl>) {
+    pub(super) async fn read_reports(
+        &self,
+        node: NodeId,
+        from: &mut mpsc::Receiver<ToControl>,
+        mut agents: AgentResponder,
+    ) {
         let mut reports = Vec::new();
         while from.recv_many(&mut reports, REPORT_BATCH).await > 0 {
             if let Some(session) = self.sessions().get_mut(&node) {
@@ -27,7 +32,7 @@ impl Control {
             }
             let mut pending: Vec<PendingReport> = Vec::new();
             for report in reports.drain(..) {
-                match self.report(node, report).await {
+                match self.report(node, report, &mut agents).await {
                     Ok(Some(p)) => pending.push(p),
                     Ok(None) => {}
                     Err(e) => {
@@ -53,6 +58,7 @@ impl Control {
         &self,
         node: NodeId,
         report: ToControl,
+        agents: &mut AgentResponder,
     ) -> Result<Option<PendingReport>, Rejection> {
         match report {
             ToControl::Heartbeat { readings, credits } => {
@@ -61,6 +67,7 @@ impl Control {
             ToControl::Renew { sent } => {
                 self.renew(node, sent).await;
             }
+            ToControl::Agent(frame) => self.on_agent_frame(node, agents, frame)?,
             ToControl::Want(number, want) => {
                 self.give(node, number, want);
             }

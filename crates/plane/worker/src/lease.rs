@@ -1,5 +1,5 @@
-//! The node's lease for single-instance tasks, counted from when it sent the last request that a
-//! leader acknowledged. The runtime kills these tasks at expiry even if this process has died. The
+//! The node's lease for single-instance tasks and agents, counted from the last request that a
+//! leader acknowledged. The runtime kills these runs at expiry even if this process has died. The
 //! lease does not identify the leader.
 
 use prism_runtime::BootMs;

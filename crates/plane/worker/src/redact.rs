@@ -79,6 +79,10 @@ impl Redactor {
         Self(all)
     }
 
+    pub(crate) fn into_patterns(self) -> Vec<Vec<u8>> {
+        self.0
+    }
+
     /// Answers whether there was any.
     fn hide(&self, data: &mut [u8]) -> bool {
         let places = |secret| {

@@ -284,7 +284,7 @@ fn check_exec(request: &ExecRequest) -> Result<(), NodeError> {
     Ok(())
 }
 
-fn exec_command(
+pub(crate) fn exec_command(
     shared: &WorkerShared,
     record: &SavedInstance,
     request: ExecRequest,

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::facts::{self, Meter};
-use crate::instances::{DriverSet, ExecutorHandle, InstanceTable};
+use crate::instances::{DriverSet, ExecutorHandle, InstanceTable, NodeAgents};
 use crate::lease::{Lease, boot_now};
 use crate::membership::ServiceMembership;
 use crate::queue::Queue;
@@ -92,6 +92,7 @@ pub(crate) struct WorkerShared {
     pub(crate) files: Arc<dyn HostFiles>,
     pub(crate) table: InstanceTable,
     pub(crate) drivers: DriverSet,
+    pub(crate) agents: NodeAgents,
     pub(crate) traces: TraceTable,
     pub(crate) membership: Arc<ServiceMembership>,
     pub(crate) gpus: staging::gpus::Gpus,
@@ -266,6 +267,7 @@ impl Worker {
         let shared = Arc::new(WorkerShared {
             gpus: staging::gpus::Gpus::open(&config),
             membership: Arc::new(ServiceMembership::new(config.proxy.clone())),
+            agents: NodeAgents::new(&config.data_dir, files.clone()),
             subpaths: Default::default(),
             pulls: Default::default(),
             lookups: service::ImageLookups::default(),
@@ -357,6 +359,12 @@ impl Worker {
         };
         staging::secrets::keep_only(shared.config.node, is_held);
         services::retain_members(shared, observed);
+        let agents = shared
+            .table
+            .agent_runs()
+            .into_keys()
+            .filter(|id| shared.table.is_active(*id));
+        shared.agents.host.remove_leftovers(&Vec::from_iter(agents));
         // An instance can restart before the first greeting, and must see the tasks that write its volumes.
         let running = observed.iter().filter(|o| o.exited.is_none());
         *shared.live.lock().expect("no holder of this lock panics") =
@@ -412,6 +420,7 @@ impl Worker {
                 .for_each(|want| self.reports.push(want));
             let mut orders: Vec<ToWorker> = Vec::new();
             let mut services = self.open_services();
+            let mut agents = shared.agents.caller.connect(end.to_control.clone());
             let mut heartbeat = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
             let mut pace = ticker(PACE);
             let mut measured = Instant::now();
@@ -423,7 +432,7 @@ impl Worker {
                 tokio::select! {
                     n = end.from_control.recv_many(&mut orders, 64) => {
                         if n == 0 { break; }
-                        if let Err(why) = self.on_orders(orders.drain(..)).await {
+                        if let Err(why) = self.on_orders(orders.drain(..), &mut agents).await {
                             tracing::warn!(why, "closing the session: invalid message from the control plane");
                             break;
                         }
@@ -446,9 +455,8 @@ impl Worker {
                         if self.is_resized() { break; }
                         self.on_heartbeat();
                     }
-                    () = shared.offers_changed.notified() => {
-                        self.greet_again();
-                    }
+                    () = shared.offers_changed.notified() => self.greet_again(),
+                    () = shared.agents.lease.wanted.notified() => self.ask_for_time(),
                     _ = pace.tick(), if busy => {
                         self.queue.measure(measured.elapsed().as_secs_f64());
                         measured = Instant::now();
@@ -519,7 +527,7 @@ impl Worker {
 
     /// Asks for more time for what may run once only, if any of that is here.
     fn ask_for_time(&mut self) {
-        if self.queue.any(|job| is_single(&self.jobs, job)) {
+        if self.shared.table.has_agents() || self.queue.any(|job| is_single(&self.jobs, job)) {
             self.reports.renew(boot_now());
         }
     }

@@ -182,6 +182,10 @@ impl ManagedInstance {
             .any(|kind| kind == self.record.spec.kind.name())
     }
 
+    fn is_agent(&self) -> bool {
+        self.record.spec.agent.is_some()
+    }
+
     fn has_run(&self) -> bool {
         matches!(self.run, RunState::Active | RunState::Stopping)
     }

@@ -32,6 +32,8 @@ impl ManagedInstance {
     /// Whether an order to run asks for a new start, as opposed to repeating the last order.
     fn needs_new_start(&self, generation: u64) -> bool {
         match self.record.phase {
+            // A second run would reuse the first run's fence.
+            _ if self.is_agent() => false,
             _ if self.record.desired != DesiredState::Running => true,
             Some(InstancePhase::Gone) => true,
             Some(InstancePhase::Exited(_)) => {
@@ -44,7 +46,10 @@ impl ManagedInstance {
     /// The leader does not consider the instance active on this node.
     pub(crate) fn on_unwanted(&mut self) {
         self.record.exit_unconfirmed = false;
-        if self.record.desired == DesiredState::Running {
+        if self.is_agent() {
+            // The servers have the agent's directory, so the disk is worthless.
+            self.record.desired = DesiredState::Deleted;
+        } else if self.record.desired == DesiredState::Running {
             self.record.desired = DesiredState::Stopped;
         }
     }

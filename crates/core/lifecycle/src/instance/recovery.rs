@@ -47,6 +47,12 @@ impl ManagedInstance {
         self.record.run_abandoned = false;
         self.record.guest = None;
         match self.record.phase {
+            // The greeting must include an exit, or the leader might repeat its order.
+            None | Some(InstancePhase::Running { .. }) if self.is_agent() => {
+                let mut report = RunReport::not_started(now.wall, "its node was restarted");
+                report.cause = StopCause::Lost;
+                self.finish_run(report, now);
+            }
             // The greeting omits the instance. The leader then records it as lost, or repeats the
             // order if it never saw the start.
             None | Some(InstancePhase::Running { .. }) if !self.may_restart(true) => {

@@ -79,6 +79,9 @@ impl ManagedInstance {
         if std::mem::take(&mut self.record.run_abandoned) {
             return;
         }
+        if self.is_agent() {
+            self.attribute_agent_exit(&mut report);
+        }
         if report.wall >= STABLE_RUN || stable_at.is_some_and(|at| at <= now.boot) {
             self.record.backoff_steps = 0;
         }
@@ -98,6 +101,19 @@ impl ManagedInstance {
             self.record.phase = Some(InstancePhase::Exited(report));
             self.record.exit_unconfirmed = true;
         }
+    }
+
+    /// An agent that the node stopped is lost, which does not count as a crash.
+    fn attribute_agent_exit(&self, report: &mut RunReport) {
+        let why = match report.cause {
+            StopCause::LeaseExpired => "its node could not reach a leader before the lease expired",
+            StopCause::Requested if self.record.desired != DesiredState::Deleted => {
+                "its node stopped the process"
+            }
+            _ => return,
+        };
+        report.cause = StopCause::Lost;
+        report.replace_detail(why.to_owned());
     }
 
     /// `None` for an ordered stop and for a final success.
@@ -138,6 +154,11 @@ impl ManagedInstance {
 
     /// Stops the current run and starts another, whatever the restart policy.
     pub(super) fn replace_run(&mut self, report: RunReport, now: NodeTime) {
+        // Only the leader may start an agent's next run.
+        if self.is_agent() {
+            self.record.desired = DesiredState::Stopped;
+            return;
+        }
         self.record.run_abandoned = true;
         self.record.reset_health();
         self.schedule_restart(report, now);

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use prism_driver::{
-    ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult, ExecFacet,
-    FilesFacet, Fingerprint, PauseFacet, SnapshotFacet,
+    AgentFacet, ConsoleFacet, DiskSnapshotFacet, Driver, DriverError, DriverFuture, DriverResult,
+    ExecFacet, FilesFacet, Fingerprint, PauseFacet, SnapshotFacet,
 };
 use prism_spec::InstanceSpec;
 use prism_telemetry::{catalog, global};
@@ -227,6 +227,11 @@ impl DriverSet {
                 "pausing; create the sandbox with `isolation: microvm`",
             )
         })
+    }
+
+    pub(crate) fn agents(&self, spec: &InstanceSpec) -> DriverResult<&dyn AgentFacet> {
+        let facet = self.find(spec)?.driver.agents();
+        facet.ok_or_else(|| unsupported(spec, "agents"))
     }
 
     pub(crate) fn console(&self, spec: &InstanceSpec) -> DriverResult<&dyn ConsoleFacet> {

@@ -27,9 +27,11 @@ pub(crate) fn base_command(
     })?;
     super::start::add_replica_variables(record, &mut values);
     let logs = log_target(&shared.config, id, &exec);
+    let mut staged_env = shared.gpus.instance_env(id, spec, values);
+    super::agents::staging::add_variables(spec, &mut staged_env);
     Ok(ExecCommand {
         image: record.pinned_image.clone(),
-        staged_env: shared.gpus.instance_env(id, spec, values),
+        staged_env,
         ..ExecCommand::new(exec, argv, logs)
     })
 }

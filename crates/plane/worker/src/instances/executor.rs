@@ -1,5 +1,6 @@
 //! Feeds the instance manager and dispatches its effects.
 
+mod agents;
 mod pausing;
 mod reconcile;
 mod services;
@@ -45,6 +46,7 @@ pub(super) struct InstanceExecutor {
     /// Stops that the manager did not order.
     forced_stops: BTreeMap<InstanceId, JoinHandle<()>>,
     pause_requests: Vec<pausing::PauseRequest>,
+    agent_tasks: BTreeMap<InstanceId, agents::AgentTask>,
     /// Events of the drivers that have not recovered yet, by driver index.
     held_events: BTreeMap<usize, Vec<DriverEvent>>,
     /// Drift reports that wait for a session.
@@ -68,6 +70,10 @@ impl InstanceExecutor {
         stop: CancellationToken,
     ) {
         tokio::spawn(crate::offers::announce_volumes(self.shared.clone()));
+        tokio::spawn(super::agents::disk_limit::enforce(
+            self.shared.clone(),
+            self.inbox.clone(),
+        ));
         let mut upkeep = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
         let mut dependencies = ticker(DEPENDENCY_INTERVAL);
         let mut router = self.shared.membership.watch_router(0);
@@ -138,6 +144,7 @@ impl InstanceExecutor {
                 drop(reply.send(self.manager.holdings()));
             }
             ExecutorMessage::SetPaused(id, paused, reply) => self.request_pause(id, paused, reply),
+            ExecutorMessage::Renewed(until) => self.renew_agents(until),
             ExecutorMessage::VolumeFull(id, why) => self.stop_for_volume(id, why),
             ExecutorMessage::Recovered(index, runs) => self.on_recovered(index, runs),
             ExecutorMessage::Inventory(index, runs, reply) => {
@@ -157,7 +164,7 @@ impl InstanceExecutor {
             return;
         };
         // A service gets its grace period, so that a database can shut down cleanly.
-        let grace = match record.spec.is_sandbox() {
+        let grace = match record.spec.is_sandbox() || record.spec.agent.is_some() {
             true => Millis(0),
             false => record.spec.grace.unwrap_or(self.shared.config.grace),
         };
@@ -194,8 +201,10 @@ impl InstanceExecutor {
                     report.cause = StopCause::DiskExceeded;
                     report.replace_detail(why);
                 }
-                self.step(Input::Observed { id, run });
-                self.stop_if_suspended(id);
+                if !self.hold_agent_exit(id, &mut run) {
+                    self.step(Input::Observed { id, run });
+                    self.stop_if_suspended(id);
+                }
             }
             DriverEvent::Guest { id, status } => self.step(Input::Guest { id, status }),
             DriverEvent::Drift(report) => self.report_drift(report),
@@ -257,6 +266,7 @@ impl InstanceExecutor {
             }
             Effect::SetPaused(id, paused) => self.begin_pause(id, paused),
             Effect::Release(id) => {
+                self.agent_tasks.remove(&id);
                 self.volume_kills.remove(&id);
                 // A stop that is still draining must not reach the next run.
                 if let Some(stop) = self.forced_stops.remove(&id) {

@@ -9,7 +9,7 @@ use prism_driver::{DriverError, DriverEvent, DriverResult};
 use prism_lifecycle::{Input, InventoryEntry};
 use prism_protocol::{NodeError, ToControl};
 use prism_spec::ImageRef;
-use prism_types::{InstanceId, InstanceStatus};
+use prism_types::{BootMs, InstanceId, InstanceStatus};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -54,6 +54,8 @@ pub(super) enum ExecutorMessage {
     SetPaused(InstanceId, bool, PauseReply),
     /// Stop all runs, and start none until the next handshake.
     Suspend,
+    /// The node's lease now lasts until this time.
+    Renewed(BootMs),
 }
 
 #[derive(Clone)]
@@ -155,6 +157,10 @@ impl ExecutorHandle {
 
     pub(crate) fn kill_for_volume(&self, id: InstanceId, why: String) {
         self.inbox.send(ExecutorMessage::VolumeFull(id, why));
+    }
+
+    pub(crate) fn renew(&self, until: BootMs) {
+        self.inbox.send(ExecutorMessage::Renewed(until));
     }
 
     pub(crate) fn suspend(&self) {

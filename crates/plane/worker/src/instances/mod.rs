@@ -1,6 +1,7 @@
 //! Runs this node's instances. The executor carries out the instance manager's effects on its own
 //! thread, so that it needs no session and its journal writes delay nothing else.
 
+mod agents;
 mod drivers;
 mod execs;
 mod executor;
@@ -19,6 +20,7 @@ mod unknown;
 use prism_driver::LogTarget;
 use prism_types::InstanceId;
 
+pub(crate) use agents::NodeAgents;
 pub(crate) use drivers::{DriverSet, with_timeout};
 pub(crate) use execs::base_command;
 pub(crate) use handle::{ExecutorHandle, ExecutorInbox, InstanceHoldings};
@@ -34,6 +36,13 @@ pub(crate) fn log_target(config: &crate::Config, id: InstanceId, name: &str) -> 
         dir: crate::launch::exec_logs(&config.data_dir, id, name),
         max_bytes: config.log_bytes,
     }
+}
+
+/// The ID under which a main program's output is stored. The runs of an agent share one log.
+fn log_owner(id: InstanceId, spec: &prism_spec::InstanceSpec) -> InstanceId {
+    spec.agent
+        .as_ref()
+        .map_or(id, |agent| InstanceId(agent.id.0))
 }
 
 /// The word for an instance in messages to users.

@@ -76,9 +76,14 @@ pub(super) async fn release(
     let id = record.id;
     shared.channels.close_all(id);
     shared.gpus.release_instance(id);
+    if record.spec.agent.is_some() {
+        shared.agents.host.release(id).await;
+        let command_logs = shared.config.data_dir.join("logs").join(id.to_string());
+        let _may_have_no_output = tokio::fs::remove_dir_all(command_logs).await;
+    }
     if !record.spec.attached.secrets.is_empty() {
         let redactor = Redactor::of_owner(&shared.config, id.0);
-        let logs = log_target(&shared.config, id, MAIN_LOG).dir;
+        let logs = log_target(&shared.config, super::log_owner(id, &record.spec), MAIN_LOG).dir;
         if let Err(e) = blocking(&shared, move |_| redactor.files(&logs)).await? {
             tracing::warn!(instance = %id, error = %e, "could not redact secrets from the output");
         }

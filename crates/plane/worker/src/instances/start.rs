@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
-use super::{MAIN_LOG, fetch, log_target, members};
+use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members};
 use crate::service::{SnapshotBucket, snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
@@ -61,40 +61,73 @@ pub(super) async fn run(
     let router_losses = shared.membership.router_losses();
     let (source, queue) = choose_queue(&shared, registered, &record);
     let needs_io = spec.needs_staging() || spec.snapshot().is_some() || staged.service.is_some();
-    let permit = if needs_io || !spec.is_sandbox() {
+    let mut permit = if needs_io || !spec.is_sandbox() {
         let permit = cancel.run_until_cancelled(queue.acquire());
-        permit.await.ok_or_else(cancelled)?
+        permit.await.ok_or_else(cancelled)?.ok()
     } else {
         // Not cancelled, so that a sandbox that is stopped at once has a disk to start from.
-        queue.acquire().await
+        queue.acquire().await.ok()
     };
     if needs_io {
         let _span = Span::child("instance.stage");
         let record = record.clone();
-        staged = blocking(&shared, move |shared| {
-            stage(shared, &record, staged, source)
-        })
-        .await??;
+        let work = move |shared: &WorkerShared| stage(shared, &record, staged, source);
+        staged = blocking(&shared, work).await??;
     }
     staged.layers.extend(trees.layers);
     staged.volumes.extend(trees.volumes);
     add_replica_variables(&record, &mut staged.env.values);
     staged.replica = record.replica;
+    if spec.agent.is_some() {
+        // Other starts must not queue behind a wait for the leader.
+        drop(permit.take());
+        stage_agent(&shared, &record, &mut staged, &cancel).await?;
+    }
     let _span = Span::child("instance.launch");
     let prepared = registered.driver.prepare(id, spec, &staged).await;
     let pinned_image = prepared.map_err(|e| e.to_string())?;
     drop(permit);
     if request.fresh {
-        let (reply, saved) = oneshot::channel();
-        inbox.send(ExecutorMessage::Prepared(id, pinned_image, reply));
-        let saved = saved.await.map_err(|e| e.to_string())?;
-        saved.map_err(|e| format!("cannot save the {} record: {e}", super::noun(spec)))?;
+        save_record(&shared, &inbox, &record, pinned_image).await?;
     }
     let started = registered.driver.start(id, request.generation).await;
     if shared.membership.router_losses() != router_losses {
         inbox.input(Input::LinkLost(id));
     }
     started.map_err(|e| OperationError::Other(e.to_string()))
+}
+
+async fn stage_agent(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+    staged: &mut StagedInstance,
+    cancel: &CancellationToken,
+) -> Result<(), String> {
+    tokio::select! {
+        // A new session's lease must not start a run that its handshake has cancelled.
+        biased;
+        () = cancel.cancelled() => Err("the agent was stopped before it started".to_owned()),
+        result = Box::pin(agents::staging::prepare(shared, record, staged)) => result,
+    }
+}
+
+async fn save_record(
+    shared: &Arc<WorkerShared>,
+    inbox: &ExecutorInbox,
+    record: &SavedInstance,
+    pinned_image: Option<ImageRef>,
+) -> Result<(), String> {
+    let (reply, saved) = oneshot::channel();
+    inbox.send(ExecutorMessage::Prepared(record.id, pinned_image, reply));
+    let mut saved = saved.await.map_err(|e| e.to_string())?;
+    // If a power loss took the record, a repeated order would run the agent again with this fence.
+    if saved.is_ok() && record.spec.agent.is_some() {
+        saved = blocking(shared, |shared| {
+            shared.table.sync().map_err(|e| e.to_string())
+        })
+        .await?;
+    }
+    saved.map_err(|e| format!("cannot save the {} record: {e}", super::noun(&record.spec)))
 }
 
 fn choose_queue<'a>(
@@ -139,7 +172,7 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
     } else {
         MAIN_LOG
     };
-    let mut logs = log_target(&shared.config, request.id, log);
+    let mut logs = log_target(&shared.config, log_owner(request.id, &request.spec), log);
     if let Some(bytes) = request.spec.options.log_bytes {
         logs.max_bytes = bytes.min(shared.config.logs_total).0;
     }

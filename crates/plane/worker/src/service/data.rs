@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 
 use prism_content::DigestMismatch;
 use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
-use prism_types::{FailureCause, Reason, Rejection};
+use prism_types::{AgentId, FailureCause, JobId, Name, Reason, Rejection};
 
 use crate::outputs;
 use crate::session::WorkerShared;
@@ -55,19 +55,7 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         DataCall::Content(name, ContentQuery::Read(batch)) => {
             scope(&name)?.read(&batch).map(DataAnswer::bytes)
         }
-        DataCall::Hold(namespace, trees, job) => {
-            // So this node removes the job's files from the bucket, should those that ran it be gone by then.
-            job.map_or(Ok(()), |job| {
-                prism_content::private_dir(&staging::kept(config, job.0))
-            })?;
-            let owner = job.map(|job| job.0);
-            trees
-                .iter()
-                .try_for_each(|tree| {
-                    staging::hold(shared, namespace.as_str(), tree, owner).map(drop)
-                })
-                .map(done)
-        }
+        DataCall::Hold(namespace, trees, job) => hold(shared, &namespace, &trees, job).map(done),
         DataCall::Outputs(task) => outputs::manifest(config, task).map(DataAnswer::bytes),
         DataCall::Output(job, piece) => outputs::piece(config, job, &piece).map(DataAnswer::bytes),
         DataCall::Resolve(name, anew) => {
@@ -99,7 +87,46 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_) => {
             Err(ErrorKind::Unsupported.into())
         }
+        DataCall::AgentStream {
+            agent,
+            step,
+            attempt,
+            offset,
+        } => read_stream(shared, agent, &step, attempt, offset),
         DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
         DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
     }
+}
+
+fn hold(
+    shared: &WorkerShared,
+    namespace: &Name,
+    trees: &[String],
+    job: Option<JobId>,
+) -> io::Result<()> {
+    let owner = job.map(|job| job.0);
+    // This node then removes the job's files from the bucket, even if the nodes that ran it are gone.
+    if let Some(owner) = owner {
+        prism_content::private_dir(&staging::kept(&shared.config, owner))?;
+    }
+    trees
+        .iter()
+        .try_for_each(|tree| staging::hold(shared, namespace.as_str(), tree, owner).map(drop))
+}
+
+fn read_stream(
+    shared: &WorkerShared,
+    agent: AgentId,
+    step: &str,
+    attempt: Option<u32>,
+    offset: u64,
+) -> io::Result<DataAnswer> {
+    const MAX_BYTES: usize = 256 << 10;
+    let host = &shared.agents.host;
+    let chunk = host.read_stream(agent, step, attempt, offset, MAX_BYTES)?;
+    Ok(DataAnswer::AgentStream {
+        attempt: chunk.attempt,
+        offset: chunk.offset,
+        text: chunk.text,
+    })
 }

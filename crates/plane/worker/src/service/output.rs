@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use prism_protocol::{Chunk, LogOf, NodeError, Stream};
-use prism_types::{Id, Reason, Rejection, RunId};
+use prism_types::{Id, InstanceId, Reason, Rejection, RunId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::followers::LogFollowers;
 use super::{Service, disk_error, not_found};
-use crate::instances::{ExecRecord, MAIN_LOG};
+use crate::instances::{ExecRecord, InstanceTable, MAIN_LOG};
 use crate::launch;
 use crate::lease::boot_now;
 use crate::redact::Redactor;
@@ -59,10 +59,11 @@ fn name_of(stream: Stream) -> &'static str {
 }
 
 /// The owner of the secrets that may not yet be redacted on disk.
-fn secret_owner(of: &LogOf, over: Option<u64>) -> Option<Id> {
+fn secret_owner(table: &InstanceTable, of: &LogOf, over: Option<u64>) -> Option<Id> {
     match (of, over) {
         (LogOf::Task(task), None) => Some(task.job.0),
         (LogOf::Instance(id), _) => Some(id.0),
+        (LogOf::Agent(agent), _) => table.run_of(*agent).map(|run| run.0),
         _ => None,
     }
 }
@@ -89,6 +90,15 @@ impl Service {
                 over: (!self.shared.table.is_active(*id)).then_some(u64::MAX),
                 ended: None,
             }),
+            LogOf::Agent(agent) => {
+                let table = &self.shared.table;
+                let is_active = table.run_of(*agent).is_some_and(|run| table.is_active(run));
+                Ok(LogSource {
+                    dir: launch::exec_logs(data_dir, InstanceId(agent.0), MAIN_LOG),
+                    over: (!is_active).then_some(u64::MAX),
+                    ended: None,
+                })
+            }
             LogOf::Exec(sandbox, exec) => {
                 RunId::exec(*sandbox, exec)
                     .map_err(|e| Rejection::new(Reason::Invalid, e.to_string()))?;
@@ -164,19 +174,15 @@ impl Service {
             }
             let keep = self.shared.config.log_bytes;
             // A slow reader must not block a service's output.
-            let holds_output = wait.is_some() && !matches!(of, LogOf::Instance(_));
+            let holds_output = wait.is_some() && matches!(of, LogOf::Task(_) | LogOf::Exec(..));
             let followers = (holds_output && over.is_none()).then(|| self.followers.clone());
-            let (shared, owner) = (self.shared.clone(), secret_owner(of, over));
+            let shared = self.shared.clone();
+            let owner = secret_owner(&shared.table, of, over);
             let read = move || {
                 let redactor = owner.map(|owner| Redactor::of_owner(&shared.config, owner));
-                read_at(
-                    &redactor.unwrap_or_default(),
-                    &dir,
-                    stream,
-                    (offset, max),
-                    over,
-                    followers.as_deref().map(|all| (all, keep)),
-                )
+                let redactor = redactor.unwrap_or_default();
+                let follows = followers.as_deref().map(|all| (all, keep));
+                read_at(&redactor, &dir, stream, (offset, max), over, follows)
             };
             let mut chunk = tokio::task::spawn_blocking(read)
                 .await

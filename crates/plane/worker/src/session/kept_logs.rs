@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use prism_protocol::ToControl;
 use prism_telemetry::{Timer, catalog, global};
-use prism_types::{Bytes, Id, InstanceId, Name};
+use prism_types::{AgentId, Bytes, Id, InstanceId, Name};
 use tokio::task::JoinHandle;
 
 use super::{Worker, WorkerShared};
@@ -59,14 +59,19 @@ impl KeptLogs {
     }
 }
 
-fn live_jobs(shared: &WorkerShared) -> BTreeSet<Id> {
+fn live_jobs_and_agents(shared: &WorkerShared) -> BTreeSet<Id> {
+    let runs = shared.table.agent_runs().into_iter();
+    let agents = Vec::from_iter(
+        runs.filter(|(run, _)| shared.table.is_active(*run))
+            .map(|(_, agent)| agent.0),
+    );
     let tasks = shared.live.lock().expect("no holder of this lock panics");
-    tasks.iter().map(|task| task.job.0).collect()
+    tasks.iter().map(|task| task.job.0).chain(agents).collect()
 }
 
 /// The jobs and instances whose output may grow.
 fn live(shared: &WorkerShared) -> BTreeSet<Id> {
-    let mut live = live_jobs(shared);
+    let mut live = live_jobs_and_agents(shared);
     live.extend(
         shared
             .table
@@ -193,14 +198,15 @@ impl Worker {
         }
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
-            let jobs = live_jobs(&shared);
-            let is_live = |id: Id| jobs.contains(&id) || shared.table.is_active(InstanceId(id));
+            let live = live_jobs_and_agents(&shared);
+            let is_live = |id: Id| live.contains(&id) || shared.table.is_active(InstanceId(id));
             for id in gone.into_iter().filter(|id| !is_live(*id)) {
                 let dir = shared.config.data_dir.join("logs").join(id.to_string());
                 // What stays has no owner now, so the next count asks about it again.
                 if std::fs::remove_dir_all(dir).is_ok() {
                     global().add(&catalog::GC_REMOVED, ["logs"], 1);
                 }
+                shared.agents.host.remove_streams(AgentId(id));
                 if !answers.contains_key(&id) {
                     crate::staging::forget(&shared, id);
                 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_lifecycle::Input;
-use prism_protocol::{JobBundle, ToControl, ToWorker};
+use prism_protocol::{CallerConnection, JobBundle, ToControl, ToWorker};
 use prism_runtime::{BootMs, Launch, RuntimeError};
 use prism_types::{InstanceId, JobId, Millis, RunId, RunReport, TaskRef};
 
@@ -20,7 +20,9 @@ impl Worker {
     pub(super) async fn on_orders(
         &mut self,
         orders: impl Iterator<Item = ToWorker>,
+        agents: &mut CallerConnection,
     ) -> Result<(), String> {
+        let was_open = self.reports.is_open();
         for order in orders {
             match order {
                 ToWorker::Desired { tasks, instances } => {
@@ -71,7 +73,11 @@ impl Worker {
                 ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
                 ToWorker::LogOwners(told) => self.on_log_owners(told),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
+                ToWorker::Agent(frame) => agents.receive(frame).map_err(|e| e.message)?,
             }
+        }
+        if !was_open && self.reports.is_open() {
+            agents.open();
         }
         Ok(())
     }
@@ -79,6 +85,7 @@ impl Worker {
     /// A leader has answered: what may run once only has more time.
     fn on_renewed(&mut self, sent: BootMs) {
         let until = self.lease.renewed(sent, boot_now());
+        self.instances.renew(until);
         let wanted = |t: &TaskRef| is_single(&self.jobs, &t.job) && !self.unwanted.contains(t);
         let running = self.queue.running().filter(wanted);
         let ids: Vec<RunId> = running.map(RunId::task).collect();

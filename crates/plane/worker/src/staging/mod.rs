@@ -30,6 +30,8 @@ use crate::Config;
 use crate::session::WorkerShared;
 use secrets::SecretSource;
 
+pub(crate) use ownership::program_owner;
+
 /// What each launch of it gets.
 #[derive(Debug, Default)]
 pub(crate) struct StagedInputs {

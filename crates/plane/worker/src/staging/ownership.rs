@@ -79,6 +79,14 @@ impl FileOwner {
     }
 }
 
+/// The user and group of a program that does not run as root, if the image lists them.
+pub(crate) fn program_owner(shared: &WorkerShared, spec: &InstanceSpec) -> Option<(u32, u32)> {
+    match FileOwner::of_program(shared, spec) {
+        FileOwner::Ids(uid, gid) => Some((uid, gid)),
+        FileOwner::Daemon | FileOwner::Unknown => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -41,6 +41,7 @@ impl InstanceExecutor {
             volume_kills: BTreeMap::new(),
             forced_stops: BTreeMap::new(),
             pause_requests: Vec::new(),
+            agent_tasks: BTreeMap::new(),
             held_events: (0..drivers.len())
                 .map(|index| (index, Vec::new()))
                 .collect(),
@@ -67,7 +68,10 @@ impl InstanceExecutor {
         executor
     }
 
-    pub(super) fn on_recovered(&mut self, index: usize, runs: DriverRuns) {
+    pub(super) fn on_recovered(&mut self, index: usize, mut runs: DriverRuns) {
+        for (id, run) in &mut runs {
+            self.adopt_agent(*id, run);
+        }
         let input = Input::DriverRecovered {
             kinds: self.shared.drivers.kinds_of(index),
             runs: runs.clone(),
@@ -86,8 +90,11 @@ impl InstanceExecutor {
     pub(super) fn on_inventory(
         &mut self,
         index: usize,
-        runs: BTreeMap<InstanceId, InventoryEntry>,
+        mut runs: BTreeMap<InstanceId, InventoryEntry>,
     ) -> bool {
+        for (id, entry) in &mut runs {
+            self.hold_agent_exit(*id, &mut entry.run);
+        }
         let kinds = self.shared.drivers.kinds_of(index);
         let unknown = runs
             .iter()

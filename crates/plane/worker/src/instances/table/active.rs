@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{MutexGuard, PoisonError};
 
 use prism_lifecycle::SavedInstance;
-use prism_types::InstanceId;
+use prism_types::{AgentId, InstanceId};
 
 use super::InstanceTable;
 
@@ -14,12 +14,17 @@ pub(super) struct ActiveIndex {
     /// Each active instance, with the keys of its writable managed volumes.
     instances: BTreeMap<InstanceId, Vec<String>>,
     sandboxes: BTreeSet<InstanceId>,
+    /// Includes finished runs, whose output may not be redacted yet.
+    agents: BTreeMap<InstanceId, AgentId>,
     writers: BTreeMap<String, BTreeSet<InstanceId>>,
 }
 
 impl ActiveIndex {
     pub(super) fn update(&mut self, record: &SavedInstance) {
         self.remove(record.id);
+        if let Some(agent) = &record.spec.agent {
+            self.agents.insert(record.id, agent.id);
+        }
         if !record.is_active() {
             return;
         }
@@ -35,6 +40,7 @@ impl ActiveIndex {
 
     pub(super) fn remove(&mut self, id: InstanceId) {
         self.sandboxes.remove(&id);
+        self.agents.remove(&id);
         for key in self.instances.remove(&id).unwrap_or_default() {
             if let Some(writers) = self.writers.get_mut(&key) {
                 writers.remove(&id);
@@ -53,6 +59,22 @@ impl InstanceTable {
 
     pub(crate) fn is_active(&self, id: InstanceId) -> bool {
         self.index().instances.contains_key(&id)
+    }
+
+    pub(crate) fn has_agents(&self) -> bool {
+        !self.index().agents.is_empty()
+    }
+
+    pub(crate) fn agent_runs(&self) -> BTreeMap<InstanceId, AgentId> {
+        self.index().agents.clone()
+    }
+
+    /// The agent's active run on this node, or else a run that awaits removal.
+    pub(crate) fn run_of(&self, agent: AgentId) -> Option<InstanceId> {
+        let index = self.index();
+        let runs = index.agents.iter().filter(|(_, owner)| **owner == agent);
+        runs.map(|(id, _)| *id)
+            .max_by_key(|id| index.instances.contains_key(id))
     }
 
     pub(crate) fn active_sandboxes(&self) -> usize {

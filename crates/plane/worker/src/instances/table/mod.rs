@@ -45,6 +45,8 @@ struct TableEntry {
 pub(crate) struct InstanceTable {
     state: Mutex<TableState>,
     active: Mutex<active::ActiveIndex>,
+    /// Whether the journal was written before the last boot.
+    pub(super) rebooted: bool,
 }
 
 #[derive(Debug)]
@@ -130,7 +132,8 @@ impl InstanceTable {
                 JournalRecord::Exec(id, exec) => state.load_exec(id, *exec),
             }
         }
-        if state.journal.is_of_earlier_boot() {
+        let rebooted = state.journal.is_of_earlier_boot();
+        if rebooted {
             state.mark_execs_lost();
             state.compact()?;
         }
@@ -141,6 +144,7 @@ impl InstanceTable {
         Ok(Self {
             state: Mutex::new(state),
             active: Mutex::new(index),
+            rebooted,
         })
     }
 
@@ -163,6 +167,12 @@ impl InstanceTable {
     /// Why the instance's record is not in the journal, if its last write failed.
     pub(super) fn save_error(&self, id: InstanceId) -> Option<String> {
         self.lock().unsaved.get(&id).cloned()
+    }
+
+    /// Makes the saved records durable now. Blocking.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        let file = self.lock().journal.file()?;
+        file.sync_data()
     }
 
     /// Removes an instance. Blocking.

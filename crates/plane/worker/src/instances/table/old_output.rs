@@ -37,6 +37,14 @@ impl OldOutput {
 }
 
 impl InstanceTable {
+    /// Drops the record of a finished command that nobody will ask about again.
+    pub(crate) fn forget_exec(&self, id: InstanceId, exec: &str) {
+        if let Some(entry) = self.lock().instances.get_mut(&id) {
+            entry.execs.remove(exec);
+            entry.output.over.retain(|(_, other), _| other != exec);
+        }
+    }
+
     /// Somebody reads a stream of a command, or has come to its end.
     pub(crate) fn reads(&self, id: InstanceId, reader: (String, Stream), ended: bool) {
         if let Some(sandbox) = self.lock().instances.get_mut(&id) {

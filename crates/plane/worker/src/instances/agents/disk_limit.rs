@@ -1,0 +1,41 @@
+//! Stops agents whose directory outgrows their disk limit. The runtime does not count mounts.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use prism_runtime::Scratch;
+use prism_types::{Bytes, InstanceId};
+
+use crate::instances::handle::{ExecutorInbox, ExecutorMessage};
+use crate::instances::operations::blocking;
+use crate::session::WorkerShared;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The ratio of idle time to counting time.
+const IDLE_FACTOR: u32 = 20;
+
+pub(crate) async fn enforce(shared: Arc<WorkerShared>, inbox: ExecutorInbox) {
+    loop {
+        let began = Instant::now();
+        for id in shared.table.agent_runs().into_keys() {
+            if let Ok(Some(limit)) = blocking(&shared, move |shared| exceeded(shared, id)).await {
+                let why = format!("the agent's directory exceeds the disk limit of {limit}");
+                inbox.send(ExecutorMessage::VolumeFull(id, why));
+            }
+        }
+        tokio::time::sleep(INTERVAL.max(began.elapsed() * IDLE_FACTOR)).await;
+    }
+}
+
+fn exceeded(shared: &WorkerShared, id: InstanceId) -> Option<Bytes> {
+    let record = shared.table.get(id).filter(|record| record.is_running())?;
+    let limit = match record.spec.resources.disk {
+        Bytes(0) => Scratch::DEFAULT_DISK,
+        limit => limit,
+    };
+    let used = shared
+        .files
+        .taken(&shared.agents.host.paths(id).directory)
+        .ok()?;
+    (used > limit.0).then_some(limit)
+}

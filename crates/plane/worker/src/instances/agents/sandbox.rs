@@ -1,0 +1,123 @@
+//! The agent host's access to the sandbox of one run.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use prism_agent_host::{CommandOutput, RunSandbox, SandboxCommand};
+use prism_driver::{AgentFacet, DriverError, DriverResult};
+use prism_lifecycle::SavedInstance;
+use prism_protocol::BoxFuture;
+use prism_spec::InstanceSpec;
+use prism_types::{InstanceId, Millis, Reason, Rejection};
+
+use super::commands;
+use crate::instances::operations::blocking;
+use crate::redact::Redactor;
+use crate::service::rejection;
+use crate::session::WorkerShared;
+
+pub(super) struct AgentSandbox {
+    /// Weak, because the worker owns the host, which owns this.
+    shared: Weak<WorkerShared>,
+    id: InstanceId,
+    spec: Arc<InstanceSpec>,
+    frozen: AtomicBool,
+}
+
+impl AgentSandbox {
+    pub(super) fn new(shared: &Arc<WorkerShared>, record: &SavedInstance) -> Self {
+        Self {
+            shared: Arc::downgrade(shared),
+            id: record.id,
+            spec: record.spec.clone(),
+            frozen: AtomicBool::new(false),
+        }
+    }
+
+    fn worker(&self) -> Result<Arc<WorkerShared>, Rejection> {
+        self.shared
+            .upgrade()
+            .ok_or_else(|| Rejection::retryable(Reason::Internal, "the node is shutting down"))
+    }
+
+    /// Returns `None` if the run has exited.
+    fn with_driver<T>(
+        &self,
+        call: impl FnOnce(&dyn AgentFacet) -> DriverResult<T>,
+    ) -> Result<Option<T>, Rejection> {
+        let shared = self.worker()?;
+        match call(shared.drivers.agents(&self.spec).map_err(rejection)?) {
+            Err(DriverError::NotFound(_)) => Ok(None),
+            result => result.map(Some).map_err(rejection),
+        }
+    }
+
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&WorkerShared, InstanceId) -> T + Send + 'static,
+    ) -> Result<T, Rejection> {
+        let (shared, id) = (self.worker()?, self.id);
+        let done = blocking(&shared, move |shared| work(shared, id)).await;
+        done.map_err(|e| Rejection::unknown(Reason::Internal, e))
+    }
+}
+
+impl RunSandbox for AgentSandbox {
+    fn freeze(&self) -> Result<(), Rejection> {
+        let frozen = self.with_driver(|driver| driver.freeze(self.id))?;
+        self.frozen.store(frozen.is_some(), Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn thaw(&self) -> Result<(), Rejection> {
+        let expected = self.frozen.swap(false, Ordering::SeqCst);
+        match self.with_driver(|driver| driver.thaw(self.id))? {
+            Some(false) if expected => Err(Rejection::retryable(
+                Reason::Internal,
+                "the agent continued while its directory was being copied",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn cpu_time(&self) -> Option<Millis> {
+        self.with_driver(|driver| driver.cpu_time(self.id)).ok()?
+    }
+
+    fn secret_patterns(&self) -> Vec<Vec<u8>> {
+        let redactor = self
+            .worker()
+            .map(|shared| Redactor::of_owner(&shared.config, self.id.0));
+        redactor.unwrap_or_default().into_patterns()
+    }
+
+    fn start_command(&self, command: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {
+        Box::pin(async move {
+            self.on_thread(move |shared, id| commands::start(shared, id, command))
+                .await?
+        })
+    }
+
+    fn wait_command(
+        &self,
+        exec: String,
+        max_bytes: usize,
+    ) -> BoxFuture<'_, Result<CommandOutput, Rejection>> {
+        Box::pin(async move {
+            let record = self.worker()?.table.exec(self.id, &exec);
+            let report = commands::wait(record).await?;
+            self.on_thread(move |shared, id| {
+                commands::output(shared, id, &exec, &report, max_bytes)
+            })
+            .await?
+        })
+    }
+
+    fn release_command(&self, exec: String) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _else_removed_with_the_run = self
+                .on_thread(move |shared, id| commands::release(shared, id, &exec))
+                .await;
+        })
+    }
+}

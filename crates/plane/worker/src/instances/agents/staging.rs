@@ -1,0 +1,104 @@
+//! Gives an agent's run its directory, socket, SDK, variables and lease.
+
+use std::sync::Arc;
+
+use prism_agent_host::{RunConfig, SOCKET_NAME};
+use prism_driver::{StagedEnv, StagedInstance, Volume};
+use prism_lifecycle::SavedInstance;
+use prism_spec::InstanceSpec;
+
+use super::sandbox::AgentSandbox;
+use crate::instances::operations::blocking;
+use crate::session::WorkerShared;
+use crate::staging::program_owner;
+
+const DIRECTORY: &str = "/agent";
+const SOCKET_DIR: &str = "/run/prism-agent";
+const PYTHON_DIR: &str = "/run/prism-python";
+
+/// Adds the variables of an agent's program and commands.
+pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
+    let Some(agent) = &spec.agent else {
+        return;
+    };
+    let values = &mut env.values;
+    values.set("PRISM_AGENT", &agent.name);
+    values.set("PRISM_AGENT_DIR", DIRECTORY);
+    values.set("PRISM_AGENT_DB", format!("{DIRECTORY}/agent.db"));
+    values.set("PRISM_AGENT_SOCKET", format!("{SOCKET_DIR}/{SOCKET_NAME}"));
+    values.set("PRISM_FENCE", agent.fence);
+    if let Some(entry) = &agent.entry {
+        values.set("PRISM_AGENT_ENTRY", entry);
+    }
+    env.search_paths.set("PYTHONPATH", PYTHON_DIR);
+}
+
+/// Waits for the leader for as long as it takes. The secrets must already be staged.
+pub(crate) async fn prepare(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+    staged: &mut StagedInstance,
+) -> Result<(), String> {
+    shared
+        .drivers
+        .agents(&record.spec)
+        .map_err(|e| e.to_string())?;
+    let host = &shared.agents.host;
+    let config = run_config(shared, record).await?;
+    host.prepare(config).await.map_err(|e| e.message)?;
+    let paths = host.paths(record.id);
+    for (path, at, read_only) in [
+        (paths.directory, DIRECTORY, false),
+        (paths.socket_dir, SOCKET_DIR, true),
+        (paths.python, PYTHON_DIR, true),
+    ] {
+        staged.volumes.push(Volume {
+            path,
+            at: at.into(),
+            read_only,
+        });
+    }
+    add_variables(&record.spec, &mut staged.env);
+    staged.lease = Some(shared.agents.lease.acquire().await);
+    Ok(())
+}
+
+/// Serves a run that an earlier daemon started.
+pub(crate) async fn adopt(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+) -> Result<(), String> {
+    let config = run_config(shared, record).await?;
+    shared
+        .agents
+        .host
+        .adopt(config)
+        .await
+        .map_err(|e| e.message)
+}
+
+async fn run_config(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+) -> Result<RunConfig, String> {
+    let agent = record
+        .spec
+        .agent
+        .as_ref()
+        .ok_or("the instance is not an agent")?;
+    let spec = record.spec.clone();
+    let (owner, users) = blocking(shared, move |shared| {
+        (program_owner(shared, &spec), shared.runtime.users())
+    })
+    .await?;
+    Ok(RunConfig {
+        agent: agent.id,
+        instance: record.id,
+        fence: agent.fence,
+        idle_after: agent.idle_after,
+        sandbox: Arc::new(AgentSandbox::new(shared, record)),
+        blobs: crate::blobs::client(shared, record.id),
+        owner,
+        users,
+    })
+}

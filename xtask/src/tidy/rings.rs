@@ -19,10 +19,15 @@ const RINGS: &[&str] = &[
 const WITHIN: &[(&str, &[&str])] = &[
     ("prism-agents", &["prism-types"]),
     ("prism-diagnostics", &["prism-types"]),
-    ("prism-spec", &["prism-types"]),
+    ("prism-spec", &["prism-types", "prism-agents"]),
     (
         "prism-state",
-        &["prism-types", "prism-spec", "prism-services"],
+        &[
+            "prism-types",
+            "prism-agents",
+            "prism-spec",
+            "prism-services",
+        ],
     ),
     (
         "prism-lifecycle",
@@ -30,7 +35,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ),
     (
         "prism-controllers",
-        &["prism-types", "prism-spec", "prism-state"],
+        &["prism-types", "prism-agents", "prism-spec", "prism-state"],
     ),
     (
         "prism-scheduler",

@@ -402,6 +402,44 @@ impl<'p> Cursor<'p> {
         }
     }
 
+    /// Appends any value as JSON, keeping the order of keys and the digits of numbers.
+    pub(crate) fn write_json(&self, out: &mut String) -> Result<(), SpecError> {
+        let string = |text: &str| serde_json::Value::from(text).to_string();
+        let is_integer =
+            |digits: &str| !digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit());
+        match &self.node.value {
+            Value::Null => out.push_str("null"),
+            Value::Text(text) => out.push_str(&string(text)),
+            Value::Long(text) => out.push_str(&string(&text.decoded())),
+            Value::Number(text) if is_integer(text.strip_prefix('-').unwrap_or(text)) => {
+                out.push_str(text)
+            }
+            Value::Number(_) | Value::Bool(..) => out.push_str(&self.json_scalar("a value")?),
+            Value::List(items) if items.is_empty() => out.push_str("[]"),
+            Value::List(_) | Value::Rows(_) => {
+                let mut separator = '[';
+                self.each("a list", "the list is empty", usize::MAX, |item| {
+                    out.push(std::mem::replace(&mut separator, ','));
+                    item.write_json(out)
+                })?;
+                out.push(']');
+            }
+            Value::Table(entries) => {
+                out.push('{');
+                for (index, entry) in entries.iter().enumerate() {
+                    if index > 0 {
+                        out.push(',');
+                    }
+                    out.push_str(&string(&entry.key));
+                    out.push(':');
+                    self.enter(entry).write_json(out)?;
+                }
+                out.push('}');
+            }
+        }
+        Ok(())
+    }
+
     /// A scalar, a list of such or nothing, as JSON text.
     pub(crate) fn json_value(&self, what: &str) -> Result<String, SpecError> {
         if self.is_null() {

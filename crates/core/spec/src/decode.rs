@@ -1,5 +1,6 @@
 //! Decodes a document tree into a draft spec, validating fields and applying defaults. Does no I/O.
 
+mod agent;
 mod attachments;
 mod common;
 mod exposure;
@@ -31,6 +32,7 @@ use crate::draft::UnresolvedJob;
 use crate::error::{SpecError, quoted};
 use crate::sandbox::SandboxSpec;
 
+pub(crate) use agent::agent;
 pub(crate) use service::host_name;
 pub(crate) use volumes::container_path;
 pub(crate) use workload::workload;
@@ -52,9 +54,7 @@ pub(crate) fn document(top: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
         return Err(top.error("this is a workload file; apply it with `prismctl workload apply`"));
     }
     if has("agent") {
-        return Err(
-            top.error("agent: is not supported in this version; use job:, sweep: or sandbox:")
-        );
+        return Err(top.error("this is an agent file; start it with `prismctl agent run`"));
     }
     match NOUNS.map(has) {
         [true, false, false] => job::job(top).map(DecodedSpec::Job),

@@ -1,9 +1,10 @@
-//! Parses and validates job, sweep, sandbox and workload specs, and expands them into tasks. The crate does no I/O: the CLI
+//! Parses and validates job, sweep, sandbox, workload and agent specs, and expands them into tasks. The crate does no I/O: the CLI
 //! passes in spec files, and the gateway passes in request bodies.
 
 #![forbid(unsafe_code)]
 
 mod after;
+mod agent;
 mod attachments;
 mod beam;
 mod best;
@@ -48,6 +49,7 @@ mod wire;
 mod workload;
 
 pub use after::{AfterCondition, after_target, required_target};
+pub use agent::{AgentDraft, AgentProgram, AgentSpec, parse_agent_draft, parse_agent_request};
 pub use attachments::{Attachments, NamedVolume, SecretUse};
 pub use beam::variable as parameter_variable;
 pub use best::BestRef;
@@ -61,13 +63,13 @@ pub use expand::{
 };
 pub use group::{GroupHistory, GroupMember};
 pub use instance::{
-    CAPABILITIES, ContainerOptions, ContainerSpec, ContentMount, ContentSource, CustomSpec,
-    DEFAULT_CAPABILITIES, DependencyCondition, DiskFormat, DiskLocation, DockerHostOptions,
-    DockerSpec, FieldChange, FileAccess, HealthCheck, HealthProbe, HealthSchedule, ImageDigest,
-    InstanceOrder, InstanceSpec, KindSpec, MacAddress, MicroVmSpec, MonitorChoice, PoolDisk,
-    ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs, RestartMode, RestartPolicy,
-    ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES, UlimitRange,
-    UnlimitedResources, VmDisk, VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec,
+    AgentIdentity, CAPABILITIES, ContainerOptions, ContainerSpec, ContentMount, ContentSource,
+    CustomSpec, DEFAULT_CAPABILITIES, DependencyCondition, DiskFormat, DiskLocation,
+    DockerHostOptions, DockerSpec, FieldChange, FileAccess, HealthCheck, HealthProbe,
+    HealthSchedule, ImageDigest, InstanceOrder, InstanceSpec, KindSpec, MacAddress, MicroVmSpec,
+    MonitorChoice, PoolDisk, ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs,
+    RestartMode, RestartPolicy, ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES,
+    UlimitRange, UnlimitedResources, VmDisk, VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec,
     WorkloadDependency, check_guest, image_volume_name, is_image_volume_of, monitor_overhead,
     vcpu_count, with_monitor_overhead,
 };

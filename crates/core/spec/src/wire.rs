@@ -1,5 +1,6 @@
 //! Specs in API requests: the spec file schema as JSON, with file contents inline.
 
+mod agent;
 pub(crate) mod instance;
 mod search;
 pub(crate) mod service;

@@ -85,7 +85,7 @@ fn kind_name(c: &Cursor<'_>, custom_kinds: &BTreeSet<String>) -> Result<String, 
 }
 
 /// Without a `name`, the kind depends on whether there is an image.
-fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec, SpecError> {
+pub(super) fn built_in(top: &Cursor<'_>, name: Option<&str>) -> Result<KindSpec, SpecError> {
     if name != Some(DockerSpec::KIND) {
         top.refuse(DOCKER_FIELDS, "this field needs kind: docker")?;
     }

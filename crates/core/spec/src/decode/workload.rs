@@ -82,7 +82,11 @@ pub(crate) fn workload(
     Ok(WorkloadDraft::new(spec, local, files, top.spot()))
 }
 
-fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpec, SpecError> {
+pub(super) fn instance(
+    top: &Cursor<'_>,
+    name: &Name,
+    kind: KindSpec,
+) -> Result<InstanceSpec, SpecError> {
     let attached = attachments(top, &kind)?;
     let is_vm = matches!(kind, KindSpec::Vm(_));
     let resources = match is_vm {
@@ -115,22 +119,24 @@ fn instance(top: &Cursor<'_>, name: &Name, kind: KindSpec) -> Result<InstanceSpe
         options: options::options(top, &kind)?,
         mounts: Vec::new(),
         fetch_only: false,
+        agent: None,
         resolved: ResolvedInputs::default(),
         kind,
     })
 }
 
 /// The client puts these into a tree, which records only whether a file is executable.
-fn uploaded_files(top: &Cursor<'_>) -> Result<Vec<FileDraft>, SpecError> {
+pub(super) fn uploaded_files(top: &Cursor<'_>) -> Result<Vec<FileDraft>, SpecError> {
     let files = files::files(top)?;
     if top.request {
-        let message = "a workload request cannot contain files: upload them to /contents and list them in `trees`";
+        let message =
+            "this request cannot contain files: upload them to /contents and list them in `trees`";
         top.refuse(&["files"], message)?;
     }
     for file in &files {
         if !matches!(file.mode, None | Some(0o644 | 0o755)) {
             let message =
-                "a workload's files can have mode 0644 or 0755; use `secrets` for a private file";
+                "uploaded files can have mode 0644 or 0755; use `secrets` for a private file";
             return Err(file.at.error(message));
         }
     }

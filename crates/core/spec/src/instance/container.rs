@@ -55,6 +55,7 @@ impl From<&SandboxSpec> for InstanceSpec {
             options: ContainerOptions::default(),
             mounts: Vec::new(),
             fetch_only: false,
+            agent: None,
             resolved: ResolvedInputs::default(),
             kind: match sandbox.isolation {
                 IsolationSpec::MicroVm => KindSpec::MicroVm(MicroVmSpec {

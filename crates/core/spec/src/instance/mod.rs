@@ -1,6 +1,7 @@
 //! The spec of an instance: one long-lived thing on one node. These types are encoded only with
 //! field names, never with postcard.
 
+mod agent;
 mod capabilities;
 mod compare;
 mod container;
@@ -31,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Attachments, ImageRef, Project, limits};
 
+pub use agent::AgentIdentity;
 pub use capabilities::{CAPABILITIES, DEFAULT_CAPABILITIES};
 pub use compare::FieldChange;
 pub use container::ContainerSpec;
@@ -112,6 +114,9 @@ pub struct InstanceSpec {
     /// The pinned image and secret versions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub resolved: ResolvedInputs,
+    /// Set if the instance is a run of an agent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub agent: Option<Box<AgentIdentity>>,
     /// Selects the driver and holds its settings.
     pub kind: KindSpec,
 }

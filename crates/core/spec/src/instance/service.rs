@@ -152,12 +152,12 @@ impl DependencyCondition {
 }
 
 impl InstanceSpec {
-    /// Whether the instance joins the service network. Replicas and hooks do by default, sandboxes
-    /// and custom kinds only if they ask for it, and prefetch instances never.
+    /// Whether the instance joins the service network. Replicas and hooks do by default, sandboxes,
+    /// agents and custom kinds only if they ask for it, and prefetch instances never.
     pub fn is_service_member(&self) -> bool {
         match &self.kind {
             _ if self.fetch_only || self.service.isolated => false,
-            _ if self.is_sandbox() => !self.attached.services.is_empty(),
+            _ if self.is_sandbox() || self.agent.is_some() => !self.attached.services.is_empty(),
             KindSpec::Process(_)
             | KindSpec::Container(_)
             | KindSpec::Vm(_)

@@ -7,7 +7,7 @@ use prism_types::Keyed;
 use super::WorkloadSpec;
 use crate::draft::{FileDraft, Program, UnresolvedJob, WorkDraft};
 use crate::error::{FieldLocation, quoted};
-use crate::{Backoff, ImageRef, IsolationSpec, JobSpec, LocalInputs, Work};
+use crate::{Backoff, ImageRef, InstanceSpec, IsolationSpec, JobSpec, LocalInputs, Work};
 
 /// A parsed workload file.
 #[derive(Debug)]
@@ -54,14 +54,19 @@ impl WorkloadSpec {
     /// # Errors
     /// Fails if the job still has `files`, because instances receive only trees.
     pub fn set_inputs(&mut self, inputs: &JobSpec) -> Result<(), String> {
+        Arc::make_mut(&mut self.instance).set_inputs(inputs)
+    }
+}
+
+impl InstanceSpec {
+    pub(crate) fn set_inputs(&mut self, inputs: &JobSpec) -> Result<(), String> {
         if let Some(file) = inputs.files.first() {
             return Err(format!("the file {} was not uploaded", quoted(&file.path)));
         }
-        let spec = Arc::make_mut(&mut self.instance);
-        spec.env.clone_from(&inputs.env);
-        spec.project.trees.clone_from(&inputs.project.trees);
-        spec.attached.paths.clone_from(&inputs.volumes);
-        spec.attached.volumes.clone_from(&inputs.attached.volumes);
+        self.env.clone_from(&inputs.env);
+        self.project.trees.clone_from(&inputs.project.trees);
+        self.attached.paths.clone_from(&inputs.volumes);
+        self.attached.volumes.clone_from(&inputs.attached.volumes);
         Ok(())
     }
 }

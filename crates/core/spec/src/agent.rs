@@ -1,0 +1,219 @@
+//! The validated agent spec, read from a file or an API request.
+
+use std::sync::Arc;
+
+use prism_agents::{AgentName, AgentRecord, Budget, Digest, NewAgent, Payload, Upgrade};
+use prism_types::{AgentId, Millis, is_default, named};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AgentIdentity, InstanceSpec, JobSpec, SpecError, UnresolvedJob, decode, document, wire,
+};
+
+/// Time between the stop signal and SIGKILL. Open steps have had their grace period by then, and
+/// the next run waits for the exit.
+const KILL_AFTER: Millis = Millis(2_000);
+
+/// A durable agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AgentSpec {
+    /// Unique in the namespace. Only an upgrade can name a sub-agent.
+    pub name: AgentName,
+    /// What to run.
+    pub program: AgentProgram,
+    /// The input, as JSON text.
+    pub input: Option<String>,
+    /// The method schemas, as JSON text.
+    pub methods: Option<String>,
+    /// Limits for the agent, its descendants and their jobs.
+    pub budget: Budget,
+}
+
+/// The part of a spec that agents share. It is stored once, by digest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentProgram {
+    /// The template for each run, without a name. An external agent uses only its namespace, labels and grace.
+    pub instance: Arc<InstanceSpec>,
+    /// Whether the program runs outside Prism.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub external: bool,
+    /// The scheduling priority.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub priority: i32,
+    /// Idle time after which the process is suspended. `None` keeps it running.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub idle_after: Option<Millis>,
+}
+
+/// A parsed agent file.
+#[derive(Debug)]
+pub struct AgentDraft {
+    /// The spec without `files`, `project`, `python` and `environments`.
+    pub spec: AgentSpec,
+    /// Those fields, as in [`crate::WorkloadDraft::inputs`].
+    pub inputs: UnresolvedJob,
+}
+
+/// Parses an agent file. `name` selects the format as in [`crate::parse_file`].
+///
+/// # Errors
+/// Returns the line and field of the first problem.
+pub fn parse_agent_draft(name: &str, bytes: &[u8]) -> Result<AgentDraft, SpecError> {
+    document::with_file(name, bytes, decode::agent)
+}
+
+/// Parses the body of `PUT /agents/{name}`.
+///
+/// # Errors
+/// Returns the position and field of the first problem.
+pub fn parse_agent_request(bytes: &[u8]) -> Result<AgentSpec, SpecError> {
+    wire::with_body(bytes, decode::agent).map(|draft| draft.spec)
+}
+
+impl AgentSpec {
+    /// The top-level fields of every agent.
+    pub const FIELDS: &[&str] = &[
+        "agent",
+        "name",
+        "namespace",
+        "labels",
+        "external",
+        "input",
+        "methods",
+        "budget",
+        "grace",
+    ];
+
+    /// The top-level fields that an external agent lacks.
+    pub const PROCESS_FIELDS: &[&str] = &[
+        "kind",
+        "image",
+        "entrypoint",
+        "command",
+        "args",
+        "user",
+        "workdir",
+        "env",
+        "files",
+        "project",
+        "python",
+        "environments",
+        "trees",
+        "resources",
+        "pids",
+        "devices",
+        "volumes",
+        "network",
+        "secrets",
+        "services",
+        "constraints",
+        "priority",
+        "idle_after",
+    ];
+
+    /// Takes the trees, volumes and environment from the prepared [`AgentDraft::inputs`].
+    ///
+    /// # Errors
+    /// Fails if the job still has `files`, because instances receive only trees.
+    pub fn set_inputs(&mut self, inputs: &JobSpec) -> Result<(), String> {
+        Arc::make_mut(&mut self.program.instance).set_inputs(inputs)
+    }
+
+    /// Identifies the request. Take it before pinning, so that a request still attaches after its
+    /// image tag has moved.
+    pub fn request_digest(&self) -> Digest {
+        digest(&(
+            &self.name,
+            &self.program,
+            &self.input,
+            &self.methods,
+            self.budget,
+        ))
+    }
+
+    /// The agent to create from a pinned spec. The caller stores payloads that are blobs.
+    pub fn to_new_agent(&self, id: AgentId, request: Digest) -> NewAgent {
+        NewAgent {
+            id,
+            namespace: self.program.instance.namespace.clone(),
+            name: self.name.clone(),
+            request,
+            program: self.program.digest(),
+            external: self.program.external,
+            grace: self.program.grace(),
+            input: self.input.as_deref().map(Payload::of),
+            methods: self.methods.as_deref().map(Payload::of),
+            budget: self.budget,
+        }
+    }
+
+    /// The upgrade to a pinned spec. The caller stores payloads that are blobs.
+    pub fn to_upgrade(&self, request: Digest) -> Upgrade {
+        Upgrade {
+            request,
+            program: self.program.digest(),
+            grace: self.program.grace(),
+            methods: self.methods.as_deref().map(Payload::of),
+        }
+    }
+}
+
+impl AgentProgram {
+    /// The key under which the program is stored.
+    pub fn digest(&self) -> Digest {
+        digest(self)
+    }
+
+    /// Equal for programs that need the same quota and fit the same nodes.
+    pub fn placement_digest(&self) -> Digest {
+        let spec = &*self.instance;
+        let image = (
+            spec.image(),
+            spec.resolved.local_image,
+            spec.needs_staging(),
+        );
+        digest(&(
+            &spec.namespace,
+            spec.resources,
+            spec.requests,
+            &spec.attached,
+            image,
+        ))
+    }
+
+    /// Time for open steps before a stop, and for cleanup.
+    pub fn grace(&self) -> Millis {
+        self.instance.grace.unwrap_or(Millis(30_000))
+    }
+
+    /// The spec of the run that has this fence.
+    pub fn for_run(&self, agent: &AgentRecord, fence: u64) -> InstanceSpec {
+        let (mut spec, child) = ((*self.instance).clone(), agent.entry.as_deref());
+        if let Some(child) = child.filter(|child| !child.command.is_empty())
+            && let Some(program) = spec.program_mut()
+        {
+            program.command = Some(child.command.clone());
+            program.args = None;
+        }
+        spec.grace = Some(self.grace().min(KILL_AFTER));
+        spec.agent = Some(Box::new(AgentIdentity {
+            id: agent.id,
+            name: agent.name.clone(),
+            fence,
+            entry: child
+                .and_then(|child| child.entry.as_deref())
+                .map(str::to_owned),
+            directory: agent.directory,
+            idle_after: self.idle_after,
+        }));
+        spec
+    }
+}
+
+fn digest(value: &impl Serialize) -> Digest {
+    Digest::of(
+        &named::append(value, Vec::new())
+            .expect("specs contain only types that MessagePack supports"),
+    )
+}

@@ -1,0 +1,180 @@
+//! Decodes an agent spec. The program's fields are those of a workload.
+
+use std::sync::Arc;
+
+use prism_agents::limits::{NAME_BYTES_MAX, PAYLOAD_MAX};
+use prism_agents::{AgentName, Budget};
+use prism_types::{Millis, Name};
+
+use super::{common, kind, project, workload};
+use crate::cursor::Cursor;
+use crate::error::{SpecError, quoted};
+use crate::{
+    AgentDraft, AgentProgram, AgentSpec, ContainerSpec, InstanceSpec, KindSpec, ProcessSpec,
+    ProgramSpec, RestartPolicy, WorkloadDraft, WorkloadSpec, limits,
+};
+
+const IDLE_AFTER_DEFAULT: Millis = Millis(5_000);
+
+pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
+    let (name, root) = name(top)?;
+    top.only(
+        "a table of agent fields",
+        &[AgentSpec::FIELDS, AgentSpec::PROCESS_FIELDS].concat(),
+    )?;
+    let external = top.optional("external", |c| c.truth())? == Some(true);
+    let instance = Arc::new(instance(top, &root, external)?);
+    let spec = AgentSpec {
+        name,
+        program: AgentProgram {
+            instance: Arc::clone(&instance),
+            external,
+            priority: common::priority(top)?,
+            idle_after: top
+                .optional("idle_after", idle_after)?
+                .unwrap_or(Some(IDLE_AFTER_DEFAULT)),
+        },
+        input: top.optional("input", payload)?,
+        methods: top.optional("methods", methods)?,
+        budget: top.optional("budget", budget)?.unwrap_or_default(),
+    };
+    let (local, files) = (project::local(top)?, workload::uploaded_files(top)?);
+    let inputs = WorkloadDraft::new(
+        WorkloadSpec::new(root, 1, instance),
+        local,
+        files,
+        top.spot(),
+    )
+    .inputs;
+    Ok(AgentDraft { spec, inputs })
+}
+
+/// Returns the full name and its first segment.
+fn name(top: &Cursor<'_>) -> Result<(AgentName, Name), SpecError> {
+    let c = match (top.get("agent"), top.get("name")) {
+        (Some(_), Some(c)) => Err(c.error("the name is set twice: use either agent or name")),
+        (Some(c), None) | (None, Some(c)) => Ok(c),
+        (None, None) => Err(top.error("expected agent: at the top level, followed by a name")),
+    }?;
+    let text = c.scalar("a name of a-z, 0-9 and -", 4_096)?;
+    let root = text.split_once('/').map_or(text, |(root, _)| root);
+    Ok((
+        text.parse::<AgentName>()
+            .map_err(|why| c.error(why.message))?,
+        root.parse::<Name>()
+            .map_err(|why| c.error(why.to_string()))?,
+    ))
+}
+
+fn instance(top: &Cursor<'_>, name: &Name, external: bool) -> Result<InstanceSpec, SpecError> {
+    let kind = if external {
+        top.refuse(
+            AgentSpec::PROCESS_FIELDS,
+            "Prism starts no process for an external agent; remove this field",
+        )?;
+        KindSpec::Process(ProcessSpec {
+            program: ProgramSpec::default(),
+            pids: limits::WORKLOAD_PIDS_DEFAULT,
+        })
+    } else {
+        kind::built_in(top, top.optional("kind", kind_name)?)?
+    };
+    let mut spec = workload::instance(top, name, kind)?;
+    spec.name = None;
+    spec.restart = RestartPolicy::default();
+    if let Some(program) = spec.program_mut() {
+        // Only the leader restarts an agent, and only its directory outlives a run.
+        program.ignore_image_health = true;
+        program.ignore_image_volumes = true;
+    }
+    let attached = &spec.attached;
+    let reserved = (attached.paths.iter().map(|volume| ("volumes", &volume.at)))
+        .chain(
+            attached
+                .volumes
+                .iter()
+                .map(|volume| ("volumes", &volume.at)),
+        )
+        .chain(
+            attached
+                .secrets
+                .iter()
+                .filter_map(|secret| Some(("secrets", secret.file.as_ref()?))),
+        )
+        .find(|(_, at)| *at == "/agent" || at.starts_with("/agent/"));
+    match reserved {
+        Some((field, at)) => Err(top.error_below(
+            field,
+            format!(
+                "{} is in the agent's own directory; use a path outside /agent",
+                quoted(at)
+            ),
+        )),
+        None => Ok(spec),
+    }
+}
+
+fn kind_name(c: &Cursor<'_>) -> Result<&'static str, SpecError> {
+    match c.text("process or container", 64)? {
+        ProcessSpec::KIND => Ok(ProcessSpec::KIND),
+        ContainerSpec::KIND => Ok(ContainerSpec::KIND),
+        other => Err(c.error(format!(
+            "an agent cannot have the kind {}; use process or container",
+            quoted(other)
+        ))),
+    }
+}
+
+fn idle_after(c: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
+    match c.as_text() {
+        Some("never") => Ok(None),
+        _ => c.duration().map(Some),
+    }
+}
+
+fn payload(c: &Cursor<'_>) -> Result<String, SpecError> {
+    let mut json = String::new();
+    c.write_json(&mut json)?;
+    match json.len() as u64 {
+        ..=PAYLOAD_MAX => Ok(json),
+        size => Err(c.error(format!("{size} bytes of JSON; the limit is {PAYLOAD_MAX}"))),
+    }
+}
+
+fn methods(table: &Cursor<'_>) -> Result<String, SpecError> {
+    for entry in table.entries("a table of methods")? {
+        let method = table.enter(entry);
+        if !(1..=NAME_BYTES_MAX).contains(&entry.key.len()) || entry.key.contains(char::is_control)
+        {
+            return Err(method.error(format!(
+                "a method name has 1 to {NAME_BYTES_MAX} bytes and no control characters"
+            )));
+        }
+        method.only(
+            "a table with the schemas `input` and `output`",
+            &["input", "output"],
+        )?;
+    }
+    payload(table)
+}
+
+fn budget(table: &Cursor<'_>) -> Result<Budget, SpecError> {
+    table.only(
+        "a table of limits",
+        &["cpu_time", "wall_time", "tokens", "cost"],
+    )?;
+    let time = |c: &Cursor<'_>| match c.duration()? {
+        Millis(0) => Err(c.error("expected a duration above 0; omit the field for no limit")),
+        length => Ok(length),
+    };
+    Ok(Budget {
+        cpu_time: table.optional("cpu_time", time)?,
+        wall_time: table.optional("wall_time", time)?,
+        tokens: table
+            .optional("tokens", |c| c.whole(1, i64::MAX))?
+            .map(i64::unsigned_abs),
+        cost: table
+            .optional("cost", |c| c.number(1e-6, 1e9))?
+            .map(|cost| (cost * 1e6).round() as u64),
+    })
+}

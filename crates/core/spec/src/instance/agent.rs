@@ -1,0 +1,26 @@
+//! The identity of one run of an agent.
+
+use prism_agents::{AgentName, BlobRef};
+use prism_types::{AgentId, Millis, is_default};
+use serde::{Deserialize, Serialize};
+
+/// Marks an instance as the process of an agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentIdentity {
+    /// The agent.
+    pub id: AgentId,
+    /// The agent's full name.
+    pub name: AgentName,
+    /// The fencing token, which rises with each run.
+    pub fence: u64,
+    /// The entry point of a sub-agent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub entry: Option<String>,
+    /// The directory version that the run starts from. `None` is an empty directory.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory: Option<BlobRef>,
+    /// Idle time after which the process is suspended. `None` keeps it running.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub idle_after: Option<Millis>,
+}

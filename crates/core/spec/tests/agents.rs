@@ -1,0 +1,58 @@
+//! Agent files and requests.
+
+use prism_spec::{AgentSpec, SpecError, parse_agent_draft, parse_agent_request};
+
+fn parse(text: &str) -> Result<AgentSpec, SpecError> {
+    parse_agent_draft("agent.yaml", text.as_bytes()).map(|draft| draft.spec)
+}
+
+#[test]
+fn a_request_parses_back_to_its_spec() {
+    for fields in [
+        "command: [run]",
+        "external: true\ngrace: 1m\nlabels: {a: b}",
+        "image: python\nidle_after: never\npriority: 3\nsecrets: [key]\nnetwork: internet\nservices: [db]",
+        "command: run\nbudget: {cpu_time: 1h, tokens: 9, cost: 0.07}\nmethods: {ask: {input: {type: string}}}",
+    ] {
+        let spec = parse(&format!("agent: a\n{fields}")).unwrap();
+        assert_eq!(
+            parse_agent_request(spec.to_request().as_bytes()).unwrap(),
+            spec
+        );
+    }
+}
+
+#[test]
+fn the_input_keeps_its_key_order_and_digits() {
+    let input = r#"{"z":-123456789012345678901234567890,"a":[1.10,0,null,"\u0000",[],{}]}"#;
+    let spec = parse(&format!("agent: a\ncommand: x\ninput: {input}")).unwrap();
+    let sent = parse_agent_request(spec.to_request().as_bytes()).unwrap();
+    assert_eq!(sent.input.as_deref(), Some(input));
+}
+
+#[test]
+fn the_program_excludes_the_name_input_and_budget() {
+    let first = parse("agent: a\ncommand: x\ninput: 1").unwrap();
+    let second = parse("agent: b\ncommand: x\nbudget: {tokens: 5}").unwrap();
+    assert_eq!(first.program.digest(), second.program.digest());
+    assert_ne!(first.request_digest(), second.request_digest());
+}
+
+#[test]
+fn an_error_names_its_field() {
+    for (line, field) in [
+        ("kind: microvm", "kind"),
+        ("external: true", "command"),
+        ("budget: {cost: -1}", "budget.cost"),
+        ("budget: {wall_time: 0}", "budget.wall_time"),
+        ("methods: {ask: {inptu: {}}}", "methods.ask"),
+        ("volumes: [{name: v, at: /agent/data}]", "volumes"),
+    ] {
+        assert_eq!(
+            parse(&format!("agent: a\ncommand: x\n{line}"))
+                .unwrap_err()
+                .field,
+            field
+        );
+    }
+}

@@ -50,6 +50,7 @@ const ROUTES: &[(&str, &str)] = &[
     ("GET", "/api/v1/sandboxes/{}"),
     ("DELETE", "/api/v1/sandboxes/{}"),
     ("GET", "/api/v1/nodes/{}"),
+    ("GET", "/api/v1/agents/{}"),
     ("DELETE", "/api/v1/tokens/{}"),
     ("GET", "/api/v1/explain/{}"),
 ];

@@ -1,5 +1,6 @@
 //! The fuzz targets and their seed inputs.
 
+mod agents;
 mod archives;
 mod records;
 mod resumes;
@@ -31,6 +32,8 @@ pub const PARSERS: &[Parser] = &[
     texts::SWEEP,
     texts::SANDBOX,
     texts::WORKLOAD,
+    agents::SPEC,
+    agents::CALL,
     texts::BODIES,
     texts::WORDS,
     texts::METRICS,

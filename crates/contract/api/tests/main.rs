@@ -4,6 +4,7 @@
 
 mod schema;
 
+mod agents;
 mod openapi;
 mod submissions;
 mod table;

@@ -54,6 +54,7 @@ fn a_fuzzer_finds_no_answer_that_is_not_described() {
     without_network(
         r#"box; answers 200 sandboxes/box/exec -d '{"id": "first", "argv": ["echo"]}'
 answers 201 sweeps -d '{"sweep": "box", "command": "printf \"{\\\"n\\\": %s}\" {x}; exit {x}", "space": {"x": [0, 1]}, "objective": {"minimize": "n"}}'; over box
+answers 200 agents/box -X PUT -d '{"agent": "box", "external": true}'
 export reader=$(prismctl token create reader --role viewer)
 fuzz() {
     $tools/bin/schemathesis --config-file $here/schemathesis.toml run http://$address/openapi.json -H "authorization: Bearer $token" --seed 1 -n 8 --no-shrink \

@@ -8,6 +8,30 @@ api, session = os.environ["api"], requests.Session()
 session.headers["authorization"] = "Bearer " + os.environ["token"]
 node = session.get(api + "/nodes").json()["items"][0]["name"]
 paths = session.get(api + "/openapi.json").json()["paths"]
+
+
+def agent_url(path, operation):
+    """Brings an agent into the state that the operation's example needs."""
+    url = api + path.removeprefix("/api/v1")
+    if operation in ("AgentPut", "AgentUpgrade") or "/agents/" not in path:
+        return url.format(name="nap", key="plan")
+    name, approval = operation.lower(), None
+    agent = f"{api}/agents/{name}"
+    session.put(agent, json={"agent": name, "external": True}).raise_for_status()
+    fence = f"?fence={session.post(agent + '/start').json()['fence']}"
+    if operation == "AgentResume":
+        session.post(agent + "/pause")
+    if operation in ("AgentFinish", "AgentWait"):
+        session.post(agent + "/step" + fence, json={"name": "search"})
+    if operation == "AgentWait":
+        session.post(agent + "/finish" + fence, json={"name": "search", "result": 3})
+    if operation == "AgentApprove":
+        session.post(agent + "/step" + fence, json={"name": "ask", "approval": {"prompt": "Pay?"}, "wait": False})
+        approval = session.get(agent).json()["approvals"][0]["id"]
+    takes_fence = any(parameter["name"] == "fence" for parameter in paths[path]["post"]["parameters"])
+    return url.format(name=name, id=approval) + (fence if takes_fence and operation != "AgentStart" else "")
+
+
 # A node that is drained runs nothing.
 for path in sorted(paths, key=lambda path: "drain" in path):
     for method, operation in paths[path].items():
@@ -21,7 +45,10 @@ for path in sorted(paths, key=lambda path: "drain" in path):
                 terminal = {"argv": ["sleep", "600"], "tty": {"rows": 9, "columns": 9}}
                 names["exec"] = session.post(api + parent + "/exec", json=terminal).json()["id"]
             name = "clock" if is_workload else body["example"]["job"] if "/schedules/" in path else "it"
-            url = api + path.removeprefix("/api/v1").format(id=names.get(operation["tags"][0]), name=name, exec=names.get("exec"))
+            if operation["tags"] == ["agents"]:
+                url = agent_url(path, operation["operationId"])
+            else:
+                url = api + path.removeprefix("/api/v1").format(id=names.get(operation["tags"][0]), name=name, exec=names.get("exec"))
             answer = session.request(method, url, json=body["example"])
             if not answer.ok:
                 print(operation["operationId"], answer.text)

@@ -30,7 +30,7 @@ pub fn openapi(version: &str) -> Value {
         "info": {
             "title": "Prism",
             "version": version,
-            "description": "Run jobs, parameter sweeps, sandboxes and workloads on your own machines.",
+            "description": "Run jobs, parameter sweeps, sandboxes, workloads and agents on your own machines.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "/"}],

@@ -131,6 +131,26 @@ pub(super) fn example(op: Op) -> Value {
         Op::ContentMissing => json!({"sha256": ["0".repeat(64)]}),
         Op::VolumePut => json!({"size": "1Gi"}),
         Op::WebhookPut => json!({"url": "https://ci.example/prism", "events": ["job.failed"]}),
+        _ => agent_example(op),
+    }
+}
+
+fn agent_example(op: Op) -> Value {
+    match op {
+        Op::AgentPut => json!({"agent": "nap", "command": ["sleep", "600"]}),
+        Op::AgentUpgrade => json!({"agent": "nap", "command": ["sleep", "900"]}),
+        Op::AgentResume => json!({"budget": {"cost": 20}}),
+        Op::AgentSend | Op::TopicPublish => json!({"body": {"focus": "tides"}}),
+        Op::AgentCallCreate => json!({"method": "review", "body": {"draft": 2}}),
+        Op::AgentApprove => json!({"approve": true, "comment": "within the limit"}),
+        Op::SharedKeyPut => json!({"value": {"phase": 1}, "if_version": 0}),
+        Op::AgentStart => json!({"methods": {"review": {"input": {"type": "object"}}}}),
+        Op::AgentStep => json!({"name": "search", "input": "tides", "on_crash": "retry"}),
+        Op::AgentFinish => json!({"name": "search", "result": 3, "usage": {"tokens": 120}}),
+        Op::AgentWait => json!({"steps": ["search"], "timeout": "10s"}),
+        Op::AgentStash => json!({"number": 1, "state": {"page": 2}}),
+        Op::AgentComplete => json!({"result": {"sources": 3}}),
+        Op::AgentFail => json!({"message": "no source was found"}),
         _ => json!({}),
     }
 }

@@ -164,6 +164,11 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .query(&[
         WITHIN,
+        param(
+            "node",
+            ParamKind::Text,
+            "ID of the node whose runs to read. Default: the node of the last run",
+        ),
         STREAM,
         OFFSET,
         TAIL_BYTES,

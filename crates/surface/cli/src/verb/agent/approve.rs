@@ -2,13 +2,13 @@
 
 use clap::Args;
 use prism_api::Op;
-use prism_api::agent::{AgentView, ApprovalAnswer, ApprovalView};
+use prism_api::agent::{AgentView, ApprovalAnswer};
 use prism_types::Reason;
 
 use super::{advice, get, show};
 use crate::exit::Failure;
 use crate::output::CliOutput;
-use crate::server::{Server, typed};
+use crate::server::Server;
 
 /// Approve or deny an agent's request.
 #[derive(Args, Debug)]
@@ -37,12 +37,12 @@ pub(super) async fn run(
         comment: args.comment,
     };
     let answer = server
-        .ask(get::request(Op::AgentApprove, &agent).at(id).json(&body))
+        .ask(get::request(Op::AgentApprove, &agent).at(&id).json(&body))
         .await?;
-    let ApprovalView {
-        outcome, prompt, ..
-    } = typed(&answer)?;
-    show::confirm(&answer, &format!("{outcome}: {prompt}"), out)
+    let outcome = if args.deny { "denied" } else { "approved" };
+    let request = agent.approvals.iter().find(|request| request.id == id);
+    let subject = request.map_or(&id, |request| &request.prompt);
+    show::confirm(&answer, &format!("{outcome}: {subject}"), out)
 }
 
 fn only_pending(agent: &AgentView) -> Result<String, Failure> {
@@ -62,6 +62,7 @@ fn only_pending(agent: &AgentView) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use prism_api::Described;
+    use prism_api::agent::ApprovalView;
 
     use super::*;
 

@@ -35,6 +35,7 @@ pub(super) async fn run(args: &PlanArgs, server: &Server, out: &CliOutput) -> Re
     let workloads = server.client().workloads();
     let request = async || workloads.plan(name, &body, args.file.options()).await;
     let plan = file
+        .source
         .send(request, TimeLimit::start(args.time_limit), &server, out)
         .await?;
     out.doc(&json!(plan), || fields(&plan))

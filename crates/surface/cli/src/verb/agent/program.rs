@@ -25,6 +25,8 @@ use crate::{missing_files, spec_file};
 
 /// An agent file, or a name with a command and its settings.
 #[derive(Args, Debug)]
+#[command(mut_arg("publish", |flag| flag.hide(true)))]
+#[command(mut_arg("image_settings", |flag| flag.hide(true)))]
 pub struct ProgramArgs {
     /// Agent file, a directory with agent.yaml, or - for standard input; with a command or --image, the agent's name
     #[arg(value_name = "FILE|NAME")]
@@ -83,8 +85,7 @@ impl ProgramArgs {
         let server = upload_inputs(&mut inputs, server).await?;
         spec.set_inputs(&inputs.spec).map_err(Failure::defect)?;
         let mut fields: BTreeMap<String, Json> =
-            serde_json::from_str(&spec.to_request().to_string())
-                .map_err(|e| Failure::defect(e.to_string()))?;
+            serde_json::from_str(&spec.to_request()).map_err(|e| Failure::defect(e.to_string()))?;
         let name = self
             .name
             .as_ref()

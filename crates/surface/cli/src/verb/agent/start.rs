@@ -55,7 +55,7 @@ pub(super) async fn run(args: &StartArgs, server: &Server, out: &CliOutput) -> C
     }
     let limit = TimeLimit::start(args.time_limit);
     let answer = spec.send(Op::AgentPut, limit, out).await.map_err(|e| match e.reason() {
-        Some(Reason::Conflict) => e.next("use `prismctl agent upgrade` to continue with the new program, or `prismctl agent rm` to start over"),
+        Some(Reason::Conflict) => e.next("follow it with `prismctl agent logs -f`, replace its program with `prismctl agent upgrade`, or start over after `prismctl agent rm`"),
         _ => e,
     })?;
     let AgentApplied { created, agent } = typed(&answer)?;

@@ -46,6 +46,7 @@ const WITHIN: &[(&str, &[&str])] = &[
         "prism-stack",
         &["prism-types", "prism-spec", "prism-compose"],
     ),
+    ("prism-checkpoint", &["prism-sys"]),
     ("prism-router", &["prism-sys"]),
     (
         "prism-proxy",

@@ -66,7 +66,7 @@ impl FromStr for Digest {
 /// Content that the servers keep outside the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlobRef {
-    /// The content's digest.
+    /// The digest of the content or, if it has [parts](Self::parts), of their joined digests.
     #[serde(rename = "h")]
     pub sha256: Digest,
     /// The content's size in bytes.
@@ -86,12 +86,38 @@ pub enum BlobKind {
 }
 
 impl BlobRef {
+    /// The largest part, and the largest blob that is stored whole.
+    pub const MAX_PART: usize = 64 << 10;
+    /// The smallest part, except for a blob's last.
+    pub const MIN_PART: usize = 16 << 10;
+
     /// The reference to `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
+        let list = Vec::from_iter(Self::parts(bytes).flat_map(|part| Digest::of(part).0));
         Self {
-            sha256: Digest::of(bytes),
+            sha256: Digest::of(if list.is_empty() { bytes } else { &list }),
             size: bytes.len() as u64,
         }
+    }
+
+    /// Cuts a large blob by a rolling hash, so that an insertion changes few parts. A small blob
+    /// has none.
+    pub fn parts(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let mut rest = if bytes.len() > Self::MAX_PART {
+            bytes
+        } else {
+            &[]
+        };
+        std::iter::from_fn(move || {
+            let (end, mut hash) = (rest.len().min(Self::MAX_PART), 0_u64);
+            let cut = (Self::MIN_PART..end).find(|at| {
+                let mixed = (u64::from(rest[*at]) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+                hash = (hash << 1).wrapping_add(mixed);
+                hash >> 50 == 0
+            });
+            rest.split_off(..cut.unwrap_or(end))
+                .filter(|part| !part.is_empty())
+        })
     }
 }
 

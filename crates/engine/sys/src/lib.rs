@@ -30,6 +30,7 @@ pub mod tun;
 pub mod unforked;
 pub mod vfork;
 pub mod virtualization;
+pub mod writeback;
 
 use std::io;
 

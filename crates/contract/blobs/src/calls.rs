@@ -1,0 +1,54 @@
+//! The messages between workers, the leader and the servers' stores. All are idempotent.
+
+use prism_types::Name;
+use serde::{Deserialize, Serialize};
+
+use crate::{Object, ObjectId};
+
+/// An operation on one namespace. A store applies it to its disk, and the leader to the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BlobRequest {
+    /// Stores one batch durably.
+    Put(Vec<Object>),
+    /// Reads one batch. A store omits the objects that it lacks, and the leader fails.
+    Get(Vec<ObjectId>),
+    /// Postpones the collection of objects, and returns those that are not stored durably.
+    Touch(Vec<ObjectId>),
+}
+
+/// A call from the leader to one server's store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BlobCall {
+    /// An operation on a namespace.
+    Request(Name, BlobRequest),
+    /// Lists the namespaces that may have objects.
+    Namespaces,
+    /// Lists a page of objects in order, after the given one.
+    List(Name, Option<ObjectId>),
+    /// Removes the objects that were not stored or touched since they were listed.
+    Remove(Name, Vec<ListedObject>),
+}
+
+/// An object in a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ListedObject {
+    /// The object.
+    pub id: ObjectId,
+    /// Changes whenever the object is stored or touched.
+    pub stamp: i64,
+}
+
+/// The response to a [`BlobRequest`] or a [`BlobCall`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BlobAnswer {
+    /// Success with no data.
+    Done,
+    /// Verified objects, in the requested order.
+    Objects(Vec<Object>),
+    /// The response to [`BlobRequest::Touch`].
+    Missing(Vec<ObjectId>),
+    /// The response to [`BlobCall::Namespaces`].
+    Namespaces(Vec<Name>),
+    /// A page of objects, and whether another follows.
+    Page(Vec<ListedObject>, bool),
+}

@@ -1,0 +1,32 @@
+//! Storage for the agent data that stays out of the cluster state: large payloads, archived
+//! journals and directory versions.
+//!
+//! Servers store *objects* of at most 64 KiB by namespace and digest. A *blob* is one object, or an
+//! object that lists the blob's parts. A *directory version* is a blob that holds a [`Manifest`].
+//! This crate has the formats, the calls and the leader's logic. It opens no files.
+
+#![forbid(unsafe_code)]
+
+mod calls;
+mod collection;
+mod error;
+mod layout;
+mod manifest;
+mod pins;
+mod quorum;
+mod replicated;
+mod roots;
+
+pub use calls::{BlobAnswer, BlobCall, BlobRequest, ListedObject};
+pub use error::BlobError;
+pub use layout::{
+    BATCH_BYTES, BATCH_OBJECTS, FULL_BATCH, MAX_BLOB_BYTES, OBJECT_BYTES, Object, ObjectId,
+    TOUCH_BATCH, batches, join, parts, split,
+};
+pub use manifest::{
+    Entry, EntryKind, FileContent, MAX_DIRECTORY_BYTES, MAX_ENTRIES, MAX_PATH_BYTES, Manifest,
+    SAVED_MODE_BITS,
+};
+pub use prism_agents::BlobRef;
+pub use replicated::{BlobCluster, BlobLedger, ReplicatedBlobs, ServerSet};
+pub use roots::{LiveRoots, Root};

@@ -1,0 +1,171 @@
+//! The file list of a directory version: a format byte, then the entries in postcard.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{BlobError, OBJECT_BYTES, ObjectId};
+
+/// The most files, directories and links in a version.
+pub const MAX_ENTRIES: usize = 20_000;
+/// The largest total size of a version's files. Holes count.
+pub const MAX_DIRECTORY_BYTES: u64 = 1 << 30;
+/// The longest path or link target, as in Linux.
+pub const MAX_PATH_BYTES: usize = 4095;
+/// Set-ID bits are dropped, because the daemon may restore files as root.
+pub const SAVED_MODE_BITS: u32 = 0o1777;
+
+const FORMAT: u8 = 1;
+
+/// The contents of a directory version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Sorted by path, so a directory precedes its contents. The root has no entry.
+    pub entries: Vec<Entry>,
+}
+
+/// A file, directory or link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// Relative to the root, and not always UTF-8.
+    pub path: Vec<u8>,
+    /// Permission bits.
+    pub mode: u32,
+    /// Modification time in Unix seconds and nanoseconds.
+    pub modified: (i64, u32),
+    /// The type and content.
+    pub kind: EntryKind,
+}
+
+/// The type and content of an [`Entry`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EntryKind {
+    /// A directory.
+    Directory,
+    /// A regular file.
+    File(FileContent),
+    /// A symbolic link and its target, which Prism never follows.
+    Symlink(Vec<u8>),
+    /// Another name of the earlier file with this index.
+    HardLink(u32),
+}
+
+/// The content of a regular file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileContent {
+    /// Length in bytes.
+    pub size: u64,
+    /// One object for every [`OBJECT_BYTES`]. `None` stands for zeros.
+    pub chunks: Vec<Option<ObjectId>>,
+}
+
+impl FileContent {
+    /// The object, offset and length of each chunk that is not all zeros.
+    pub fn stored_chunks(&self) -> impl Iterator<Item = (ObjectId, u64, usize)> {
+        let offsets = (0..self.size).step_by(OBJECT_BYTES);
+        self.chunks.iter().zip(offsets).filter_map(|(id, offset)| {
+            let length = (self.size - offset).min(OBJECT_BYTES as u64);
+            Some(((*id)?, offset, length as usize))
+        })
+    }
+}
+
+impl Manifest {
+    /// Returns the index of the entry at `path`.
+    pub fn position(&self, path: &[u8]) -> Option<usize> {
+        self.entries
+            .binary_search_by(|entry| entry.path[..].cmp(path))
+            .ok()
+    }
+
+    /// Returns the regular file at `path`.
+    pub fn file(&self, path: &[u8]) -> Option<&FileContent> {
+        let at = self.position(path)?;
+        match self.entries[at].kind {
+            EntryKind::HardLink(first) => self.content(first as usize),
+            _ => self.content(at),
+        }
+    }
+
+    /// Returns the content of the entry with this index, if it is an [`EntryKind::File`].
+    pub fn content(&self, at: usize) -> Option<&FileContent> {
+        match &self.entries.get(at)?.kind {
+            EntryKind::File(content) => Some(content),
+            _ => None,
+        }
+    }
+
+    /// The chunks of all files.
+    pub fn objects(&self) -> HashSet<ObjectId> {
+        let files = (0..self.entries.len()).filter_map(|at| self.content(at));
+        files
+            .flat_map(|file| file.chunks.iter().flatten().copied())
+            .collect()
+    }
+
+    /// Encodes the manifest.
+    pub fn encode(&self) -> Bytes {
+        postcard::to_extend(self, vec![FORMAT])
+            .expect("lists and numbers always encode")
+            .into()
+    }
+
+    /// Decodes a manifest and checks that restoring it stays within the root and the limits.
+    ///
+    /// # Errors
+    /// `Invalid`.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BlobError> {
+        let invalid =
+            |why: &str| BlobError::Invalid(format!("the saved directory is invalid: {why}"));
+        let [FORMAT, body @ ..] = bytes else {
+            return Err(invalid("this version of Prism does not know its format"));
+        };
+        if postcard::from_bytes::<usize>(body).is_ok_and(|count| count > MAX_ENTRIES) {
+            return Err(invalid("it has too many files"));
+        }
+        let manifest: Self = postcard::from_bytes(body).map_err(|e| invalid(&e.to_string()))?;
+        let mut total = 0_u64;
+        for at in 0..manifest.entries.len() {
+            total = total.saturating_add(manifest.content(at).map_or(0, |file| file.size));
+            if total > MAX_DIRECTORY_BYTES {
+                return Err(invalid("it is too large"));
+            }
+            if !manifest.has_valid_path(at) || !manifest.has_valid_content(at) {
+                return Err(invalid(&format!("entry {at} is malformed")));
+            }
+        }
+        Ok(manifest)
+    }
+
+    fn has_valid_path(&self, at: usize) -> bool {
+        let path = &self.entries[at].path;
+        let mut halves = path.rsplitn(2, |byte| *byte == b'/');
+        let is_directory = |at: usize| self.entries[at].kind == EntryKind::Directory;
+        is_path(path)
+            && (at == 0 || self.entries[at - 1].path < *path)
+            && !matches!(halves.next(), Some(b"" | b"." | b".."))
+            && halves
+                .next()
+                .is_none_or(|parent| self.position(parent).is_some_and(is_directory))
+    }
+
+    fn has_valid_content(&self, at: usize) -> bool {
+        let entry = &self.entries[at];
+        let is_valid = match &entry.kind {
+            EntryKind::Directory => true,
+            EntryKind::File(file) => {
+                file.chunks.len() as u64 == file.size.div_ceil(OBJECT_BYTES as u64)
+            }
+            EntryKind::Symlink(target) => is_path(target),
+            EntryKind::HardLink(first) => {
+                (*first as usize) < at && self.content(*first as usize).is_some()
+            }
+        };
+        is_valid && entry.mode & !SAVED_MODE_BITS == 0 && entry.modified.1 < 1_000_000_000
+    }
+}
+
+fn is_path(path: &[u8]) -> bool {
+    (1..=MAX_PATH_BYTES).contains(&path.len()) && !path.contains(&0)
+}

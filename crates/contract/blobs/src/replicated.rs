@@ -1,0 +1,205 @@
+//! The leader's interface to blobs, archives and directory versions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prism_types::{Name, NodeId};
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::collection::CollectorState;
+use crate::pins::ObjectPins;
+use crate::roots::{decode_archive, encode_archive};
+use crate::{
+    BlobAnswer, BlobCall, BlobError, BlobRef, FULL_BATCH, FileContent, LiveRoots, Manifest,
+    OBJECT_BYTES, ObjectId, Root, join, parts, split,
+};
+
+/// Batches kept in memory for slow servers after a majority has them.
+const TRAILING_WRITES: usize = 32;
+
+/// The cluster's servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ServerSet {
+    /// The reachable ones, nearest first.
+    pub connected: Vec<NodeId>,
+    /// How many there are, including offline ones.
+    pub total: usize,
+}
+
+impl ServerSet {
+    pub(crate) fn majority(&self) -> usize {
+        self.total / 2 + 1
+    }
+}
+
+/// The cluster as the leader sees it.
+pub trait BlobCluster: Send + Sync {
+    /// Returns the servers.
+    fn servers(&self) -> BoxFuture<'_, ServerSet>;
+
+    /// Calls one server's store, with a deadline.
+    fn call(
+        &self,
+        server: NodeId,
+        call: BlobCall,
+    ) -> BoxFuture<'static, Result<BlobAnswer, BlobError>>;
+
+    /// Returns the blobs that the committed state names. Fails unless this server still leads.
+    fn roots(&self) -> BoxFuture<'_, Result<LiveRoots, BlobError>>;
+}
+
+/// The in-memory bookkeeping of one leadership.
+#[derive(Debug)]
+pub struct BlobLedger {
+    pub(crate) pins: ObjectPins,
+    pub(crate) collector: Arc<Mutex<CollectorState>>,
+    pub(crate) trailing_writes: Arc<Semaphore>,
+}
+
+impl Default for BlobLedger {
+    fn default() -> Self {
+        Self {
+            pins: ObjectPins::default(),
+            collector: Arc::default(),
+            trailing_writes: Arc::new(Semaphore::new(TRAILING_WRITES)),
+        }
+    }
+}
+
+/// Blobs on the cluster's servers. Data that is stored or made durable survives three collection
+/// passes, within which a commit must name it.
+#[derive(Clone)]
+pub struct ReplicatedBlobs {
+    pub(crate) cluster: Arc<dyn BlobCluster>,
+    pub(crate) ledger: Arc<BlobLedger>,
+}
+
+impl std::fmt::Debug for ReplicatedBlobs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ReplicatedBlobs")
+    }
+}
+
+impl ReplicatedBlobs {
+    /// Creates a handle. All handles of one leadership must share the ledger.
+    pub fn new(cluster: Arc<dyn BlobCluster>, ledger: Arc<BlobLedger>) -> Self {
+        Self { cluster, ledger }
+    }
+
+    /// Stores a blob on a majority of the servers.
+    pub async fn put(&self, namespace: &Name, data: Bytes) -> Result<BlobRef, BlobError> {
+        let (blob, objects) = if data.len() <= OBJECT_BYTES {
+            split(data)?
+        } else {
+            let hashed = tokio::task::spawn_blocking(move || split(data)).await;
+            hashed.map_err(|e| BlobError::Unavailable(e.to_string()))??
+        };
+        // Renews the earlier batches' pins, however long the later ones take.
+        let ids = Vec::from_iter(objects.iter().map(|object| object.id));
+        for batch in objects.chunks(FULL_BATCH) {
+            self.put_objects(namespace, batch).await?;
+            self.ledger.pins.renew(namespace, &ids);
+        }
+        Ok(blob)
+    }
+
+    /// Reads a blob.
+    pub async fn get(&self, namespace: &Name, blob: BlobRef) -> Result<Bytes, BlobError> {
+        let head = self.head(namespace, blob).await?;
+        self.assemble(namespace, blob, head).await
+    }
+
+    pub(crate) async fn head(&self, namespace: &Name, blob: BlobRef) -> Result<Bytes, BlobError> {
+        let mut objects = self.get_objects(namespace, &[blob.into()]).await?;
+        Ok(objects.pop().ok_or_else(BlobError::unexpected_answer)?.data)
+    }
+
+    pub(crate) async fn assemble(
+        &self,
+        namespace: &Name,
+        blob: BlobRef,
+        head: Bytes,
+    ) -> Result<Bytes, BlobError> {
+        let parts = self.get_objects(namespace, &parts(blob, &head)).await?;
+        join(blob, head, &parts)
+    }
+
+    /// Validates an uploaded directory version and ensures that a majority has all of it.
+    /// `committed` is the agent's current version, whose objects need no check.
+    pub async fn make_version_durable(
+        &self,
+        namespace: &Name,
+        version: BlobRef,
+        committed: Option<BlobRef>,
+    ) -> Result<(), BlobError> {
+        let objects = self.objects_of(namespace, Root::Directory(version)).await?;
+        let ids = Vec::from_iter(objects);
+        let mut unconfirmed: Vec<ObjectId> = self.ledger.pins.renew(namespace, &ids);
+        if !unconfirmed.is_empty()
+            && let Some(committed) = committed
+            && let Ok(durable) = self.objects_of(namespace, Root::Directory(committed)).await
+        {
+            unconfirmed.retain(|id| !durable.contains(id));
+        }
+        self.replicate(namespace, &unconfirmed).await?;
+        self.ledger.pins.set_durable(namespace, &ids, true);
+        Ok(())
+    }
+
+    /// Stores an archive, which keeps the payloads in `references` from being collected.
+    pub async fn put_archive(
+        &self,
+        namespace: &Name,
+        body: &[u8],
+        references: Vec<BlobRef>,
+    ) -> Result<BlobRef, BlobError> {
+        self.put(namespace, encode_archive(body, &references)).await
+    }
+
+    /// Reads the body of an archive.
+    pub async fn get_archive(
+        &self,
+        namespace: &Name,
+        archive: BlobRef,
+    ) -> Result<Bytes, BlobError> {
+        Ok(decode_archive(&self.get(namespace, archive).await?)?.1)
+    }
+
+    /// Lists the files of a directory version.
+    pub async fn manifest(
+        &self,
+        namespace: &Name,
+        version: BlobRef,
+    ) -> Result<Manifest, BlobError> {
+        Manifest::decode(&self.get(namespace, version).await?)
+    }
+
+    /// Reads up to 2 MiB of a file. The result is empty at its end.
+    pub async fn read_file(
+        &self,
+        namespace: &Name,
+        file: &FileContent,
+        offset: u64,
+    ) -> Result<Bytes, BlobError> {
+        if offset >= file.size {
+            return Ok(Bytes::new());
+        }
+        // A long download continues after the agent has replaced this version.
+        let all = Vec::from_iter(file.chunks.iter().flatten().copied());
+        self.ledger.pins.renew(namespace, &all);
+        let start = offset - offset % OBJECT_BYTES as u64;
+        let end = file.size.min(start + crate::BATCH_BYTES as u64);
+        let chunks = Vec::from_iter(
+            file.stored_chunks()
+                .filter(|(_, at, _)| (start..end).contains(at)),
+        );
+        let ids = Vec::from_iter(chunks.iter().map(|(id, ..)| *id));
+        let objects = self.get_objects(namespace, &ids).await?;
+        let mut data = vec![0; (end - start) as usize];
+        for ((_, at, length), object) in chunks.into_iter().zip(&objects) {
+            data[(at - start) as usize..][..length].copy_from_slice(object.as_chunk(length)?);
+        }
+        Ok(Bytes::from(data).slice((offset - start) as usize..))
+    }
+}

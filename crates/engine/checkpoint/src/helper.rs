@@ -1,0 +1,193 @@
+//! Runs file operations with the access that they need. A daemon without root cannot read a file
+//! of mode 000 or of another sandbox user, so a denied operation is repeated in a child process
+//! that is root in a user namespace.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::Shutdown;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use prism_sys::process::{SingleThread, unshare};
+use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::DirectoryOptions;
+use crate::capture::{SpooledObject, copy_changes};
+use crate::error::{CheckpointError, Result};
+use crate::index::DirectoryIndex;
+use crate::restore::apply_metadata;
+use crate::scan::DirectoryTree;
+
+const COMMAND: &str = "access-agent-directory";
+
+/// Whether this program handles [`COMMAND`].
+static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
+
+/// Each operation can be repeated after a failure.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum FileOperation {
+    Remove,
+    ApplyMetadata(Option<(u32, u32)>),
+    Compare,
+    /// Replaces the index with that of the directory's present contents.
+    Capture,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct FoundChanges {
+    pub(crate) has_changed: bool,
+    pub(crate) chunks: Vec<SpooledObject>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum HelperReply {
+    Done(DirectoryIndex, FoundChanges),
+    Limit(String),
+    Failed(String),
+}
+
+impl FileOperation {
+    pub(crate) fn run(
+        self,
+        options: &DirectoryOptions,
+        index: &mut DirectoryIndex,
+        spool: Option<&File>,
+    ) -> Result<FoundChanges> {
+        // IDs mean something else outside the sandboxes' user namespace.
+        let maps_owner = matches!(self, Self::ApplyMetadata(Some(_))) && options.users.is_some();
+        let result = match maps_owner {
+            true => Err(io::Error::from(ErrorKind::PermissionDenied).into()),
+            false => self.run_here(&options.path, index, spool),
+        };
+        match result {
+            Err(CheckpointError::Io(error))
+                if error.kind() == ErrorKind::PermissionDenied
+                    && HAS_COMMAND.load(Ordering::Relaxed) =>
+            {
+                self.run_in_child(options, index, spool)
+            }
+            result => result,
+        }
+    }
+
+    fn run_here(
+        self,
+        path: &Path,
+        index: &mut DirectoryIndex,
+        spool: Option<&File>,
+    ) -> Result<FoundChanges> {
+        let mut found = FoundChanges::default();
+        let invalid = || io::Error::from(ErrorKind::InvalidInput);
+        match self {
+            Self::Remove => {
+                let (parent, name) = path.parent().zip(path.file_name()).ok_or_else(invalid)?;
+                prism_sys::beneath::remove_tree(File::open(parent)?, name)?;
+            }
+            Self::ApplyMetadata(owner) => {
+                apply_metadata(&DirectoryTree::open(path)?, index, owner)?
+            }
+            Self::Compare => found.has_changed = index.differs(&DirectoryTree::open(path)?)?,
+            Self::Capture => {
+                let spool = spool.ok_or_else(invalid)?;
+                let (new, chunks) = copy_changes(&DirectoryTree::open(path)?, index, spool)?;
+                found.has_changed = new.manifest != index.manifest;
+                (*index, found.chunks) = (new, chunks);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The child's standard input is a socket for the request and reply. Its output is the spool.
+    fn run_in_child(
+        self,
+        options: &DirectoryOptions,
+        index: &mut DirectoryIndex,
+        spool: Option<&File>,
+    ) -> Result<FoundChanges> {
+        let (socket, child_socket) = UnixStream::pair()?;
+        let spool = spool.map(File::try_clone).transpose()?;
+        let mut child = Command::new("/proc/self/exe")
+            .arg(COMMAND)
+            .arg(&options.path)
+            .args(&options.users)
+            // A thread of a preloaded library would prevent the change of namespace.
+            .env_remove("LD_PRELOAD")
+            .stdin(OwnedFd::from(child_socket))
+            .stdout(spool.map_or_else(Stdio::null, Stdio::from))
+            .spawn()?;
+        let reply = send(&socket, &(self, &*index)).and_then(|()| receive(&socket));
+        drop(socket);
+        let status = child.wait()?;
+        match reply.map_err(|_| io::Error::other(format!("{COMMAND} ended with {status}")))? {
+            HelperReply::Done(new, found) => {
+                *index = new;
+                Ok(found)
+            }
+            HelperReply::Limit(message) => Err(CheckpointError::Limit(message)),
+            HelperReply::Failed(message) => Err(io::Error::other(message).into()),
+        }
+    }
+}
+
+/// Runs one operation on an agent's directory and exits, if the command line asks for that. Call
+/// it in `main` before any thread exists.
+pub fn maybe_directory_helper() {
+    HAS_COMMAND.store(true, Ordering::Relaxed);
+    let mut args = std::env::args_os().skip(1);
+    if args.next().is_some_and(|command| command == COMMAND)
+        && let Some(path) = args.next()
+    {
+        let served = serve(path.as_ref(), args.next().as_ref().map(Path::new));
+        std::process::exit(i32::from(served.is_err()));
+    }
+}
+
+fn serve(path: &Path, users: Option<&Path>) -> io::Result<()> {
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let spool = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let (operation, mut index): (FileOperation, DirectoryIndex) = receive(&socket)?;
+    let result =
+        enter_namespace(users).map(|()| operation.run_here(path, &mut index, Some(&spool)));
+    let reply = match result {
+        Ok(Ok(found)) => HelperReply::Done(index, found),
+        Ok(Err(CheckpointError::Limit(message))) => HelperReply::Limit(message),
+        Ok(Err(CheckpointError::Io(error))) => HelperReply::Failed(error.to_string()),
+        Ok(Err(error)) => HelperReply::Failed(error.to_string()),
+        Err(error) => HelperReply::Failed(format!(
+            "permission denied, and entering a user namespace failed: {error}"
+        )),
+    };
+    send(&socket, &reply)
+}
+
+/// Without `users`, this account owns all files, so a namespace that maps only it is enough.
+fn enter_namespace(users: Option<&Path>) -> io::Result<()> {
+    if let Some(users) = users {
+        let kind = Some(LinkNameSpaceType::User);
+        return Ok(move_into_link_name_space(File::open(users)?.as_fd(), kind)?);
+    }
+    let (uid, gid) = (rustix::process::geteuid(), rustix::process::getegid());
+    unshare(
+        SingleThread::prove()?,
+        UnshareFlags::NEWUSER.bits().cast_signed(),
+    )?;
+    fs::write("/proc/self/setgroups", "deny")?;
+    fs::write("/proc/self/uid_map", format!("0 {} 1", uid.as_raw()))?;
+    fs::write("/proc/self/gid_map", format!("0 {} 1", gid.as_raw()))
+}
+
+fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()> {
+    socket.write_all(&postcard::to_stdvec(message).map_err(io::Error::other)?)?;
+    socket.shutdown(Shutdown::Write)
+}
+
+fn receive<T: DeserializeOwned>(mut socket: &UnixStream) -> io::Result<T> {
+    let mut bytes = Vec::new();
+    socket.read_to_end(&mut bytes)?;
+    postcard::from_bytes(&bytes).map_err(io::Error::other)
+}

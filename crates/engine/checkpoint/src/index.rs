@@ -1,0 +1,95 @@
+//! Detects changes without reading every file.
+//!
+//! Equal stamps alone prove nothing. A write in the same clock tick leaves the timestamps as they
+//! are, and so does a write through `mmap` to a page that is already dirty. A file is therefore
+//! compared by content until it is *settled*: its change time lies in an earlier tick, and it was
+//! read after its pages were written back, which makes the next mapped write update that time.
+
+use std::fs::File;
+
+use prism_blobs::{EntryKind, Manifest};
+use rustix::fs::SeekFrom;
+use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+
+use crate::error::Result;
+use crate::scan::{DirectoryTree, FileStamp, read_chunks};
+
+/// ext4, XFS, Btrfs and F2FS write-protect pages at writeback. On others, such as tmpfs, files
+/// never settle.
+const TRACKING_FILE_SYSTEMS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct IndexedFile {
+    pub(crate) stamp: FileStamp,
+    pub(crate) is_settled: bool,
+}
+
+/// A version, and the local state of each of its entries.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DirectoryIndex {
+    pub(crate) manifest: Manifest,
+    pub(crate) files: Vec<IndexedFile>,
+}
+
+impl DirectoryIndex {
+    /// Compares the directory of a running program with the index, and settles files on the way.
+    pub(crate) fn differs(&mut self, tree: &DirectoryTree) -> Result<bool> {
+        let (clock, listing) = (SettleClock::read(tree)?, tree.list()?);
+        let entries = &self.manifest.entries;
+        let indexed = entries.iter().zip(&self.files).map(|(entry, file)| {
+            let target = match &entry.kind {
+                EntryKind::Symlink(target) => Some(target),
+                _ => None,
+            };
+            (&entry.path, file.stamp, target)
+        });
+        if indexed.ne(listing
+            .iter()
+            .map(|file| (&file.path, file.stamp, file.link_target.as_ref())))
+        {
+            return Ok(true);
+        }
+        for ((entry, indexed), listed) in entries.iter().zip(&mut self.files).zip(&listing) {
+            if let EntryKind::File(content) = &entry.kind
+                && !indexed.is_settled
+            {
+                let file = tree.open_file(listed)?;
+                let is_settled = clock.settle(&file, &listed.stamp);
+                if read_chunks(&file, content.size, |_, _| Ok(()))? != *content {
+                    return Ok(true);
+                }
+                indexed.is_settled = is_settled;
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The tick at which a scan began, on a file system where files can settle.
+pub(crate) struct SettleClock(Option<(i64, u32)>);
+
+impl SettleClock {
+    pub(crate) fn read(tree: &DirectoryTree) -> Result<Self> {
+        let kind = rustix::fs::fstatfs(&tree.0)?.f_type as u32;
+        let now = clock_gettime(ClockId::RealtimeCoarse);
+        let can_settle = TRACKING_FILE_SYSTEMS.contains(&kind);
+        Ok(Self(can_settle.then_some((now.tv_sec, now.tv_nsec as u32))))
+    }
+
+    /// Whether a later write gets a different change time.
+    pub(crate) fn has_passed(&self, stamp: &FileStamp) -> bool {
+        self.0.is_some_and(|now| match stamp.changed {
+            // The file system may store whole seconds only.
+            (seconds, 0) => seconds < now.0,
+            changed => changed < now,
+        })
+    }
+
+    /// Returns whether content that is read after this call stays valid for as long as the stamp.
+    pub(crate) fn settle(&self, file: &File, stamp: &FileStamp) -> bool {
+        // A write sets the times before it copies data. This seek waits for its inode lock.
+        let _ = rustix::fs::seek(file, SeekFrom::Data(0));
+        self.has_passed(stamp) && prism_sys::writeback::finish(file).is_ok()
+    }
+}

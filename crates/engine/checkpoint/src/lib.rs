@@ -1,0 +1,22 @@
+//! Saves and restores agents' directories, and keeps a server's share of the saved data on disk.
+//! Every call blocks. [`prism_blobs`] has the formats and the replication.
+
+#![forbid(unsafe_code)]
+
+mod capture;
+mod client;
+mod directory;
+mod error;
+mod helper;
+mod index;
+mod restore;
+mod scan;
+mod store;
+
+pub use capture::Capture;
+pub use client::BlobClient;
+pub use directory::{AgentDirectory, DirectoryOptions};
+pub use error::CheckpointError;
+pub use helper::maybe_directory_helper;
+pub use prism_blobs::{BlobError, BlobRef};
+pub use store::ObjectStore;

@@ -1,0 +1,10 @@
+//! Integration tests of `prism-checkpoint` and `prism-blobs`, linked into one program.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod changes;
+mod cluster;
+mod collection;
+mod fixture;
+mod replication;
+mod round_trip;

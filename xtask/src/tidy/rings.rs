@@ -54,6 +54,7 @@ const WITHIN: &[(&str, &[&str])] = &[
     ),
     ("prism-history", &["prism-control"]),
     ("prism-acme", &["prism-control"]),
+    ("prism-protocol", &["prism-blobs"]),
     ("prism-charts", &["prism-api"]),
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-driver", &["prism-runtime"]),

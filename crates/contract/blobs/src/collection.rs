@@ -36,9 +36,16 @@ impl ReplicatedBlobs {
         self.ledger.collector.clone().lock_owned().await
     }
 
-    /// Copies every live object to every connected server. Continues after errors and returns one.
-    pub async fn repair(&self) -> Result<(), BlobError> {
-        let (servers, mut result) = (self.cluster.servers().await, Ok(()));
+    /// Copies every live object to every connected server except `leaving`. Continues after errors
+    /// and returns one.
+    pub async fn repair(&self, leaving: Option<NodeId>) -> Result<(), BlobError> {
+        let (mut servers, mut result) = (self.cluster.servers().await, Ok(()));
+        servers.connected.retain(|server| Some(*server) != leaving);
+        if servers.connected.is_empty() {
+            return Err(BlobError::Unavailable(
+                "no server is connected to take copies; try again".to_owned(),
+            ));
+        }
         for (namespace, roots) in self.cluster.roots().await? {
             result = result.and(self.survey(&namespace, &roots, &servers).await.1);
         }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes as Blob;
+use prism_blobs::{BlobAnswer, BlobCall, BlobError, BlobRequest};
 use prism_spec::{ContentRange, ImageRef, InstanceSpec};
 use prism_types::{Bytes, Id, InstanceId, JobId, Name, ResolvedImage, TaskRef};
 use serde::{Deserialize, Serialize};
@@ -125,6 +126,8 @@ pub enum DataCall {
         /// The first byte to return.
         offset: u64,
     },
+    /// Calls a server's store of agent data. Since protocol version 10.
+    Blobs(BlobCall),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -157,6 +160,8 @@ pub enum DataAnswer {
         /// The text.
         text: String,
     },
+    /// The result of an operation on agent data. Since protocol version 10.
+    Blobs(Result<BlobAnswer, BlobError>),
 }
 
 impl DataAnswer {
@@ -183,6 +188,8 @@ pub enum DataRequest {
     Content(String, Option<String>, ContentQuery),
     /// Asks another node to pull the image of this job or sandbox.
     Image(Id),
+    /// Accesses agent data in the namespace of a run on this worker. Since protocol version 10.
+    Blobs(InstanceId, BlobRequest),
 }
 
 impl DataCall {

@@ -58,7 +58,7 @@ async fn repair_replaces_damaged_and_missing_copies() {
     std::fs::write(cluster.path(0, "a"), "b").unwrap();
     assert_eq!(blobs.get(&team(), blob).await.unwrap(), "a");
     cluster.connect(&[0, 1, 2]);
-    blobs.repair().await.unwrap();
+    blobs.repair(None).await.unwrap();
     for server in 0..3 {
         assert_eq!(cluster.client(server).get(blob).unwrap(), "a");
     }

@@ -7,7 +7,8 @@ use prism_state::BACKUP_PREFIXES;
 use prism_store::{KeyRange, SnapshotPin, StoreError};
 use prism_types::{Reason, Rejection};
 
-use crate::Control;
+use crate::blobs::live_roots;
+use crate::{Control, blob_backup};
 
 /// Items read at once.
 const PAGE: usize = 256;
@@ -31,7 +32,14 @@ impl Control {
         let cluster = cluster.ok_or_else(|| {
             Rejection::retryable(Reason::NotLeader, "the cluster has no id yet; try again")
         })?;
-        let pin = self.shared.store.snapshot().map_err(|why| unread(&why))?;
+        let blobs = self.blobs();
+        let suspension = blobs.suspend_collection().await;
+        // The state lock excludes commits, so the roots belong to the pinned revision.
+        let (pin, roots) = self
+            .read(|s| (self.shared.store.snapshot(), live_roots(s)))
+            .await;
+        let pin = pin.map_err(|why| unread(&why))?;
+        let _suspension = (!roots.is_empty()).then_some(suspension);
         // What was pinned is the truth: another server may lead by now.
         self.confirm().await?;
         let head = BackupHeader {
@@ -40,7 +48,12 @@ impl Control {
             made_ms: ms,
             prism: version.to_owned(),
         };
-        let written = tokio::task::spawn_blocking(move || copy(&pin, sink, head));
+        let written = tokio::task::spawn_blocking(move || {
+            let mut writer = Writer::new(sink, head).map_err(unwritten)?;
+            copy(pin, &mut writer)?;
+            blob_backup::export(&blobs, &roots, &mut writer)?;
+            writer.finish().map_err(unwritten)
+        });
         written.await.unwrap_or_else(|_| {
             let why = "the backup failed with an internal error; nothing was changed";
             Err(Rejection::new(Reason::Internal, why))
@@ -48,16 +61,12 @@ impl Control {
     }
 }
 
-fn copy<W: Write>(
-    pin: &SnapshotPin,
-    sink: W,
-    head: BackupHeader,
-) -> Result<(Summary, W), Rejection> {
-    let unwritten = |why: std::io::Error| {
-        let why = format!("the backup cannot be written: {why}; nothing was changed");
-        Rejection::retryable(Reason::Pressure, why)
-    };
-    let mut writer = Writer::new(sink, head).map_err(unwritten)?;
+pub(crate) fn unwritten(why: std::io::Error) -> Rejection {
+    let why = format!("the backup cannot be written: {why}; nothing was changed");
+    Rejection::retryable(Reason::Pressure, why)
+}
+
+fn copy<W: Write>(pin: SnapshotPin, writer: &mut Writer<W>) -> Result<(), Rejection> {
     for prefix in BACKUP_PREFIXES {
         let mut range = KeyRange::prefix(*prefix);
         loop {
@@ -73,5 +82,5 @@ fn copy<W: Write>(
             }
         }
     }
-    writer.finish().map_err(unwritten)
+    Ok(())
 }

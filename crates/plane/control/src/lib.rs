@@ -9,6 +9,8 @@ mod activity;
 mod agent_calls;
 mod autoscaler;
 mod backup;
+mod blob_backup;
+mod blobs;
 mod certificates;
 mod change_feed;
 mod clock;

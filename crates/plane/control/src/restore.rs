@@ -7,6 +7,7 @@ use std::io::{Read, Seek};
 use std::sync::atomic::Ordering;
 
 use prism_backup::{BackupError, BackupHeader, Item, Reader};
+use prism_blobs::ReplicatedBlobs;
 use prism_state::{
     BACKUP_PREFIXES, BackupOf, KeyValue, Origin, RESTORED_FIRST, RestoredRecords, State,
     decode_blob, decode_results,
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::handle::{gone, stopped};
 use crate::leader::Leader;
-use crate::{Control, ControlError};
+use crate::{Control, ControlError, blob_backup};
 
 /// Says that a restore is under way.
 const MARKER: &str = "restoring";
@@ -63,7 +64,7 @@ struct VerifiedBackup {
     events: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-fn invalid(why: impl std::fmt::Display) -> Rejection {
+pub(crate) fn invalid(why: impl std::fmt::Display) -> Rejection {
     Rejection::new(
         Reason::Invalid,
         format!("the backup cannot be used: {why}; nothing was changed"),
@@ -79,13 +80,20 @@ fn is_payload(key: &[u8]) -> bool {
     key.starts_with(b"results/") || key.starts_with(b"blobs/")
 }
 
-/// Reads all of it, and keeps what is not to be read again.
-fn check(mut source: Box<dyn Source>) -> Result<VerifiedBackup, Rejection> {
+/// Reads all of it, and keeps what is not to be read again. Stores the agent data of a valid backup.
+fn load(mut source: Box<dyn Source>, blobs: &ReplicatedBlobs) -> Result<VerifiedBackup, Rejection> {
     source.rewind().map_err(invalid)?;
     let mut reader = Reader::open(&mut source).map_err(invalid)?;
     let head = reader.head().clone();
     let (mut state, mut events, mut bytes) = (Vec::new(), BTreeMap::new(), 0usize);
+    let mut has_objects = false;
     while let Some(Item { key, value }) = reader.next().map_err(invalid)? {
+        if key.starts_with(blob_backup::PREFIX.as_bytes()) {
+            blob_backup::decode(Item { key, value })
+                .ok_or_else(|| invalid("it contains damaged agent data"))?;
+            has_objects = true;
+            continue;
+        }
         let known = |prefix: &&str| key.starts_with(prefix.as_bytes());
         if !BACKUP_PREFIXES.iter().any(known) {
             let shown: String = String::from_utf8_lossy(&key).chars().take(100).collect();
@@ -112,6 +120,10 @@ fn check(mut source: Box<dyn Source>) -> Result<VerifiedBackup, Rejection> {
         }
     }
     let state = State::load(state).map_err(invalid)?;
+    if has_objects {
+        source.rewind().map_err(invalid)?;
+        blob_backup::import(blobs, &mut source)?;
+    }
     Ok(VerifiedBackup {
         source,
         head,
@@ -134,7 +146,10 @@ impl Control {
     ) -> BoxFuture<'_, Result<RestoreOutcome, Rejection>> {
         Box::pin(async move {
             self.read(prism_state::is_restorable).await?;
-            let backup = tokio::task::spawn_blocking(move || check(source));
+            let blobs = self.blobs();
+            // Nothing names the restored agent data until the last commit.
+            let _suspension = blobs.suspend_collection().await;
+            let backup = tokio::task::spawn_blocking(move || load(source, &blobs));
             let backup = backup.await.unwrap_or_else(|_| Err(defect()))?;
             let (answer, done) = oneshot::channel();
             let job = Job {

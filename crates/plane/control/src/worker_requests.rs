@@ -196,6 +196,9 @@ impl Control {
                     .pull_for(node, owner)
                     .await
                     .ok_or_else(|| "no other node can pull the image".to_owned()),
+                DataRequest::Blobs(run, request) => Ok(DataAnswer::Blobs(
+                    control.serve_blobs(node, run, request).await,
+                )),
                 DataRequest::Content(scope, image, query) => {
                     control.relay(node, scope, image, query).await
                 }

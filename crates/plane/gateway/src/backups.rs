@@ -60,8 +60,9 @@ pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
 async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     // What is left of a disk that is low is for work that was accepted; the state fits in memory once already.
     let room = app.config.disk.as_ref().map(|gauge| gauge.read());
+    let fits_in_memory = !app.control.has_agent_blobs().await;
     let dir = match room {
-        Some(DiskRoom::Low(_)) => "/dev/shm".into(),
+        Some(DiskRoom::Low(_)) if fits_in_memory => "/dev/shm".into(),
         _ => app.config.spool.clone(),
     };
     let sink = blocking(move || Ok(BufWriter::new(tempfile::tempfile_in(&dir)?))).await?;

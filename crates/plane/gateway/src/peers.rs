@@ -123,6 +123,14 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
                 ),
             ));
         }
+        // The remaining servers may have joined too recently to have all agent data.
+        if app.control.node(id).is_some() && app.control.has_agent_blobs().await {
+            let blobs = app.control.blobs();
+            blobs
+                .repair(Some(id))
+                .await
+                .map_err(prism_types::Rejection::from)?;
+        }
     }
     app.propose(&request, Command::RemoveMember { id }).await?;
     until_out(app, peer.number).await?;

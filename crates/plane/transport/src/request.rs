@@ -119,6 +119,7 @@ impl Request {
                     | DataCall::InstanceUsage(_)
                     | DataCall::AgentStream { .. }
                     | DataCall::Retain(_)
+                    | DataCall::Blobs(_)
                     | DataCall::RemoveDisks(_),
             } => versions::NAMED,
             Self::SnapshotCall {

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod blobs;
 mod caller;
 mod channels;
 mod config;
@@ -38,6 +39,7 @@ pub use config::{Config, PlainInstead};
 pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};
 pub use offers::OfferConfig;
+pub use prism_checkpoint::maybe_directory_helper;
 pub use session::{Worker, WorkerError};
 pub use staging::volume_setup::maybe_prepare_volume;
 pub use storage::remove_all_disks;

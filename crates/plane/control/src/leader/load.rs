@@ -71,6 +71,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         sessions: std::sync::Mutex::new(SessionTable::new(clock.steady())),
         poke: Notify::new(),
         retained: watch::channel(None).0,
+        blobs: Arc::default(),
         revisions_changed: Notify::new(),
         volumes_released: Notify::new(),
         agent_handler: Default::default(),

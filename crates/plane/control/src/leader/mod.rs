@@ -103,6 +103,7 @@ impl Leader {
             let mut background = JoinSet::new();
             background.spawn(autoscaler::run(self.control.clone()));
             background.spawn(retained_inputs::publish(self.control.clone()));
+            background.spawn(crate::blobs::maintain(self.control.clone()));
             background.spawn(volume_removal::run(self.control.clone()));
             background.spawn(services::announce_addresses(self.control.clone()));
             background.spawn(certificates::run(self.control.clone()));

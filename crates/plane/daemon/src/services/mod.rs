@@ -61,6 +61,7 @@ pub fn maybe_service_process() {
     prism_router::maybe_join_network();
     prism_driver_docker::maybe_share_sockets();
     prism_worker::maybe_prepare_volume();
+    prism_worker::maybe_directory_helper();
 }
 
 /// Creates the proxy's client. The node of a local run has none.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{ARCHIVE_AFTER, BACKOFF_MAX};
 use crate::{
     AgentCause, AgentName, AgentPhase, AgentReason, AgentState, BlobRef, Budget, Digest, Payload,
-    Text, Usage,
+    Record, StepState, Text, Usage,
 };
 
 /// An agent, without its journal and mailbox.
@@ -144,6 +144,27 @@ pub struct RecordCounts {
     /// Direct children.
     #[serde(rename = "c", default, skip_serializing_if = "is_default")]
     pub children: u32,
+}
+
+impl RecordCounts {
+    /// Adds `delta` to each count that includes the record.
+    pub(crate) fn add(&mut self, record: Option<&Record>, delta: i32) {
+        let add = |count: &mut u32| *count = count.saturating_add_signed(delta);
+        match record {
+            Some(Record::Step(step)) => {
+                add(&mut self.steps);
+                if step.is_open() {
+                    add(&mut self.open_steps);
+                }
+                if step.state == StepState::Running {
+                    add(&mut self.running_steps);
+                }
+            }
+            Some(Record::Stash(_)) => add(&mut self.stashes),
+            Some(Record::Message(_)) => add(&mut self.messages),
+            _ => {}
+        }
+    }
 }
 
 /// One process of an agent.

@@ -34,6 +34,8 @@ pub const FINISH_WRITES_MAX: usize = 32;
 pub const NAME_BYTES_MAX: usize = 256;
 /// Bytes in a prompt, comment or error message. Error messages are truncated.
 pub const TEXT_BYTES_MAX: usize = 4_096;
+/// Bytes in a sub-agent's command.
+pub const COMMAND_BYTES_MAX: usize = 64 << 10;
 /// Bytes of JSON that a record holds inline.
 pub const INLINE_MAX: usize = 1_024;
 /// Bytes of JSON in one value.

@@ -7,8 +7,8 @@ use prism_types::{AgentId, Id, JobId, Name, TimeMs};
 
 use crate::table::{PerAgent, WaitKey};
 use crate::{
-    AgentName, AgentRecord, AgentState, AgentTable, BlobKind, BlobRef, Digest, MessageRecord, Payload,
-    Record, RecordKey, RequestRecord, SharedKey, StashRecord, StepRecord, StepWait, Text,
+    AgentName, AgentRecord, AgentState, AgentTable, BlobKind, BlobRef, Digest, MessageRecord,
+    Payload, Record, RecordKey, RequestRecord, SharedKey, StashRecord, StepRecord, StepWait, Text,
 };
 
 pub(crate) const LAST_ID: Id = Id(u128::MAX);

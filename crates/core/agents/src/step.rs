@@ -3,6 +3,7 @@
 use prism_types::{AgentId, Id, JobId, Name, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
+use crate::limits::BACKOFF_MAX;
 use crate::status::named_enum;
 use crate::{AgentReason, Payload, StepError, StepResult, Text, Usage};
 
@@ -229,6 +230,32 @@ impl StepRecord {
     /// Whether the step is unfinished or needs a decision. Stashes and archives leave such steps.
     pub fn is_open(&self) -> bool {
         !self.state.is_finished() || self.blocked.is_some()
+    }
+
+    /// Whether a replay returns the recorded result or error.
+    pub(crate) fn has_outcome(&self) -> bool {
+        !self.is_open() && self.state != StepState::Cancelled
+    }
+
+    /// A delay above the maximum means that the clock was set back, and is ignored.
+    pub(crate) fn backs_off(&self, now: TimeMs) -> bool {
+        self.state == StepState::Retrying
+            && self
+                .due
+                .is_some_and(|due| due > now && due.since(now) <= BACKOFF_MAX)
+    }
+
+    /// Enters a state and clears the fields of the previous one, except the latest error.
+    pub(crate) fn enter(&mut self, state: StepState) {
+        self.state = state;
+        self.token = None;
+        self.wait = None;
+        self.due = None;
+        self.awaited = 0;
+        self.undelivered = false;
+        self.result = None;
+        self.finished = None;
+        self.sequence = None;
     }
 
     /// The job that the step waits for.

@@ -96,7 +96,9 @@ impl AgentTable {
             }
             Record::Step(r) => {
                 self.link_step(r, add);
-                deadline = r.due.filter(|_| r.state == StepState::Waiting || r.awaited != 0);
+                deadline = r
+                    .due
+                    .filter(|_| r.state == StepState::Waiting || r.awaited != 0);
             }
             Record::Stash(r) => in_map(&mut self.stashes, (r.agent, r.fiber.clone()), r, add),
             Record::Message(r) => {

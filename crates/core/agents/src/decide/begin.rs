@@ -1,0 +1,205 @@
+//! Begins a step, or replays it from the journal.
+
+use prism_types::{AgentId, Id, Reason, Rejection};
+
+use super::lifecycle::blocked_cause;
+use super::{Draft, Result, check_limit, reject};
+use crate::limits::{OPEN_STEPS_MAX, STEPS_MAX};
+use crate::name::check_name;
+use crate::{
+    AgentReason, BeginStep, CommandReply, Digest, OnCrash, StepKind, StepRecord, StepState,
+};
+
+pub(super) fn hash_id(bytes: &[u8]) -> Id {
+    Id(u128::from_be_bytes(Digest::of(bytes).0.as_chunks().0[0]))
+}
+
+impl Draft<'_> {
+    pub fn begin(&mut self, id: AgentId, begin: &BeginStep) -> Result {
+        let name = &begin.name;
+        check_name("step name", name)?;
+        if begin.max_attempts == 0 {
+            return reject(Reason::Invalid, "max_attempts must be at least 1");
+        }
+        let known = self.step(id, name);
+        let stash = self.check_stash_number(id, begin, known.as_ref())?;
+        let token = begin
+            .token
+            .as_ref()
+            .map(|token| Digest::of(token.as_bytes()).short());
+        let Some(mut step) = known else {
+            self.check_not_cancelled(id, begin.cleanup)?;
+            if self.holds_steps(id) {
+                return Ok(CommandReply::Held);
+            }
+            let step = self.new_step(id, begin, stash)?;
+            return self.attempt(step, begin, token);
+        };
+        if step
+            .input
+            .is_some_and(|input| input != begin.input.short() || step.kind != begin.action.kind())
+        {
+            return Ok(self.input_changed(step));
+        }
+        if step.input.is_none() {
+            step.input = Some(begin.input.short());
+            step.kind = begin.action.kind();
+        }
+        if step.state == StepState::Running {
+            if token.is_some() && token == step.token {
+                return Ok(self.deliver(step));
+            }
+            return reject(
+                Reason::StepInProgress,
+                format!("step {name:?} is already running; give concurrent steps different names"),
+            );
+        }
+        if step.has_outcome() {
+            return Ok(self.deliver(step));
+        }
+        self.check_not_cancelled(id, begin.cleanup && step.blocked.is_none())?;
+        if step.state == StepState::Waiting || step.backs_off(self.now) {
+            return Ok(self.deliver(step));
+        }
+        if self.holds_steps(id) {
+            return Ok(CommandReply::Held);
+        }
+        self.attempt(step, begin, token)
+    }
+
+    /// Returns a step to the program, after which a stash may drop its outcome.
+    pub fn deliver(&mut self, mut step: StepRecord) -> CommandReply {
+        step.undelivered = false;
+        CommandReply::Step(self.put_step(step))
+    }
+
+    pub fn check_not_cancelled(&self, id: AgentId, cleanup: bool) -> Result<()> {
+        let agent = self.agent(id);
+        if cleanup || !agent.is_ending() {
+            return Ok(());
+        }
+        reject(
+            Reason::Cancelled,
+            format!(
+                "agent {} was cancelled; only cleanup steps may run",
+                agent.name
+            ),
+        )
+    }
+
+    fn holds_steps(&self, id: AgentId) -> bool {
+        let agent = self.agent(id);
+        !agent.needs_run() || agent.run.as_ref().is_some_and(|run| run.stop_by.is_some())
+    }
+
+    /// Keeps a request from before a stash from running its step a second time.
+    fn check_stash_number(
+        &self,
+        id: AgentId,
+        begin: &BeginStep,
+        known: Option<&StepRecord>,
+    ) -> Result<u64> {
+        let fiber = begin.name.rsplit_once('/').map_or("", |(fiber, _)| fiber);
+        let current = self.stash_number(id, fiber);
+        match begin.stash {
+            Some(given) if given != current && known.is_none_or(|step| step.stash > given) => {
+                reject(
+                    Reason::Conflict,
+                    format!(
+                        "step {:?} is for stash {given}, but fiber {fiber:?} is at stash {current}",
+                        begin.name
+                    ),
+                )
+            }
+            _ => Ok(current),
+        }
+    }
+
+    fn input_changed(&mut self, mut step: StepRecord) -> CommandReply {
+        let problem = blocked_cause(&step, AgentReason::InputChanged).message;
+        if step.blocked.is_none() && !self.agent(step.agent).is_ending() {
+            self.block(&mut step, AgentReason::InputChanged);
+            self.put_step(step);
+        }
+        CommandReply::Refused(Rejection::new(
+            Reason::InputChanged,
+            format!("{problem}; use a different name for each input"),
+        ))
+    }
+
+    fn new_step(&self, id: AgentId, begin: &BeginStep, stash: u64) -> Result<StepRecord> {
+        let (agent, kind) = (self.agent(id), begin.action.kind());
+        if agent.counts.steps >= STEPS_MAX {
+            return reject(
+                Reason::JournalFull,
+                format!(
+                    "agent {} has {STEPS_MAX} steps in its journal; call stash to drop finished steps",
+                    agent.name
+                ),
+            );
+        }
+        check_limit(
+            agent.counts.open_steps,
+            OPEN_STEPS_MAX,
+            "open steps",
+            "wait for some to finish",
+        )?;
+        // Receiving is how a namespace that is full of messages recovers.
+        if kind != StepKind::Receive {
+            self.check_memory(&agent.namespace)?;
+        }
+        Ok(StepRecord {
+            agent: id,
+            name: begin.name.clone(),
+            kind,
+            state: StepState::Running,
+            input: Some(begin.input.short()),
+            effect_key: self.effect_key(id, &begin.name),
+            stash,
+            attempt: 0,
+            used_attempts: 0,
+            max_attempts: 0,
+            on_crash: OnCrash::default(),
+            cleanup: false,
+            writes: None,
+            token: None,
+            wait: None,
+            due: None,
+            awaited: 0,
+            blocked: None,
+            undelivered: false,
+            result: None,
+            error: None,
+            started: self.now,
+            finished: None,
+            sequence: None,
+        })
+    }
+
+    fn effect_key(&self, id: AgentId, name: &str) -> Id {
+        let mut bytes = [&id.0.0.to_be_bytes(), name.as_bytes(), &[0]].concat();
+        for end in std::iter::once(0).chain(name.match_indices('/').map(|(at, _)| at)) {
+            bytes.extend(self.stash_number(id, &name[..end]).to_be_bytes());
+        }
+        hash_id(&bytes)
+    }
+
+    fn attempt(&mut self, mut step: StepRecord, begin: &BeginStep, token: Option<u64>) -> Result {
+        step.attempt = step.attempt.saturating_add(1);
+        step.cleanup = begin.cleanup;
+        step.error = None;
+        if step.kind.is_local() {
+            step.enter(StepState::Running);
+            step.used_attempts = step.used_attempts.saturating_add(1);
+            step.max_attempts = begin.max_attempts;
+            step.on_crash = begin.on_crash;
+            step.writes = begin.writes;
+            step.token = token;
+        } else {
+            step.enter(StepState::Waiting);
+            self.perform(&mut step, begin)?;
+            self.mark_progress(step.agent);
+        }
+        Ok(self.deliver(step))
+    }
+}

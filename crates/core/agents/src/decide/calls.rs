@@ -1,0 +1,163 @@
+//! Calls, replies and joins, with cycle detection.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use prism_types::{AgentId, Id, Millis, Reason};
+
+use super::finish::{Outcome, bounded};
+use super::{Draft, Result, reject};
+use crate::limits::CALL_RETENTION;
+use crate::name::check_name;
+use crate::table::WaitKey;
+use crate::{
+    AgentName, AgentPhase, CommandReply, Payload, Record, RecordKey, RequestRecord, StepError,
+    StepKind, StepRecord, StepResult, StepWait, Text,
+};
+
+/// The open steps that one search visits. A cycle of calls beyond that ends at their deadlines.
+const SEARCH_MAX: usize = 10_000;
+
+impl Draft<'_> {
+    pub fn call(
+        &mut self,
+        step: &mut StepRecord,
+        to: &AgentName,
+        method: &Text,
+        body: &Payload,
+        timeout: Millis,
+    ) -> Result<()> {
+        check_name("method", method)?;
+        let caller = &self.table.agents[&step.agent];
+        let to = self.find(&caller.namespace, to)?;
+        self.check_cycle(caller.id, to, StepKind::Call)?;
+        let message = self.post(
+            to,
+            Some(&caller.name),
+            Some(method),
+            body,
+            Some(step.effect_key),
+        )?;
+        let wait = StepWait::Call {
+            to,
+            method: method.clone(),
+            message,
+        };
+        self.start_wait(step, wait, Some(timeout));
+        Ok(())
+    }
+
+    pub fn call_from_outside(
+        &mut self,
+        agent: AgentId,
+        id: Id,
+        method: &Text,
+        body: &Payload,
+        timeout: Millis,
+    ) -> Result {
+        if self.table.request(agent, id).is_none() {
+            check_name("method", method)?;
+            self.check_memory(&self.agent(agent).namespace)?;
+            let message = self.post(agent, None, Some(method), body, Some(id))?;
+            self.put(Record::Request(Arc::new(RequestRecord {
+                agent,
+                id,
+                method: Some(method.clone()),
+                message,
+                outcome: None,
+                due: self.now.after(timeout),
+            })));
+        }
+        Ok(CommandReply::Called(id))
+    }
+
+    /// Ends a call to `callee`. Returns whether the caller was still waiting.
+    pub fn reply(&mut self, callee: AgentId, call: Id, outcome: &Outcome<Payload>) -> bool {
+        if let Some(mut step) = self
+            .table
+            .waiting_for(WaitKey::Call(callee, call))
+            .find_map(|step| self.still_waiting(step))
+        {
+            self.abandon_wait(&mut step);
+            self.end_wait(step, bounded(outcome));
+            return true;
+        }
+        match self.get(&RecordKey::Request(callee, call)) {
+            Some(Record::Request(request)) if request.outcome.is_none() => {
+                self.remove(RecordKey::Message(callee, request.message));
+                self.put(Record::Request(Arc::new(RequestRecord {
+                    outcome: Some(bounded(outcome)),
+                    due: self.now.after(CALL_RETENTION),
+                    ..Arc::unwrap_or_clone(request)
+                })));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    pub fn join(&mut self, step: &mut StepRecord, name: &AgentName) -> Result<()> {
+        let other = self.find(&self.agent(step.agent).namespace, name)?;
+        if self.agent(other).is_finished() {
+            self.conclude(step, self.join_outcome(other));
+        } else {
+            self.check_cycle(step.agent, other, StepKind::Join)?;
+            self.start_wait(step, StepWait::Join(other), None);
+        }
+        Ok(())
+    }
+
+    /// Never uses the code `cancelled`, which tells a program that it was cancelled itself.
+    pub fn join_outcome(&self, id: AgentId) -> Outcome {
+        let agent = self.agent(id);
+        if agent.phase == AgentPhase::Completed {
+            return Ok(StepResult::Value(
+                agent.result.clone().unwrap_or_else(Payload::null),
+            ));
+        }
+        let cause = agent
+            .phase_cause
+            .as_ref()
+            .map_or("", |cause| &cause.message);
+        let message = format!("agent {} is {}: {cause}", agent.name, agent.state());
+        Err(StepError::new(Reason::StepFailed, &message))
+    }
+
+    /// Follows only steps of one kind, because a parent may serve calls from a child that it joins.
+    fn check_cycle(&self, from: AgentId, to: AgentId, kind: StepKind) -> Result<()> {
+        let mut reached_from = BTreeMap::from([(to, from)]);
+        let mut queue = VecDeque::from([to]);
+        let mut visited = 0;
+        while let Some(id) = queue.pop_front().filter(|_| visited < SEARCH_MAX) {
+            if id == from {
+                let path =
+                    std::iter::successors(Some(from), |id| (*id != to).then(|| reached_from[id]));
+                let mut names: Vec<_> = path
+                    .chain([from])
+                    .map(|id| self.agent(id).name.as_str())
+                    .collect();
+                names.reverse();
+                return reject(
+                    Reason::CircularCall,
+                    format!(
+                        "this {kind} would close the cycle {}; send a message instead",
+                        names.join(" -> ")
+                    ),
+                );
+            }
+            for step in self.table.open_steps(id) {
+                visited += 1;
+                if let Some(StepWait::Call { to: next, .. } | StepWait::Join(next)) =
+                    step.wait.as_deref()
+                    && step.kind == kind
+                {
+                    reached_from.entry(*next).or_insert_with(|| {
+                        queue.push_back(*next);
+                        id
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! Spreads a pause, cancellation, finish or deletion to the records that depend on an agent.
+//!
+//! A tree can be too large for one commit. An agent keeps its stored `cascade` flag until its part
+//! is done, and ticks continue the work, also under a new leader.
+
+use prism_types::{AgentId, Id, Reason};
+
+use super::Draft;
+use crate::limits::BATCH_CHANGES;
+use crate::query::{LAST_ID, of_agent};
+use crate::table::WaitKey;
+use crate::{AgentPhase, AgentReason, RecordKey, StepError, StepKind, StepState};
+
+impl Draft<'_> {
+    pub fn run_cascades(&mut self) {
+        while !self.is_full()
+            && let Some(id) = self.cascades.pop_first()
+        {
+            self.cascade(id);
+        }
+    }
+
+    pub fn cascade(&mut self, id: AgentId) {
+        if !self.agent(id).cascade || self.deleted.contains(&id) {
+            return;
+        }
+        self.update_children(id);
+        if self.agent(id).is_ending() {
+            self.cancel_waits(id);
+        }
+        if !self.agent(id).is_finished() || (self.release_waiters(id) && self.purge(id)) {
+            self.update(id, |agent| agent.cascade = false);
+        }
+    }
+
+    fn update_children(&mut self, id: AgentId) {
+        let parent = self.agent(id);
+        let (paused, ending, deleting) = (parent.is_paused(), parent.is_ending(), parent.deleting);
+        for child in self.table.children(id).map(|child| child.id) {
+            if ending {
+                self.cancel(child, AgentReason::ParentFinished);
+            }
+            if deleting && !self.agent(child).deleting {
+                self.delete(child);
+            }
+            if self.agent(child).parent_paused != paused {
+                self.update(child, |child| child.parent_paused = paused);
+            }
+        }
+    }
+
+    /// A job's step stays open until the job has stopped. A failed agent keeps its other waits for a
+    /// resume, except approvals, which nobody should be asked for meanwhile.
+    fn cancel_waits(&mut self, id: AgentId) {
+        let (phase, deleting) = (self.agent(id).phase, self.agent(id).deleting);
+        for step in self.open_steps(id) {
+            let cancel = match phase {
+                AgentPhase::Cancelling => !step.cleanup,
+                AgentPhase::Failed => deleting || step.kind == StepKind::Approval,
+                _ => true,
+            };
+            if cancel
+                && matches!(step.state, StepState::Waiting | StepState::Retrying)
+                && step.job().is_none()
+            {
+                self.cancel_step(step);
+            }
+        }
+        if matches!(phase, AgentPhase::Completed | AgentPhase::Cancelled)
+            || (deleting && phase == AgentPhase::Failed)
+        {
+            for timer in of_agent(&self.table.timers, id) {
+                self.remove(RecordKey::Timer(id, timer.name.clone()));
+            }
+            for subscription in of_agent(&self.table.subscriptions, id) {
+                self.remove(RecordKey::Subscription(id, subscription.topic.clone()));
+            }
+        }
+    }
+
+    /// Ends the joins of and calls to a finished agent. Returns whether none is left.
+    fn release_waiters(&mut self, id: AgentId) -> bool {
+        let (table, agent) = (self.table, self.agent(id));
+        let message = format!(
+            "agent {} is {} and did not reply",
+            agent.name,
+            agent.state()
+        );
+        let unanswered = Err(StepError::new(Reason::WrongState, &message));
+        for step in table.waiting_for(WaitKey::Join(id)) {
+            if self.is_full() {
+                return false;
+            }
+            if let Some(step) = self.still_waiting(step) {
+                self.end_wait(step, self.join_outcome(id));
+            }
+        }
+        let inside = table.waiting_between(WaitKey::Call(id, Id(0)), WaitKey::Call(id, LAST_ID));
+        let outside = table.open_requests.range((id, Id(0))..=(id, LAST_ID));
+        for call in inside
+            .map(|step| step.effect_key)
+            .chain(outside.map(|(_, call)| *call))
+        {
+            if self.is_full() {
+                return false;
+            }
+            self.reply(id, call, &unanswered);
+        }
+        true
+    }
+
+    /// Deletes a batch of a deleted agent's records, and finally the agent. Returns false if another
+    /// batch is needed. The end of the last run, child or job schedules a new cascade.
+    fn purge(&mut self, id: AgentId) -> bool {
+        let (table, agent) = (self.table, self.agent(id));
+        if !agent.deleting
+            || agent.run.is_some()
+            || agent.counts.children > 0
+            || self.open_steps(id).iter().any(|step| step.job().is_some())
+        {
+            return true;
+        }
+        let parent = agent.parent;
+        let mut stored = table
+            .steps(id)
+            .map(|step| RecordKey::Step(id, step.name.clone()))
+            .chain(
+                table
+                    .stashes(id)
+                    .map(|stash| RecordKey::Stash(id, stash.fiber.clone())),
+            )
+            .chain(
+                table
+                    .messages(id)
+                    .map(|message| RecordKey::Message(id, message.id)),
+            )
+            .chain(of_agent(&table.requests, id).map(|request| RecordKey::Request(id, request.id)));
+        let written: Vec<_> = self
+            .writes
+            .keys()
+            .filter(|key| key.agent() == Some(id))
+            .cloned()
+            .collect();
+        for key in stored.by_ref().take(BATCH_CHANGES).chain(written) {
+            self.remove(key);
+        }
+        if stored.next().is_some() {
+            return false;
+        }
+        self.deleted.insert(id);
+        if let Some(parent) = parent {
+            self.update(parent, |parent| parent.counts.children -= 1);
+        }
+        true
+    }
+}

@@ -1,0 +1,131 @@
+//! Shrinks journals: stashes drop steps, and archives move them out of memory.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prism_types::{AgentId, Reason};
+
+use super::{Draft, Result, check_limit, reject};
+use crate::limits::FIBERS_MAX;
+use crate::name::check_name;
+use crate::table::PerAgent;
+use crate::{
+    AgentPhase, BlobRef, CommandReply, JournalArchive, NewStash, Record, RecordKey, StashRecord,
+    Text,
+};
+
+fn with_prefix<'a, V>(
+    map: &'a PerAgent<Text, V>,
+    id: AgentId,
+    prefix: &str,
+) -> impl Iterator<Item = &'a Arc<V>> {
+    map.range((id, Text::from(prefix))..)
+        .take_while(move |((agent, name), _)| *agent == id && name.starts_with(prefix))
+        .map(|(_, value)| value)
+}
+
+impl Draft<'_> {
+    pub fn stash_number(&self, id: AgentId, fiber: &str) -> u64 {
+        self.table
+            .stashes
+            .get(&(id, fiber.into()))
+            .map_or(0, |stash| stash.number)
+    }
+
+    pub fn stash(&mut self, id: AgentId, new: &NewStash) -> Result {
+        let (fiber, number) = (&new.fiber, new.number);
+        let record = Record::Stash(Arc::new(StashRecord {
+            agent: id,
+            fiber: fiber.clone(),
+            number,
+            state: new.state.clone(),
+        }));
+        if self.get(&record.key()).as_ref() == Some(&record) {
+            self.commit_directory(id, new.directory);
+            return Ok(CommandReply::Stashed(number));
+        }
+        // The state of a parked program may reflect an error that the operator will resolve.
+        if self.agent(id).phase == AgentPhase::Parked {
+            return Ok(CommandReply::Held);
+        }
+        let current = self.stash_number(id, fiber);
+        if current == 0 && !fiber.is_empty() {
+            check_name("fiber", fiber)?;
+            check_limit(
+                self.agent(id).counts.stashes,
+                FIBERS_MAX,
+                "fibers with a stash",
+                "stash an enclosing fiber",
+            )?;
+        }
+        if number != current + 1 {
+            return reject(
+                Reason::Conflict,
+                format!(
+                    "the next stash of fiber {fiber:?} is number {}, not {number}",
+                    current + 1
+                ),
+            );
+        }
+        let prefix = if fiber.is_empty() {
+            String::new()
+        } else {
+            format!("{fiber}/")
+        };
+        let keep: BTreeSet<_> = new.keep.iter().collect();
+        for step in with_prefix(&self.table.steps, id, &prefix) {
+            if !(step.is_open() || step.undelivered || keep.contains(&step.name)) {
+                self.remove(RecordKey::Step(id, step.name.clone()));
+            }
+        }
+        for stash in with_prefix(&self.table.stashes, id, &prefix) {
+            self.remove(RecordKey::Stash(id, stash.fiber.clone()));
+        }
+        self.put(record);
+        self.commit_directory(id, new.directory);
+        self.mark_progress(id);
+        Ok(CommandReply::Stashed(number))
+    }
+
+    pub fn archive(&mut self, blob: BlobRef, archive: &JournalArchive) -> Result<()> {
+        let id = self.known(archive.agent)?;
+        if self.agent(id).archives.contains(&blob) {
+            return Ok(());
+        }
+        if self.table.next_archive(id).as_ref() != Some(archive) {
+            return reject(
+                Reason::Conflict,
+                format!(
+                    "agent {} changed while its journal was being archived",
+                    self.agent(id).name
+                ),
+            );
+        }
+        for record in archive.records() {
+            self.remove(record.key());
+        }
+        self.update(id, |agent| {
+            agent.archives.reserve_exact(1);
+            agent.archives.push(blob);
+            agent.counts.archived_steps += archive.steps.len() as u32;
+        });
+        Ok(())
+    }
+
+    pub fn unarchive(&mut self, blob: BlobRef, archive: &JournalArchive) -> Result<()> {
+        let id = self.known(archive.agent)?;
+        if self.agent(id).archives.contains(&blob) {
+            for record in archive.records() {
+                self.put(record);
+            }
+            self.update(id, |agent| {
+                agent.archives.retain(|other| *other != blob);
+                agent.counts.archived_steps = agent
+                    .counts
+                    .archived_steps
+                    .saturating_sub(archive.steps.len() as u32);
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+//! Pauses, parks, upgrades, cancels and finishes agents.
+
+use std::sync::Arc;
+
+use prism_types::{AgentId, Reason, TimeMs};
+
+use super::{Draft, Result, reject};
+use crate::{AgentCause, AgentPhase, AgentReason, RunEnd, StepRecord, StepState, Text, Upgrade};
+
+impl Draft<'_> {
+    pub fn wrong_state<T>(&self, id: AgentId, action: &str) -> Result<T> {
+        let agent = self.agent(id);
+        reject(
+            Reason::WrongState,
+            format!(
+                "agent {} is {} and cannot {action}",
+                agent.name,
+                agent.state()
+            ),
+        )
+    }
+
+    pub fn set_phase(&mut self, id: AgentId, phase: AgentPhase, cause: Option<AgentCause>) {
+        self.update(id, |agent| {
+            agent.phase = phase;
+            agent.phase_cause = cause.map(Arc::new);
+            agent.due = TimeMs(0);
+        });
+        let agent = self.agent(id);
+        if agent.is_finished() && agent.external {
+            self.end_run(id, &RunEnd::Lost);
+        } else if agent.is_finished() || phase == AgentPhase::Parked {
+            // The process may have seen an error, so even an immediate resume needs a new one.
+            self.update_run(id, |run| run.replace = true);
+        }
+    }
+
+    pub fn pause(&mut self, id: AgentId) -> Result<()> {
+        if self.agent(id).is_ending() {
+            return self.wrong_state(id, "be paused");
+        }
+        self.update(id, |agent| {
+            agent.pause.get_or_insert(AgentReason::Requested);
+        });
+        Ok(())
+    }
+
+    pub fn park(&mut self, id: AgentId, cause: AgentCause) {
+        if matches!(
+            self.agent(id).phase,
+            AgentPhase::Active | AgentPhase::Waiting
+        ) {
+            self.set_phase(id, AgentPhase::Parked, Some(cause));
+        }
+    }
+
+    pub fn cannot_run(&mut self, id: AgentId, reason: AgentReason, message: &str) {
+        let cause = AgentCause::new(reason, message);
+        match self.agent(id).phase {
+            AgentPhase::Cancelling => self.set_phase(id, AgentPhase::Cancelled, Some(cause)),
+            _ => self.park(id, cause),
+        }
+    }
+
+    /// Parks the agent until an operator decides about the step.
+    pub fn block(&mut self, step: &mut StepRecord, reason: AgentReason) {
+        step.blocked = Some(reason);
+        self.park(step.agent, blocked_cause(step, reason));
+    }
+
+    /// Marks the failed step that a resume retries: the named one, or else the last to finish.
+    pub fn mark_for_retry(&mut self, id: AgentId, name: Option<&Text>) -> Option<Text> {
+        let last = || {
+            self.table
+                .steps(id)
+                .max_by_key(|step| step.sequence)
+                .map(|step| &step.name)
+        };
+        let mut step = self
+            .step(id, name.or_else(last)?)
+            .filter(|step| step.state == StepState::Failed)?;
+        step.blocked.get_or_insert(AgentReason::ProgramFailed);
+        Some(self.put_step(step).name.clone())
+    }
+
+    pub fn upgrade(&mut self, id: AgentId, upgrade: &Upgrade) -> Result<()> {
+        self.check_resumable(id, "be upgraded")?;
+        if self.agent(id).program != upgrade.program {
+            self.update_run(id, |run| run.replace = true);
+            // The new program may use the recorded input. If it does not, it parks again.
+            for mut step in self.open_steps(id) {
+                step.blocked
+                    .take_if(|reason| *reason == AgentReason::InputChanged);
+                self.put_step(step);
+            }
+            self.update(id, |agent| {
+                agent.failed_starts = 0;
+                agent.due = TimeMs(0);
+            });
+        }
+        self.update(id, |agent| {
+            agent.program = upgrade.program;
+            agent.grace = upgrade.grace;
+            agent.methods = upgrade.methods.clone().or(agent.methods.take());
+            if agent.parent.is_none() {
+                agent.request = upgrade.request.short();
+            }
+        });
+        Ok(())
+    }
+
+    pub fn check_resumable(&self, id: AgentId, action: &str) -> Result<()> {
+        let agent = self.agent(id);
+        if agent.deleting {
+            return reject(
+                Reason::WrongState,
+                format!("agent {} is being deleted and cannot {action}", agent.name),
+            );
+        }
+        if agent.is_ending() && agent.phase != AgentPhase::Failed {
+            return self.wrong_state(id, action);
+        }
+        Ok(())
+    }
+
+    pub fn cancel(&mut self, id: AgentId, reason: AgentReason) {
+        let agent = self.agent(id);
+        if agent.is_ending() {
+            return;
+        }
+        let message = match reason {
+            AgentReason::ParentFinished => "the parent agent finished or was cancelled",
+            _ => "cancelled by request",
+        };
+        let cause = Some(AgentCause::new(reason, message));
+        // An agent that never ran has nothing to clean up, and a parked one cannot replay.
+        if agent.fence == 0 || agent.phase == AgentPhase::Parked {
+            return self.set_phase(id, AgentPhase::Cancelled, cause);
+        }
+        let deadline = self.now.after(agent.grace);
+        self.set_phase(id, AgentPhase::Cancelling, cause);
+        self.update(id, |agent| agent.due = deadline);
+    }
+
+    pub fn end_cleanup(&mut self, id: AgentId) {
+        self.set_phase(id, AgentPhase::Cancelled, self.agent(id).cause());
+    }
+
+    pub fn delete(&mut self, id: AgentId) {
+        self.cancel(id, AgentReason::Requested);
+        self.update(id, |agent| agent.deleting = true);
+    }
+}
+
+pub(super) fn blocked_cause(step: &StepRecord, reason: AgentReason) -> AgentCause {
+    let name = &step.name;
+    let message = match reason {
+        AgentReason::UnknownOutcome => {
+            format!("the process stopped during step {name:?}, so its outcome is unknown")
+        }
+        AgentReason::InputChanged => {
+            format!("step {name:?} is already recorded with different input")
+        }
+        _ => format!(
+            "step {name:?} failed on attempt {}: {}",
+            step.attempt,
+            step.error.as_ref().map_or("", |error| &error.message)
+        ),
+    };
+    AgentCause {
+        step: Some(name.clone()),
+        ..AgentCause::new(reason, &message)
+    }
+}

@@ -1,0 +1,176 @@
+//! Messages and topics.
+
+use std::sync::Arc;
+
+use prism_types::{AgentId, Id, Millis, Name, Reason};
+
+use super::{Draft, Result, check_limit, reject};
+use crate::limits::{MAILBOX_MAX, SUBSCRIBERS_MAX, SUBSCRIPTIONS_MAX};
+use crate::name::check_name;
+use crate::query::{LAST_ID, of_agent};
+use crate::table::WaitKey;
+use crate::{
+    AgentName, MessageRecord, NewMessage, Payload, Record, RecordKey, StepRecord, StepResult,
+    StepWait, Subscription, Text,
+};
+
+impl<'a> Draft<'a> {
+    pub fn send(
+        &mut self,
+        namespace: &Name,
+        from: Option<&AgentName>,
+        new: &NewMessage,
+    ) -> Result<u64> {
+        let to = self.find(namespace, &new.to)?;
+        self.post(to, from, new.subject.as_ref(), &new.body, None)
+    }
+
+    /// Gives a message to the earliest matching receiver, or else to the mailbox. Returns its id.
+    pub fn post(
+        &mut self,
+        to: AgentId,
+        from: Option<&AgentName>,
+        subject: Option<&Text>,
+        body: &Payload,
+        call: Option<Id>,
+    ) -> Result<u64> {
+        if let Some(subject) = subject {
+            check_name("subject", subject)?;
+        }
+        let agent = self.agent(to);
+        if agent.is_finished() {
+            return self.wrong_state(to, "receive messages");
+        }
+        let receiver = self.receiver(to, subject);
+        if receiver.is_none() {
+            if agent.counts.messages >= MAILBOX_MAX {
+                return reject(
+                    Reason::MailboxFull,
+                    format!(
+                        "agent {} has {MAILBOX_MAX} unread messages; send again once it has received some",
+                        agent.name
+                    ),
+                );
+            }
+            self.check_memory(&agent.namespace)?;
+        }
+        let id = self.next_sequence(to);
+        let message = Arc::new(MessageRecord {
+            agent: to,
+            id,
+            from: from.cloned(),
+            subject: subject.cloned(),
+            body: body.clone(),
+            call,
+        });
+        match receiver {
+            Some(step) => self.end_wait(step, Ok(StepResult::Message(message))),
+            None => self.put(Record::Message(message)),
+        }
+        Ok(id)
+    }
+
+    fn receiver(&self, to: AgentId, subject: Option<&Text>) -> Option<StepRecord> {
+        let first = |subject| {
+            self.table
+                .waiting_for(WaitKey::Message(to, subject))
+                .find_map(|step| self.still_waiting(step))
+        };
+        [None, subject.cloned()]
+            .into_iter()
+            .filter_map(first)
+            .min_by_key(|step| match step.wait.as_deref() {
+                Some(StepWait::Message { order, .. }) => *order,
+                _ => u64::MAX,
+            })
+    }
+
+    pub fn receive(
+        &mut self,
+        step: &mut StepRecord,
+        subject: Option<&Text>,
+        timeout: Option<Millis>,
+    ) -> Result<()> {
+        let (table, id) = (self.table, step.agent);
+        let oldest = match subject {
+            None => table.messages(id).next(),
+            Some(subject) => {
+                check_name("subject", subject)?;
+                table
+                    .subjects
+                    .range((id, subject.clone(), 0)..=(id, subject.clone(), u64::MAX))
+                    .find_map(|(_, _, number)| table.messages.get(&(id, *number)))
+            }
+        };
+        if let Some(message) = oldest {
+            self.remove(RecordKey::Message(id, message.id));
+            self.conclude(step, Ok(StepResult::Message(message.clone())));
+        } else {
+            let wait = StepWait::Message {
+                subject: subject.cloned(),
+                order: self.next_sequence(id),
+            };
+            self.start_wait(step, wait, timeout);
+        }
+        Ok(())
+    }
+
+    fn subscribers(
+        &self,
+        namespace: &Name,
+        topic: &Text,
+    ) -> impl Iterator<Item = AgentId> + use<'a> {
+        let bound = |id| (namespace.clone(), topic.clone(), AgentId(id));
+        self.table
+            .subscribers
+            .range(bound(Id(0))..=bound(LAST_ID))
+            .map(|entry| entry.2)
+    }
+
+    pub fn publish(
+        &mut self,
+        namespace: &Name,
+        from: Option<&AgentName>,
+        topic: &Text,
+        body: &Payload,
+    ) -> Result<u32> {
+        check_name("topic", topic)?;
+        let mut delivered = 0;
+        for to in self.subscribers(namespace, topic) {
+            if !self.agent(to).is_finished() {
+                self.post(to, from, Some(topic), body, None)?;
+                delivered += 1;
+            }
+        }
+        Ok(delivered)
+    }
+
+    pub fn subscribe(&mut self, id: AgentId, topic: &Text) -> Result<()> {
+        check_name("topic", topic)?;
+        if self
+            .get(&RecordKey::Subscription(id, topic.clone()))
+            .is_some()
+        {
+            return Ok(());
+        }
+        let namespace = self.agent(id).namespace.clone();
+        check_limit(
+            self.subscribers(&namespace, topic).count(),
+            SUBSCRIBERS_MAX,
+            "subscribers of a topic",
+            "use several topics",
+        )?;
+        check_limit(
+            of_agent(&self.table.subscriptions, id).count(),
+            SUBSCRIPTIONS_MAX,
+            "subscriptions of an agent",
+            "unsubscribe from a topic",
+        )?;
+        self.put(Record::Subscription(Arc::new(Subscription {
+            agent: id,
+            namespace,
+            topic: topic.clone(),
+        })));
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Evaluates a command. Each submodule adds one family of operations to [`Draft`].
+
+mod actions;
+mod approvals;
+mod begin;
+mod calls;
+mod cascade;
+mod create;
+mod draft;
+mod finish;
+mod journal;
+mod keys;
+mod lifecycle;
+mod mailbox;
+mod program;
+mod resume;
+mod runs;
+mod timers;
+mod usage;
+
+use prism_types::{Reason, Rejection, TimeMs};
+
+use crate::{AgentCommand, AgentReason, AgentTable, CommandReply, Decision};
+use draft::Draft;
+
+type Result<T = CommandReply> = std::result::Result<T, Rejection>;
+
+/// Decides a command. Apply its changes before deciding the next one.
+///
+/// # Errors
+/// When the command is rejected; nothing changes then.
+pub fn decide(table: &AgentTable, command: &AgentCommand, now: TimeMs) -> Result<Decision> {
+    let mut draft = Draft::new(table, now);
+    let reply = dispatch(&mut draft, command)?;
+    draft.run_cascades();
+    let changes = draft.into_changes()?;
+    Ok(Decision { changes, reply })
+}
+
+fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
+    use AgentCommand as C;
+    match command {
+        C::Create(new) => return d.create(new),
+        C::Program(caller, call) => return d.program_call(*caller, call),
+        C::Send(namespace, message) => {
+            return d.send(namespace, None, message).map(CommandReply::Sent);
+        }
+        C::Publish {
+            namespace,
+            topic,
+            body,
+        } => {
+            return d
+                .publish(namespace, None, topic, body)
+                .map(CommandReply::Published);
+        }
+        C::Call {
+            agent,
+            id,
+            method,
+            body,
+            timeout,
+        } => return d.call_from_outside(d.known(*agent)?, *id, method, body, *timeout),
+        C::Answer(id, answer) => return d.answer(d.known(*id)?, answer),
+        C::SetKey(namespace, write) => return d.set_key(namespace, write).map(CommandReply::Key),
+        C::StartRun(id, instance) => return d.start_run(d.known(*id)?, *instance),
+        C::Upgrade(id, upgrade) => d.upgrade(d.known(*id)?, upgrade)?,
+        C::Pause(id) => d.pause(d.known(*id)?)?,
+        C::Resume(id, resume) => d.resume(d.known(*id)?, resume)?,
+        C::Cancel(id) => d.cancel(d.known(*id)?, AgentReason::Requested),
+        C::Delete(id) => d.delete(d.known(*id)?),
+        C::Park(id, reason, message) => d.cannot_run(d.known(*id)?, *reason, message),
+        C::RunReady(id, instance, _) | C::ReplaceRun(id, instance) | C::EndRun(id, instance, _)
+            if !d.is_current(*id, *instance) => {}
+        C::RunReady(id, _, node) => {
+            d.update(*id, |agent| agent.last_node = Some(*node));
+            d.mark_running(*id);
+        }
+        C::ReplaceRun(id, _) => d.update_run(*id, |run| run.replace = true),
+        C::EndRun(id, _, end) => d.end_run(*id, end),
+        C::JobUsage(job, usage) => d.charge_job(*job, *usage),
+        C::JobFinished(job, usage, outcome) => {
+            d.charge_job(*job, *usage);
+            d.finish_job(*job, outcome);
+        }
+        C::Archive(blob, archive) => d.archive(*blob, archive)?,
+        C::Unarchive(blob, archive) => d.unarchive(*blob, archive)?,
+        C::ClockStepped(by) => d.step_clock(*by),
+        C::Tick => d.tick(),
+    }
+    Ok(CommandReply::Done)
+}
+
+fn reject<T>(reason: Reason, message: impl Into<String>) -> Result<T> {
+    Err(Rejection::new(reason, message))
+}
+
+/// Rejects one more of something that has reached its limit.
+fn check_limit<T: PartialOrd + std::fmt::Display>(
+    count: T,
+    limit: T,
+    what: &str,
+    fix: &str,
+) -> Result<()> {
+    if count < limit {
+        return Ok(());
+    }
+    reject(
+        Reason::LimitReached,
+        format!("the limit of {limit} {what} is reached; {fix}"),
+    )
+}

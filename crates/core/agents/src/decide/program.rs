@@ -1,0 +1,190 @@
+//! Checks the fence of a program's call, and handles the calls that concern the whole run.
+
+use prism_types::{AgentId, Reason};
+
+use super::{Draft, Result, reject};
+use crate::limits::OPEN_STEPS_MAX;
+use crate::name::check_name;
+use crate::{
+    AgentCause, AgentPhase, AgentReason, BlobRef, Caller, CommandReply, Payload, ProgramCall,
+    RunEnd, StepRecord, StepState, Text,
+};
+
+impl Draft<'_> {
+    pub fn program_call(&mut self, caller: Caller, call: &ProgramCall) -> Result {
+        use ProgramCall as P;
+        let id = self.known(caller.agent)?;
+        let agent = self.agent(id);
+        if let (P::Start { methods }, true) = (call, agent.external) {
+            return self.start_external(id, methods.as_ref());
+        }
+        if caller.fence != agent.fence {
+            return reject(
+                Reason::Fenced,
+                format!(
+                    "agent {} has fence {}, not {}; this process must exit",
+                    agent.name, agent.fence, caller.fence
+                ),
+            );
+        }
+        let run = agent
+            .run
+            .as_ref()
+            .filter(|run| caller.instance.is_none() || caller.instance == run.instance);
+        let stopping = run.is_none_or(|run| run.stopping);
+        match (call, agent.phase) {
+            (P::Complete { .. } | P::Fail { .. }, _) if agent.is_finished() => {
+                return Ok(CommandReply::Done);
+            }
+            (P::Suspend { .. }, _) if stopping => return Ok(CommandReply::Suspended(true)),
+            _ if run.is_none() => return self.fenced(id),
+            // An outcome is worth recording for as long as no other process exists.
+            (P::Finish(_) | P::ReportCpu(_), _) => {}
+            _ if agent.is_finished() => return self.fenced(id),
+            (P::Complete { .. } | P::Fail { .. }, AgentPhase::Parked) => return self.fenced(id),
+            (P::Complete { .. } | P::Fail { .. } | P::Checkpoint(_), _) if stopping => {
+                return self.fenced(id);
+            }
+            _ if stopping => return Ok(CommandReply::Held),
+            _ => {}
+        }
+        self.mark_running(id);
+        match call {
+            P::Start { methods } => return Ok(self.started(id, methods.as_ref())),
+            P::Begin(begin) => return self.begin(id, begin),
+            P::Finish(finish) => return self.finish(id, finish),
+            P::Wait(names) => return self.wait(id, names),
+            P::Stash(stash) => return self.stash(id, stash),
+            P::Suspend { awaited, directory } => {
+                return self
+                    .suspend(id, awaited, *directory)
+                    .map(CommandReply::Suspended);
+            }
+            P::Checkpoint(directory) => self.commit_directory(id, *directory),
+            P::Complete { result, directory } => {
+                self.commit_directory(id, *directory);
+                self.complete(id, result.as_ref());
+            }
+            P::Fail { message, step } => self.fail(id, message, step.as_ref()),
+            P::ReportCpu(total) => self.charge_cpu(id, *total),
+        }
+        Ok(CommandReply::Done)
+    }
+
+    fn fenced(&self, id: AgentId) -> Result {
+        let agent = self.agent(id);
+        reject(
+            Reason::Fenced,
+            format!(
+                "agent {} is {} and no longer accepts calls from this process",
+                agent.name,
+                agent.state()
+            ),
+        )
+    }
+
+    fn start_external(&mut self, id: AgentId, methods: Option<&Payload>) -> Result {
+        if self.agent(id).is_finished() {
+            return self.wrong_state(id, "start");
+        }
+        if !self.agent(id).archives.is_empty() {
+            return Ok(CommandReply::Held);
+        }
+        self.end_run(id, &RunEnd::Lost);
+        self.open_run(id, None);
+        self.mark_running(id);
+        Ok(self.started(id, methods))
+    }
+
+    fn started(&mut self, id: AgentId, methods: Option<&Payload>) -> CommandReply {
+        if methods.is_some() {
+            self.update(id, |agent| agent.methods = methods.cloned());
+        }
+        CommandReply::Started(self.agent(id).fence)
+    }
+
+    pub fn commit_directory(&mut self, id: AgentId, directory: Option<BlobRef>) {
+        if directory.is_some() {
+            self.update(id, |agent| agent.directory = directory);
+        }
+    }
+
+    fn complete(&mut self, id: AgentId, result: Option<&Payload>) {
+        if self.agent(id).is_ending() {
+            return self.end_cleanup(id);
+        }
+        self.update(id, |agent| agent.result = result.cloned());
+        self.set_phase(id, AgentPhase::Completed, None);
+    }
+
+    fn fail(&mut self, id: AgentId, message: &str, step: Option<&Text>) {
+        if self.agent(id).is_ending() {
+            return self.end_cleanup(id);
+        }
+        let mut cause = AgentCause::new(AgentReason::ProgramFailed, message);
+        cause.step = self.mark_for_retry(id, step);
+        self.set_phase(id, AgentPhase::Failed, Some(cause));
+    }
+
+    pub fn require_step(&self, id: AgentId, name: &Text) -> Result<StepRecord> {
+        check_name("step name", name)?;
+        match self.step(id, name) {
+            Some(step) => Ok(step),
+            None => reject(
+                Reason::NotFound,
+                format!("step {name:?} has not begun, or a stash dropped it"),
+            ),
+        }
+    }
+
+    fn awaited_steps(&self, id: AgentId, names: &[Text]) -> Result<Vec<StepRecord>> {
+        if !(1..=OPEN_STEPS_MAX as usize).contains(&names.len()) {
+            return reject(
+                Reason::Invalid,
+                format!(
+                    "a wait needs 1 to {OPEN_STEPS_MAX} steps, not {}",
+                    names.len()
+                ),
+            );
+        }
+        names
+            .iter()
+            .map(|name| self.require_step(id, name))
+            .collect()
+    }
+
+    fn wait(&mut self, id: AgentId, names: &[Text]) -> Result {
+        let steps = self.awaited_steps(id, names)?;
+        let cleanup = steps.iter().any(|step| step.cleanup);
+        match steps
+            .into_iter()
+            .filter(StepRecord::has_outcome)
+            .min_by_key(|step| step.sequence)
+        {
+            Some(step) => Ok(self.deliver(step)),
+            None => self
+                .check_not_cancelled(id, cleanup)
+                .map(|()| CommandReply::Held),
+        }
+    }
+
+    /// Commits the directory even if the process must stay, so that every success means "saved".
+    fn suspend(&mut self, id: AgentId, names: &[Text], directory: Option<BlobRef>) -> Result<bool> {
+        let steps = self.awaited_steps(id, names)?;
+        self.commit_directory(id, directory);
+        let agent = self.agent(id);
+        let idle = agent.phase == AgentPhase::Active && agent.counts.running_steps == 0;
+        let blocks =
+            |step: &StepRecord| step.state == StepState::Waiting || step.backs_off(self.now);
+        if agent.external || !idle || !steps.iter().all(blocks) {
+            return Ok(false);
+        }
+        let awaited = agent.fence;
+        for step in steps {
+            self.put_step(StepRecord { awaited, ..step });
+        }
+        self.mark_progress(id);
+        self.set_phase(id, AgentPhase::Waiting, None);
+        Ok(true)
+    }
+}

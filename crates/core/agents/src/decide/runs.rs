@@ -1,0 +1,162 @@
+//! Starts, stops and restarts an agent's process.
+
+use prism_types::{AgentId, InstanceId, Millis, Reason, TimeMs};
+
+use super::{Draft, Result};
+use crate::limits::{BACKOFF_MAX, FAILED_STARTS_MAX};
+use crate::{
+    AgentCause, AgentPhase, AgentReason, AgentRecord, AgentRun, CommandReply, OnCrash, ProcessWant,
+    RunEnd, StepError, StepState,
+};
+
+/// The time that a program has to exit after it calls `complete` or `fail`.
+const EXIT_GRACE: Millis = Millis(5_000);
+
+/// The delay after a number of consecutive failures: 500 ms, doubling.
+pub(super) fn backoff(failures: u32) -> Millis {
+    Millis(250 << failures.min(16)).min(BACKOFF_MAX)
+}
+
+/// Derives from the rest of the record whether and when the process must stop.
+pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
+    let needed = agent.needs_run();
+    let Some(run) = agent
+        .run
+        .as_mut()
+        .filter(|run| run.instance.is_some() && !run.stopping)
+    else {
+        return;
+    };
+    if needed && !run.replace {
+        run.stop_by = None;
+        return;
+    }
+    let grace = match agent.phase {
+        AgentPhase::Completed | AgentPhase::Failed => EXIT_GRACE,
+        AgentPhase::Cancelled => Millis(0),
+        _ if agent.counts.running_steps == 0 => Millis(0),
+        _ => agent.grace,
+    };
+    let deadline = now
+        .after(grace)
+        .min(run.stop_by.unwrap_or(TimeMs(u64::MAX)));
+    run.stop_by = Some(deadline);
+    run.stopping = deadline <= now;
+}
+
+impl Draft<'_> {
+    pub fn is_current(&self, id: AgentId, instance: InstanceId) -> bool {
+        self.table
+            .agent(id)
+            .is_some_and(|agent| agent.instance() == Some(instance))
+    }
+
+    pub fn start_run(&mut self, id: AgentId, instance: InstanceId) -> Result {
+        if !self.is_current(id, instance) {
+            if !matches!(self.agent(id).process_want(self.now), ProcessWant::Start(_)) {
+                return self.wrong_state(id, "start a process");
+            }
+            self.open_run(id, Some(instance));
+        }
+        Ok(CommandReply::Started(self.agent(id).fence))
+    }
+
+    pub fn open_run(&mut self, id: AgentId, instance: Option<InstanceId>) {
+        self.update(id, |agent| {
+            agent.fence += 1;
+            agent.run = Some(Box::new(AgentRun {
+                instance,
+                ..AgentRun::default()
+            }));
+        });
+    }
+
+    pub fn mark_running(&mut self, id: AgentId) {
+        if self
+            .agent(id)
+            .run
+            .as_ref()
+            .is_none_or(|run| run.metered.is_some())
+        {
+            return;
+        }
+        let now = self.now;
+        self.update_run(id, |run| run.metered = Some(now));
+        if self.agent(id).phase == AgentPhase::Active {
+            self.set_phase(id, AgentPhase::Active, None);
+        }
+        self.meter(id);
+    }
+
+    pub fn mark_progress(&mut self, id: AgentId) {
+        self.update_run(id, |run| run.progressed = true);
+        self.update(id, |agent| agent.failed_starts = 0);
+    }
+
+    pub fn end_run(&mut self, id: AgentId, end: &RunEnd) {
+        let Some(run) = self.agent(id).run.clone() else {
+            return;
+        };
+        self.meter(id);
+        self.update(id, |agent| agent.run = None);
+        let end = if run.stopping { &RunEnd::Lost } else { end };
+        match (self.agent(id).phase, end) {
+            (AgentPhase::Active, RunEnd::Success) => {
+                self.set_phase(id, AgentPhase::Completed, None)
+            }
+            (AgentPhase::Cancelling, RunEnd::Success | RunEnd::Crashed(_)) => self.end_cleanup(id),
+            _ => {}
+        }
+        self.interrupt_steps(id, end);
+        if let (AgentPhase::Active, RunEnd::Crashed(message)) = (self.agent(id).phase, end) {
+            self.restart(id, run.progressed, message);
+        }
+    }
+
+    fn interrupt_steps(&mut self, id: AgentId, end: &RunEnd) {
+        for mut step in self.open_steps(id) {
+            if step.state != StepState::Running {
+                continue;
+            }
+            let error = match end {
+                RunEnd::Crashed(message) => {
+                    StepError::new(Reason::Lost, &format!("the process crashed: {message}"))
+                }
+                _ => StepError::new(Reason::Lost, "the process stopped during the step"),
+            };
+            match step.on_crash {
+                OnCrash::Retry => self.fail_attempt(&mut step, error, None),
+                OnCrash::Park => {
+                    step.enter(StepState::Unknown);
+                    step.error = Some(Box::new(error));
+                    self.block(&mut step, AgentReason::UnknownOutcome);
+                }
+            }
+            self.put_step(step);
+        }
+    }
+
+    fn restart(&mut self, id: AgentId, progressed: bool, message: &str) {
+        self.set_phase(
+            id,
+            AgentPhase::Active,
+            Some(AgentCause::new(AgentReason::Crashed, message)),
+        );
+        if progressed {
+            return;
+        }
+        let failures = self.agent(id).failed_starts + 1;
+        let due = self.now.after(backoff(failures.into()));
+        self.update(id, |agent| {
+            agent.failed_starts = failures;
+            agent.due = due;
+        });
+        if failures >= FAILED_STARTS_MAX {
+            let message =
+                format!("the process failed {failures} times without progress: {message}");
+            let mut cause = AgentCause::new(AgentReason::CrashLoop, &message);
+            cause.step = self.mark_for_retry(id, None);
+            self.park(id, cause);
+        }
+    }
+}

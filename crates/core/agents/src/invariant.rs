@@ -1,0 +1,127 @@
+//! Consistency checks for tests and the simulation.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    AgentPhase, AgentRecord, AgentTable, RecordCounts, SharedKey, StepRecord, StepState, StepWait,
+};
+
+/// Returns the description of the first rule that does not hold.
+fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Result<(), &'static str> {
+    rules
+        .into_iter()
+        .try_for_each(|(holds, problem)| holds.then_some(()).ok_or(problem))
+}
+
+impl AgentTable {
+    /// Checks every invariant, reading the whole table.
+    ///
+    /// # Errors
+    /// Describes the first violation.
+    pub fn check(&self) -> Result<(), String> {
+        let mut counts: BTreeMap<_, RecordCounts> = BTreeMap::new();
+        for record in self.records() {
+            if let Some(id) = record.key().agent() {
+                self.agent(id)
+                    .ok_or_else(|| format!("{} has no agent", record.key()))?;
+                counts.entry(id).or_default().add(Some(&record), 1);
+            }
+        }
+        for agent in self.agents() {
+            self.check_agent(agent, counts[&agent.id])
+                .map_err(|problem| format!("agent {}: {problem}", agent.name))?;
+            for step in self.steps(agent.id) {
+                self.check_step(agent, step).map_err(|problem| {
+                    format!("step {} of {}: {problem}", step.name, agent.name)
+                })?;
+            }
+        }
+        if Self::load(self.records()) != *self {
+            return Err("the agent indexes differ from the records".into());
+        }
+        Ok(())
+    }
+
+    fn check_agent(
+        &self,
+        agent: &AgentRecord,
+        mut counts: RecordCounts,
+    ) -> Result<(), &'static str> {
+        counts.children = self.children(agent.id).count() as u32;
+        counts.archived_steps = agent.counts.archived_steps;
+        let follows = |parent: &AgentRecord| {
+            agent.parent_paused == parent.is_paused()
+                && (agent.is_ending() || !parent.is_ending())
+                && (agent.deleting || !parent.deleting)
+        };
+        let follows_parent = agent.parent.is_none_or(|id| {
+            self.agent(id)
+                .is_some_and(|parent| parent.cascade || follows(parent))
+        });
+        let can_wake = self
+            .open_steps(agent.id)
+            .any(|step| step.awaited == agent.fence);
+        first_broken([
+            (counts == agent.counts, "wrong record counts"),
+            (follows_parent, "missed a change of its parent"),
+            (
+                agent.run.is_some() || counts.running_steps == 0,
+                "a step runs without a process",
+            ),
+            (
+                agent.run.is_none() || agent.archives.is_empty(),
+                "runs with an archived journal",
+            ),
+            (
+                agent.phase != AgentPhase::Waiting || can_wake,
+                "waits for nothing",
+            ),
+            (
+                agent.pause.is_some() || agent.budget_reached().is_none(),
+                "exceeds its budget without a pause",
+            ),
+        ])
+    }
+
+    fn check_step(&self, agent: &AgentRecord, step: &StepRecord) -> Result<(), &'static str> {
+        let must_wait = match step.wait.as_deref() {
+            Some(StepWait::Message { subject, .. }) => !self
+                .messages(agent.id)
+                .any(|message| subject.is_none() || message.subject == *subject),
+            Some(StepWait::Call { to: other, .. } | StepWait::Join(other)) => self
+                .agent(*other)
+                .is_some_and(|other| other.cascade || !other.is_finished()),
+            Some(StepWait::Key {
+                namespace,
+                key,
+                after_version,
+            }) => !SharedKey::has_changed(
+                self.key(namespace, key).map_or(0, |key| key.version),
+                *after_version,
+            ),
+            Some(_) => true,
+            None => step.due.is_some(),
+        };
+        let waiting = step.state == StepState::Waiting;
+        first_broken([
+            (!waiting || must_wait, "missed its event"),
+            (waiting || step.wait.is_none(), "has a stale wait"),
+            (
+                step.result.is_some() == (step.state == StepState::Completed),
+                "the result does not match the state",
+            ),
+            (
+                step.sequence.is_some() == step.state.is_finished(),
+                "the sequence does not match the state",
+            ),
+            (
+                step.blocked.is_some() || step.state != StepState::Unknown,
+                "has an unknown outcome but needs no decision",
+            ),
+            (
+                step.blocked.is_none() || agent.phase == AgentPhase::Parked || agent.is_ending(),
+                "needs a decision, but the agent continues",
+            ),
+        ])
+    }
+}

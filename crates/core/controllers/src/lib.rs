@@ -8,13 +8,14 @@
 
 #![forbid(unsafe_code)]
 
+mod agent;
 mod autoscale;
 mod queue;
 mod schedule;
 mod workload;
 
-use prism_state::{Command, State};
-use prism_types::{Millis, ScheduleId, TimeMs, WorkloadId};
+use prism_state::{Command, StartQueue, State};
+use prism_types::{AgentId, JobId, Millis, ScheduleId, TimeMs, WorkloadId};
 
 pub use autoscale::{ScaleHistory, ScaleMetrics, autoscale};
 pub use queue::ReconcileQueue;
@@ -33,6 +34,12 @@ pub enum ParentId {
     Workload(WorkloadId),
     /// A schedule.
     Schedule(ScheduleId),
+    /// An agent that has an instance.
+    Agent(AgentId),
+    /// The agents that wait for an instance in one queue.
+    AgentBacklog(StartQueue),
+    /// The job of an agent's step.
+    AgentJob(JobId),
 }
 
 /// The result of one visit to a parent.
@@ -47,6 +54,9 @@ pub struct Reconciled {
 /// Returns the next steps that bring a parent's instances closer to its spec.
 pub fn reconcile(state: &State, parent: ParentId, now: TimeMs) -> Reconciled {
     match parent {
+        ParentId::Agent(id) => agent::reconcile_run(state, id, now).unwrap_or_default(),
+        ParentId::AgentBacklog(queue) => agent::reconcile_backlog(state, queue, now),
+        ParentId::AgentJob(id) => agent::reconcile_job(state, id).unwrap_or_default(),
         ParentId::Schedule(id) => schedule::reconcile(state, id, now).unwrap_or_default(),
         ParentId::Workload(id) => workload::reconcile(state, id, now).unwrap_or_default(),
     }

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use prism_state::{Change, InstanceRecord, Parent, State, WorkloadRecord};
 use prism_types::{Millis, Name, TimeMs, WorkloadId};
 
-use crate::ParentId;
+use crate::{ParentId, agent};
+
+/// A visit to an agent or its job is cheap, so a round makes this many for each other visit.
+const AGENT_VISITS: usize = 16;
 
 /// A visit reads all of a parent's instances, so the next one waits a millisecond for each this
 /// many. Visits then take a fixed share of the leader's time, however often instances report.
@@ -24,6 +27,8 @@ struct VisitPace {
 #[derive(Clone, Debug, Default)]
 pub struct ReconcileQueue {
     ready: VecDeque<ParentId>,
+    /// Separate, so that many agents cannot delay a workload.
+    ready_agents: VecDeque<ParentId>,
     queued: BTreeSet<ParentId>,
     timers: BTreeSet<(TimeMs, ParentId)>,
     timer_of: BTreeMap<ParentId, TimeMs>,
@@ -38,6 +43,7 @@ impl ReconcileQueue {
     /// Queues every parent. Call this for a new leader and after a clock jump.
     pub fn visit_all(&mut self, state: &State) {
         self.paces.clear();
+        agent::all_parents(state).for_each(|parent| self.push(parent));
         for schedule in state.schedules() {
             self.push(ParentId::Schedule(schedule.id));
         }
@@ -52,7 +58,10 @@ impl ReconcileQueue {
 
     /// Queues the parents that `changes` affect. `state` already includes the changes.
     pub fn observe(&mut self, state: &State, changes: &[Change]) {
-        if state.workloads().next().is_none() && state.schedules().next().is_none() {
+        if state.workloads().next().is_none()
+            && state.schedules().next().is_none()
+            && state.agents().is_empty()
+        {
             *self = Self::default();
             return;
         }
@@ -76,6 +85,13 @@ impl ReconcileQueue {
                 }
                 Change::Schedule(schedule) => self.push(ParentId::Schedule(schedule.id)),
                 Change::ScheduleRemoved(id) => self.cancel_timer(ParentId::Schedule(*id)),
+                Change::Agent(change) => agent::affected(state, change)
+                    .into_iter()
+                    .for_each(|parent| self.push(parent)),
+                Change::AgentJobUsage(job, _) => self.push(ParentId::AgentJob(*job)),
+                Change::Job(job) if state.agent_job_change(job.id).is_some() => {
+                    self.push(ParentId::AgentJob(job.id))
+                }
                 Change::NodeRemoved(_) => nodes_changed = true,
                 Change::Instance(instance) => self.push_parent_of(state, instance),
                 // A drain may have started or been cancelled.
@@ -97,6 +113,7 @@ impl ReconcileQueue {
     }
 
     /// Removes and returns up to `limit` parents that need a visit, and cancels their timers.
+    /// Agents and their jobs have a separate, higher limit.
     pub fn take_due(&mut self, now: TimeMs, limit: usize) -> Vec<ParentId> {
         while let Some(&(time, parent)) = self.timers.first()
             && time <= now
@@ -105,7 +122,14 @@ impl ReconcileQueue {
             self.push(parent);
         }
         let count = limit.min(self.ready.len());
-        let due: Vec<ParentId> = self.ready.drain(..count).collect();
+        let agents = limit
+            .saturating_mul(AGENT_VISITS)
+            .min(self.ready_agents.len());
+        let due: Vec<ParentId> = self
+            .ready_agents
+            .drain(..agents)
+            .chain(self.ready.drain(..count))
+            .collect();
         for parent in &due {
             self.queued.remove(parent);
             self.cancel_timer(*parent);
@@ -133,7 +157,7 @@ impl ReconcileQueue {
 
     /// When the next visit is due. Time 0 means that a parent is already waiting.
     pub fn next_wake(&self) -> Option<TimeMs> {
-        if self.ready.is_empty() {
+        if self.queued.is_empty() {
             self.timers.first().map(|(time, _)| *time)
         } else {
             Some(TimeMs(0))
@@ -192,7 +216,10 @@ impl ReconcileQueue {
 
     fn push(&mut self, parent: ParentId) {
         if self.queued.insert(parent) {
-            self.ready.push_back(parent);
+            match parent {
+                ParentId::Agent(_) | ParentId::AgentJob(_) => self.ready_agents.push_back(parent),
+                _ => self.ready.push_back(parent),
+            }
         }
     }
 
@@ -221,6 +248,12 @@ impl ReconcileQueue {
     fn push_parent_of(&mut self, state: &State, instance: &InstanceRecord) {
         match instance.parent {
             Parent::Sandbox => {}
+            Parent::Agent { id, queue } => {
+                self.push(ParentId::Agent(id));
+                if state.agent_backlog(queue).next().is_some() {
+                    self.push(ParentId::AgentBacklog(queue));
+                }
+            }
             Parent::Workload { id, .. } => self.push_changed(state, id),
         }
     }

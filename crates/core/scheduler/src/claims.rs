@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use prism_state::{InstanceRecord, Job, Plan, State};
+use prism_state::{InstanceRecord, Job, Parent, Plan, StartQueue, State};
 use prism_types::{InstanceId, JobId, Millis, Name, Resources, TimeMs, WorkloadId};
 
 use crate::fair::FairShare;
@@ -23,19 +23,21 @@ const SHORT_MIN: Millis = Millis(1_000);
 const AWAITED_MAX: usize = 16;
 
 /// The work that a node is reserved for.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Claimant {
     Job(JobId),
     Workload(WorkloadId),
     Sandbox(InstanceId),
+    Agents(StartQueue),
 }
 
 impl Claimant {
     pub fn of(instance: &InstanceRecord) -> Self {
-        instance
-            .parent
-            .workload()
-            .map_or(Self::Sandbox(instance.id), Self::Workload)
+        match instance.parent {
+            Parent::Sandbox => Self::Sandbox(instance.id),
+            Parent::Workload { id, .. } => Self::Workload(id),
+            Parent::Agent { queue, .. } => Self::Agents(queue),
+        }
     }
 
     pub fn noun(self) -> &'static str {
@@ -43,12 +45,14 @@ impl Claimant {
             Self::Job(_) => "job",
             Self::Workload(_) => "workload",
             Self::Sandbox(_) => "sandbox",
+            Self::Agents(_) => "agent",
         }
     }
 
     /// Such as `job fit`. Names are hidden from readers in other namespaces.
     pub fn describe(self, state: &State, reader: &Name) -> String {
         let named = match self {
+            Self::Agents(_) => return "waiting agents".to_owned(),
             Self::Job(id) => state
                 .job(id)
                 .map(|job| (&job.spec().namespace, job.spec().name.to_string())),

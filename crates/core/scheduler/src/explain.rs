@@ -120,7 +120,7 @@ pub(crate) fn name_claims(
             fits @ NodeFit::Fits(_) => {
                 let needs = match claimant {
                     Claimant::Job(id) => state.job(id).map(|job| amount(job.each())),
-                    Claimant::Workload(_) | Claimant::Sandbox(_) => None,
+                    Claimant::Workload(_) | Claimant::Sandbox(_) | Claimant::Agents(_) => None,
                 };
                 let needs = needs.as_deref().unwrap_or("capacity");
                 *fits = NodeFit::Dropped(NodeMisfit::other(format!(
@@ -192,10 +192,13 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
             return format!("{waiting}: {quota}");
         }
         if kept.for_instance {
-            let mut sandboxes = state.sandboxes_pending();
-            let is_sandbox = sandboxes.any(|s| s.spec.namespace == spec.namespace);
-            let holder = if is_sandbox { "sandbox" } else { "workload" };
-            return format!("{waiting}: the remaining namespace quota is reserved for a {holder}");
+            let mut pending = state.instances_pending();
+            let holder = match pending.find(|i| i.spec.namespace == spec.namespace) {
+                Some(instance) if instance.is_sandbox() => "a sandbox",
+                Some(instance) if instance.is_agent() => "an agent",
+                _ => "a workload",
+            };
+            return format!("{waiting}: the remaining namespace quota is reserved for {holder}");
         }
         if let Some(first) = kept.job.and_then(|id| state.job(id)) {
             let (namespace, name, needs) =

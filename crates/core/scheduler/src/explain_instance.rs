@@ -102,10 +102,7 @@ fn pending_sentence(
             return false;
         }
         name_claims(outcome.pool, Claimant::of(instance), namespace, nodes);
-        instance
-            .parent
-            .workload()
-            .is_some_and(|id| outcome.over_share.contains(&id))
+        outcome.over_share.contains(&Claimant::of(instance))
     });
     let wait = no_node_sentence(spec, required_node(instance.affinity), nodes);
     match is_over_share {

@@ -76,14 +76,12 @@ pub(crate) fn holders(
     let instances = node.instances().iter().filter_map(|id| {
         let instance = state.instance(*id)?;
         let spec = &instance.spec;
-        let noun = match instance.is_sandbox() {
-            true => "sandbox",
-            false => "workload",
+        let noun = instance.parent.noun();
+        let name = match (&spec.agent, &spec.name) {
+            (Some(agent), _) => agent.name.to_string(),
+            (None, Some(name)) => name.to_string(),
+            (None, None) => id.to_string(),
         };
-        let name = spec
-            .name
-            .as_ref()
-            .map_or_else(|| id.to_string(), Name::to_string);
         Some((&spec.namespace, format!("{noun} {name}"), spec.reserves()))
     });
     let all = jobs

@@ -30,7 +30,7 @@ mod workloads;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_state::{Plan, State};
-use prism_types::{NodeId, WorkloadId};
+use prism_types::NodeId;
 
 pub use config::{Config, JOBS_MAX, NodeView, Weights};
 pub use explain::{Explanation, NodeFit, NodeVerdict, exceeding, explain_job, lacking};
@@ -55,7 +55,7 @@ pub fn is_cut(state: &State, plan: &Plan, config: &Config) -> bool {
             || state.queue().nth(config.jobs_max).is_some())
 }
 
-/// Plans placements: sandboxes first, then workloads and tasks by priority and fair share. Nodes without a view are not used.
+/// Plans placements: sandboxes first, then workloads, agents and tasks by priority and fair share. Nodes without a view are not used.
 ///
 /// A round with queued jobs reads every node once. A round with only instances reads a sample, unless nothing in it fits.
 pub fn plan(state: &State, views: &BTreeMap<NodeId, NodeView>, config: &Config) -> Plan {
@@ -67,8 +67,8 @@ struct RoundOutcome<'r, 'a> {
     plan: Plan,
     pool: &'r pool::Pool<'a>,
     quotas: &'r quota::Quotas<'a>,
-    /// Workloads whose namespace has reached its fair share.
-    over_share: BTreeSet<WorkloadId>,
+    /// Workloads and agents whose namespace has reached its fair share.
+    over_share: BTreeSet<claims::Claimant>,
 }
 
 fn round<T>(

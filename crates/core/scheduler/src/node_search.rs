@@ -151,6 +151,7 @@ impl<'a> NodeSearch<'a> {
                 format!("{key}={value} had capacity and the fewest replicas")
             }
             (_, Spread::Label(key), None) => format!("no node with the label {key} could run it"),
+            (_, Spread::Off, _) => "best-ranked node".to_owned(),
             _ if rank.replicas == 0 => "best-ranked node without a replica".to_owned(),
             _ => "best-ranked node; every candidate had a replica".to_owned(),
         };

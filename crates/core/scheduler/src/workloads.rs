@@ -1,13 +1,14 @@
 //! Orders pending workload instances. The namespace that holds least places the next one, from its workload with the
-//! highest priority. Workloads of equal priority take turns.
+//! highest priority. Workloads of equal priority take turns. Each start queue of agents counts as one workload.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_state::Plan;
-use prism_types::{Name, Resources, WorkloadId};
+use prism_types::{Name, Resources};
 
 use crate::Config;
+use crate::claims::Claimant;
 use crate::fair::dominant_share;
 use crate::pool::Pool;
 use crate::quota::Quotas;
@@ -62,10 +63,9 @@ impl<'a> WorkloadQueue<'a> {
             let mut competitions = BTreeMap::new();
             let mut replacements = Vec::new();
             for group in &mut groups {
-                let workload = group.workload;
                 let competition = competitions
-                    .entry(&workload.namespace)
-                    .or_insert_with(|| Competition::new(pool, quotas, &workload.namespace));
+                    .entry(group.namespace)
+                    .or_insert_with(|| Competition::new(pool, quotas, group.namespace));
                 group.share = competition.share(pool, &group.search.need, group.urgency);
                 replacements.extend(group.split_replacements(pool, &self.config));
             }
@@ -82,10 +82,10 @@ impl<'a> WorkloadQueue<'a> {
         take_turns(&mut self.over_share, &self.config, pool, quotas, plan);
     }
 
-    pub fn over_share(&self) -> BTreeSet<WorkloadId> {
+    pub fn over_share(&self) -> BTreeSet<Claimant> {
         self.over_share
             .iter()
-            .map(|group| group.workload.id)
+            .filter_map(|group| group.search.need.claimant)
             .collect()
     }
 }
@@ -103,11 +103,10 @@ fn take_turns<'a>(
     let state = pool.state;
     let mut namespaces: BTreeMap<&'a Name, NamespaceTurns> = BTreeMap::new();
     for (n, group) in groups.iter().enumerate() {
-        let workload = group.workload;
-        let turns = namespaces.entry(&workload.namespace).or_default();
+        let turns = namespaces.entry(group.namespace).or_default();
         turns
             .groups
-            .insert((Reverse(workload.policy.priority), !group.preempts, 0, n));
+            .insert((Reverse(group.priority), !group.preempts, 0, n));
     }
     // Ordering needs only the cluster's ratio of CPU to memory, so a sample is enough.
     let nodes = state.nodes().take(config.instance_sample);

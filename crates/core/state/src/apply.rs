@@ -85,6 +85,11 @@ impl State {
             Change::RevisionRemoved(id, revision) => {
                 self.revisions.remove(&(*id, *revision));
             }
+            Change::Agent(change) => self.apply_agent_change(change),
+            Change::AgentProgram(digest, program) => self.put_agent_program(*digest, program),
+            Change::AgentProgramRemoved(digest) => _ = self.agent_programs.remove(digest),
+            Change::AgentJobUsage(job, usage) => _ = self.agent_job_usage.insert(*job, *usage),
+            Change::AgentJobUsageRemoved(job) => _ = self.agent_job_usage.remove(job),
             Change::Token(record) => self.put_token(record),
             Change::TokenRemoved(id) => self.take_token(*id),
             Change::Namespace(record) => {

@@ -185,6 +185,7 @@ fn with_namespace(state: &State, subject: Subject) -> (Subject, Option<Name>) {
         Subject::Sandbox(id) => state.sandbox(*id).map(|s| s.spec.namespace.clone()),
         Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
         Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
+        Subject::Agent(id) => state.agents.agent(*id).map(|a| a.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),
         _ => None,
     };
@@ -260,9 +261,40 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
             DenyTarget::Certificate(_) => (Subject::Cluster, None),
         },
         Command::Note { subject, .. } => with_namespace(state, subject.clone()),
-        // Not asked for through the API.
-        _ => (Subject::Cluster, None),
+        _ => about_agent(state, command),
     }
+}
+
+fn about_agent(state: &State, command: &Command) -> (Subject, Option<Name>) {
+    use prism_agents::AgentCommand::{
+        Answer, Call, Cancel, Delete, Pause, Program, Publish, Resume, Send, SetKey,
+    };
+    let named = |namespace, name| Some(state.agents.named(namespace, name)?.id);
+    let subject = match command {
+        Command::CreateAgent(new, _) => {
+            let id = named(&new.namespace, &new.name).unwrap_or(new.id);
+            return (Subject::Agent(id), Some(new.namespace.clone()));
+        }
+        Command::UpgradeAgent(id, ..)
+        | Command::Agent(
+            Pause(id)
+            | Resume(id, _)
+            | Cancel(id)
+            | Delete(id)
+            | Answer(id, _)
+            | Call { agent: id, .. },
+        ) => Subject::Agent(*id),
+        Command::Agent(Program(caller, _)) => Subject::Agent(caller.agent),
+        Command::BeginJobStep(step) => Subject::Agent(step.caller.agent),
+        Command::Agent(Send(namespace, message)) => named(namespace, &message.to)
+            .map_or(Subject::Namespace(namespace.clone()), Subject::Agent),
+        Command::Agent(Publish { namespace, .. } | SetKey(namespace, _)) => {
+            Subject::Namespace(namespace.clone())
+        }
+        // Not asked for through the API.
+        _ => Subject::Cluster,
+    };
+    with_namespace(state, subject)
 }
 
 fn about_schedule(state: &State, job: &crate::Submission) -> (Subject, Option<Name>) {

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use prism_spec::JobSpec;
+use prism_agents::{AgentChange, CommandReply, Digest, Usage};
+use prism_spec::{AgentProgram, JobSpec};
 use prism_types::{
     Id, InstanceId, JobId, Name, NodeId, NodeNo, Reason, ScheduleId, TaskRef, TokenId, WorkloadId,
 };
@@ -111,6 +112,16 @@ pub enum Change {
     ScheduledSpec(ScheduleId, Arc<JobSpec>),
     /// Both keys of a schedule removed.
     ScheduleRemoved(ScheduleId),
+    /// A record under `agents/`, or a notification from the agent table.
+    Agent(AgentChange),
+    /// `agent-programs/DIGEST`. Precedes the first agent that uses the program.
+    AgentProgram(Digest, Arc<AgentProgram>),
+    /// `agent-programs/DIGEST` removed.
+    AgentProgramRemoved(Digest),
+    /// `agent-jobs/JOB`: the usage of the ended attempts of a step's job.
+    AgentJobUsage(JobId, Usage),
+    /// `agent-jobs/JOB` removed.
+    AgentJobUsageRemoved(JobId),
     /// `tokens/ID`.
     Token(TokenRecord),
     /// `tokens/ID` removed.
@@ -308,4 +319,6 @@ pub enum Reply {
         /// Whether the request changed the stack or one of its workloads.
         changed: bool,
     },
+    /// The agent table's reply.
+    Agent(CommandReply),
 }

@@ -11,6 +11,7 @@ pub(crate) mod notes;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use prism_agents::AgentChange;
 use prism_spec::JobSpec;
 use prism_types::MilliGpu;
 use serde::Serialize;
@@ -343,6 +344,13 @@ impl Change {
             Self::ScheduleRemoved(id) => {
                 [delete(key::schedule(*id)), delete(key::scheduled_spec(*id))].concat()
             }
+            Self::Agent(AgentChange::Put(r)) => put(r.key().to_string(), encode_named(r)),
+            Self::Agent(AgentChange::Remove(key)) => delete(key.to_string()),
+            Self::Agent(_) => Vec::new(),
+            Self::AgentProgram(digest, r) => put(key::agent_program(digest), encode_named(&**r)),
+            Self::AgentProgramRemoved(digest) => delete(key::agent_program(digest)),
+            Self::AgentJobUsage(id, r) => put(key::agent_job(*id), encode_named(r)),
+            Self::AgentJobUsageRemoved(id) => delete(key::agent_job(*id)),
             Self::Token(r) => put(key::token(r.id), format.encode(r, pack_token)),
             Self::TokenRemoved(id) => delete(key::token(*id)),
             Self::Namespace(r) => put(key::namespace(&r.name), format.encode(r, pack_namespace)),

@@ -9,7 +9,8 @@ mod workload;
 
 use std::sync::Arc;
 
-use prism_spec::{JobSpec, SandboxSpec, WorkloadSpec};
+use prism_agents::{AgentCommand, AgentId, NewAgent, Upgrade};
+use prism_spec::{AgentProgram, JobSpec, SandboxSpec, WorkloadSpec};
 use prism_types::{
     DesiredState, DriftReport, Id, InstanceId, InstanceStatus, JobId, Labels, Millis, Name, NodeId,
     NodeState, Outcome, Reason, ScheduleId, Scope, TaskRef, TimeMs, TokenId, WorkloadId,
@@ -22,8 +23,8 @@ use crate::{
 
 pub use cluster::{Join, Registration, ServerSeen};
 pub use job::{
-    Expiry, IncompleteBeams, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX, Submission,
-    TaskResult,
+    Expiry, IncompleteBeams, JobStep, METRIC_LINE_MAX, Metric, RESULT_MAX, STDERR_TAIL_MAX,
+    Submission, TaskResult,
 };
 pub use plan::{Placement, Plan, Preemption};
 pub use proposal::{IdempotencyKey, Proposal};
@@ -414,6 +415,22 @@ pub enum Command {
         /// The step.
         step: crate::ScheduleStep,
     },
+    /// A command for the agent table. Those that need a program, job or instance have their own variants.
+    Agent(AgentCommand),
+    /// Creates an agent with a pinned program, or attaches to the agent that the same request created.
+    CreateAgent(Box<NewAgent>, Arc<AgentProgram>),
+    /// Replaces an agent's program. The caller becomes its owner.
+    UpgradeAgent(AgentId, Box<Upgrade>, Arc<AgentProgram>),
+    /// Adds the pending instance of an agent's next run.
+    StartAgentRun(AgentId),
+    /// Stops an agent's instance.
+    StopAgentRun(AgentId),
+    /// Ends a run whose process has certainly stopped, and removes its instance.
+    EndAgentRun(AgentId),
+    /// Begins a step and submits its job in one commit. A repeated step submits nothing.
+    BeginJobStep(Box<JobStep>),
+    /// Pauses, resumes or cancels a step's job, as [`crate::State::agent_job_change`] requires.
+    SyncAgentJob(JobId),
     /// Stores a token.
     CreateToken {
         /// Its public half.

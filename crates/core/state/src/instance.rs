@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{
-    Bytes, DesiredState, GuestStatus, Health, InstanceId, InstanceRole, InstanceState, Millis,
-    NodeId, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
+    AgentId, Bytes, DesiredState, GuestStatus, Health, InstanceId, InstanceRole, InstanceState,
+    Millis, NodeId, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +33,33 @@ pub enum Parent {
         /// The revision that the instance runs.
         revision: u64,
     },
+    /// The instance is one run of an agent.
+    Agent {
+        /// The agent.
+        id: AgentId,
+        /// The queue that the run started from.
+        queue: crate::StartQueue,
+    },
 }
 
 impl Parent {
+    /// The kind of resource, for messages and metric labels.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Sandbox => "sandbox",
+            Self::Workload { .. } => "workload",
+            Self::Agent { .. } => "agent",
+        }
+    }
+
+    /// The agent, if the parent is one.
+    pub fn agent(self) -> Option<AgentId> {
+        match self {
+            Self::Agent { id, .. } => Some(id),
+            Self::Sandbox | Self::Workload { .. } => None,
+        }
+    }
+
     /// The workload, if the parent is one.
     pub fn workload(self) -> Option<WorkloadId> {
         self.revision_key().map(|(id, _)| id)
@@ -44,7 +68,7 @@ impl Parent {
     /// The position in the workload. Only [`InstanceRecord::replica`] includes the address.
     pub fn replica(self) -> Option<ReplicaIdentity> {
         match self {
-            Self::Sandbox => None,
+            Self::Sandbox | Self::Agent { .. } => None,
             Self::Workload { id, slot, revision } => Some(ReplicaIdentity {
                 workload: id,
                 slot,
@@ -56,7 +80,7 @@ impl Parent {
 
     pub(crate) fn revision_key(self) -> Option<RevisionKey> {
         match self {
-            Self::Sandbox => None,
+            Self::Sandbox | Self::Agent { .. } => None,
             Self::Workload { id, revision, .. } => Some((id, revision)),
         }
     }
@@ -111,7 +135,7 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     pub started: Option<TimeMs>,
     /// When the instance finished, or when it was deleted after that.
     pub finished: Option<TimeMs>,
-    /// End of a sandbox's lifetime.
+    /// End of a sandbox's lifetime, or of the lease of an agent's lost process.
     pub expires: Option<TimeMs>,
     /// Why the instance is stopping, finished or in backoff.
     pub reason: Option<Reason>,
@@ -177,6 +201,16 @@ impl InstanceRecord {
         self.parent == Parent::Sandbox
     }
 
+    /// Whether the instance belongs to a workload.
+    pub fn is_workload(&self) -> bool {
+        self.parent.workload().is_some()
+    }
+
+    /// Whether the instance is a run of an agent.
+    pub fn is_agent(&self) -> bool {
+        self.parent.agent().is_some()
+    }
+
     /// Whether the instance was deleted. It may still be stopping.
     pub fn is_deleted(&self) -> bool {
         self.desired == DesiredState::Deleted
@@ -201,7 +235,11 @@ impl InstanceRecord {
 
     /// Whether the instance has finished and its node keeps its files.
     pub fn is_kept(&self) -> bool {
-        self.state.is_final() && self.node.is_some() && self.started.is_some() && !self.is_deleted()
+        self.state.is_final()
+            && self.node.is_some()
+            && self.started.is_some()
+            && !self.is_deleted()
+            && !self.is_agent()
     }
 
     /// The node on which this counts as an active, undeleted replica, with its revision.
@@ -238,6 +276,8 @@ impl InstanceRecord {
         let finished = self.finished.unwrap_or(self.created);
         match self.state {
             InstanceState::Stopping => None,
+            // The agent controller removes the record.
+            _ if self.is_agent() => None,
             state if !state.is_final() => self.expires,
             // Without this record, the controller would fill the slot again.
             _ if !self.is_sandbox() && !self.is_deleted() => None,

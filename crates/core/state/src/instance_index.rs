@@ -6,7 +6,7 @@ use prism_types::{InstanceId, Name, NodeId, TimeMs};
 
 use crate::apply::remove_from;
 use crate::workload::RevisionKey;
-use crate::{InstanceRecord, State};
+use crate::{InstanceRecord, Parent, StartQueue, State};
 
 /// Lookup tables that are derived from the instance records.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +20,10 @@ pub(crate) struct InstanceIndex {
     pub replicas: BTreeMap<RevisionKey, BTreeMap<NodeId, u32>>,
     /// Unscheduled instances by revision. Sandboxes have none, so they sort first.
     pub pending: BTreeMap<Option<RevisionKey>, BTreeSet<InstanceId>>,
+    /// Unscheduled instances of agents, which are not in `pending`.
+    pub pending_runs: BTreeMap<StartQueue, BTreeSet<InstanceId>>,
+    /// Instances of agents that are active on a node.
+    pub placed_runs: BTreeMap<StartQueue, BTreeSet<InstanceId>>,
     /// Instances by [`InstanceRecord::due`].
     pub timers: BTreeSet<(TimeMs, InstanceId)>,
     /// The timers of workload instances that are deleted and finished.
@@ -39,7 +43,16 @@ impl InstanceIndex {
                 self.retired
                     .extend(timer.filter(|_| record.state.is_final()));
             }
-            None => self.sandbox_count += 1,
+            None => self.sandbox_count += usize::from(record.is_sandbox()),
+        }
+        if let Parent::Agent { queue, .. } = record.parent
+            && !record.state.is_final()
+        {
+            let runs = match record.node {
+                Some(_) => &mut self.placed_runs,
+                None => &mut self.pending_runs,
+            };
+            runs.entry(queue).or_default().insert(id);
         }
         if let Some((revision, node)) = record.replica_location() {
             *self
@@ -67,7 +80,11 @@ impl InstanceIndex {
         }
         match revision {
             Some(revision) => remove_from(&mut self.by_revision, &revision, &id),
-            None => self.sandbox_count -= 1,
+            None => self.sandbox_count -= usize::from(record.is_sandbox()),
+        }
+        if let Parent::Agent { queue, .. } = record.parent {
+            remove_from(&mut self.pending_runs, &queue, &id);
+            remove_from(&mut self.placed_runs, &queue, &id);
         }
         remove_from(&mut self.pending, &revision, &id);
         if let Some((revision, node)) = record.replica_location()
@@ -112,6 +129,7 @@ impl State {
                     node.ports.insert(id.0, &spec.attached.publish);
                     placed = u32::from(!record.disconnected);
                 }
+                None if record.is_agent() => {}
                 None => {
                     let pending = &mut self.index.instances.pending;
                     pending

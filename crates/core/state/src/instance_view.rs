@@ -39,9 +39,11 @@ impl State {
         self.pending_groups().flatten()
     }
 
-    /// Pending instances in groups, each oldest first: all sandboxes, then each workload revision.
+    /// Pending instances in groups, each oldest first: all sandboxes, each workload revision, then each
+    /// [`crate::StartQueue`].
     pub fn pending_groups(&self) -> impl Iterator<Item = impl Iterator<Item = &InstanceRecord>> {
-        let groups = self.index.instances.pending.values();
+        let index = &self.index.instances;
+        let groups = index.pending.values().chain(index.pending_runs.values());
         groups.map(move |ids| ids.iter().filter_map(move |id| self.instance(*id)))
     }
 
@@ -79,12 +81,24 @@ impl State {
             .count()
     }
 
+    /// The number of agents with an active instance on a node.
+    pub fn agent_count_on(&self, node: &Node) -> usize {
+        self.instances_on(node)
+            .filter(|instance| instance.is_agent())
+            .count()
+    }
+
     /// Counts a node's instances for a message, such as `2 sandboxes and 1 workload instances`.
     pub(crate) fn describe_instances(&self, node: &Node) -> String {
         let sandboxes = self.sandbox_count_on(node);
-        match node.instances.len() - sandboxes {
-            0 => format!("{sandboxes} sandboxes"),
-            others => format!("{sandboxes} sandboxes and {others} workload instances"),
+        let agents = self.agent_count_on(node);
+        match (agents, node.instances.len() - sandboxes - agents) {
+            (0, 0) => format!("{sandboxes} sandboxes"),
+            (_, 0) => format!("{sandboxes} sandboxes and {agents} agents"),
+            (0, others) => format!("{sandboxes} sandboxes and {others} workload instances"),
+            (_, others) => {
+                format!("{sandboxes} sandboxes, {agents} agents and {others} workload instances")
+            }
         }
     }
 }

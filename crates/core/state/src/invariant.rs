@@ -1,5 +1,6 @@
 //! State invariants, checked by tests and the simulation.
 
+mod agents;
 mod services;
 mod workloads;
 
@@ -19,6 +20,7 @@ impl State {
         self.check_usage()?;
         self.check_workloads()?;
         self.check_services()?;
+        self.check_agents()?;
         let mut granted: BTreeMap<NodeId, Resources> = BTreeMap::new();
         for job in self.jobs.values() {
             self.check_job(job)?;

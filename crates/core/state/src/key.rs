@@ -67,6 +67,14 @@ pub(crate) fn scheduled_spec(id: ScheduleId) -> String {
     format!("scheduled/{id}")
 }
 
+pub(crate) fn agent_program(digest: &prism_agents::Digest) -> String {
+    format!("agent-programs/{digest}")
+}
+
+pub(crate) fn agent_job(id: JobId) -> String {
+    format!("agent-jobs/{id}")
+}
+
 pub(crate) fn token(id: TokenId) -> String {
     format!("tokens/{id}")
 }

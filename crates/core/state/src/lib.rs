@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod agent_index;
+mod agent_view;
 mod apply;
 mod as_of;
 mod attempts;
@@ -61,6 +63,7 @@ mod workload;
 mod workload_view;
 
 pub use address::AddressCursors;
+pub use agent_index::{PENDING_RUNS_MAX, StartQueue};
 pub use attempts::{ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord};
 pub use audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,
@@ -73,9 +76,9 @@ pub use codec::{
     decode_results, decode_results_of, encode_batch,
 };
 pub use command::{
-    Command, ExpectedVersion, Expiry, IdempotencyKey, IncompleteBeams, Join, METRIC_LINE_MAX,
-    Metric, NewInstance, Placement, Plan, Preemption, Proposal, RESULT_MAX, Registration,
-    RolloutStep, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult, WorkloadChange,
+    Command, ExpectedVersion, Expiry, IdempotencyKey, IncompleteBeams, JobStep, Join,
+    METRIC_LINE_MAX, Metric, NewInstance, Placement, Plan, Preemption, Proposal, RESULT_MAX,
+    Registration, RolloutStep, STDERR_TAIL_MAX, ServerSeen, Submission, TaskResult, WorkloadChange,
 };
 pub use decide::{
     BACKUP_PREFIXES, BackupOf, KEY_LEN_MAX, KEY_MEMORY, KEYS_MAX, RESTORED_FIRST, RestoredRecords,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use prism_agents::{AgentChange, Record};
 use prism_types::{JobId, NodeNo};
 
 use crate::block::StoredBlock;
@@ -25,6 +26,7 @@ struct LoadedChanges {
     then: Vec<(Vec<u8>, JobId, Change)>,
     last: Vec<Change>,
     instances: Vec<StoredInstance>,
+    agents: Vec<Record>,
 }
 
 impl State {
@@ -59,6 +61,9 @@ impl State {
         "schedules/",
         "scheduled/",
         "stacks/",
+        "agent-jobs/",
+        "agent-programs/",
+        "agents/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -119,6 +124,7 @@ impl State {
             state.check_child(&key, id, &change)?;
             state.apply(&[change]);
         }
+        state.load_agents(loaded.agents)?;
         state.load_instances(loaded.instances)?;
         state.apply(&loaded.last);
         if let Some(id) = state.incomplete_schedule() {
@@ -128,6 +134,26 @@ impl State {
             ));
         }
         Ok(state)
+    }
+
+    /// Adds the agents and then their other records, once the programs are loaded.
+    fn load_agents(&mut self, mut records: Vec<Record>) -> Result<(), CorruptRecord> {
+        records.sort_by_key(|record| !matches!(record, Record::Agent(_)));
+        for record in records {
+            let key = record.key();
+            let is_complete = match &record {
+                Record::Agent(agent) => self.agent_program(agent).is_some(),
+                _ => key.agent().is_none_or(|id| self.agents.agent(id).is_some()),
+            };
+            if !is_complete {
+                return Err(corrupt(
+                    key.to_string().as_bytes(),
+                    "its agent or its program is missing",
+                ));
+            }
+            self.apply_agent_change(&AgentChange::Put(record));
+        }
+        Ok(())
     }
 
     /// Adds the instances, once nodes, workloads and revisions are loaded.
@@ -229,6 +255,7 @@ impl State {
         }
         out.extend(self.stacks().cloned().map(Box::new).map(Change::Stack));
         out.extend(self.schedule_changes());
+        out.extend(self.agent_changes());
         out.extend(self.instances.values().cloned().map(Change::Instance));
         out.extend(self.tokens.values().cloned().map(Change::Token));
         let namespaces = self.namespaces.0.values();
@@ -241,11 +268,8 @@ impl State {
         let rotation = self.rotation.iter().cloned().map(Box::new);
         out.extend(rotation.map(Change::Rotation));
         out.extend(self.gossip.clone().map(Change::Gossip));
-        out.extend(
-            self.owners
-                .iter()
-                .map(|(id, r)| Change::Owner(*id, r.clone())),
-        );
+        let owners = self.owners.iter();
+        out.extend(owners.map(|(id, r)| Change::Owner(*id, r.clone())));
         out.extend(self.webhooks().cloned().map(Box::new).map(Change::Webhook));
         out.extend(self.secrets().cloned().map(Change::Secret));
         out.extend(self.retention.map(Change::Retention));
@@ -317,6 +341,15 @@ impl LoadedChanges {
                 self.specs.insert(id_of(key, rest)?, spec);
             }
             "tasks" | "attempts" | "lanes" | "sweeps" => self.take_child(key, kind, rest, value)?,
+            "agents" => self.agents.push(decode_named(key, value)?),
+            "agent-programs" => self.first.push(Change::AgentProgram(
+                id_of(key, rest)?,
+                decode_named(key, value)?,
+            )),
+            "agent-jobs" => self.last.push(Change::AgentJobUsage(
+                id_of(key, rest)?,
+                decode_named(key, value)?,
+            )),
             "results" | "events" | "blobs" => {}
             _ => return Err(corrupt(key, "this version does not recognise the key")),
         }

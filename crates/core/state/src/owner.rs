@@ -1,10 +1,10 @@
-//! Records who created each job, sandbox, workload, token and join token. Older servers ignore these separate keys, so they can
+//! Records who created each job, sandbox, workload, agent, token and join token. Older servers ignore these separate keys, so they can
 //! still lead during an upgrade.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_types::{Id, InstanceId, JobId, TokenId, WorkloadId};
+use prism_types::{AgentId, Id, InstanceId, JobId, TokenId, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use crate::{Change, Role, State, TokenRecord};
@@ -68,6 +68,7 @@ impl State {
             self.jobs.contains_key(&JobId(id))
                 || self.instances.contains_key(&InstanceId(id))
                 || self.workloads.contains_key(&WorkloadId(id))
+                || self.agents.agent(AgentId(id)).is_some()
                 || self.tokens.contains_key(&TokenId(id))
                 || self.join_tokens.contains_key(&TokenId(id))
         };

@@ -285,6 +285,8 @@ pub enum Subject {
     Workload(WorkloadId),
     /// A schedule.
     Schedule(ScheduleId),
+    /// An agent.
+    Agent(prism_types::AgentId),
 }
 
 /// `events/SEQ`: one thing that happened.

@@ -26,6 +26,9 @@ pub struct State {
     pub(crate) stacks: BTreeMap<(Name, Name), crate::StackRecord>,
     pub(crate) schedules: BTreeMap<ScheduleId, crate::ScheduleRecord>,
     pub(crate) scheduled_specs: BTreeMap<ScheduleId, Arc<prism_spec::JobSpec>>,
+    pub(crate) agents: prism_agents::AgentTable,
+    pub(crate) agent_programs: BTreeMap<prism_agents::Digest, crate::agent_index::StoredProgram>,
+    pub(crate) agent_job_usage: BTreeMap<JobId, prism_agents::Usage>,
     pub(crate) tokens: BTreeMap<TokenId, TokenRecord>,
     pub(crate) namespaces: Namespaces,
     pub(crate) join_tokens: BTreeMap<TokenId, JoinTokenRecord>,
@@ -132,6 +135,8 @@ pub(crate) struct Index {
     /// Sweeps by when their budget is used up.
     pub budgets: BTreeSet<(TimeMs, JobId)>,
     pub instances: crate::instance_index::InstanceIndex,
+    /// Agents that need a run and have no instance, in starting order.
+    pub agent_backlog: BTreeMap<crate::StartQueue, BTreeSet<(TimeMs, prism_types::AgentId)>>,
     /// By name, then by namespace.
     pub workload_by_name: BTreeMap<Name, BTreeMap<Name, WorkloadId>>,
     /// The addresses of workloads and their instances.

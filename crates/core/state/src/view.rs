@@ -382,7 +382,8 @@ impl State {
         let draining = i.draining.iter().filter_map(|id| self.nodes.get(id));
         let drain = crate::decide::next_drain(self, draining);
         let budget = i.budgets.first().map(|(at, _)| *at);
-        [due, budget, instance, key, join, drain]
+        let agent = self.agents.next_timer();
+        [due, budget, instance, key, join, drain, agent]
             .into_iter()
             .flatten()
             .min()

@@ -1,10 +1,10 @@
-//! Places the pending instances of one revision and role, or claims capacity for them.
+//! Places the pending instances of one revision and role or of one start queue, or claims capacity for them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
-use prism_state::{InstanceRecord, NodeAffinity, Plan, WorkloadRecord};
-use prism_types::{InstanceRole, Resources, RolloutPhase, TimeMs};
+use prism_state::{InstanceRecord, NodeAffinity, Parent, Plan, WorkloadRecord};
+use prism_types::{InstanceRole, Name, Resources, RolloutPhase, TimeMs};
 
 use crate::Config;
 use crate::claims::{Claimant, InstanceClaim, claim_for_instances};
@@ -17,7 +17,10 @@ use crate::workload_share::WorkloadShare;
 
 /// Pending instances that share a spec.
 pub(super) struct PendingGroup<'a> {
-    pub workload: &'a WorkloadRecord,
+    /// `None` for agents.
+    workload: Option<&'a WorkloadRecord>,
+    pub namespace: &'a Name,
+    pub priority: i32,
     /// The normalised priority.
     pub urgency: i32,
     pub preempts: bool,
@@ -26,7 +29,7 @@ pub(super) struct PendingGroup<'a> {
     pub is_over_share: bool,
     /// Whether the revision has no replica yet. Its first instance is exempt from the fair share.
     is_first: bool,
-    /// Instances with a required node come first, then those with a preferred one.
+    /// Instances with a required node come first, then those with a preferred one. Agents keep their order.
     instances: VecDeque<&'a InstanceRecord>,
 }
 
@@ -39,7 +42,7 @@ impl<'a> PendingGroup<'a> {
                 (
                     i.role as u8,
                     required_node(i.affinity).is_none(),
-                    i.affinity.is_none(),
+                    i.affinity.is_none() && !i.is_agent(),
                 )
             });
             let roles = pending.chunk_by(|a, b| a.role == b.role);
@@ -50,20 +53,36 @@ impl<'a> PendingGroup<'a> {
 
     fn new(pool: &Pool<'a>, config: &Config, instances: &[&'a InstanceRecord]) -> Option<Self> {
         let (state, first) = (pool.state, *instances.first()?);
-        let workload = state.workload(first.parent.workload()?)?;
-        let need = PlacementNeeds::of_instance(state, &first.spec, Some(Claimant::of(first)));
-        let spread = match first.role {
-            InstanceRole::Replica => Spread::of(&workload.policy),
-            InstanceRole::Hook | InstanceRole::Prefetch => Spread::Default,
+        let namespace = &first.spec.namespace;
+        let (workload, priority, is_first) = match first.parent {
+            Parent::Sandbox => return None,
+            Parent::Agent { queue, .. } => (None, queue.priority, !state.has_placed_runs(queue)),
+            Parent::Workload { id, .. } => {
+                let workload = state.workload(id)?;
+                let is_first = state.replicas_by_node(id).next().is_none();
+                (Some(workload), workload.policy.priority, is_first)
+            }
         };
-        let is_first = state.replicas_by_node(workload.id).next().is_none();
+        let need = PlacementNeeds::of_instance(state, &first.spec, Some(Claimant::of(first)));
+        let spread = match (workload, first.role) {
+            (None, _) => Spread::Off,
+            (Some(workload), InstanceRole::Replica) => Spread::of(&workload.policy),
+            (Some(_), InstanceRole::Hook | InstanceRole::Prefetch) => Spread::Default,
+        };
         Some(Self {
             workload,
-            urgency: pool
-                .urgency
-                .of_workload(&workload.namespace, workload.policy.priority),
+            namespace,
+            priority,
+            urgency: pool.urgency.of_workload(namespace, priority),
             preempts: first.spec.attached.placement.preempt,
-            search: NodeSearch::new(pool, config, need, spread, Some(workload.id), first.id.0),
+            search: NodeSearch::new(
+                pool,
+                config,
+                need,
+                spread,
+                first.parent.workload(),
+                first.id.0,
+            ),
             share: None,
             is_over_share: false,
             is_first,
@@ -74,7 +93,8 @@ impl<'a> PendingGroup<'a> {
     /// Moves the replicas that replace ones at least as large to a group without a share limit. Otherwise a rollout
     /// would lose the capacity of each stopped replica to the waiting jobs.
     pub fn split_replacements(&mut self, pool: &Pool<'a>, config: &Config) -> Option<Self> {
-        let rollout = &self.workload.rollout;
+        let workload = self.workload?;
+        let rollout = &workload.rollout;
         if self.share.is_none() || !rollout.is_active() {
             return None;
         }
@@ -87,7 +107,7 @@ impl<'a> PendingGroup<'a> {
         let is_rollback = rollout.phase == RolloutPhase::RollingBack;
         let held: BTreeSet<u32> = pool
             .state
-            .instances_of(self.workload.id)
+            .instances_of(workload.id)
             .filter(|old| old.node.is_some())
             .filter(|old| is_rollback || self.search.need.resources.fits(&old.spec.reserves()))
             .filter_map(slot_of)
@@ -130,13 +150,12 @@ impl<'a> PendingGroup<'a> {
         if !quotas.admits(pool, &spec.namespace, &self.search.need) {
             return None;
         }
-        let workload = self.workload;
         if required_node(affinity).is_none()
-            && let Some(group) = workload.colocation_group()
+            && let Some(group) = self.workload.and_then(|w| w.colocation_group())
         {
             affinity = Some(NodeAffinity::Required(group_node(
                 pool,
-                &workload.namespace,
+                self.namespace,
                 group,
             )?));
         }
@@ -173,11 +192,11 @@ impl<'a> PendingGroup<'a> {
         if self.is_over_share {
             return 0;
         }
-        let (need, urgency, policy) = (self.search.need, self.urgency, &self.workload.policy);
+        let (need, urgency) = (self.search.need, self.urgency);
         let preemptor = Preemptor {
             need,
-            namespace: &self.workload.namespace,
-            priority: policy.priority,
+            namespace: self.namespace,
+            priority: self.priority,
             urgency,
         };
         let freeing = match self.preempts {
@@ -189,7 +208,7 @@ impl<'a> PendingGroup<'a> {
             since,
             urgency,
             count: count - freeing,
-            one_per_node: policy.spread.is_some(),
+            one_per_node: self.workload.is_some_and(|w| w.policy.spread.is_some()),
         };
         freeing + claim_for_instances(pool, &claim, slots, plan)
     }

@@ -84,7 +84,7 @@ const NO_DOCUMENTS: &[(&str, &str, &[&str])] = &[
     (Y, "job: a\n? [x, y]\n: z\n", &["s.yaml:2:", "as a key"]),
     (Y, "job: a\n<<: 3\n", &["s.yaml:2:", "<< takes a table"]),
     (Y, "workload: web\n", &["prismctl workload apply"]),
-    (Y, "agent: a\n", &["not supported in this version"]),
+    (Y, "agent: a\n", &["prismctl agent run"]),
     (
         Y,
         "jbo: a\ncommand: [x]\n",

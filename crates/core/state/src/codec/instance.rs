@@ -16,7 +16,7 @@ pub(super) fn encode(record: &InstanceRecord, format: DataFormat) -> Vec<u8> {
     {
         return bytes;
     }
-    let has_own_spec = record.is_sandbox() || record.role != InstanceRole::Replica;
+    let has_own_spec = !record.is_workload() || record.role != InstanceRole::Replica;
     let spec = has_own_spec.then(|| Arc::clone(&record.spec));
     super::format::encode_named(&with_spec(record.clone(), spec))
 }

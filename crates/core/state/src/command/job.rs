@@ -38,6 +38,19 @@ pub struct Submission {
     pub seed: u64,
 }
 
+/// An agent's step that runs a job or sweep.
+#[derive(Clone, Debug)]
+pub struct JobStep {
+    /// The run that requests the step.
+    pub caller: prism_agents::Caller,
+    /// The step, whose action names `job`.
+    pub step: prism_agents::BeginStep,
+    /// The job.
+    pub job: Submission,
+    /// The token of an outside caller. `None` submits as the agent's owner.
+    pub token: Option<crate::OwnerRecord>,
+}
+
 /// How an extension treats the beams that did not complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncompleteBeams {

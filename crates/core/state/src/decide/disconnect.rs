@@ -4,9 +4,10 @@ use prism_types::{InstanceState, NodeId, NodeState, WorkloadReason};
 
 use super::draft::ChangeBuilder;
 use super::instance;
+use super::single::LossEvidence;
 use crate::{InstanceRecord, Node, NodeAffinity, State};
 
-/// Sandboxes are lost. Workload instances may still be running, so they are only disconnected.
+/// Sandboxes and agents' runs are lost. Workload instances may still be running, so they are only disconnected.
 pub(super) fn node_offline(d: &mut ChangeBuilder<'_>, node: &Node) {
     let state = d.state;
     for old in state.instances_on(node) {
@@ -19,7 +20,12 @@ pub(super) fn node_offline(d: &mut ChangeBuilder<'_>, node: &Node) {
                 },
             );
         } else {
-            instance::abandon(d, old, format!("its node {} is offline", node.record.name));
+            let lost = super::agent::runs::with_lease_wait(d, old, LossEvidence::Silent);
+            instance::abandon(
+                d,
+                &lost,
+                format!("its node {} is offline", node.record.name),
+            );
         }
     }
 }
@@ -68,7 +74,7 @@ pub(super) fn node_removed(d: &mut ChangeBuilder<'_>, node: &Node) {
         );
     }
     let kept = state.instances_kept(id).filter_map(|id| state.instance(id));
-    for old in kept.filter(|i| !i.is_sandbox() && i.state.is_final()) {
+    for old in kept.filter(|i| i.is_workload() && i.state.is_final()) {
         instance::store(
             d,
             InstanceRecord {

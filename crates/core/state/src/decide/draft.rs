@@ -247,6 +247,7 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(self.state.owner_changes(self.actor.as_ref(), &changes));
         changes.extend(super::remove::unused_files(self.state, &changes));
         changes.extend(super::workload::unused_revisions(self.state, &changes));
+        changes.extend(super::agent::programs::unused(self.state, &changes));
         self.number_events(&mut changes);
         if self.meta != self.state.meta {
             changes.push(Change::Meta(self.meta));
@@ -322,6 +323,7 @@ fn namespace_of(state: &State, changes: &[Change], subject: &Subject) -> Option<
         }
         Subject::Schedule(id) => state.schedule(*id).map(|s| s.namespace.clone()),
         Subject::Workload(id) => state.workload(*id).map(|w| w.namespace.clone()),
+        Subject::Agent(id) => state.agents.agent(*id).map(|a| a.namespace.clone()),
         Subject::Namespace(name) => Some(name.clone()),
         Subject::Token(id) => {
             let added = || {

@@ -138,7 +138,9 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
             } else {
                 break;
             };
-            let is_in_use = expiry.in_use.contains(id) || needed.contains_key(id);
+            let is_in_use = expiry.in_use.contains(id)
+                || needed.contains_key(id)
+                || state.agents.job_step(*id).is_some();
             if let Some(job) = state.job(*id).filter(|job| {
                 !is_in_use && !left.hides_older(state, job) && !failures.spare(state, job, now)
             }) {
@@ -164,6 +166,7 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
         d.changes.extend(gone);
     }
     if expiry.by_age {
+        super::agent::removal::expire(d, LEAST);
         token::forget_expired(d);
         d.ages_events = true;
     }

@@ -15,15 +15,19 @@ use crate::{Cell, RESULT_MAX, Reply, ResultRecord, STDERR_TAIL_MAX, TaskResult};
 
 pub(super) fn finished(d: &mut ChangeBuilder<'_>, node: NodeId, results: &[TaskResult]) -> Reply {
     let no = node_no(d, node);
+    let mut meter = super::agent::jobs::JobMeter::default();
     let each = results.iter().map(|result| {
         let held = no.and_then(|no| Some((no, held(d, result.task, no)?)));
         if let Some((no, cell)) = held {
             record(d, no, cell, result);
             super::attempts::record_result(d, no, cell, result);
+            meter.add(d.state, result);
         }
         held.is_some()
     });
-    counted(each)
+    let reply = counted(each);
+    d.changes.extend(meter.into_changes());
+    reply
 }
 
 fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {

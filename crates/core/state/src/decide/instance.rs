@@ -1,4 +1,4 @@
-//! State transitions that sandboxes and workload instances share.
+//! State transitions that all instances share.
 //!
 //! ```text
 //! PENDING -> STARTING -> RUNNING -> STOPPING -> STOPPED
@@ -126,6 +126,8 @@ pub(super) fn emit(
         InstanceRole::Prefetch => "prefetch instance",
     };
     let (subject, message) = match instance.parent {
+        // Every wake-up is a new instance, so these events would crowd out all others.
+        Parent::Agent { .. } => return,
         Parent::Sandbox => (Subject::Sandbox(instance.id), message),
         Parent::Workload { id, slot, revision } => (
             Subject::Workload(id),
@@ -145,13 +147,16 @@ pub(super) fn send_order(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord) {
         .extend(instance.node.map(|node| Action::ApplyInstance { node, id }));
 }
 
-/// Begins to stop an active instance and keeps its files.
+/// Begins to stop an active instance and keeps its files, unless it is an agent's.
 pub(super) fn stop(
     d: &mut ChangeBuilder<'_>,
     instance: &InstanceRecord,
     reason: Option<Reason>,
     why: &str,
 ) {
+    if instance.is_agent() {
+        return delete(d, instance, reason, why);
+    }
     let record = with_desired(d, instance, DesiredState::Stopped);
     begin_stop(d, record, reason, why);
 }

@@ -6,6 +6,7 @@ use prism_types::{
     signal_text,
 };
 
+use super::agent::runs;
 use super::draft::ChangeBuilder;
 use super::instance::{emit, end, enter_state, store};
 use crate::{InstanceRecord, LastExit, Reply, Subject};
@@ -25,9 +26,12 @@ pub(super) fn report(
         && !instance.state.is_final()
         && (status.generation == 0 || status.generation >= instance.generation)
     {
-        apply_status(d, instance, status);
+        let ended = runs::evidence(instance, &status.phase)
+            .map(|evidence| runs::with_lease_wait(d, instance, evidence));
+        apply_status(d, ended.as_ref().unwrap_or(instance), status);
         if has_run(status) {
             super::workload::data::bind(d, instance);
+            runs::started(d, instance);
         }
     }
     let accepted = d.changes.len() > changes_before;
@@ -37,7 +41,7 @@ pub(super) fn report(
     }
 }
 
-/// Drift of an instance that the node should not have is an event of the node.
+/// Drift of an agent's instance, or of one that the node should not have, is an event of the node.
 pub(super) fn drift(
     d: &mut ChangeBuilder<'_>,
     node: NodeId,
@@ -51,7 +55,7 @@ pub(super) fn drift(
     match d
         .state
         .instance(report.instance)
-        .filter(|i| i.node == Some(node))
+        .filter(|i| i.node == Some(node) && !i.is_agent())
     {
         Some(instance) => emit(d, instance, "instance.drift", message),
         None => {

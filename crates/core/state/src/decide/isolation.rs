@@ -89,6 +89,9 @@ fn shared_kernel_work(state: &State, name: &Name) -> Option<String> {
     if let Some(workload) = state.workloads().find(workload_shares) {
         return Some(format!("workload {}", workload.name));
     }
+    if let Some(agent) = state.agent_using(shares) {
+        return Some(format!("agent {}", agent.name));
+    }
     if let Some(spec) = state.scheduled_specs().find(|spec| job_shares(spec)) {
         return Some(format!("schedule {}", spec.name));
     }

@@ -77,6 +77,7 @@ pub(super) fn pause(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejec
     if job.record.paused {
         return Ok(Reply::Ok);
     }
+    super::agent::jobs::check_unlinked(d.state, id, "pause")?;
     set_paused(d, id, true);
     for no in job.on.keys() {
         if let Some(node) = d.state.node_id(*no) {
@@ -99,13 +100,14 @@ pub(super) fn resume(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Reje
         return Err(why);
     }
     if job.record.paused {
+        super::agent::jobs::check_unlinked(d.state, id, "resume")?;
         set_paused(d, id, false);
         d.event("job.resumed", Subject::Job(id), None, "resumed".to_owned());
     }
     Ok(Reply::Ok)
 }
 
-fn set_paused(d: &mut ChangeBuilder<'_>, id: JobId, paused: bool) {
+pub(super) fn set_paused(d: &mut ChangeBuilder<'_>, id: JobId, paused: bool) {
     if let Some(job) = d.job(id) {
         job.record_mut().paused = paused;
     }

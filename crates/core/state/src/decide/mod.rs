@@ -1,6 +1,7 @@
 //! Evaluates a command and returns changes, actions and a reply, or a rejection that changes nothing. Each submodule
 //! handles one family of commands. Only the control loop calls this.
 
+mod agent;
 mod assign;
 mod attempts;
 mod best_of;
@@ -116,6 +117,7 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::SetNodeState { id, state } => node::set_state(d, *id, *state),
         Command::TakeOver => {
             clock::bound_waits(d);
+            agent::runs::restart_lease_waits(d);
             workload::assign_missing_addresses(d);
             d.changes.extend(d.state.stray_owners());
             Ok(single::take_over(d))
@@ -164,6 +166,14 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::ApplySchedule(new) => schedule::apply(d, new),
         Command::ChangeSchedule { id, change } => schedule::change(d, *id, *change),
         Command::AdvanceSchedule { id, due, step } => schedule_run::advance(d, *id, *due, *step),
+        Command::Agent(command) => agent::command(d, command),
+        Command::CreateAgent(new, program) => agent::programs::create(d, new, program),
+        Command::UpgradeAgent(id, to, program) => agent::programs::upgrade(d, *id, to, program),
+        Command::StartAgentRun(id) => agent::runs::start(d, *id),
+        Command::StopAgentRun(id) => agent::runs::stop(d, *id),
+        Command::EndAgentRun(id) => agent::runs::end(d, *id),
+        Command::BeginJobStep(step) => agent::jobs::begin(d, step),
+        Command::SyncAgentJob(id) => Ok(agent::jobs::sync(d, *id)),
         Command::Tick => Ok(tick::tick(d)),
         Command::CreateSandbox { id, spec } => sandbox::create(d, *id, spec, None),
         Command::CreateSandboxOn { id, spec, node } => sandbox::create(d, *id, spec, Some(*node)),

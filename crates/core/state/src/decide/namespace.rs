@@ -4,7 +4,7 @@ use prism_spec::{InstanceSpec, JobSpec};
 use prism_types::{Name, Reason, Rejection, Resources};
 
 use super::draft::ChangeBuilder;
-use super::{isolation, remove};
+use super::{agent, isolation, remove};
 use crate::{Change, NamespaceRecord, Quota, Reply, State, Subject, TokenRecord, Visibility};
 
 /// Most namespaces.
@@ -122,6 +122,7 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
         );
         return Err(Rejection::new(Reason::WrongState, message));
     }
+    agent::removal::check_finished(d.state, name)?;
     let used = d.state.usage(name);
     if used.jobs > 0 || used.sandboxes > 0 {
         return Err(Rejection::retryable(
@@ -186,7 +187,11 @@ fn remove_jobs(d: &mut ChangeBuilder<'_>, name: &Name) -> usize {
 pub(super) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
     may_remove(d, name)?;
     has_no_volumes(d, name)?;
-    remove_jobs(d, name);
+    // Agents go first, because their steps may still refer to jobs.
+    match d.state.agents.namespace_bytes(name) {
+        0 => _ = remove_jobs(d, name),
+        _ => agent::removal::empty_namespace(d, name),
+    }
     Ok(Reply::Ok)
 }
 
@@ -194,6 +199,12 @@ pub(super) fn empty(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rej
 pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Rejection> {
     may_remove(d, name)?;
     has_no_volumes(d, name)?;
+    if d.state.agents.namespace_bytes(name) > 0 {
+        let why = format!(
+            "namespace {name} has finished agents or shared keys that must be removed first"
+        );
+        return Err(Rejection::retryable(Reason::Overloaded, why));
+    }
     if let left @ 1.. = remove_jobs(d, name) {
         let why = format!("namespace {name} has {left} more jobs than can be removed at once");
         return Err(Rejection::retryable(Reason::Overloaded, why));

@@ -5,6 +5,7 @@ use prism_types::{
 };
 
 use super::draft::ChangeBuilder;
+use super::single::LossEvidence;
 use super::task::{GiveBack, give_back};
 use crate::{Action, Node, NodeRecord, Registration, Reply, Subject};
 
@@ -162,9 +163,10 @@ fn make_room(d: &mut ChangeBuilder<'_>, node: &Node, capacity: Resources) {
         }
         d.set_reserved(node, reserved.minus(&instance.spec.reserves(), 1));
         let why = "its node's capacity was reduced".to_owned();
+        let evicted = super::agent::runs::with_lease_wait(d, instance, LossEvidence::Nothing);
         super::instance::end(
             d,
-            instance,
+            &evicted,
             InstanceState::Failed,
             Some(Reason::NoPlacement),
             why,
@@ -218,11 +220,15 @@ pub(super) fn set_state(
 
 fn offline_message(state: &crate::State, node: &Node) -> String {
     let sandboxes = state.sandbox_count_on(node);
-    let lost = format!(
+    let mut lost = format!(
         "node {} is offline; {} tasks will be rescheduled and {sandboxes} sandboxes are lost",
         node.record.name, node.tasks
     );
-    match node.instances.len() - sandboxes {
+    let agents = state.agent_count_on(node);
+    if agents > 0 {
+        lost += &format!("; {agents} agents will be rescheduled");
+    }
+    match node.instances.len() - sandboxes - agents {
         0 => lost,
         others => format!("{lost}; {others} workload instances are disconnected"),
     }

@@ -29,6 +29,7 @@ pub(super) fn by_hand(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rej
             other.id()
         ));
     }
+    super::agent::jobs::check_unlinked(d.state, id, "rm")?;
     let why = d.by_whom();
     told(d, job, why);
     Ok(Reply::Ok)

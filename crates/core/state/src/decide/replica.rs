@@ -239,7 +239,7 @@ fn start_again(d: &mut ChangeBuilder<'_>, old: &InstanceRecord) -> Result<(), Re
 }
 
 fn known(state: &State, id: InstanceId) -> Result<&InstanceRecord, Rejection> {
-    let found = state.instance(id).filter(|i| !i.is_sandbox());
+    let found = state.instance(id).filter(|i| i.is_workload());
     found.ok_or_else(|| {
         Rejection::new(
             Reason::NotFound,

@@ -14,6 +14,9 @@ use crate::{
 
 /// What the keys of a backup begin with; there is nothing else in one.
 pub const BACKUP_PREFIXES: &[&str] = &[
+    "agent-jobs/",
+    "agent-programs/",
+    "agents/",
     "attempts/",
     "blobs/",
     "events/",
@@ -43,6 +46,9 @@ pub const BACKUP_PREFIXES: &[&str] = &[
 
 /// Those of them that are unknown in a cluster that has nothing in it: what a restore that broke off leaves begins so.
 pub const RESTORED_FIRST: &[&str] = &[
+    "agent-jobs/",
+    "agent-programs/",
+    "agents/",
     "attempts/",
     "blobs/",
     "jobs/",
@@ -114,6 +120,20 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     name(state.stacks.len(), "stack", stack);
     let schedule = state.schedules().next().map(|s| s.name.to_string());
     name(state.schedules.len(), "schedule", schedule);
+    let agent = state.agents.agents().next().map(|a| a.name.to_string());
+    name(state.agents.agents().len(), "agent", agent);
+    let keys = || {
+        state
+            .namespaces
+            .0
+            .keys()
+            .flat_map(|namespace| state.agents.keys(namespace, ""))
+    };
+    name(
+        keys().count(),
+        "shared key",
+        keys().next().map(|key| key.key.to_string()),
+    );
     let made = state.namespaces.0.values();
     let made = made.filter(|n| **n != crate::NamespaceRecord::untouched(n.name.clone()));
     let made: Vec<_> = made.collect();
@@ -169,6 +189,8 @@ pub fn restore(
     work.events(events, own);
     work.take(work.state.skip_event_numbers());
     work.leave_nodes(of);
+    work.end_agent_runs()?;
+    work.take(super::agent::runs::skip_fences(&work.state, own));
     work.become_of(own)?;
     work.tell(of, origin);
     work.state.check_invariants().map_err(wrong)?;
@@ -242,6 +264,22 @@ impl RestoreBuilder {
         }
     }
 
+    /// Also ends pending runs, because their specs hold fences from before the restore.
+    fn end_agent_runs(&mut self) -> Result<(), Rejection> {
+        let runs = self
+            .state
+            .instances()
+            .filter_map(|run| Some((run.parent.agent()?, run.clone())));
+        for (agent, mut run) in runs.collect::<Vec<_>>() {
+            run.expires = None;
+            self.take(vec![Change::Instance(run)]);
+            for command in [Command::StopAgentRun(agent), Command::EndAgentRun(agent)] {
+                self.take(super::decide(&self.state, &command, self.now)?.changes);
+            }
+        }
+        Ok(())
+    }
+
     /// Takes over what is the new cluster's own.
     fn become_of(&mut self, own: &State) -> Result<(), Rejection> {
         let answers_stay = |reply: &Reply| {
@@ -253,6 +291,7 @@ impl RestoreBuilder {
                         | Reply::WorkloadApplied { .. }
                         | Reply::ScheduleApplied { .. }
                         | Reply::StackApplied { .. }
+                        | Reply::Agent(_)
                 )
         };
         let forgotten = self.state.keys.iter();

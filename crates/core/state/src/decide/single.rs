@@ -12,11 +12,15 @@ use crate::{Cell, Reply, State};
 impl State {
     /// How long a node must be silent before it is marked offline, given the configured node lease.
     ///
-    /// Nodes kill single-instance tasks by the fixed [`LEASE`], so a shorter setting does not apply to a node that has any.
+    /// Nodes kill single-instance tasks and agents by the fixed [`LEASE`], so a shorter setting does not apply to a node that has any.
     pub fn offline_after(&self, node: NodeId, configured: Millis) -> Millis {
         let ids = self.node(node).into_iter().flat_map(crate::Node::jobs);
         let mut jobs = ids.filter_map(|id| self.jobs.get(id));
-        match jobs.any(|job| job.spec.single_instance) {
+        let mut instances = self
+            .node(node)
+            .into_iter()
+            .flat_map(|node| self.instances_on(node));
+        match jobs.any(|job| job.spec.single_instance) || instances.any(|i| i.is_agent()) {
             true => configured.max(LEASE),
             false => configured,
         }
@@ -44,7 +48,7 @@ impl LossEvidence {
     }
 
     /// How long the next run has to wait.
-    fn wait(self) -> Millis {
+    pub(super) fn wait(self) -> Millis {
         match self {
             Self::Over => Millis(0),
             Self::Silent => LEASE_GRACE,

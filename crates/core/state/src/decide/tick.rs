@@ -48,6 +48,9 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
             None => {}
         }
     }
+    if d.state.agents.next_timer().is_some_and(|at| at <= now) {
+        super::agent::notify(d, &prism_agents::AgentCommand::Tick);
+    }
     drain::tick(d);
     finish_sweep::tick(d);
     let timers = index.join_token_timer.iter();

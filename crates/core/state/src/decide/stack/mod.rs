@@ -97,15 +97,18 @@ fn store_or_remove(d: &mut ChangeBuilder<'_>, stack: StackRecord) {
     }
 }
 
-/// Removes a secret unless a route or a retained revision uses it. Returns whether it is gone.
+/// Removes a secret unless a route, an agent or a retained revision uses it. Returns whether it is gone.
 fn release_secret(d: &mut ChangeBuilder<'_>, namespace: &Name, name: &str) -> bool {
     let is_used = d.state.retained_revisions().any(|(workload, revision)| {
         workload.namespace == *namespace
             && !workload.deleting
             && revision.spec.resolved.secret_versions.contains_key(name)
     });
+    let agent = d.state.agent_using(|spec| {
+        spec.namespace == *namespace && spec.attached.secrets.iter().any(|used| used.name == name)
+    });
     d.state.secret(namespace, name).is_none()
-        || (!is_used && super::secret::remove(d, namespace, name).is_ok())
+        || (!is_used && agent.is_none() && super::secret::remove(d, namespace, name).is_ok())
 }
 
 fn known<'a>(

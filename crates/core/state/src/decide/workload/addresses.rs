@@ -42,7 +42,7 @@ pub(in crate::decide) fn assign_missing_addresses(d: &mut ChangeBuilder<'_>) {
 
 fn lacks_address(instance: &InstanceRecord) -> bool {
     instance.address.is_none()
-        && !instance.is_sandbox()
+        && instance.is_workload()
         && !instance.is_deleted()
         && instance.role != InstanceRole::Prefetch
 }

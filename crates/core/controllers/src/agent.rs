@@ -1,0 +1,86 @@
+//! Starts, stops and ends the runs of agents, and keeps their jobs in line with them. The agent
+//! table decides what is needed. Ordinary steps and waiting agents cause no visits.
+
+use prism_agents::{AgentChange, AgentCommand, ProcessWant, Record, StepWait};
+use prism_state::{Command, PENDING_RUNS_MAX, StartQueue, State};
+use prism_types::{AgentId, JobId, TimeMs};
+
+use crate::{ParentId, Reconciled};
+
+/// The parents that a new leader must visit.
+pub(crate) fn all_parents(state: &State) -> impl Iterator<Item = ParentId> {
+    let runs = state.instances().filter_map(|run| run.parent.agent());
+    let jobs = state.agents().job_steps().filter_map(|step| step.job());
+    runs.map(ParentId::Agent)
+        .chain(jobs.map(ParentId::AgentJob))
+        .chain(state.start_queues().map(ParentId::AgentBacklog))
+}
+
+/// The parents that a change of the agent table affects.
+pub(crate) fn affected(state: &State, change: &AgentChange) -> Vec<ParentId> {
+    let table = state.agents();
+    match change {
+        AgentChange::Put(Record::Agent(agent)) => {
+            Vec::from_iter(state.backlog_of(agent).map(ParentId::AgentBacklog))
+        }
+        AgentChange::SubmitJob(_, job) => vec![ParentId::AgentJob(*job)],
+        AgentChange::Reconcile(id) => {
+            let run = table.agent(*id).and_then(|agent| agent.instance());
+            let jobs = table.open_steps(*id).filter_map(|step| step.job());
+            jobs.filter(|job| state.agent_job_change(*job).is_some())
+                .map(ParentId::AgentJob)
+                .chain(run.map(|_| ParentId::Agent(*id)))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+pub(crate) fn reconcile_backlog(state: &State, queue: StartQueue, now: TimeMs) -> Reconciled {
+    let free = PENDING_RUNS_MAX.saturating_sub(state.pending_runs(queue));
+    let mut visit = Reconciled::default();
+    for agent in state.agent_backlog(queue).take(free) {
+        match agent.process_want(now) {
+            ProcessWant::Start(at) if at > now => {
+                visit.wake_at = Some(visit.wake_at.map_or(at, |other| other.min(at)))
+            }
+            _ => visit.commands.push(Command::StartAgentRun(agent.id)),
+        }
+    }
+    visit
+}
+
+pub(crate) fn reconcile_run(state: &State, id: AgentId, now: TimeMs) -> Option<Reconciled> {
+    let agent = state.agents().agent(id)?;
+    let (run, instance) = (agent.run.as_ref()?, state.agent_instance(agent)?);
+    let node = instance.node.and_then(|node| state.node(node));
+    let wake_at = instance.expires.filter(|at| *at > now);
+    let command = if instance.state.is_final() {
+        wake_at.is_none().then_some(Command::EndAgentRun(id))
+    } else if run.stopping {
+        (!instance.is_deleted()).then_some(Command::StopAgentRun(id))
+    } else {
+        let must_move = node.is_some_and(|node| node.record().drain.is_some()) && !run.replace;
+        must_move.then_some(Command::Agent(AgentCommand::ReplaceRun(id, instance.id)))
+    };
+    Some(Reconciled {
+        commands: Vec::from_iter(command),
+        wake_at,
+    })
+}
+
+pub(crate) fn reconcile_job(state: &State, id: JobId) -> Option<Reconciled> {
+    let StepWait::Job { charged, .. } = state.agents().job_step(id)?.wait.as_deref()? else {
+        return None;
+    };
+    let (used, mut visit) = (state.agent_job_usage(id), Reconciled::default());
+    if used.cpu_time > charged.cpu_time || used.wall_time > charged.wall_time {
+        visit
+            .commands
+            .push(Command::Agent(AgentCommand::JobUsage(id, used)));
+    }
+    if state.agent_job_change(id).is_some() {
+        visit.commands.push(Command::SyncAgentJob(id));
+    }
+    Some(visit)
+}

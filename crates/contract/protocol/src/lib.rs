@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod agent_host;
 mod agent_link;
 mod calls;
 mod data;
@@ -13,6 +14,7 @@ mod readings;
 pub mod resume;
 mod table_keys;
 
+pub use agent_host::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
 pub use agent_link::{AgentCaller, AgentFrame, AgentResponder, CallerConnection};
 pub use calls::{
     ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, SavedMemory,

@@ -144,6 +144,8 @@ wire! {
     pub struct CommandResult {
         /// Exit code of the command.
         pub exit_code: i32,
+        /// Whether the command was killed at its timeout.
+        pub timed_out: bool,
         /// Standard output.
         pub stdout: String,
         /// Standard error.

@@ -1,0 +1,81 @@
+//! Calls from the node that hosts an agent's run to the leader. Every call is idempotent.
+
+use prism_agents::BlobRef;
+use prism_api::agent::{AgentCall, AgentReply};
+use prism_types::{AgentId, InstanceId, Millis};
+use serde::{Deserialize, Serialize};
+
+/// A call on behalf of one run. The leader checks that the run is current and on the calling node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostRequest {
+    /// The agent.
+    pub agent: AgentId,
+    /// The run's instance.
+    pub instance: InstanceId,
+    /// The run's fence.
+    pub fence: u64,
+    /// The operation.
+    pub call: HostCall,
+    /// A durable directory version to commit with the call. `None` keeps the current version.
+    pub directory: Option<BlobRef>,
+}
+
+/// The operation of a [`HostRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HostCall {
+    /// A call of the program, with secrets masked.
+    Program(Box<AgentCall>),
+    /// Ends an idle run. Refused if an awaited step has finished.
+    Suspend {
+        /// The steps whose end wakes the agent.
+        awaited: Vec<String>,
+    },
+    /// Reports usage.
+    Usage {
+        /// CPU time of the run and its commands since the run started.
+        cpu: Millis,
+    },
+    /// Parks the agent because its directory cannot be restored.
+    DataLost {
+        /// Names the missing data.
+        message: String,
+    },
+    /// Parks the agent because its directory cannot be saved.
+    SaveFailed {
+        /// The cause.
+        message: String,
+    },
+    /// Reads the [`RunStatus`].
+    Status,
+}
+
+/// The answer to a [`HostRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HostReply {
+    /// The answer for the program.
+    Program(Box<AgentReply>),
+    /// The step cannot begin yet, and a bounded wait has passed. The host repeats the call.
+    Held,
+    /// The answer to [`HostCall::Status`].
+    Status(RunStatus),
+    /// The answer to the host's other calls.
+    Done,
+}
+
+/// The committed state that a host needs to start or adopt a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunStatus {
+    /// The directory version, if one was ever saved.
+    pub directory: Option<BlobRef>,
+    /// The local steps and commands that this run has begun and not finished.
+    pub open_steps: Vec<OpenStep>,
+}
+
+/// A local step or command in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenStep {
+    /// The step's name.
+    pub name: String,
+    /// As declared when the step began.
+    pub writes: Option<bool>,
+}

@@ -1,0 +1,141 @@
+//! Tracks a run's open steps and calls, which decide when to save and when to suspend.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prism_api::agent::{Action, AgentCall};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::command::CommandWatch;
+
+#[derive(Default)]
+pub(crate) struct RunActivity {
+    /// The local steps and commands in progress.
+    pub steps: BTreeMap<String, LocalStep>,
+    /// The steps that a call is beginning or finishing.
+    pub locked_names: BTreeSet<String>,
+    /// Rises whenever a call starts or ends.
+    pub epoch: u64,
+    /// The calls in progress, each with its awaited steps if it allows a suspension.
+    calls: BTreeMap<u64, Option<Vec<String>>>,
+}
+
+#[derive(Default)]
+pub(crate) struct LocalStep {
+    pub writes: Option<bool>,
+    /// The run's writer permit, if the step declared writes.
+    pub permit: Option<Arc<OwnedSemaphorePermit>>,
+    /// Whether the step's outcome is on its way to the leader.
+    pub committing: bool,
+    /// Whether the step may have a stream.
+    pub streamed: bool,
+    pub command: Option<CommandWatch>,
+}
+
+impl RunActivity {
+    /// Returns the ID for [`Self::end_call`].
+    pub fn begin_call(&mut self, call: &AgentCall) -> u64 {
+        self.epoch += 1;
+        self.calls.insert(self.epoch, suspendable_steps(call));
+        self.epoch
+    }
+
+    pub fn end_call(&mut self, id: u64) {
+        self.epoch += 1;
+        self.calls.remove(&id);
+    }
+
+    /// Returns the awaited steps if the program is blocked in suspendable waits and nothing else.
+    pub fn awaited(&self) -> Option<Vec<String>> {
+        if self.calls.is_empty() || !self.steps.is_empty() {
+            return None;
+        }
+        let mut names = BTreeSet::<&String>::new();
+        for steps in self.calls.values() {
+            names.extend(steps.as_ref()?);
+        }
+        Some(names.into_iter().cloned().collect())
+    }
+
+    /// Whether another step may be halfway through its writes. That step's finish will save.
+    pub fn others_may_write(&self, name: &str) -> bool {
+        let mut others = self.steps.iter().filter(|(other, _)| *other != name);
+        others.any(|(_, step)| step.writes != Some(false) && !step.committing)
+    }
+
+    /// Whether the directory may hold writes of a step whose outcome is about to be recorded.
+    pub fn has_pending_commit(&self) -> bool {
+        self.steps.values().any(|step| step.committing)
+    }
+
+    /// The open step that declared writes.
+    pub fn writer(&self) -> Option<String> {
+        let found = self.steps.iter().find(|(_, step)| step.permit.is_some());
+        found.map(|(name, _)| name.clone())
+    }
+}
+
+fn suspendable_steps(call: &AgentCall) -> Option<Vec<String>> {
+    match call {
+        AgentCall::Step(step) if step.wait && step.suspend => match step.action {
+            None | Some(Action::Command(_)) => None,
+            Some(_) => Some(vec![step.name.clone()]),
+        },
+        // The timeout of `wait` is not journalled, so it could not wake the agent.
+        AgentCall::Wait(wait) if wait.timeout.is_none() && wait.suspend != Some(false) => {
+            Some(wait.steps.clone())
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn begin(activity: &mut RunActivity, name: &str, body: &str) -> u64 {
+        activity.begin_call(&AgentCall::parse(name, body.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn only_suspendable_waits_allow_a_suspension() {
+        let mut activity = RunActivity::default();
+        assert_eq!(activity.awaited(), None);
+        begin(&mut activity, "step", r#"{"name":"a","receive":{}}"#);
+        begin(&mut activity, "wait", r#"{"steps":["a","b"]}"#);
+        for (name, body) in [
+            ("wait", r#"{"steps":["a"],"timeout":5}"#),
+            ("wait", r#"{"steps":["a"],"suspend":false}"#),
+            ("step", r#"{"name":"c","receive":{},"suspend":false}"#),
+            ("step", r#"{"name":"c","command":{"argv":["true"]}}"#),
+            ("checkpoint", ""),
+        ] {
+            let id = begin(&mut activity, name, body);
+            assert_eq!(activity.awaited(), None, "{body}");
+            activity.end_call(id);
+            assert_eq!(activity.awaited().unwrap(), ["a", "b"]);
+        }
+        activity.steps.insert("local".into(), LocalStep::default());
+        assert_eq!(activity.awaited(), None);
+    }
+
+    #[test]
+    fn only_a_step_that_will_save_defers_a_save() {
+        for (writes, committing, defers) in [
+            (None, false, true),
+            (Some(true), false, true),
+            (Some(false), false, false),
+            (None, true, false),
+        ] {
+            let mut activity = RunActivity::default();
+            let step = LocalStep {
+                writes,
+                committing,
+                ..LocalStep::default()
+            };
+            activity.steps.insert("a".into(), step);
+            assert_eq!(activity.others_may_write("b"), defers);
+            assert!(!activity.others_may_write("a"));
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Sends a run's calls to the leader, and resends them through leader changes.
+
+use std::time::Duration;
+
+use prism_agents::BlobRef;
+use prism_api::agent::{AgentCall, AgentReply, StepView};
+use prism_protocol::{HostCall, HostReply, HostRequest, RunStatus};
+use prism_types::{Outcome, Reason, Rejection};
+
+use crate::run::HostedRun;
+
+const DELAY_MIN: Duration = Duration::from_millis(10);
+const DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// An exponential delay between resends.
+#[derive(Default)]
+pub(crate) struct Backoff(Duration);
+
+impl Backoff {
+    pub async fn wait(&mut self) {
+        self.0 = (self.0 * 2).clamp(DELAY_MIN, DELAY_MAX);
+        tokio::time::sleep(self.0).await;
+    }
+}
+
+/// Whether the cluster, and not the call, caused the error.
+pub(crate) fn is_transient(error: &Rejection) -> bool {
+    match error.reason {
+        Reason::NotLeader => true,
+        _ if error.outcome == Outcome::Unknown => true,
+        // An overload with a cause is a quota, which the program should see.
+        Reason::Overloaded | Reason::Lost | Reason::Pressure => {
+            error.retryable && error.cause.is_none()
+        }
+        _ => false,
+    }
+}
+
+impl HostedRun {
+    pub async fn send_once(
+        &self,
+        call: &HostCall,
+        directory: Option<BlobRef>,
+    ) -> Result<HostReply, Rejection> {
+        let request = HostRequest {
+            agent: self.config.agent,
+            instance: self.config.instance,
+            fence: self.config.fence,
+            call: call.clone(),
+            directory,
+        };
+        self.leader.call(request).await
+    }
+
+    /// Resends until the leader answers. The run's lease bounds the wait.
+    pub async fn send(&self, call: &HostCall) -> Result<HostReply, Rejection> {
+        let mut backoff = Backoff::default();
+        loop {
+            match self.send_once(call, None).await {
+                Err(error) if is_transient(&error) => backoff.wait().await,
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Repeats a call while the leader holds it or returns a step for which `repeat` is true.
+    pub async fn long_poll(
+        &self,
+        call: AgentCall,
+        repeat: impl Fn(&StepView) -> bool,
+    ) -> Result<AgentReply, Rejection> {
+        let call = program_call(call);
+        loop {
+            match program_reply(self.send(&call).await?)? {
+                Some(AgentReply::Step(step)) if repeat(&step) => {}
+                Some(reply) => return Ok(reply),
+                None => {}
+            }
+            tokio::time::sleep(DELAY_MIN).await;
+        }
+    }
+
+    pub async fn status(&self) -> Result<RunStatus, Rejection> {
+        match self.send(&HostCall::Status).await? {
+            HostReply::Status(status) => Ok(status),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Sends a call whose answer nobody waits for.
+    pub async fn notify(&self, call: HostCall) {
+        if let Err(error) = self.send(&call).await
+            && error.reason != Reason::Fenced
+        {
+            tracing::warn!(agent = %self.config.agent, ?call, %error, "the leader refused a report");
+        }
+    }
+}
+
+pub(crate) fn program_call(call: AgentCall) -> HostCall {
+    HostCall::Program(Box::new(call))
+}
+
+/// Returns `None` if the call is held.
+pub(crate) fn program_reply(reply: HostReply) -> Result<Option<AgentReply>, Rejection> {
+    match reply {
+        HostReply::Program(reply) => Ok(Some(*reply)),
+        HostReply::Done => Ok(Some(AgentReply::Done)),
+        HostReply::Held => Ok(None),
+        HostReply::Status(_) => Err(unexpected_reply()),
+    }
+}
+
+pub(crate) fn step_of(reply: Option<AgentReply>) -> Result<StepView, Rejection> {
+    match reply {
+        Some(AgentReply::Step(step)) => Ok(step),
+        _ => Err(unexpected_reply()),
+    }
+}
+
+fn unexpected_reply() -> Rejection {
+    Rejection::new(
+        Reason::Internal,
+        "the leader's reply does not match the call",
+    )
+}

@@ -1,0 +1,27 @@
+//! Hosts the runs of durable agents on a worker. Each run has a Unix socket, whose calls the host
+//! forwards to the leader together with versions of the agent's directory.
+
+#![forbid(unsafe_code)]
+
+mod activity;
+mod calls;
+mod command;
+mod host;
+mod idle;
+mod leader;
+mod limits;
+mod local_step;
+mod mask;
+mod monitor;
+mod ports;
+mod run;
+mod save;
+mod sdk;
+mod server;
+mod stream;
+
+pub use host::{AgentHost, Discard, RunPaths};
+pub use ports::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
+pub use run::RunConfig;
+pub use server::SOCKET_NAME;
+pub use stream::StreamChunk;

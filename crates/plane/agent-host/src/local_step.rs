@@ -1,0 +1,170 @@
+//! Begins and finishes the steps that run in the sandbox, following their `writes` declarations.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use prism_api::agent::{Action, AgentCall, FinishBody, StepCall, StepState, StepView, StreamBody};
+use prism_types::{Reason, Rejection};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::activity::{LocalStep, RunActivity};
+use crate::command::CommandWatch;
+use crate::leader::{Backoff, program_call, program_reply, step_of};
+use crate::run::{HostedRun, blocking, interrupted};
+
+/// How long a call waits for one writing step. The host cannot tell a parallel call from a nested
+/// one, which would wait forever.
+const WRITER_WAIT: Duration = Duration::from_secs(10);
+
+impl HostedRun {
+    /// Begins or replays a step, and starts its command if it has one. The future may be dropped:
+    /// a step does not run until this returns.
+    pub async fn begin_local(
+        self: &Arc<Self>,
+        mut step: Box<StepCall>,
+    ) -> Result<(StepView, Option<CommandWatch>), Rejection> {
+        let (name, writes, wait) = (step.name.clone(), step.writes, step.wait);
+        let _name = self.lock_name(&name).await;
+        let is_open = self.activity.borrow().steps.contains_key(&name);
+        let permit = match writes {
+            Some(true) if !is_open => Some(Arc::new(self.writer_permit().await?)),
+            _ => None,
+        };
+        // The host's own resends need a token. The name lock makes the time unique for the step.
+        step.token.get_or_insert_with(|| {
+            let now = SystemTime::now().duration_since(UNIX_EPOCH);
+            format!("host-{}", now.unwrap_or_default().as_nanos())
+        });
+        let (action, on_crash) = (step.action.clone(), step.on_crash);
+        let repeat = move |step: &StepView| wait && step.state == StepState::Retrying;
+        let view = step_of(Some(self.long_poll(AgentCall::Step(step), repeat).await?))?;
+        let mut command = None;
+        if view.state == StepState::Running {
+            self.activity.send_modify(|activity| {
+                let new = LocalStep {
+                    writes,
+                    permit,
+                    ..LocalStep::default()
+                };
+                let open = activity.steps.entry(name.clone()).or_insert(new);
+                if let Some(Action::Command(action)) = action {
+                    let start = || self.start_command(&view, action, on_crash, wait);
+                    command = Some(open.command.get_or_insert_with(start).clone());
+                }
+            });
+        }
+        Ok((view, command))
+    }
+
+    /// Records a step's outcome. After an error, the step stays open.
+    pub async fn finish_local(
+        self: &Arc<Self>,
+        finish: Box<FinishBody>,
+    ) -> Result<StepView, Rejection> {
+        let name = finish.name.clone();
+        let _name = self.lock_name(&name).await;
+        let open = self
+            .activity
+            .borrow()
+            .steps
+            .get(&name)
+            .map(|step| (step.writes, step.streamed));
+        // A step that is not open was finished before, and the directory may have moved on since.
+        let (writes, streamed) = open.unwrap_or((Some(false), false));
+        if streamed {
+            self.flush_stream(name.clone()).await;
+        }
+        let call = program_call(AgentCall::Finish(finish));
+        let reply = match writes {
+            Some(true) => self.save_and_send(&call).await,
+            Some(false) => self.send(&call).await,
+            None => self.save_if_changed_and_send(&name, &call).await,
+        };
+        let view = reply.and_then(program_reply).and_then(step_of);
+        if matches!(&view, Ok(view) if view.state != StepState::Running) {
+            self.activity
+                .send_modify(|activity| drop(activity.steps.remove(&name)));
+        } else {
+            self.update_step(&name, |step| step.committing = false);
+        }
+        view
+    }
+
+    /// Loads the steps that began under an earlier daemon.
+    pub async fn adopt_steps(&self) {
+        let mut backoff = Backoff::default();
+        let open_steps = loop {
+            match self.status().await {
+                Ok(status) => break status.open_steps,
+                Err(error) if matches!(error.reason, Reason::Fenced | Reason::NotFound) => return,
+                Err(_) => backoff.wait().await,
+            }
+        };
+        let permit = self.writer.clone().try_acquire_owned().ok().map(Arc::new);
+        let steps = open_steps.into_iter().map(|open| {
+            let step = LocalStep {
+                writes: open.writes,
+                permit: permit.clone().filter(|_| open.writes == Some(true)),
+                streamed: true,
+                ..LocalStep::default()
+            };
+            (open.name, step)
+        });
+        self.activity
+            .send_modify(|activity| activity.steps.extend(steps));
+    }
+
+    /// Waits until no step that declared writes is open.
+    pub async fn writer_permit(&self) -> Result<OwnedSemaphorePermit, Rejection> {
+        let mut acquire = pin!(self.writer.clone().acquire_owned());
+        loop {
+            let before = self.activity.borrow().writer();
+            if let Ok(permit) = tokio::time::timeout(WRITER_WAIT, &mut acquire).await {
+                return permit.map_err(|_| interrupted());
+            }
+            let after = self.activity.borrow().writer();
+            if before == after
+                && let Some(writer) = after
+            {
+                let message = format!(
+                    "step {writer:?} is still writing to the agent's directory; resend this call if it runs in parallel, or move it out of that step"
+                );
+                return Err(Rejection::retryable(Reason::StepInProgress, message));
+            }
+        }
+    }
+
+    /// Returns whether the step is open.
+    pub fn update_step(&self, name: &str, update: impl FnOnce(&mut LocalStep)) -> bool {
+        self.activity
+            .send_if_modified(|activity| activity.steps.get_mut(name).map(update).is_some())
+    }
+
+    /// Orders the calls for one step, so that a resend cannot overtake the original.
+    async fn lock_name<'a>(&'a self, name: &'a str) -> impl Send + 'a {
+        let lock = |activity: &mut RunActivity| activity.locked_names.insert(name.to_owned());
+        while !self.activity.send_if_modified(lock) {
+            self.wait_until(|activity| !activity.locked_names.contains(name))
+                .await;
+        }
+        self.on_drop(move |activity| _ = activity.locked_names.remove(name))
+    }
+
+    pub async fn append_stream(self: &Arc<Self>, body: StreamBody) -> Result<(), Rejection> {
+        if !self.update_step(&body.step, |step| step.streamed = true) {
+            let message =
+                "only a running step can stream; call `stream` between `step` and `finish`";
+            return Err(Rejection::new(Reason::WrongState, message));
+        }
+        let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
+        blocking(move || streams.append(&body, &run.mask)).await
+    }
+
+    async fn flush_stream(self: &Arc<Self>, step: String) {
+        let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
+        if let Err(error) = blocking(move || streams.flush(&step, &run.mask)).await {
+            tracing::warn!(agent = %self.config.agent, %error, "cannot flush a step's stream");
+        }
+    }
+}

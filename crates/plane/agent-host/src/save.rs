@@ -1,0 +1,190 @@
+//! Restores the agent's directory, and saves it together with a call.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use prism_api::agent::{AgentCall, CompleteBody};
+use prism_checkpoint::{AgentDirectory, Capture, CheckpointError};
+use prism_protocol::{HostCall, HostReply};
+use prism_types::{Reason, Rejection};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::leader::{Backoff, is_transient, program_call};
+use crate::run::{HostedRun, blocking};
+
+/// A quicker check for changes costs less than moving it to a blocking thread.
+const QUICK_CHECK: Duration = Duration::from_micros(200);
+
+/// Tries for an interrupted freeze, and for an upload that a new leader does not have.
+const TRIES: u32 = 3;
+
+type DirectoryGuard = OwnedMutexGuard<AgentDirectory>;
+
+/// A captured directory that has yet to be committed.
+pub(crate) struct PendingSave {
+    /// `None` if the committed version is current.
+    capture: Option<Capture>,
+    directory: DirectoryGuard,
+}
+
+impl HostedRun {
+    pub async fn restore(&self) -> Result<(), Rejection> {
+        let version = self.status().await?.directory;
+        let mut backoff = Backoff::default();
+        let error = loop {
+            let mut directory = self.lock_directory().await;
+            let (options, blobs) = (self.directory_options.clone(), self.config.blobs.clone());
+            let restore = move || {
+                AgentDirectory::restore(options, version, &blobs).map(|new| *directory = new)
+            };
+            match blocking(restore).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.is_retryable() => backoff.wait().await,
+                Err(error) => break error,
+            }
+        };
+        let message = format!("cannot restore the agent's directory: {error}");
+        if error.is_lost() {
+            let message = message.clone();
+            self.notify(HostCall::DataLost { message }).await;
+        }
+        Err(Rejection::new(Reason::StartFailed, message))
+    }
+
+    pub async fn save_and_send(&self, call: &HostCall) -> Result<HostReply, Rejection> {
+        let save = self.capture(self.lock_directory().await).await?;
+        self.commit(save, call).await
+    }
+
+    /// Finishes a step that declared nothing. Of overlapping steps, the last to finish saves.
+    pub async fn save_if_changed_and_send(
+        self: &Arc<Self>,
+        step: &str,
+        call: &HostCall,
+    ) -> Result<HostReply, Rejection> {
+        let is_last = || !self.activity.borrow().others_may_write(step);
+        let directory = self.lock_directory().await;
+        let (directory, changed) = match is_last() {
+            true => self.check_for_changes(directory).await,
+            false => (directory, false),
+        };
+        let mut save = match changed {
+            true => self.capture(directory).await?,
+            false => PendingSave {
+                capture: None,
+                directory,
+            },
+        };
+        // A step that began before the freeze may have left partial writes in the capture.
+        if !is_last() {
+            save.capture = None;
+        }
+        self.update_step(step, |step| step.committing = true);
+        self.commit(save, call).await
+    }
+
+    /// Ignores the writer permit, because a step that is still open can no longer finish.
+    pub async fn complete_after_exit(&self) {
+        let call = program_call(AgentCall::Complete(CompleteBody::default()));
+        if let Err(error) = self.save_and_send(&call).await {
+            self.park_after_failed_save(error).await;
+        }
+    }
+
+    /// For failures that the program cannot handle. A run that is ending anyway is left alone.
+    pub async fn park_after_failed_save(&self, error: Rejection) {
+        if !matches!(
+            error.reason,
+            Reason::Fenced | Reason::Cancelled | Reason::WrongState | Reason::NotFound
+        ) {
+            let mut message = error.message;
+            self.mask.text(&mut message);
+            self.notify(HostCall::SaveFailed { message }).await;
+        }
+    }
+
+    pub async fn lock_directory(&self) -> DirectoryGuard {
+        self.directory.clone().lock_owned().await
+    }
+
+    pub async fn capture(&self, mut directory: DirectoryGuard) -> Result<PendingSave, Rejection> {
+        // A step's writes must not be committed before its outcome.
+        self.wait_until(|activity| !activity.has_pending_commit())
+            .await;
+        let sandbox = self.config.sandbox.clone();
+        blocking(move || {
+            let mut tries = 1;
+            loop {
+                let captured = sandbox
+                    .freeze()
+                    .and_then(|()| directory.capture().map_err(save_error));
+                let thawed = sandbox.thaw();
+                match captured.and_then(|capture| thawed.map(|()| capture)) {
+                    Err(error) if error.retryable && tries < TRIES => tries += 1,
+                    result => break result.map(|capture| PendingSave { capture, directory }),
+                }
+            }
+        })
+        .await
+    }
+
+    pub async fn commit(&self, save: PendingSave, call: &HostCall) -> Result<HostReply, Rejection> {
+        let PendingSave {
+            capture,
+            mut directory,
+        } = save;
+        let Some(mut capture) = capture else {
+            drop(directory);
+            return self.send(call).await;
+        };
+        let (mut backoff, mut tries) = (Backoff::default(), 1);
+        loop {
+            // Each resend uploads again, since only the previous leader may have the pieces.
+            let blobs = self.config.blobs.clone();
+            let uploaded = blocking(move || (capture.upload(&blobs), capture)).await;
+            capture = uploaded.1;
+            let answer = match uploaded.0.map_err(save_error) {
+                Ok(version) => self.send_once(call, Some(version)).await,
+                Err(error) => Err(error),
+            };
+            match answer {
+                Err(error) if is_transient(&error) => backoff.wait().await,
+                Err(error) if error.reason == Reason::Lost && tries < TRIES => tries += 1,
+                Err(_) | Ok(HostReply::Held) => return answer,
+                Ok(reply) => {
+                    directory.committed(capture);
+                    return Ok(reply);
+                }
+            }
+        }
+    }
+
+    async fn check_for_changes(
+        self: &Arc<Self>,
+        mut directory: DirectoryGuard,
+    ) -> (DirectoryGuard, bool) {
+        let run = self.clone();
+        let check = move || {
+            let started = Instant::now();
+            let changed = directory.has_changed();
+            // After a change, the next check may have many more files to visit.
+            let quick = !changed && started.elapsed() < QUICK_CHECK;
+            run.checks_quickly.store(quick, Ordering::Relaxed);
+            (directory, changed)
+        };
+        match self.checks_quickly.load(Ordering::Relaxed) {
+            true => check(),
+            false => blocking(check).await,
+        }
+    }
+}
+
+fn save_error(error: CheckpointError) -> Rejection {
+    let message = format!("cannot save the agent's directory: {error}");
+    match error {
+        CheckpointError::Limit(_) => Rejection::new(Reason::LimitReached, message),
+        _ if error.is_retryable() => Rejection::retryable(Reason::NotLeader, message),
+        _ => Rejection::new(Reason::Internal, message),
+    }
+}

@@ -1,0 +1,213 @@
+//! Stores the partial output of steps. Each step has one file, with a header and the text of its
+//! newest attempt. Text that may be the start of a secret stays invisible until more follows.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+
+use prism_agents::Digest;
+use prism_api::agent::StreamBody;
+use prism_types::{Reason, Rejection};
+
+use crate::mask::SecretMask;
+use crate::run::io_error;
+
+/// The attempt and the visible length, as little-endian 32-bit numbers.
+const HEADER: u64 = 8;
+const MIB: u64 = 1 << 20;
+const STREAM_MAX: u64 = 16 * MIB;
+
+/// An agent's oldest streams are deleted beyond these limits.
+const RETAINED_BYTES: u64 = 64 * MIB;
+const RETAINED_STREAMS: usize = 256;
+
+/// A part of a step's stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StreamChunk {
+    /// The attempt that wrote the text; 0 if the step has no stream on this node.
+    pub attempt: u32,
+    /// The position of the text, in bytes.
+    pub offset: u64,
+    /// Whole characters.
+    pub text: String,
+}
+
+/// The directory of one agent's streams.
+pub(crate) struct StreamFiles(pub PathBuf);
+
+struct OpenStream {
+    file: File,
+    attempt: u32,
+    visible: u64,
+    length: u64,
+}
+
+impl StreamFiles {
+    /// Appends the bytes that are new. Offset 0 starts over, since step names repeat after a stash.
+    pub fn append(&self, body: &StreamBody, mask: &SecretMask) -> Result<(), Rejection> {
+        let failed = io_error("write the stream");
+        let StreamBody {
+            attempt, offset, ..
+        } = *body;
+        let end = offset.saturating_add(body.text.len() as u64);
+        if end > STREAM_MAX {
+            let message = format!(
+                "the stream would have {end} bytes and the limit is {STREAM_MAX}; write large output to a file"
+            );
+            return Err(Rejection::new(Reason::TooLarge, message));
+        }
+        if attempt == 0 {
+            return Err(Rejection::new(
+                Reason::Invalid,
+                "`attempt` must be at least 1",
+            ));
+        }
+        if offset == 0 {
+            self.create(&body.step, attempt).map_err(&failed)?;
+        }
+        let stream = self
+            .open(&body.step)
+            .map_err(&failed)?
+            .filter(|stream| stream.attempt == attempt);
+        let length = stream.as_ref().map_or(0, |stream| stream.length);
+        let known = length.min(end).checked_sub(offset);
+        let new = known.and_then(|known| body.text.get(known as usize..));
+        let (Some(stream), Some(new)) = (stream, new) else {
+            let message = format!(
+                "attempt {attempt} has streamed {length} bytes, but `offset` is {offset}; count bytes of UTF-8"
+            );
+            return Err(Rejection::new(Reason::Conflict, message));
+        };
+        stream.write(new, mask, false).map_err(&failed)?;
+        if offset == 0 || length / MIB < end / MIB {
+            self.prune().map_err(&failed)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the end of a finished stream visible.
+    pub fn flush(&self, step: &str, mask: &SecretMask) -> io::Result<()> {
+        self.open(step)?
+            .map_or(Ok(()), |stream| stream.write("", mask, true))
+    }
+
+    pub fn read(
+        &self,
+        step: &str,
+        attempt: Option<u32>,
+        offset: u64,
+        max: usize,
+    ) -> io::Result<StreamChunk> {
+        let Some(stream) = self.open(step)? else {
+            return Ok(StreamChunk::default());
+        };
+        let continues = attempt.is_none_or(|attempt| attempt == stream.attempt);
+        let offset = if continues { offset } else { 0 };
+        let end = offset.saturating_add(max as u64).min(stream.visible);
+        let data = stream.read(offset.min(end), end)?;
+        // Either end of the range may fall inside a character.
+        let skipped = data
+            .iter()
+            .take_while(|&&byte| (0x80..0xc0).contains(&byte))
+            .count();
+        let text = data[skipped..]
+            .utf8_chunks()
+            .next()
+            .map_or("", |chunk| chunk.valid());
+        Ok(StreamChunk {
+            attempt: stream.attempt,
+            offset: offset + skipped as u64,
+            text: text.to_owned(),
+        })
+    }
+
+    fn path(&self, step: &str) -> PathBuf {
+        self.0.join(Digest::of(step.as_bytes()).to_string())
+    }
+
+    /// Replaces the file, so that a reader never mixes two attempts.
+    fn create(&self, step: &str, attempt: u32) -> io::Result<()> {
+        fs::create_dir_all(&self.0)?;
+        let path = self.0.join("new");
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&path)?;
+        file.write_all_at(&u64::from(attempt).to_le_bytes(), 0)?;
+        fs::rename(path, self.path(step))
+    }
+
+    fn open(&self, step: &str) -> io::Result<Option<OpenStream>> {
+        let mut header = [[0; 4]; 2];
+        let file = File::options().read(true).write(true).open(self.path(step));
+        let file = match file.and_then(|file| {
+            file.read_exact_at(header.as_flattened_mut(), 0)
+                .map(|()| file)
+        }) {
+            // A power failure can leave a file empty.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
+                ) =>
+            {
+                return Ok(None);
+            }
+            file => file?,
+        };
+        let [attempt, visible] = header.map(u32::from_le_bytes);
+        let length = file.metadata()?.len().saturating_sub(HEADER);
+        Ok(Some(OpenStream {
+            file,
+            attempt,
+            visible: length.min(visible.into()),
+            length,
+        }))
+    }
+
+    fn prune(&self) -> io::Result<()> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.0)? {
+            let path = entry?.path();
+            let metadata = path.metadata()?;
+            files.push((metadata.modified()?, metadata.len(), path));
+        }
+        files.sort();
+        let mut total = 0;
+        for (newer, (_, size, path)) in files.into_iter().rev().enumerate() {
+            total += size;
+            if newer >= RETAINED_STREAMS || total > RETAINED_BYTES {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl OpenStream {
+    fn read(&self, start: u64, end: u64) -> io::Result<Vec<u8>> {
+        let mut data = vec![0; (end - start) as usize];
+        self.file.read_exact_at(&mut data, HEADER + start)?;
+        Ok(data)
+    }
+
+    fn write(&self, text: &str, mask: &SecretMask, is_last: bool) -> io::Result<()> {
+        let mut data = self.read(self.visible, self.length)?;
+        data.extend_from_slice(text.as_bytes());
+        let safe = if is_last {
+            data.len()
+        } else {
+            mask.safe_length(&data)
+        };
+        mask.bytes(&mut data, safe);
+        self.file.write_all_at(&data, HEADER + self.visible)?;
+        let visible = self.visible as u32 + safe as u32;
+        self.file.write_all_at(&visible.to_le_bytes(), HEADER / 2)
+    }
+}
+
+#[cfg(test)]
+mod tests;

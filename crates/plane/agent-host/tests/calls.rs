@@ -1,0 +1,84 @@
+//! Resends, waits and bad requests.
+
+use prism_protocol::{HostCall, HostReply};
+use prism_types::{Millis, Reason, Rejection};
+
+use crate::fixture::{TestRun, response};
+
+#[tokio::test]
+async fn a_call_is_resent_unchanged_until_the_leader_answers() {
+    for outage in [
+        Ok(HostReply::Held),
+        Err(Rejection::retryable(Reason::NotLeader, "election")),
+    ] {
+        let run = TestRun::start(None).await;
+        run.leader.set_outage(Some(outage));
+        let pending = run.send("step", r#"{"name":"a"}"#).await;
+        run.leader.until(|journal| journal.calls.len() > 1).await;
+        let calls = run.leader.0.borrow().calls.clone();
+        assert_eq!(calls[0], calls[1]);
+        run.leader.set_outage(None);
+        assert_eq!(response(pending).await["state"], "RUNNING");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_reaches_the_program() {
+    let run = TestRun::start(None).await;
+    run.leader
+        .set_outage(Some(Err(Rejection::new(Reason::Fenced, "replaced"))));
+    assert_eq!(run.call("start", "").await["reason"], "fenced");
+}
+
+#[tokio::test]
+async fn bad_requests_do_not_reach_the_leader() {
+    let run = TestRun::start(None).await;
+    let huge = " ".repeat(33 << 20);
+    let stream = r#"{"step":"a","attempt":1,"offset":0,"text":"x"}"#;
+    for (call, body, reason) in [
+        ("step", "{", "invalid"),
+        ("steps", "", "not_found"),
+        ("start", huge.as_str(), "too_large"),
+        ("stream", stream, "wrong_state"),
+    ] {
+        assert_eq!(run.call(call, body).await["reason"], reason);
+    }
+    assert_eq!(run.leader.0.borrow().calls, [HostCall::Status]);
+}
+
+#[tokio::test]
+async fn finish_returns_a_masked_result() {
+    let run = TestRun::start(None).await;
+    run.begin("a", None).await;
+    let step = run
+        .call("finish", r#"{"name":"a","result":"secret"}"#)
+        .await;
+    assert_eq!(step["result"], "******");
+}
+
+#[tokio::test]
+async fn a_wait_ends_at_its_timeout() {
+    let run = TestRun::start(None).await;
+    run.call("step", r#"{"name":"a","receive":{},"wait":false}"#)
+        .await;
+    let step = run.call("wait", r#"{"steps":["a"],"timeout":"2ms"}"#).await;
+    assert_eq!(step["state"], "WAITING");
+}
+
+#[tokio::test]
+async fn an_idle_run_is_suspended_with_its_usage_and_directory() {
+    let run = TestRun::start(Some(Millis(1))).await;
+    run.write("asleep");
+    let _pending = run.send("step", r#"{"name":"a","receive":{}}"#).await;
+    for call in [
+        HostCall::Usage { cpu: Millis(7) },
+        HostCall::Suspend {
+            awaited: vec!["a".into()],
+        },
+    ] {
+        run.leader
+            .until(|journal| journal.calls.contains(&call))
+            .await;
+    }
+    assert_eq!(run.recover().await, "asleep");
+}

@@ -1,0 +1,38 @@
+//! Commands as steps.
+
+use crate::fixture::TestRun;
+
+const COMMAND: &str = r#"{"name":"a","command":{"argv":["work"]}}"#;
+
+#[tokio::test]
+async fn a_command_returns_its_masked_output() {
+    let run = TestRun::start(None).await;
+    run.sandbox.end_commands.cancel();
+    let step = run.call("step", COMMAND).await;
+    assert_eq!(step["result"]["exit_code"], 3);
+    assert_eq!(step["result"]["stdout"], "a ******");
+}
+
+#[tokio::test]
+async fn a_command_runs_once_across_a_daemon_restart() {
+    let run = TestRun::start(None).await;
+    let _pending = run.send("step", COMMAND).await;
+    drop(
+        run.sandbox
+            .starts
+            .subscribe()
+            .wait_for(|starts| *starts > 0)
+            .await,
+    );
+    run.restart_daemon().await;
+    let again = r#"{"name":"a","command":{"argv":["work"]},"wait":false}"#;
+    assert_eq!(run.call("step", again).await["state"], "WAITING");
+    run.write("output");
+    run.sandbox.end_commands.cancel();
+    assert_eq!(
+        run.call("wait", r#"{"steps":["a"]}"#).await["state"],
+        "COMPLETED"
+    );
+    assert_eq!(*run.sandbox.starts.borrow(), 1);
+    assert_eq!(run.recover().await, "output");
+}

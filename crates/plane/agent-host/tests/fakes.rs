@@ -1,0 +1,154 @@
+//! A leader with a minimal journal, and a sandbox whose commands end on request.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use prism_agent_host::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
+use prism_agents::BlobRef;
+use prism_api::agent::{Action, AgentCall, AgentReply, StepState};
+use prism_protocol::{BoxFuture, HostCall, HostReply, HostRequest, OpenStep, RunStatus};
+use prism_types::{Millis, Rejection};
+use serde_json::json;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Default)]
+pub struct Journal {
+    pub calls: Vec<HostCall>,
+    pub steps: BTreeMap<String, (StepState, Option<bool>)>,
+    pub directory: Option<BlobRef>,
+    /// Replaces every answer while it is set.
+    pub outage: Option<Result<HostReply, Rejection>>,
+}
+
+impl Journal {
+    fn answer(&mut self, request: HostRequest) -> Result<HostReply, Rejection> {
+        self.calls.push(request.call.clone());
+        if let Some(answer) = &self.outage {
+            return answer.clone();
+        }
+        self.directory = request.directory.or(self.directory);
+        Ok(match request.call {
+            HostCall::Program(call) => HostReply::Program(Box::new(self.apply(*call))),
+            HostCall::Status => {
+                let open = self
+                    .steps
+                    .iter()
+                    .filter(|(_, step)| step.0 == StepState::Running);
+                let open_steps = open
+                    .map(|(name, step)| OpenStep {
+                        name: name.clone(),
+                        writes: step.1,
+                    })
+                    .collect();
+                HostReply::Status(RunStatus {
+                    directory: self.directory,
+                    open_steps,
+                })
+            }
+            _ => HostReply::Done,
+        })
+    }
+
+    fn apply(&mut self, call: AgentCall) -> AgentReply {
+        let name = match call {
+            AgentCall::Step(step) => {
+                let state = match step.action {
+                    None | Some(Action::Command(_)) => StepState::Running,
+                    Some(_) => StepState::Waiting,
+                };
+                self.steps
+                    .entry(step.name.clone())
+                    .or_insert((state, step.writes));
+                step.name
+            }
+            AgentCall::Finish(finish) => {
+                self.steps
+                    .insert(finish.name.clone(), (StepState::Completed, None));
+                finish.name
+            }
+            AgentCall::Wait(wait) => wait.steps[0].clone(),
+            _ => return AgentReply::Done,
+        };
+        let step = json!({
+            "name": name, "kind": "local", "state": self.steps[&name].0,
+            "attempt": 1, "effect_key": name, "started": 0,
+        });
+        AgentReply::Step(serde_json::from_value(step).unwrap())
+    }
+}
+
+#[derive(Default)]
+pub struct FakeLeader(pub watch::Sender<Journal>);
+
+impl FakeLeader {
+    pub async fn until(&self, condition: impl FnMut(&Journal) -> bool) {
+        drop(self.0.subscribe().wait_for(condition).await);
+    }
+
+    pub fn set_outage(&self, answer: Option<Result<HostReply, Rejection>>) {
+        self.0.send_modify(|journal| {
+            journal.outage = answer;
+            journal.calls.clear();
+        });
+    }
+
+    pub fn directory(&self) -> Option<BlobRef> {
+        self.0.borrow().directory
+    }
+}
+
+impl LeaderLink for FakeLeader {
+    fn call(&self, request: HostRequest) -> BoxFuture<'_, Result<HostReply, Rejection>> {
+        let mut answer = None;
+        self.0
+            .send_modify(|journal| answer = Some(journal.answer(request)));
+        Box::pin(std::future::ready(answer.unwrap()))
+    }
+}
+
+#[derive(Default)]
+pub struct FakeSandbox {
+    pub freezes: AtomicU32,
+    pub starts: watch::Sender<u32>,
+    pub end_commands: CancellationToken,
+}
+
+impl RunSandbox for FakeSandbox {
+    fn freeze(&self) -> Result<(), Rejection> {
+        self.freezes.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+
+    fn thaw(&self) -> Result<(), Rejection> {
+        Ok(())
+    }
+
+    fn cpu_time(&self) -> Option<Millis> {
+        Some(Millis(7))
+    }
+
+    fn secret_patterns(&self) -> Vec<Vec<u8>> {
+        vec![b"secret".to_vec()]
+    }
+
+    fn start_command(&self, _: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {
+        self.starts.send_modify(|starts| *starts += 1);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn wait_command(&self, _: String, _: usize) -> BoxFuture<'_, Result<CommandOutput, Rejection>> {
+        Box::pin(async move {
+            self.end_commands.cancelled().await;
+            Ok(CommandOutput {
+                exit_code: 3,
+                stdout: b"a secret".to_vec(),
+                ..CommandOutput::default()
+            })
+        })
+    }
+
+    fn release_command(&self, _: String) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}

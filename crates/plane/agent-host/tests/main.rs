@@ -1,0 +1,9 @@
+//! Tests of the socket server against a fake leader and a fake sandbox.
+
+#![allow(clippy::unwrap_used, reason = "test helpers")]
+
+mod calls;
+mod commands;
+mod fakes;
+mod fixture;
+mod saves;

@@ -11,6 +11,8 @@ pub enum StepAction {
     Local,
     /// The host runs a command.
     Command,
+    /// Records an action that the service refused as failed. A replay returns the existing record.
+    Rejected(StepKind, StepError),
     /// Waits for a duration.
     SleepFor(Millis),
     /// Waits until a time.
@@ -135,6 +137,7 @@ impl StepAction {
     /// The kind of step.
     pub const fn kind(&self) -> StepKind {
         match self {
+            Self::Rejected(kind, _) => *kind,
             Self::Local => StepKind::Local,
             Self::Command => StepKind::Command,
             Self::SleepFor(_) | Self::SleepUntil(_) => StepKind::Sleep,

@@ -35,6 +35,7 @@ impl Draft<'_> {
     fn start_action(&mut self, step: &mut StepRecord, begin: &BeginStep) -> Result<()> {
         use StepAction as A;
         match &begin.action {
+            A::Rejected(_, error) => self.conclude(step, Err(error.clone())),
             A::SleepFor(length) => step.due = Some(self.now.after(*length)),
             A::SleepUntil(time) => step.due = Some(*time),
             A::Job(job) | A::Sweep(job) => self.await_job(step, *job)?,

@@ -13,6 +13,8 @@ words! {
         Workload = "workload",
         /// A sandbox.
         Sandbox = "sandbox",
+        /// An agent.
+        Agent = "agent",
     }
 }
 
@@ -21,10 +23,10 @@ wire! {
     pub struct NodeWork {
         /// Resource type.
         pub kind: WorkKind,
-        /// ID of the job, sweep, sandbox or workload instance.
+        /// ID of the job, sweep, sandbox or instance.
         pub id: String,
-        /// Name of the job, sweep, sandbox or workload; `null` for an unnamed sandbox.
-        pub name: Option<Name>,
+        /// Name of the job, sweep, sandbox, workload or agent; `null` for an unnamed sandbox.
+        pub name: Option<String>,
         /// Namespace.
         pub namespace: Name,
         /// Last known state of the job or instance.

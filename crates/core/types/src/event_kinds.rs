@@ -2,6 +2,13 @@
 
 /// All but the audit events, which are named after the operations of the API.
 pub const EVENT_KINDS: &[&str] = &[
+    "agent.approval_requested",
+    "agent.cancelled",
+    "agent.completed",
+    "agent.created",
+    "agent.failed",
+    "agent.parked",
+    "agent.paused",
     "ca.rotation_ended",
     "ca.rotation_started",
     "cluster.clock_stepped",

@@ -142,7 +142,8 @@ impl Control {
         let owner = |state: &State, id: Id| {
             let job = state.job(JobId(id)).map(|job| &job.spec().namespace);
             let instance = || Some(&state.instance(InstanceId(id))?.spec.namespace);
-            (id, job.or_else(instance).cloned())
+            let agent = || Some(&state.agents().agent(prism_types::AgentId(id))?.namespace);
+            (id, job.or_else(instance).or_else(agent).cloned())
         };
         let owners = self
             .read(|s| ids.into_iter().map(|id| owner(s, id)).collect())

@@ -1,4 +1,4 @@
-//! Keeps every node informed of the images and trees that a restart, rollback or schedule may need.
+//! Keeps every node informed of the images and trees that a restart, rollback, schedule or agent may need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,9 @@ fn collect(state: &State) -> RetainedInputs {
     let mut inputs = RetainedInputs::default();
     for (_, revision) in state.retained_revisions() {
         inputs.add(&revision.spec);
+    }
+    for spec in state.agent_specs() {
+        inputs.add(spec);
     }
     for spec in state.scheduled_specs() {
         if let ImageRef::Named(reference) = &spec.image

@@ -92,11 +92,7 @@ fn count_instance(state: &State, new: &InstanceRecord, metrics: &Registry) {
     let Some(old) = state.instance(new.id) else {
         return;
     };
-    let kind = if new.is_sandbox() {
-        "sandbox"
-    } else {
-        "workload"
-    };
+    let kind = new.parent.noun();
     if (old.state, new.state) == (InstanceState::Pending, InstanceState::Starting) {
         metrics.add(&catalog::PLACEMENTS, [kind], 1);
         // An instance that is started again has not been waiting since its creation.

@@ -184,6 +184,7 @@ fn owns_image_volume(workload: &WorkloadRecord, key: &str) -> bool {
 
 fn used_by_others(state: &State) -> BTreeSet<&str> {
     let mut users: Vec<&Attachments> = Vec::new();
+    users.extend(state.agent_specs().map(|spec| &spec.attached));
     users.extend(state.scheduled_specs().map(|spec| &spec.attached.0));
     for job in state.jobs().filter(|job| !job.record().state.is_final()) {
         users.push(&job.spec().attached.0);

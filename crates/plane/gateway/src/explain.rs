@@ -1,5 +1,7 @@
-//! Handler for `/explain/{id}`: explains the state of a job, task, sandbox, workload or node,
+//! Handler for `/explain/{id}`: explains the state of a job, task, sandbox, workload, agent or node,
 //! with a scheduling verdict for each node.
+
+mod agent;
 
 use std::sync::Arc;
 
@@ -31,6 +33,7 @@ enum Subject {
     Task(JobId, u32),
     Sandbox(String),
     Workload(WorkloadId),
+    Agent(prism_types::AgentId),
     Instance(prism_types::InstanceId),
     Node,
 }
@@ -78,6 +81,9 @@ fn resolve(state: &State, text: &str, visibility: &Visibility) -> Result<NamedSu
             if let Some(id) = workloads::search(state, text, visibility)? {
                 return Ok((Subject::Workload(id), String::new(), None));
             }
+            if let Some(agent) = state.search_agent(text, visibility)? {
+                return Ok((Subject::Agent(agent.id), String::new(), None));
+            }
             let head = text.split('.').next().unwrap_or(text);
             state.job_called(head, visibility)?;
             let mut nouns = ["job", "sandbox", "snapshot"].into_iter();
@@ -118,6 +124,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             return answer::json(&workloads::instance_explanation(app, id).await?);
         }
         Subject::Task(job, index) => task(app, job, index, blank("task")).await?,
+        Subject::Agent(id) => agent::explain(app, id, blank("agent")).await?,
         Subject::Node => node(app, text, blank("node")).await?,
     };
     // The page about it, for those who look further.

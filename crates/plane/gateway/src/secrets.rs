@@ -114,8 +114,7 @@ pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Respons
             .read(|s| secret_user(s, &namespace, &name))
             .await
     {
-        let message =
-            format!("secret {name} is in use by {user}; update or delete the workload first");
+        let message = format!("secret {name} is in use by {user}; update or delete that first");
         return Err(ApiError::new(Reason::Conflict, message));
     }
     app.propose(request, Command::RemoveSecret(namespace, name))

@@ -114,6 +114,7 @@ pub(crate) fn event(event: &EventRecord) -> Value {
         Subject::Token(id) => ("token", json!(id), None),
         Subject::Namespace(name) => ("namespace", json!(name), None),
         Subject::Workload(id) => ("workload", json!(id), None),
+        Subject::Agent(id) => ("agent", json!(id), None),
         Subject::Schedule(id) => ("schedule", json!(id), None),
     };
     let actor = event.audit.as_ref().map(|audit| match &audit.origin.actor {

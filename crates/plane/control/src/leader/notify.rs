@@ -58,6 +58,8 @@ impl Control {
                 Change::Schedule(record) => self.hold_scheduled_run(record),
                 Change::Revision(..)
                 | Change::RevisionRemoved(..)
+                | Change::AgentProgram(..)
+                | Change::AgentProgramRemoved(_)
                 | Change::ScheduledSpec(..)
                 | Change::ScheduleRemoved(_) => {
                     self.shared.revisions_changed.notify_one();

@@ -129,6 +129,15 @@ impl Lookup<'_> {
         Some((MatchRank::Now, found.map(|id| id.to_string())))
     }
 
+    fn agent(&self, name: &str) -> NameMatch {
+        let found = self.state.search_agent(name, self.visibility).transpose()?;
+        let rank = match (&found, self.last) {
+            (Ok(agent), Some(last)) if last.subject == Subject::Agent(agent.id) => MatchRank::Last,
+            _ => MatchRank::Now,
+        };
+        Some((rank, found.map(|agent| agent.id.to_string())))
+    }
+
     /// A schedule shares its name with its jobs, which take precedence unless the kinds select the schedule.
     fn schedule(&self, name: &str) -> NameMatch {
         match self.state.find_schedule(name, self.visibility) {
@@ -145,7 +154,7 @@ impl Lookup<'_> {
     }
 
     /// Each sort in the order in which it is preferred, with the families of its events.
-    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 7] {
+    fn sorts(&self, name: &str) -> [(&'static str, &'static [&'static str], NameMatch); 8] {
         let lasting = |id: Option<String>| {
             let rank = match self.last {
                 Some(last) if Some(super::subject(&last.subject)) == id => MatchRank::Last,
@@ -173,6 +182,7 @@ impl Lookup<'_> {
             ("job", &["job", "task", "sweep"], self.job(name)),
             ("sandbox", &["sandbox"], self.sandbox(name)),
             ("workload", &["workload", "instance"], self.workload(name)),
+            ("agent", &["agent"], self.agent(name)),
             ("schedule", &["schedule"], self.schedule(name)),
             ("node", &["node", "member", "server"], lasting(node)),
             (

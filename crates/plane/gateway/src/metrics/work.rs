@@ -22,7 +22,7 @@ pub(super) fn collect(state: &State, scrape: &Registry) {
     count_states(scrape, &catalog::SANDBOXES, InstanceState::ALL, sandboxes);
     let phases = state.workloads().map(|workload| workload.rollout.phase);
     count_states(scrape, &catalog::WORKLOADS, RolloutPhase::ALL, phases);
-    let instances = state.instances().filter(|instance| !instance.is_sandbox());
+    let instances = state.instances().filter(|instance| instance.is_workload());
     let states = instances.map(|instance| instance.state);
     count_states(
         scrape,
@@ -31,7 +31,7 @@ pub(super) fn collect(state: &State, scrape: &Registry) {
         states,
     );
     let unhealthy = state.instances().filter(|instance| {
-        !instance.is_sandbox()
+        instance.is_workload()
             && instance.state == InstanceState::Running
             && instance.health == Health::Unhealthy
     });

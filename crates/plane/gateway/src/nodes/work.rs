@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{NodeWork, Op, WorkKind};
-use prism_state::{Node, State};
+use prism_state::{Node, Parent, State};
 
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
@@ -31,6 +31,7 @@ fn read_op(kind: WorkKind) -> Op {
         WorkKind::Sweep => Op::SweepGet,
         WorkKind::Workload => Op::WorkloadGet,
         WorkKind::Sandbox => Op::SandboxGet,
+        WorkKind::Agent => Op::AgentGet,
     }
 }
 
@@ -44,20 +45,23 @@ fn work_on(state: &State, node: &Node) -> Vec<NodeWork> {
             WorkKind::Job
         },
         id: job.id().to_string(),
-        name: Some(job.spec().name.clone()),
+        name: Some(job.spec().name.to_string()),
         namespace: job.spec().namespace.clone(),
         status: job.record().state.to_string(),
         tasks: Some(job.placed_on(number)),
         allocated: job.granted_on(number),
     });
     let instances = state.instances_on(node).map(|instance| NodeWork {
-        kind: if instance.is_sandbox() {
-            WorkKind::Sandbox
-        } else {
-            WorkKind::Workload
+        kind: match instance.parent {
+            Parent::Sandbox => WorkKind::Sandbox,
+            Parent::Workload { .. } => WorkKind::Workload,
+            Parent::Agent { .. } => WorkKind::Agent,
         },
         id: instance.id.to_string(),
-        name: instance.spec.name.clone(),
+        name: match &instance.spec.agent {
+            Some(agent) => Some(agent.name.to_string()),
+            None => instance.spec.name.as_ref().map(ToString::to_string),
+        },
         namespace: instance.spec.namespace.clone(),
         status: instance.state.to_string(),
         tasks: None,

@@ -125,6 +125,10 @@ fn has_labels(app: &App, state: &State, hook: &WebhookRecord, event: &EventView)
             .map(|job| &job.spec().labels)
             .or_else(|| Some(&state.sandbox(InstanceId(id))?.spec.labels))
             .or_else(|| Some(&state.workload_spec(WorkloadId(id))?.labels))
+            .or_else(|| {
+                let agent = state.agents().agent(prism_types::AgentId(id))?;
+                Some(&state.agent_program(agent)?.instance.labels)
+            })
             .or_else(|| Some(&state.scheduled_spec(prism_types::ScheduleId(id))?.labels))
     };
     let own = of(id)

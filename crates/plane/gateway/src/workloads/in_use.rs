@@ -1,6 +1,6 @@
-//! Finds the workload that keeps a volume, image or secret from being removed.
+//! Finds the workload or agent that keeps a volume, image or secret from being removed.
 
-use prism_spec::{DockerSpec, image_volume_name, is_image_volume_of};
+use prism_spec::{DockerSpec, InstanceSpec, image_volume_name, is_image_volume_of};
 use prism_state::{RevisionRecord, State, WorkloadRecord};
 use prism_types::Name;
 
@@ -23,15 +23,27 @@ fn user(state: &State, uses: impl Fn(&WorkloadRecord, &RevisionRecord) -> bool) 
     })
 }
 
+fn agent_user(state: &State, uses: impl Fn(&InstanceSpec) -> bool) -> Option<String> {
+    state
+        .agent_using(uses)
+        .map(|agent| format!("agent {}", agent.name))
+}
+
 /// `key` is that of a persistent managed volume.
 pub(crate) fn volume_user(state: &State, key: &str) -> Option<String> {
     let (namespace, name) = key.split_once('.')?;
+    let mounts = |spec: &InstanceSpec| {
+        spec.attached
+            .volumes
+            .iter()
+            .any(|volume| volume.managed.as_deref() == Some(key))
+    };
     user(state, |workload, revision| {
-        let mut volumes = revision.spec.attached.volumes.iter();
-        volumes.any(|volume| volume.managed.as_deref() == Some(key))
+        mounts(&revision.spec)
             || workload.namespace.as_str() == namespace
                 && uses_image_volume(state, workload, revision, name)
     })
+    .or_else(|| agent_user(state, mounts))
 }
 
 /// The volumes of a slot that was scaled away are not in use.
@@ -62,28 +74,29 @@ fn uses_image_volume(
 
 /// A Docker engine has its own copies, so only the other kinds count.
 pub(crate) fn image_user(state: &State, matches: impl Fn(&str) -> bool) -> Option<String> {
-    user(state, |_, revision| {
-        let spec = &revision.spec;
+    let uses = |spec: &InstanceSpec| {
         spec.kind.name() != DockerSpec::KIND
             && (spec.written_image().is_some_and(&matches)
                 || pinned_image(spec).is_some_and(|name| matches(&name)))
-    })
+    };
+    user(state, |_, revision| uses(&revision.spec)).or_else(|| agent_user(state, uses))
 }
 
 /// Only the target and the stable revision count, so that a secret can be removed once it is out
 /// of use. A rollback to another revision checks its secrets.
 pub(crate) fn secret_user(state: &State, namespace: &Name, name: &str) -> Option<String> {
-    user(state, |workload, revision| {
-        let can_start = revision.number == workload.revision
-            || Some(revision.number) == workload.stable_revision;
-        can_start
-            && !workload.deleting
-            && workload.namespace == *namespace
-            && revision
-                .spec
+    let uses = |spec: &InstanceSpec| {
+        spec.namespace == *namespace
+            && spec
                 .attached
                 .secrets
                 .iter()
                 .any(|secret| secret.name == name)
+    };
+    user(state, |workload, revision| {
+        let can_start = revision.number == workload.revision
+            || Some(revision.number) == workload.stable_revision;
+        can_start && !workload.deleting && uses(&revision.spec)
     })
+    .or_else(|| agent_user(state, uses))
 }

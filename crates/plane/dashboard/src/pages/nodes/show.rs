@@ -106,10 +106,7 @@ fn work_table(cx: &PageContext, node: &NodeView, work: Page<NodeWork>) -> Table 
     };
     let mut table = Table::new(cx, "Work", columns).empty(empty).next(work.next);
     for item in &work.items {
-        let name = item
-            .name
-            .as_ref()
-            .map_or(item.id.as_str(), |name| name.as_str());
+        let name = item.name.as_deref().unwrap_or(&item.id);
         let href = match item.kind {
             WorkKind::Job => cx.url_with(
                 &format!("/ui/jobs/{}", item.id),
@@ -117,6 +114,10 @@ fn work_table(cx: &PageContext, node: &NodeView, work: Page<NodeWork>) -> Table 
             ),
             WorkKind::Sweep => cx.url(&format!("/ui/sweeps/{}", item.id)),
             WorkKind::Sandbox => cx.url(&format!("/ui/sandboxes/{}", item.id)),
+            WorkKind::Agent => cx.url_in(
+                &format!("/ui/agents/{}", name.replace('/', "%2F")),
+                &item.namespace,
+            ),
             WorkKind::Workload => cx.url_in(&format!("/ui/workloads/{name}"), &item.namespace),
         };
         let state = Cell::state(&item.status);

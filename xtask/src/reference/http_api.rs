@@ -16,11 +16,12 @@ A *beam* is one trial of a sweep, and an *exec* is one command run in a sandbox.
 ";
 
 /// Schemas that the spec pages document.
-const SPEC_SCHEMAS: [(&str, &str); 8] = [
+const SPEC_SCHEMAS: [(&str, &str); 9] = [
     ("JobSubmission", "job-spec.md"),
     ("SweepSubmission", "sweep-spec.md"),
     ("SandboxSubmission", "sandbox-spec.md"),
     ("WorkloadSubmission", "workload-spec.md"),
+    ("AgentSubmission", "agent-spec.md"),
     ("Command", "job-spec.md"),
     ("ResourceRequest", "job-spec.md"),
     ("SubmittedFile", "job-spec.md"),

@@ -56,6 +56,11 @@ pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {
             spec::page(&spec::WORKLOAD, &fields)?,
         ),
         (
+            "agent-spec",
+            spec::FIELDS,
+            spec::page(&spec::AGENT, &fields)?,
+        ),
+        (
             "http-api",
             "the OpenAPI document",
             http_api::page(&document),

@@ -1,4 +1,4 @@
-//! Generates the job, sweep, sandbox and workload file references from the list of spec fields.
+//! Generates the job, sweep, sandbox, workload and agent file references from the list of spec fields.
 
 use anyhow::{Result, bail};
 
@@ -92,6 +92,23 @@ With an image, `entrypoint` and `command` follow Docker's rules:
 | `entrypoint` | `entrypoint`, then `command`, then `args` |
 
 A string `command` becomes `sh -c STRING`, so write arguments for an entrypoint as a list.",
+};
+
+/// The agent file reference.
+pub const AGENT: SpecPage = SpecPage {
+    kind: 'a',
+    introduction: "# Agent file reference
+
+An agent is a program whose steps and directory survive crashes. Each run of it is one *instance*.
+Pass an agent file to `prismctl agent run`, or send its fields as JSON to `PUT /api/v1/agents/{name}`.
+
+```yaml
+agent: research
+command: [python3, research.py]
+files: [research.py]
+input: {topic: tides}
+budget: {wall_time: 1h, cost: 5}
+```",
 };
 
 const CONVENTIONS: &str = "\

@@ -229,6 +229,10 @@ fn documented_fields(kind: char) -> Vec<(&'static str, &'static str)> {
 
 /// A workload is parsed as three kinds, which accept different fields. Only files have local inputs.
 fn parse_errors(noun: &str, body: &Value) -> Vec<SpecError> {
+    if noun == "agent" {
+        let file = with(json!({"command": "x"}), body.clone()).to_string();
+        return Vec::from_iter(prism_spec::parse_agent_draft("spec.json", file.as_bytes()).err());
+    }
     if noun != "workload" {
         let parsed = prism_spec::parse_file("spec.json", body.to_string().as_bytes());
         return Vec::from_iter(parsed.err());
@@ -276,6 +280,7 @@ fn the_documented_fields_are_those_that_the_parser_accepts() {
         ('w', "sweep"),
         ('s', "sandbox"),
         ('l', "workload"),
+        ('a', "agent"),
     ] {
         let fields = documented_fields(kind);
         for &(path, value_type) in fields.iter().chain(&[("", "object")]) {

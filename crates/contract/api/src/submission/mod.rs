@@ -1,6 +1,7 @@
-//! Schemas of job, sweep, sandbox and workload specs. Field descriptions come from `spec_fields.txt`.
+//! Schemas of job, sweep, sandbox, workload and agent specs. Field descriptions come from `spec_fields.txt`.
 //! `tests/submissions.rs` checks both against the parser in `prism-spec`.
 
+mod agent;
 mod service;
 mod vm;
 mod workload;
@@ -41,6 +42,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
         "sweep" => "SweepSubmission",
         "schedule" => "ScheduleSubmission",
         "workload" => "WorkloadSubmission",
+        "agent" => "AgentSubmission",
         _ => "SandboxSubmission",
     };
     if !defs.contains_key(name) {
@@ -49,6 +51,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
             "sweep" => documented(sweep(defs), 'w', "", "A sweep spec."),
             "schedule" => schedule(defs),
             "workload" => documented(workload::schema(defs), 'l', "", "A workload spec."),
+            "agent" => documented(agent::schema(defs), 'a', "", "An agent spec."),
             _ => documented(sandbox(defs), 's', "", "A sandbox spec."),
         };
         defs.insert(name.to_owned(), schema);

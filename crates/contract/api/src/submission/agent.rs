@@ -1,0 +1,36 @@
+//! Schema of agent specs.
+
+use prism_spec::AgentSpec;
+use serde_json::{Value, json};
+
+use super::{boolean, object, string_or_number, text, workload};
+use crate::Definitions;
+
+pub(super) fn schema(defs: &mut Definitions) -> Value {
+    let budget = json!({
+        "cpu_time": string_or_number(),
+        "wall_time": string_or_number(),
+        "tokens": {"type": "integer", "format": "int64", "minimum": 1},
+        "cost": {"type": "number", "minimum": 0},
+    });
+    let method = object(&[], json!({"input": {}, "output": {}}));
+    let own = json!({
+        "agent": text(),
+        "name": text(),
+        "kind": workload::keyword("process|container"),
+        "external": boolean(),
+        "input": {},
+        "methods": {"type": "object", "additionalProperties": method},
+        "budget": object(&[], budget),
+        "idle_after": string_or_number(),
+    });
+    let (mut schema, of_workload) = (object(&[], own), workload::schema(defs));
+    for &name in AgentSpec::FIELDS.iter().chain(AgentSpec::PROCESS_FIELDS) {
+        if let Some(field) = of_workload["properties"].get(name)
+            && schema["properties"].get(name).is_none()
+        {
+            schema["properties"][name] = field.clone();
+        }
+    }
+    schema
+}

@@ -231,15 +231,18 @@ impl TestCluster {
     /// Runs controllers until none is due.
     pub fn reconcile(&mut self) {
         for _ in 0..50 {
-            let Some(parent) = self.queue.take_due(self.now, 1).pop() else {
+            let due = self.queue.take_due(self.now, 1);
+            if due.is_empty() {
                 return;
-            };
-            let result = reconcile(&self.state, parent, self.now);
-            for command in result.commands {
-                self.run(command);
             }
-            if let Some(time) = result.wake_at {
-                self.queue.wake_at(parent, time);
+            for parent in due {
+                let result = reconcile(&self.state, parent, self.now);
+                for command in result.commands {
+                    self.run(command);
+                }
+                if let Some(time) = result.wake_at {
+                    self.queue.wake_at(parent, time);
+                }
             }
         }
         panic!("the controller spins");

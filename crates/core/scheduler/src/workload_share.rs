@@ -16,7 +16,7 @@ const CHECKED_MAX: usize = 16;
 /// The waiting jobs that one namespace's workloads compete with.
 pub(crate) struct Competition<'a> {
     jobs: Vec<&'a Job>,
-    /// The reservations of the namespace's workloads, by slot.
+    /// The reservations of the namespace's workloads and agents, by slot.
     held: BTreeMap<usize, Resources>,
 }
 
@@ -59,6 +59,15 @@ impl<'a> Competition<'a> {
                     let sum = held.entry(slot).or_default();
                     *sum = sum.plus(&spec.requests, replicas);
                 }
+            }
+        }
+        for run in state.placed_runs_in(namespace) {
+            if let Some(slot) = run
+                .node
+                .and_then(|id| pool.slot_of(state.node(id)?.record().no))
+            {
+                let sum = held.entry(slot).or_default();
+                *sum = sum.plus(&run.spec.requests, 1);
             }
         }
         Self { jobs, held }

@@ -7,6 +7,7 @@ mod common;
 mod rounds;
 mod workloads;
 
+mod agents;
 mod colocation;
 mod instances;
 mod node_choice;

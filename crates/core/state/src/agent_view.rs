@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prism_agents::{AgentName, AgentPhase, AgentRecord, AgentTable, JobWant, Usage};
 use prism_spec::{AgentProgram, InstanceSpec};
-use prism_types::{JobId, Reason, Rejection};
+use prism_types::{JobId, Name, Reason, Rejection};
 
 use crate::{InstanceRecord, StartQueue, State, Visibility};
 
@@ -112,6 +112,22 @@ impl State {
     /// Whether an instance from a queue is active on a node.
     pub fn has_placed_runs(&self, queue: StartQueue) -> bool {
         self.index.instances.placed_runs.contains_key(&queue)
+    }
+
+    /// The instances of a namespace's agents that are active on nodes.
+    pub fn placed_runs_in<'a>(
+        &'a self,
+        namespace: &'a Name,
+    ) -> impl Iterator<Item = &'a InstanceRecord> {
+        self.index
+            .instances
+            .placed_runs
+            .values()
+            .flat_map(move |queue| {
+                // A queue belongs to one namespace.
+                let runs = queue.iter().filter_map(|id| self.instance(*id));
+                runs.take_while(move |run| run.spec.namespace == *namespace)
+            })
     }
 
     /// The usage of all ended attempts of a step's job.

@@ -273,6 +273,10 @@ impl RestoreBuilder {
         for (agent, mut run) in runs.collect::<Vec<_>>() {
             run.expires = None;
             self.take(vec![Change::Instance(run)]);
+            self.take(Vec::from_iter(super::agent::runs::stop_meter(
+                &self.state,
+                agent,
+            )));
             for command in [Command::StopAgentRun(agent), Command::EndAgentRun(agent)] {
                 self.take(super::decide(&self.state, &command, self.now)?.changes);
             }

@@ -123,6 +123,13 @@ pub(in crate::decide) fn restart_lease_waits(d: &mut ChangeBuilder<'_>) {
     }
 }
 
+/// Keeps the age of a backup from counting as a restored run's wall time.
+pub(in crate::decide) fn stop_meter(state: &State, id: AgentId) -> Option<Change> {
+    let mut agent = Arc::clone(state.agents.agent(id)?);
+    Arc::make_mut(&mut agent).run.as_mut()?.metered = None;
+    Some(Change::Agent(AgentChange::Put(Record::Agent(agent))))
+}
+
 /// Raises the fences and the key version of a restored state. `own` is the receiving cluster.
 pub(in crate::decide) fn skip_fences(state: &State, own: &State) -> Vec<Change> {
     let skip = |number: u64| number.saturating_add(RESTORE_GAP);

@@ -1,1 +1,11 @@
 //! Tests of the agent state machine.
+
+mod lifecycle;
+mod limits;
+mod messaging;
+mod properties;
+mod stashes;
+mod steps;
+mod trees;
+mod waiting;
+mod world;

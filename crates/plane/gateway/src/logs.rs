@@ -64,7 +64,7 @@ impl Source {
         let held = app.clone();
         let job = match self.log_source.of {
             LogOf::Task(task) => Some(task.job),
-            LogOf::Exec(..) | LogOf::Instance(_) => None,
+            LogOf::Exec(..) | LogOf::Instance(_) | LogOf::Agent(_) => None,
         };
         let hold = job.map(|job| app.control.hold(job));
         let mut response =

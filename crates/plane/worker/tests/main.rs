@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod agents;
 mod recording_driver;
 mod session;
 mod workloads;

@@ -37,7 +37,7 @@ fn assigned(index: u32) -> AssignedTask {
     }
 }
 
-fn report() -> RunReport {
+pub fn report() -> RunReport {
     RunReport {
         exit: ExitStatus::Code(0),
         cause: StopCause::None,
@@ -46,7 +46,7 @@ fn report() -> RunReport {
 }
 
 /// A worker whose runtime does what the script says.
-fn opened(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Worker {
+pub fn opened(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Worker {
     open(script, dir, heartbeat).unwrap()
 }
 
@@ -62,7 +62,7 @@ fn open(script: &Arc<Script>, dir: &Path, heartbeat: u64) -> Result<Worker, Work
     })
 }
 
-fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
+pub fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
     ToWorker::Apply(vec![InstanceOrder {
         id,
         generation: 1,
@@ -72,7 +72,7 @@ fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
     }])
 }
 
-async fn eventually(what: &str, mut is: impl FnMut() -> bool) {
+pub async fn eventually(what: &str, mut is: impl FnMut() -> bool) {
     let waited = tokio::time::timeout(LIMIT, async {
         while !is() {
             tokio::time::sleep(Duration::from_millis(2)).await;

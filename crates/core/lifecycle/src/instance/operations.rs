@@ -8,9 +8,6 @@ use prism_types::{BootMs, DesiredState, ExitStatus, Millis, RunReport, StopCause
 use super::{ManagedInstance, RunState};
 use crate::{Effect, NodeTime, StartRequest, backoff};
 
-/// An agent uses its own grace period before the stop. By then it is fenced and delays its next run.
-const AGENT_GRACE: Millis = Millis(1_000);
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DriverOperation {
     Start { cancelled: bool },
@@ -51,10 +48,6 @@ impl ManagedInstance {
                     pinned_image: self.record.pinned_image.clone(),
                 })
             }
-            DriverOperation::Stop if self.is_agent() => Effect::Stop {
-                id,
-                grace: AGENT_GRACE,
-            },
             DriverOperation::Stop => Effect::Stop {
                 id,
                 grace: self.record.spec.grace.unwrap_or(default_grace),

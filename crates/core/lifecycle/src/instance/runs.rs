@@ -103,16 +103,17 @@ impl ManagedInstance {
         }
     }
 
-    /// An agent that the node stopped is lost, which does not count as a crash.
+    /// An agent that the node stopped is lost, which does not count as a crash. A lease kill keeps
+    /// its cause, which tells the leader that no lease is left to wait for.
     fn attribute_agent_exit(&self, report: &mut RunReport) {
         let why = match report.cause {
             StopCause::LeaseExpired => "its node could not reach a leader before the lease expired",
             StopCause::Requested if self.record.desired != DesiredState::Deleted => {
+                report.cause = StopCause::Lost;
                 "its node stopped the process"
             }
             _ => return,
         };
-        report.cause = StopCause::Lost;
         report.replace_detail(why.to_owned());
     }
 

@@ -243,6 +243,7 @@ impl FakeNode {
                 let text = format!("output of {} attempt {}\n", task.index, task.attempt);
                 (text.into_bytes(), true)
             }
+            LogOf::Agent(id) => (format!("output of {id}\n").into_bytes(), true),
             LogOf::Instance(id) => (format!("output of {id}\n").into_bytes(), true),
             LogOf::Exec(sandbox, exec) => {
                 let execs = self.execs.lock().unwrap();

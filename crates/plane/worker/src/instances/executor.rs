@@ -83,7 +83,7 @@ impl InstanceExecutor {
             let delay = wake.map_or(0, |at| at.0.saturating_sub(boot_now().0));
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return,
+                () = stop.cancelled() => return self.shared.agents.host.shut_down(),
                 _ = upkeep.tick() => self.on_upkeep(),
                 Some(_) = router.next() => self.on_router_lost(),
                 _ = dependencies.tick(), if self.manager.has_gated_starts() => self.check_dependencies(),

@@ -125,7 +125,7 @@ async fn settle_exit(
             .get(id)
             .is_none_or(|record| record.desired != DesiredState::Running)
         {
-            return Err("the run was stopped before its exit was recorded".to_owned());
+            break;
         }
     }
     Ok(())

@@ -84,7 +84,7 @@ fn a_job_has_the_rights_of_the_agents_owner() {
         actor,
         op: "agent.put".into(),
         from: "127.0.0.1".into(),
-        request: "1".into(),
+        request_id: "1".into(),
     };
     let proposal = Proposal {
         origin: Some(origin),

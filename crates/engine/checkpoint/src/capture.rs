@@ -4,6 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use prism_blobs::{
@@ -32,6 +34,7 @@ pub(crate) struct SpooledObject {
 #[derive(Debug)]
 pub struct Capture {
     pub(crate) number: u64,
+    pub(crate) last_upload: Arc<AtomicU64>,
     pub(crate) index: DirectoryIndex,
     pub(crate) spool: File,
     pub(crate) chunks: Vec<SpooledObject>,
@@ -40,6 +43,7 @@ pub struct Capture {
 impl Capture {
     /// Stores the version on a majority of the servers. After a failure, a repeated call resumes.
     pub fn upload(&self, blobs: &BlobClient) -> Result<BlobRef> {
+        self.last_upload.store(self.number, Ordering::Relaxed);
         let (version, manifest) = split(self.index.manifest.encode())?;
         // The manifest joins the chunks' batch, so that a small save takes one round trip.
         let mut spool = SpoolWriter {

@@ -3,6 +3,8 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use prism_blobs::{BlobRef, Manifest};
 
@@ -28,10 +30,11 @@ pub struct DirectoryOptions {
 #[derive(Debug)]
 pub struct AgentDirectory {
     options: DirectoryOptions,
-    /// `None` while the committed version is unknown. A save that seemed to fail may have been
-    /// committed, and the servers then collect the previous version's chunks.
-    committed: Option<DirectoryIndex>,
+    /// The last confirmed version and the number of its capture, or 0 for a restored one.
+    committed: Option<(u64, DirectoryIndex)>,
     captures: u64,
+    /// The number of the capture whose upload began last.
+    last_upload: Arc<AtomicU64>,
 }
 
 impl AgentDirectory {
@@ -58,7 +61,7 @@ impl AgentDirectory {
         let owner = options.owner.filter(|_| has_users);
         FileOperation::ApplyMetadata(owner).run(&options, &mut index, None)?;
         Ok(Self {
-            committed: Some(index),
+            committed: Some((0, index)),
             ..Self::adopt(options)
         })
     }
@@ -69,15 +72,24 @@ impl AgentDirectory {
             options,
             committed: None,
             captures: 0,
+            last_upload: Arc::default(),
         }
+    }
+
+    /// The committed version, unless an upload is unconfirmed. A save that seemed to fail may have
+    /// been committed, and the servers then collect the previous version's chunks.
+    fn base(&mut self) -> Option<&mut DirectoryIndex> {
+        let (number, index) = self.committed.as_mut()?;
+        (*number >= self.last_upload.load(Ordering::Relaxed)).then_some(index)
     }
 
     /// Whether the directory may differ from the committed version. The program can keep running;
     /// every write that finished before this call is noticed.
     pub fn has_changed(&mut self) -> bool {
-        self.committed.as_mut().is_none_or(|index| {
+        let options = self.options.clone();
+        self.base().is_none_or(|index| {
             // A concurrent change can cause an error. A lasting error also fails the capture.
-            let compared = FileOperation::Compare.run(&self.options, index, None);
+            let compared = FileOperation::Compare.run(&options, index, None);
             !compared.is_ok_and(|found| !found.has_changed)
         })
     }
@@ -86,24 +98,26 @@ impl AgentDirectory {
     /// directory equals the committed version.
     pub fn capture(&mut self) -> Result<Option<Capture>> {
         let spool = tempfile::tempfile_in(self.options.path.with_file_name("."))?;
-        let has_base = self.committed.is_some();
-        let mut index = self.committed.take().unwrap_or_default();
+        let mut index = self.base().cloned().unwrap_or_default();
         self.captures += 1;
         let found = FileOperation::Capture.run(&self.options, &mut index, Some(&spool))?;
-        if has_base && !found.has_changed {
-            self.committed = Some(index);
+        if !found.has_changed
+            && let Some(base) = self.base()
+        {
+            *base = index;
             return Ok(None);
         }
         Ok(Some(Capture {
             number: self.captures,
+            last_upload: self.last_upload.clone(),
             index,
             spool,
             chunks: found.chunks,
         }))
     }
 
-    /// Records that the leader committed the capture. Otherwise the next one reads every file.
+    /// Records that the leader committed the capture. Captures must commit in order.
     pub fn committed(&mut self, capture: Capture) {
-        self.committed = (capture.number == self.captures).then_some(capture.index);
+        self.committed = Some((capture.number, capture.index));
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct IndexedFile {
 }
 
 /// A version, and the local state of each of its entries.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DirectoryIndex {
     pub(crate) manifest: Manifest,
     pub(crate) files: Vec<IndexedFile>,

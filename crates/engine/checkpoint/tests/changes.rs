@@ -75,7 +75,8 @@ fn a_save_after_an_unconfirmed_one_assumes_nothing() {
     saved.write("a", "1");
     saved.save();
     saved.write("b", "2");
-    drop(saved.directory.capture().unwrap());
+    let unconfirmed = saved.directory.capture().unwrap().unwrap();
+    unconfirmed.upload(&saved.blobs).unwrap();
     fs::remove_file(saved.path.join("b")).unwrap();
     fs::remove_dir_all(saved.root.path().join("objects")).unwrap();
     let version = saved.save();

@@ -154,6 +154,8 @@ impl HostedRun {
                 Err(_) | Ok(HostReply::Held) => return answer,
                 Ok(reply) => {
                     directory.committed(capture);
+                    // The first check after a save reads the changed files again.
+                    self.checks_quickly.store(false, Ordering::Relaxed);
                     return Ok(reply);
                 }
             }

@@ -27,8 +27,8 @@ fn claims_of(record: &SavedInstance) -> BTreeSet<ResourceClaim> {
             is_udp: port.protocol == PortProtocol::Udp,
         });
     }
-    // Sandboxes share volumes freely, and a steady turnover of them would starve other starts.
-    if record.spec.is_sandbox() {
+    // Sandboxes and agents share volumes freely, and a steady turnover of them would starve other starts.
+    if record.spec.is_sandbox() || record.spec.agent.is_some() {
         return claims;
     }
     for (_, key) in record.managed_volumes() {

@@ -159,7 +159,7 @@ impl<'a> PlacementNeeds<'a> {
             limit: spec.charged(),
             single: false,
             has_rules: spec.attached.needs_current_node(),
-            is_workload: !matches!(claimant, Some(Claimant::Sandbox(_))),
+            is_workload: !matches!(claimant, Some(Claimant::Sandbox(_) | Claimant::Agents(_))),
             ports: &spec.attached.publish,
             claimant,
             port_owners: (!spec.attached.publish.is_empty()).then_some(state),

@@ -40,7 +40,7 @@ fn the_agent_with_the_lower_priority_waits_for_quota() {
 
 #[test]
 fn agents_leave_other_namespaces_their_share() {
-    let (mut w, v) = cluster_of(1);
+    let (mut w, v) = (cluster_of(1).0, views(1, 0));
     let job = w.submit(1, tasks_of("default", 0, 1_000));
     for n in 0..10 {
         start(&mut w, n, "");

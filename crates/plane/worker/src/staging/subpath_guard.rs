@@ -148,8 +148,9 @@ fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option
 
 fn writer_name(record: &SavedInstance, mounted: &VolumeKeys) -> Option<String> {
     let writes = record.is_active() && !written_outside_docker(record).is_disjoint(mounted);
-    writes.then(|| match &record.spec.name {
-        Some(name) if !record.spec.is_sandbox() => format!("workload {name}"),
+    writes.then(|| match (&record.spec.agent, &record.spec.name) {
+        (Some(agent), _) => format!("agent {}", agent.name),
+        (_, Some(name)) if !record.spec.is_sandbox() => format!("workload {name}"),
         _ => format!("sandbox {}", record.id),
     })
 }

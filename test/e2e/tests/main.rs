@@ -1,6 +1,7 @@
 //! Integration tests of `prism-e2e`, linked into one program.
 
 mod access;
+mod agents;
 mod alone;
 mod array_killed;
 mod attachments;

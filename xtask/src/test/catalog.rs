@@ -12,6 +12,7 @@ use crate::repo::Repo;
 /// Tests that need the same things from the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Suite {
+    Agents,
     Clients,
     Cluster,
     Docker,
@@ -64,6 +65,7 @@ impl TestRun {
             ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
             ("prism-e2e", "docker") => Suite::Docker,
             ("prism-driver-docker", _) if self.is_integration() => Suite::Docker,
+            ("prism-e2e", "agents") => Suite::Agents,
             ("prism-e2e", "grpc") => Suite::Grpc,
             ("prism-e2e", "observability") => Suite::Observability,
             ("prism-e2e", "services") => Suite::Services,

@@ -199,6 +199,14 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Tests(Suite::Stacks, RunAs::Caller),
     },
     Group {
+        name: "agents",
+        about: "durable agents through kills, waits and node loss",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::agents,
+        work: GroupWork::Tests(Suite::Agents, RunAs::Caller),
+    },
+    Group {
         name: "grpc",
         about: "the node service through grpcurl and a Python client",
         phase: GroupPhase::Concurrent,

@@ -117,6 +117,14 @@ pub fn services(session: &Session<'_>) -> Option<String> {
         .or_else(|| user_sandboxes(session))
 }
 
+/// Requires network namespaces for both accounts, and the programs of the test agents.
+pub fn agents(session: &Session<'_>) -> Option<String> {
+    root(session)
+        .or_else(|| missing(&["busybox", "curl", "jq", "nsenter", "sqlite3"]))
+        .or_else(|| networks(session))
+        .or_else(|| user_sandboxes(session))
+}
+
 /// Requires Docker and the programs of `examples/stack`.
 pub fn stacks(session: &Session<'_>) -> Option<String> {
     docker(session)

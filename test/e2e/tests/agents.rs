@@ -1,0 +1,143 @@
+//! Tests durable agents against real nodes. Each test has its own network namespace. Needs root.
+//!
+//! The scripts in `agents/shell` are read at run time, so editing one needs no rebuild.
+
+use prism_e2e::{Place, is_long};
+
+use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};
+
+/// Runs a script of `agents/shell`, given with its arguments.
+fn run(account: &str, script: &str) {
+    // The ordinary account may be unable to read the checkout.
+    let tests = Place::repo("test/e2e/tests");
+    let prepare = format!("cp '{tests}'/{{operations/machines.sh,agents/shell/*.*}} .");
+    let lines = format!(". ./machines.sh; . ./helpers.sh; . ./{script}; shut_down");
+    on_machine_as(account, &prepare, &lines);
+}
+
+#[test]
+fn a_kill_restores_files_and_database_to_the_last_step() {
+    run(AS_ROOT, "kill.sh");
+}
+
+#[test]
+fn an_ordinary_accounts_directory_is_restored_after_a_kill() {
+    run(AS_ACCOUNT, "kill.sh");
+}
+
+#[test]
+fn the_directory_is_restored_on_another_node_after_node_loss() {
+    run(AS_ROOT, "node-loss.sh");
+}
+
+#[test]
+fn an_ordinary_accounts_directory_survives_node_loss() {
+    run(AS_ACCOUNT, "node-loss.sh");
+}
+
+#[test]
+fn a_backup_restores_the_journal_and_directory() {
+    run(AS_ROOT, "backup.sh");
+}
+
+#[test]
+fn lost_data_parks_the_agent() {
+    run(AS_ROOT, "data-loss.sh");
+}
+
+#[test]
+fn open_steps_survive_a_daemon_crash() {
+    run(AS_ROOT, "daemon-kill.sh");
+}
+
+#[test]
+fn a_partitioned_process_is_killed_and_its_result_is_dropped() {
+    run(AS_ROOT, "partition.sh");
+}
+
+#[test]
+fn a_drain_moves_an_agent_between_steps() {
+    run(AS_ROOT, "drain.sh");
+}
+
+#[test]
+fn an_interrupted_step_parks_until_an_operator_decides() {
+    run(AS_ROOT, "park.sh");
+}
+
+#[test]
+fn a_message_an_approval_and_a_timer_wake_an_agent() {
+    run(AS_ROOT, "wake.sh");
+}
+
+#[test]
+fn agents_wake_from_archived_journals() {
+    run(AS_ROOT, "archive.sh");
+}
+
+#[test]
+fn commands_jobs_and_sweeps_run_once() {
+    run(AS_ROOT, "actions.sh");
+}
+
+#[test]
+fn a_budget_pauses_sub_agents_and_their_jobs() {
+    run(AS_ROOT, "budget.sh");
+}
+
+#[test]
+fn a_cancel_stops_the_tree_and_allows_cleanup() {
+    run(AS_ROOT, "cancel.sh");
+}
+
+#[test]
+fn files_stay_pinned_until_an_upgrade() {
+    run(AS_ROOT, "upgrade.sh");
+}
+
+#[test]
+fn a_shell_agent_keeps_its_container_image() {
+    run(AS_ROOT, "image.sh");
+}
+
+#[test]
+fn an_ordinary_accounts_agent_runs_as_the_images_user() {
+    run(AS_ACCOUNT, "image.sh");
+}
+
+#[test]
+fn secrets_are_masked_wherever_they_are_recorded() {
+    run(AS_ROOT, "secrets.sh");
+}
+
+#[test]
+fn large_results_are_replayed_and_oversized_ones_fail() {
+    run(AS_ROOT, "large-results.sh");
+}
+
+#[test]
+fn a_stream_is_followed_across_attempts() {
+    run(AS_ROOT, "streams.sh");
+}
+
+#[test]
+fn removal_leaves_no_process_or_file_on_the_node() {
+    run(AS_ROOT, "remove.sh");
+}
+
+#[test]
+fn only_a_removed_agents_stored_data_is_collected() {
+    run(AS_ROOT, "collection.sh");
+}
+
+/// `PRISM_AGENT_CHAOS` overrides the size: agents, agents at a time, steps and kills.
+#[test]
+fn chaos_repeats_no_recorded_effect() {
+    let default = if is_long() {
+        "1000 50 20 20"
+    } else {
+        "8 4 20 3"
+    };
+    let size = std::env::var("PRISM_AGENT_CHAOS").unwrap_or_else(|_| default.to_owned());
+    run(AS_ROOT, &format!("chaos.sh {size}"));
+}

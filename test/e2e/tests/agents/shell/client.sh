@@ -1,0 +1,37 @@
+# The program API for a POSIX shell with curl. Every test program starts with this file.
+set -eu
+
+# call NAME BODY sets $reply. It resends while the daemon is away.
+call() {
+    for _ in $(seq 600); do
+        if reply=$(curl -s --unix-socket "$PRISM_AGENT_SOCKET" --data-binary "$2" "http://agent/v1/$1"); then
+            case $reply in
+                *'"retryable":true'*) ;;
+                *'"retryable":false'*) echo "$1: $reply" >&2; return 1 ;;
+                *) return 0 ;;
+            esac
+        fi
+        sleep 0.2
+    done
+    return 1
+}
+reply_has() { case $reply in *"$1"*) ;; *) return 1 ;; esac; }
+effect_key() { echo "$reply" | sed 's/.*"effect_key":"\([^"]*\)".*/\1/'; }
+
+# step NAME [FIELDS]
+step() { call step "{\"name\": \"$1\", \"token\": \"only\"${2:+, $2}}"; }
+# begin NAME [FIELDS] succeeds if the step must run now.
+begin() { step "$@" || exit; reply_has '"state":"RUNNING"'; }
+# finish NAME [RESULT [FIELDS]]
+finish() { call finish "{\"name\": \"$1\", \"result\": ${2:-null}${3:+, $3}}"; }
+retry='"on_crash": "retry"'
+
+effect() { echo "$1" >> /outside/effects; }
+# A step whose name appears in the effects each time that it runs, and in the directory.
+once() { if begin "$@"; then effect "$1"; echo "$1" >> /agent/steps; finish "$1"; fi; }
+# Waits until the test releases this point.
+hold() {
+    touch "/outside/$1.held"
+    for _ in $(seq 1500); do [ -e "/outside/$1.released" ] && return; sleep 0.2; done
+    return 1
+}

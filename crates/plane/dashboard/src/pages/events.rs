@@ -109,6 +109,7 @@ fn subject_path(kind: &str, subject: &str) -> Option<String> {
     let section = match kind.split_once('.')? {
         (_, "removed" | "deleted") => return None,
         ("job" | "task", _) => "jobs",
+        ("agent", _) => "agents",
         ("sweep", _) => "sweeps",
         ("node", _) => "nodes",
         ("sandbox", _) => "sandboxes",

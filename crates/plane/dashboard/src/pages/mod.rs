@@ -1,5 +1,6 @@
 //! The pages and their actions, one module for each area.
 
+mod agents;
 mod audit;
 mod events;
 mod jobs;
@@ -20,6 +21,7 @@ use axum::Router;
 
 pub(crate) fn routes() -> Router {
     Router::new()
+        .merge(agents::routes())
         .merge(audit::routes())
         .merge(events::routes())
         .merge(jobs::routes())

@@ -27,6 +27,7 @@ impl Tone {
             | "DEGRADED"
             | "DISCONNECTED"
             | "DRAINING"
+            | "PARKED"
             | "PARTIALLY_COMPLETED"
             | "PAUSED"
             | "RESTARTING"

@@ -1,5 +1,7 @@
 //! One value in a table or a list of facts.
 
+use std::ops::Range;
+
 use askama::Template;
 use askama::filters::HtmlSafe;
 use prism_types::TimeMs;
@@ -109,6 +111,17 @@ impl Cell {
         Self {
             bar: Some(segments(parts, total)),
             ..Self::text(label)
+        }
+    }
+
+    /// A bar that marks `range` on an axis from 0 to `total`.
+    pub(crate) fn interval(tone: Tone, range: Range<u64>, total: u64) -> Self {
+        let percent = |at: u64| (at as f64 * 1_000.0 / total.max(1) as f64).round() / 10.0;
+        let width = percent(range.end.saturating_sub(range.start)).max(SEGMENT_MIN);
+        let start = percent(range.start).min(100.0 - width);
+        Self {
+            bar: Some(vec![Segment { tone, start, width }]),
+            ..Self::default()
         }
     }
 

@@ -25,6 +25,7 @@ const GROUPS: &[&[Section]] = &[
         ("Workloads", "/ui/workloads", Op::WorkloadList),
         ("Stacks", "/ui/stacks", Op::StackList),
         ("Sandboxes", "/ui/sandboxes", Op::SandboxList),
+        ("Agents", "/ui/agents", Op::AgentList),
     ],
     &[
         ("Namespaces", "/ui/namespaces", Op::NamespaceList),

@@ -1,4 +1,4 @@
-//! The log viewer for tasks and workload instances, with its event stream and download.
+//! The log viewer for tasks, workload instances and agents, with its event stream and download.
 
 use askama::Template;
 use axum::Router;
@@ -35,6 +35,8 @@ pub(crate) enum LogSource<'a> {
         workload: &'a str,
         instance: &'a str,
     },
+    /// All runs of an agent on one node.
+    Agent { agent: &'a str, node: &'a str },
 }
 
 #[derive(Template)]
@@ -78,6 +80,9 @@ pub(crate) fn viewer(
                 ],
             )
         }
+        LogSource::Agent { agent, node } => {
+            cx.url_with(path, &[("agent", agent), ("node", node), stream])
+        }
         LogSource::Instance { workload, instance } => cx.url_with(
             path,
             &[("workload", workload), ("instance", instance), stream],
@@ -86,6 +91,7 @@ pub(crate) fn viewer(
     let viewer = LogViewer {
         id: match source {
             LogSource::Task { job, index, .. } => format!("log-{job}-{index}"),
+            LogSource::Agent { agent, node } => format!("log-{agent}-{node}"),
             LogSource::Instance { instance, .. } => format!("log-{instance}"),
         },
         streams: Tabs::new("Output stream")
@@ -100,15 +106,18 @@ pub(crate) fn viewer(
 }
 
 fn output(cx: &PageContext) -> Result<ApiCall, PageError> {
-    match (cx.query("job"), cx.query("workload")) {
-        (Some(job), None) => Ok(cx
+    match (cx.query("job"), cx.query("workload"), cx.query("agent")) {
+        (Some(job), None, None) => Ok(cx
             .api(Op::JobLogs, &[job])
             .forward(&["task", "attempt", "stream"])),
-        (None, Some(workload)) => Ok(cx
+        (None, Some(workload), None) => Ok(cx
             .api(Op::WorkloadLogs, &[workload])
             .forward(&["instance", "stream"])),
+        (None, None, Some(agent)) => {
+            Ok(cx.api(Op::AgentLogs, &[agent]).forward(&["node", "stream"]))
+        }
         _ => Err(PageError::invalid(
-            "the address must name either a job or a workload",
+            "the address must name one job, workload or agent",
         )),
     }
 }
@@ -135,7 +144,7 @@ async fn events(cx: PageContext) -> PageResult {
 }
 
 async fn download(cx: PageContext) -> PageResult {
-    let parts: Vec<&str> = ["job", "task", "attempt", "instance", "stream"]
+    let parts: Vec<&str> = ["job", "task", "attempt", "instance", "agent", "stream"]
         .into_iter()
         .filter_map(|name| cx.query(name))
         .collect();

@@ -114,10 +114,7 @@ fn work_table(cx: &PageContext, node: &NodeView, work: Page<NodeWork>) -> Table 
             ),
             WorkKind::Sweep => cx.url(&format!("/ui/sweeps/{}", item.id)),
             WorkKind::Sandbox => cx.url(&format!("/ui/sandboxes/{}", item.id)),
-            WorkKind::Agent => cx.url_in(
-                &format!("/ui/agents/{}", name.replace('/', "%2F")),
-                &item.namespace,
-            ),
+            WorkKind::Agent => cx.url_in(&crate::pages::agents::agent_path(name), &item.namespace),
             WorkKind::Workload => cx.url_in(&format!("/ui/workloads/{name}"), &item.namespace),
         };
         let state = Cell::state(&item.status);

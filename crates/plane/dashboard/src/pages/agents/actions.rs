@@ -1,0 +1,56 @@
+//! Pauses, cancels and removes agents.
+
+use prism_api::Op;
+use prism_api::agent::{AgentState, AgentView};
+
+use super::{agent_url, selected, usage};
+use crate::ui::{Action, Layout};
+use crate::{PageContext, PageResult};
+
+/// Adds the buttons that fit the agent's state.
+pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layout) -> Layout {
+    let (name, state) = (&agent.name, agent.state);
+    let url = |suffix: &str| agent_url(cx, agent, suffix, &[]);
+    let is_active = !state.is_finished() && state != AgentState::Cancelling;
+    let can_resume = matches!(
+        state,
+        AgentState::Paused | AgentState::Parked | AgentState::Failed
+    ) && agent.reason.as_deref() != Some("parent_paused");
+    let needs_form = agent.needs_decision || usage::is_over_budget(agent);
+    if can_resume && needs_form && cx.can(Op::AgentResume) {
+        layout = layout.link("Resume…", url("/resume"));
+    }
+    let resume = Action::new(cx, Op::AgentResume, "Resume", url("/resume"));
+    let pause = Action::new(cx, Op::AgentPause, "Pause", url("/pause"));
+    let cancel = Action::new(cx, Op::AgentCancel, "Cancel", url("/cancel")).confirm(format!(
+        "Cancel {name} with its sub-agents and jobs? It cannot be resumed."
+    ));
+    let remove = Action::new(cx, Op::AgentDelete, "Remove", url("/remove")).confirm(format!(
+        "Stop {name} and its sub-agents, and delete their steps and files?"
+    ));
+    layout
+        .action(resume.primary().when(can_resume && !needs_form))
+        .action(pause.when(is_active && !state.is_settled()))
+        .action(cancel.when(is_active))
+        .action(remove)
+}
+
+pub(super) async fn pause(cx: PageContext) -> PageResult {
+    change(&cx, Op::AgentPause).await
+}
+
+pub(super) async fn cancel(cx: PageContext) -> PageResult {
+    change(&cx, Op::AgentCancel).await
+}
+
+async fn change(cx: &PageContext, op: Op) -> PageResult {
+    let agent: AgentView = cx.api(op, &[selected(cx).as_str()]).fetch().await?;
+    cx.redirect(&agent_url(cx, &agent, "", &[]))
+}
+
+pub(super) async fn remove(cx: PageContext) -> PageResult {
+    cx.api(Op::AgentDelete, &[selected(&cx).as_str()])
+        .send()
+        .await?;
+    cx.redirect(&cx.url("/ui/agents"))
+}

@@ -1,0 +1,81 @@
+//! The list of agents, below their pending approvals.
+
+use askama::Template;
+use prism_api::agent::{AgentState, AgentView};
+use prism_api::{Op, Page};
+
+use super::approvals::Approvals;
+use super::json::shorten;
+use super::{STYLE, agent_url};
+use crate::ui::{Cell, Column, Filters, Layout, Table};
+use crate::{PageContext, PageResult};
+
+const MESSAGE_CHARS: usize = 160;
+
+#[derive(Template)]
+#[template(path = "agents/list.html")]
+struct ListPage {
+    approvals: Approvals,
+    agents: Table,
+}
+
+pub(super) async fn list(cx: PageContext) -> PageResult {
+    let call = cx
+        .api(Op::AgentList, &[])
+        .query("search", cx.query("search").unwrap_or_default().trim())
+        .forward(&["state", "label", "parent"]);
+    let agents: Page<AgentView> = call.paged().fetch().await?;
+    let approvals = Approvals::fetch(&cx, None).await?;
+    let filters = Filters::new(&cx)
+        .search("search", "Name or ID")
+        .search("label", "Label (key=value)")
+        .select("state", "State", AgentState::ALL);
+    let page = ListPage {
+        approvals,
+        agents: table(&cx, "Agents", &agents.items)
+            .filters(filters)
+            .empty("No agents found. Start one with prismctl agent run.")
+            .next(agents.next),
+    };
+    let title = match cx.query("parent") {
+        Some(parent) => format!("Sub-agents of {parent}"),
+        None => "Agents".to_owned(),
+    };
+    Layout::new(title)
+        .asset(STYLE)
+        .live("agents")
+        .render(&cx, &page)
+}
+
+pub(super) fn table(cx: &PageContext, label: &str, agents: &[AgentView]) -> Table {
+    let columns = vec![
+        Column::text("Name"),
+        Column::text("State"),
+        Column::number("Steps"),
+        Column::number("Tokens").secondary(),
+        Column::number("Cost").secondary(),
+        Column::text("Namespace").secondary(),
+        Column::number("Created").secondary(),
+        Column::wide("Message").secondary(),
+    ];
+    let mut table = Table::new(cx, label, columns);
+    for agent in agents {
+        let row = vec![
+            Cell::link(&agent.name, agent_url(cx, agent, "", &[])),
+            Cell::state(agent.state),
+            Cell::count(agent.steps),
+            Cell::count(agent.usage.tokens),
+            Cell::text(agent.usage.cost),
+            Cell::text(&agent.namespace),
+            Cell::ago(cx, agent.created),
+            Cell::optional(
+                agent
+                    .message
+                    .as_deref()
+                    .map(|text| shorten(text, MESSAGE_CHARS)),
+            ),
+        ];
+        table.row(agent.id, row);
+    }
+    table
+}

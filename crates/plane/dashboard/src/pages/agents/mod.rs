@@ -1,0 +1,73 @@
+//! Pages and actions for agents.
+
+mod actions;
+mod approvals;
+mod json;
+mod list;
+mod resume;
+mod show;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod usage;
+
+use axum::Router;
+use axum::routing::{get, post};
+use prism_api::Op;
+use prism_api::agent::AgentView;
+
+use crate::ui::Layout;
+use crate::urls::segment;
+use crate::{PageContext, PageResult};
+
+const STYLE: &str = "css/agents.css";
+/// Replaces the `/` of a sub-agent's name in paths, because proxies decode or refuse `%2F`.
+const SEPARATOR: &str = ":";
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/ui/agents", get(list::list))
+        .route("/ui/agents/{id}", get(show::show))
+        .route("/ui/agents/{id}/logs", get(show::logs))
+        .route("/ui/agents/{id}/step", get(steps::show))
+        .route("/ui/agents/{id}/value", get(json::download))
+        .route(
+            "/ui/agents/{id}/approvals/{approval}",
+            post(approvals::answer),
+        )
+        .route(
+            "/ui/agents/{id}/resume",
+            get(resume::show).post(resume::submit),
+        )
+        .route("/ui/agents/{id}/pause", post(actions::pause))
+        .route("/ui/agents/{id}/cancel", post(actions::cancel))
+        .route("/ui/agents/{id}/remove", post(actions::remove))
+}
+
+/// The path of the page of the agent with this name.
+pub(super) fn agent_path(name: &str) -> String {
+    let segments: Vec<String> = name.split('/').map(segment).collect();
+    format!("/ui/agents/{}", segments.join(SEPARATOR))
+}
+
+/// The URL of an agent's page or action. It has the ID, because names can be reused.
+fn agent_url(cx: &PageContext, agent: &AgentView, suffix: &str, query: &[(&str, &str)]) -> String {
+    let mut pairs = vec![("namespace", agent.namespace.as_str())];
+    pairs.extend_from_slice(query);
+    cx.url_with(&format!("/ui/agents/{}{suffix}", agent.id), &pairs)
+}
+
+/// The name or ID in the page's path.
+fn selected(cx: &PageContext) -> String {
+    cx.param("id").replace(SEPARATOR, "/")
+}
+
+async fn fetch_agent(cx: &PageContext) -> PageResult<AgentView> {
+    cx.api(Op::AgentGet, &[selected(cx).as_str()]).fetch().await
+}
+
+fn subpage(cx: &PageContext, agent: &AgentView, title: &str) -> Layout {
+    Layout::new(title)
+        .crumb(&agent.name, agent_url(cx, agent, "", &[]))
+        .asset(STYLE)
+}

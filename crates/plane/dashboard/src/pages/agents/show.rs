@@ -1,0 +1,167 @@
+//! An agent's page, and the page of its logs.
+
+use askama::Template;
+use prism_api::agent::{AgentState, AgentView, Json};
+use prism_api::{Op, Page};
+
+use super::approvals::Approvals;
+use super::json::JsonBlock;
+use super::steps::{self, Timeline};
+use super::{STYLE, actions, agent_path, agent_url, fetch_agent, list, subpage, usage};
+use crate::pages::logs::{LogSource, viewer};
+use crate::pages::workloads::cells;
+use crate::ui::{Badge, Cell, Explain, Facts, Layout, Table, Tone};
+use crate::{PageContext, PageResult, format};
+
+const CHILDREN_SHOWN: u32 = 10;
+
+#[derive(Template)]
+#[template(path = "agents/show.html")]
+struct AgentPage {
+    explain: Option<Explain>,
+    message: Option<String>,
+    tone: Tone,
+    facts: Facts,
+    usage: Facts,
+    approvals: Approvals,
+    result: Option<JsonBlock>,
+    children: Option<Table>,
+    all_children_url: Option<String>,
+    timeline: Timeline,
+    input: Option<JsonBlock>,
+}
+
+#[derive(Template)]
+#[template(path = "agents/logs.html")]
+struct LogsPage {
+    viewer: String,
+}
+
+pub(super) async fn show(cx: PageContext) -> PageResult {
+    let agent = fetch_agent(&cx).await?;
+    let explain = match agent.state {
+        AgentState::Pending => Some(Explain::fetch(&cx, &agent.id.to_string()).await?),
+        _ => None,
+    };
+    let approvals = Approvals::fetch(&cx, Some(&agent)).await?;
+    let children = fetch_children(&cx, &agent).await?;
+    let timeline = Timeline::fetch(&cx, &agent).await?;
+    let block = |field: &str, value: Option<&Json>| {
+        let url = agent_url(&cx, &agent, "/value", &[("field", field)]);
+        value
+            .filter(|value| value.as_str() != "null")
+            .map(|value| JsonBlock::new(value, url))
+    };
+    let by_parent = [
+        ("namespace", agent.namespace.as_str()),
+        ("parent", agent.name.as_str()),
+    ];
+    let page = AgentPage {
+        explain,
+        message: agent.message.as_deref().map(format::capitalize),
+        tone: Tone::of_state(agent.state.as_str()),
+        facts: facts(&cx, &agent),
+        usage: usage::facts(&agent),
+        approvals,
+        result: block("result", agent.result.as_ref()),
+        children,
+        all_children_url: (agent.children > u64::from(CHILDREN_SHOWN))
+            .then(|| cx.url_with("/ui/agents", &by_parent)),
+        timeline,
+        input: block("input", agent.input.as_ref()),
+    };
+    layout(&cx, &agent).render(&cx, &page)
+}
+
+async fn fetch_children(cx: &PageContext, agent: &AgentView) -> PageResult<Option<Table>> {
+    if agent.children == 0 {
+        return Ok(None);
+    }
+    let call = cx
+        .api(Op::AgentList, &[])
+        .query("namespace", &agent.namespace)
+        .query("parent", &agent.name)
+        .query("limit", CHILDREN_SHOWN);
+    let page: Page<AgentView> = call.fetch().await?;
+    let table = list::table(cx, "Sub-agents", &page.items);
+    Ok(Some(match page.next {
+        Some(_) => table.total(agent.children),
+        None => table,
+    }))
+}
+
+fn layout(cx: &PageContext, agent: &AgentView) -> Layout {
+    let id = agent.id.to_string();
+    let mut layout = Layout::new(&agent.name)
+        .subtitle(&id)
+        .badge(Badge::state(agent.state))
+        .asset(STYLE)
+        .live("agents");
+    if agent.node.is_some() && cx.can(Op::AgentLogs) {
+        layout = layout.link("Logs", agent_url(cx, agent, "/logs", &[]));
+    }
+    if cx.can(Op::EventList) {
+        layout = layout.link(
+            "Events",
+            cx.url_with("/ui/events", &[("subject", id.as_str())]),
+        );
+    }
+    actions::add_buttons(cx, agent, layout)
+}
+
+fn facts(cx: &PageContext, agent: &AgentView) -> Facts {
+    let mut facts = Facts::new();
+    if let Some(step) = &agent.step {
+        facts = facts.cell("Stopped at", steps::link(cx, agent, step));
+    }
+    if let Some(parent) = &agent.parent {
+        let url = cx.url_in(&agent_path(parent), &agent.namespace);
+        facts = facts.cell("Parent", Cell::link(parent, url));
+    }
+    if let (Some(id), Some(name)) = (agent.node, &agent.node_name) {
+        let label = if agent.instance.is_some() {
+            "Node"
+        } else {
+            "Last node"
+        };
+        facts = facts.cell(label, Cell::link(name, cx.url(&format!("/ui/nodes/{id}"))));
+    }
+    facts
+        .text("Program", if agent.external { "External" } else { "" })
+        .text(
+            "Image",
+            cells::image_name(agent.image.as_deref().unwrap_or_default()),
+        )
+        .cell("Runs", Cell::count(agent.fence))
+        .cell("Unread messages", Cell::count(agent.mailbox))
+        .text("Namespace", &agent.namespace)
+        .text("Owner", agent.owner.as_deref().unwrap_or_default())
+        .text("Labels", cells::labels(&agent.labels))
+        .cell("Created", Cell::time(cx, agent.created))
+        .text(
+            "Finished",
+            agent.finished.map(|at| cx.time(at)).unwrap_or_default(),
+        )
+}
+
+pub(super) async fn logs(cx: PageContext) -> PageResult {
+    let agent = fetch_agent(&cx).await?;
+    let id = agent.id.to_string();
+    let node = agent.node.map(|id| id.to_string()).unwrap_or_default();
+    let source = LogSource::Agent {
+        agent: &id,
+        node: &node,
+    };
+    let page = LogsPage {
+        viewer: viewer(&cx, &source, false)?,
+    };
+    let runs = agent
+        .node_name
+        .as_ref()
+        .map(|node| format!("Runs on {node}"));
+    subpage(&cx, &agent, "Logs")
+        .subtitle(runs.unwrap_or_default())
+        .badge(Badge::state(agent.state))
+        .live("agents")
+        .render(&cx, &page)
+}

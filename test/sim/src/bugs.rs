@@ -1,5 +1,7 @@
 //! Deliberate bugs that show the simulation can detect them. They exist only in simulated components.
 
+use crate::setup::Scenario;
+
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])+ $name:ident = $text:literal,)+) => {
         /// A planted fault.
@@ -81,18 +83,46 @@ bugs! {
     OldReplicasStopAtOnce = "old-replicas-stop-at-once",
     /// A worker confirms the deletion of a replica that is still running.
     StopReportedEarly = "stop-reported-early",
+    /// A restored archive lacks its local steps.
+    ArchiveLosesSteps = "archive-loses-steps",
+    /// Each attempt of a step has its own effect key.
+    EffectKeyPerAttempt = "effect-key-per-attempt",
+    /// A step that must park is recorded as one that may be retried.
+    ParkIgnored = "park-ignored",
+    /// A supervisor lets an agent run beyond its lease.
+    AgentOutlivesLease = "agent-outlives-lease",
+    /// A step's result commits without its directory version.
+    DirectorySavedLate = "directory-saved-late",
+    /// Each run of an agent sends its messages again.
+    SendNotReplayed = "send-not-replayed",
+    /// The journal of a woken agent stays in its archive.
+    NeverUnarchived = "never-unarchived",
 }
 
 impl Bug {
-    /// Whether only a run with instances can find this bug.
-    pub const fn needs_instances(self) -> bool {
-        matches!(
-            self,
+    /// The scenario that can find this bug.
+    pub const fn scenario(self) -> Scenario {
+        match self {
             Self::RunsNotAdopted
-                | Self::OrdersNotRepeated
-                | Self::OldReplicasStopAtOnce
-                | Self::StopReportedEarly
-        )
+            | Self::OrdersNotRepeated
+            | Self::OldReplicasStopAtOnce
+            | Self::StopReportedEarly => Scenario::Instances,
+            _ if self.agent_invariant().is_some() => Scenario::Agents,
+            _ => Scenario::Jobs,
+        }
+    }
+
+    /// For a bug in agents, the invariant that must detect it.
+    pub const fn agent_invariant(self) -> Option<&'static str> {
+        Some(match self {
+            Self::ArchiveLosesSteps | Self::EffectKeyPerAttempt => "effects_happen_once",
+            Self::ParkIgnored => "parked_steps_need_an_operator",
+            Self::AgentOutlivesLease => "an_agent_has_one_process",
+            Self::DirectorySavedLate => "directories_match_journals",
+            Self::SendNotReplayed => "messages_arrive_once_in_order",
+            Self::NeverUnarchived => "agents_finish",
+            _ => return None,
+        })
     }
 }
 

@@ -455,9 +455,14 @@ pub fn clock(sim: &mut Sim) -> Clock {
         return Clock::default();
     }
     Clock {
-        offset: i64::try_from(sim.rng.below(7_200_000)).unwrap_or(0) - 3_600_000,
+        offset: clock_skew(sim),
         drift: i64::try_from(sim.rng.below(1_000)).unwrap_or(0) - 500,
     }
+}
+
+fn clock_skew(sim: &mut Sim) -> i64 {
+    let limit = sim.setup.clock_skew;
+    sim.rng.below(2 * u64::from(limit)).cast_signed() - i64::from(limit)
 }
 
 type Draw = fn(&mut World);
@@ -500,7 +505,7 @@ fn menu(kinds: &Kinds) -> Vec<Draw> {
         }),
         (kinds.clocks, |w| {
             let who = w.a_node();
-            let by = i64::try_from(w.sim.rng.below(7_200_000)).unwrap_or(0) - 3_600_000;
+            let by = clock_skew(&mut w.sim);
             w.act(Act::Jump(who, by));
         }),
         (kinds.slow_disks, |w| {

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use prism_sim::bugs::Bug;
 use prism_sim::runner::{self, BUG_SEEDS};
+use prism_sim::setup::Scenario;
 use prism_sim::world::{STEPS, run};
 use prism_sim::year;
 
 const USAGE: &str =
-    "usage: prism-sim [--seeds N] [--first S] [--steps N] [--minutes M] [--counts] [--instances]
-       prism-sim --seed S [--bug NAME] [--trace] [--instances]
+    "usage: prism-sim [--seeds N] [--first S] [--steps N] [--minutes M] [--counts] [--instances | --agents]
+       prism-sim --seed S [--bug NAME] [--trace] [--instances | --agents]
        prism-sim --bugs [--first S]
        prism-sim --year [--seeds N] [--first S] [--seed S] [--bugs]";
 
@@ -29,7 +30,7 @@ struct Wanted {
     year: bool,
     bug: Option<Bug>,
     counts: bool,
-    instances: bool,
+    scenario: Scenario,
 }
 
 fn main() -> ExitCode {
@@ -55,7 +56,8 @@ fn wanted() -> Result<Wanted> {
             "--trace" => wanted.trace = true,
             "--year" => wanted.year = true,
             "--bugs" => wanted.bugs = true,
-            "--instances" => wanted.instances = true,
+            "--instances" => wanted.scenario = Scenario::Instances,
+            "--agents" => wanted.scenario = Scenario::Agents,
             "--counts" => wanted.counts = true,
             "--help" => {
                 println!("{USAGE}");
@@ -93,12 +95,12 @@ fn carry_out(wanted: &Wanted) -> Result<()> {
     if let Some(seed) = wanted.seed {
         let outcome = run(
             seed,
-            wanted.instances,
+            wanted.scenario,
             wanted.bug,
             wanted.steps,
             wanted.trace,
         );
-        return match runner::failure(seed, wanted.instances, wanted.bug, &outcome) {
+        return match runner::failure(seed, wanted.scenario, wanted.bug, &outcome) {
             Some(failure) => bail!("{failure}"),
             None => Ok(()),
         };
@@ -112,7 +114,7 @@ fn carry_out(wanted: &Wanted) -> Result<()> {
     let sum = runner::many(
         wanted.first,
         wanted.seeds,
-        wanted.instances,
+        wanted.scenario,
         until,
         wanted.steps,
     )?;

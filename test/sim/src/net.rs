@@ -3,8 +3,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use prism_agents::{Caller, ProgramCall};
 use prism_protocol::{ToControl, ToWorker};
+use prism_types::InstanceId;
 
+use crate::agents::AgentResponse;
 use crate::rng::Rng;
 use crate::setup::Setup;
 use crate::sim::{Addr, Event, Msg, Sim};
@@ -59,6 +62,10 @@ pub enum Frame {
     Up(Box<ToControl>),
     /// To the worker.
     Down(Box<ToWorker>),
+    /// A call from an agent's program.
+    AgentCall(Caller, Box<ProgramCall>),
+    /// The response to an instance's call.
+    AgentResponse(InstanceId, Box<AgentResponse>),
     /// The server does not lead; perhaps that one does. It closes the session.
     Elsewhere(Option<u32>),
     /// A sign of life.

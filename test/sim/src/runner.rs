@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+use crate::agents::AGENT_COVERAGE;
 use crate::bugs::Bug;
 use crate::instances::coverage::{WORKLOAD_COVERAGE, WORKLOAD_COVERAGE_RUNS};
+use crate::setup::Scenario;
 use crate::world::{Outcome, STEPS, run};
 
 /// One seed in so many is run twice, and has to go the same way.
@@ -93,6 +95,8 @@ pub struct Sum {
     pub seeds: u64,
     /// Runs with sandboxes and workloads.
     pub instance_runs: u64,
+    /// Runs with agents.
+    pub agent_runs: u64,
     /// Of them run twice.
     pub replayed: u64,
     /// Events.
@@ -112,17 +116,20 @@ impl std::fmt::Display for Sum {
         let seconds = self.took.as_secs_f64();
         write!(
             f,
-            "{} seeds in {seconds:.1} s ({:.0} a second), {} of them twice, {} with instances: {} events, {} requests carried out in {} tries, {} jobs; all invariants hold",
+            "{} seeds in {seconds:.1} s ({:.0} a second), {} of them twice, {} with instances, {} with agents: {} events, {} requests carried out in {} tries, {} jobs; all invariants hold",
             self.seeds,
             self.seeds as f64 / seconds.max(0.001),
             self.replayed,
             self.instance_runs,
+            self.agent_runs,
             self.steps,
             self.requests.0,
             self.requests.1,
             self.jobs
         )?;
-        for what in WORKLOAD_COVERAGE.iter().filter(|_| self.instance_runs > 0) {
+        let workloads = WORKLOAD_COVERAGE.iter().filter(|_| self.instance_runs > 0);
+        let agents = AGENT_COVERAGE.iter().filter(|_| self.agent_runs > 0);
+        for what in workloads.chain(agents.map(|(_, what)| what)) {
             write!(f, "\n{:>9}  {what}", self.seen.get(what).unwrap_or(&0))?;
         }
         Ok(())
@@ -130,9 +137,18 @@ impl std::fmt::Display for Sum {
 }
 
 /// What a failed run is told as.
-pub fn failure(seed: u64, instances: bool, bug: Option<Bug>, outcome: &Outcome) -> Option<String> {
+pub fn failure(
+    seed: u64,
+    scenario: Scenario,
+    bug: Option<Bug>,
+    outcome: &Outcome,
+) -> Option<String> {
     let violation = outcome.violation.as_ref()?;
-    let mode = if instances { " --instances" } else { "" };
+    let mode = match scenario {
+        Scenario::Jobs => "",
+        Scenario::Instances => " --instances",
+        Scenario::Agents => " --agents",
+    };
     let planted = bug.map_or(String::new(), |b| format!(" --bug {}", b.name()));
     Some(format!(
         "seed {seed} breaks {}: {}\nthe last of what happened:\n{}replay it: cargo run --release -p prism-sim -- --seed {seed}{mode}{planted} --trace",
@@ -140,14 +156,14 @@ pub fn failure(seed: u64, instances: bool, bug: Option<Bug>, outcome: &Outcome) 
     ))
 }
 
-/// Runs seeds until there are enough of them or the time is over. With `only_instances`, every run has instances.
+/// Runs seeds until there are enough of them or the time is over. [`Scenario::Jobs`] adds some runs with instances.
 ///
 /// # Errors
 /// When something does not hold, with all that is needed to replay it.
 pub fn many(
     first: u64,
     seeds: u64,
-    only_instances: bool,
+    scenario: Scenario,
     until: Option<Instant>,
     steps: u64,
 ) -> Result<Sum> {
@@ -162,11 +178,9 @@ pub fn many(
         if over {
             break;
         }
-        if !only_instances {
-            add_run(&mut sum, seed, false, steps)?;
-        }
-        if only_instances || seeds >= ENOUGH || seed.is_multiple_of(INSTANCES_EVERY) {
-            add_run(&mut sum, seed, true, steps)?;
+        add_run(&mut sum, seed, scenario, steps)?;
+        if scenario == Scenario::Jobs && (seeds >= ENOUGH || seed.is_multiple_of(INSTANCES_EVERY)) {
+            add_run(&mut sum, seed, Scenario::Instances, steps)?;
         }
         sum.seeds += 1;
         seed += 1;
@@ -176,18 +190,19 @@ pub fn many(
     Ok(sum)
 }
 
-fn add_run(sum: &mut Sum, seed: u64, instances: bool, steps: u64) -> Result<()> {
-    let outcome = run(seed, instances, None, steps, false);
-    if let Some(failure) = failure(seed, instances, None, &outcome) {
+fn add_run(sum: &mut Sum, seed: u64, scenario: Scenario, steps: u64) -> Result<()> {
+    let outcome = run(seed, scenario, None, steps, false);
+    if let Some(failure) = failure(seed, scenario, None, &outcome) {
         bail!("{failure}");
     }
-    let replays = match instances {
-        true => sum.instance_runs.is_multiple_of(REPLAYED),
-        false => seed.is_multiple_of(REPLAYED),
+    let replays = match scenario {
+        Scenario::Agents => sum.agent_runs.is_multiple_of(REPLAYED),
+        Scenario::Instances => sum.instance_runs.is_multiple_of(REPLAYED),
+        Scenario::Jobs => seed.is_multiple_of(REPLAYED),
     };
     if replays {
         sum.replayed += 1;
-        let again = run(seed, instances, None, steps, false);
+        let again = run(seed, scenario, None, steps, false);
         if again.fingerprint != outcome.fingerprint {
             bail!("seed {seed} does not replay: two runs of it differ");
         }
@@ -199,7 +214,8 @@ fn add_run(sum: &mut Sum, seed: u64, instances: bool, steps: u64) -> Result<()> 
             outcome.jobs
         );
     }
-    sum.instance_runs += u64::from(instances);
+    sum.instance_runs += u64::from(scenario == Scenario::Instances);
+    sum.agent_runs += u64::from(scenario == Scenario::Agents);
     sum.steps += outcome.steps;
     sum.jobs += outcome.jobs as u64;
     sum.requests.0 += outcome.requests.0;
@@ -217,7 +233,13 @@ fn judge(sum: &Sum) -> Result<()> {
         bail!("only {done} requests were carried out in {all} tries: such runs show nothing");
     }
     let never: Vec<&str> = {
-        let jobs = SOMETIMES.iter().copied().filter(|_| sum.seeds >= ENOUGH);
+        let jobs = SOMETIMES
+            .iter()
+            .copied()
+            .filter(|_| sum.seeds - sum.agent_runs >= ENOUGH);
+        let agents = AGENT_COVERAGE
+            .iter()
+            .filter(|(runs, _)| sum.agent_runs >= *runs);
         let instances = INSTANCE_COVERAGE
             .iter()
             .filter(|(runs, _)| sum.instance_runs >= *runs);
@@ -227,7 +249,7 @@ fn judge(sum: &Sum) -> Result<()> {
             .filter(|_| sum.instance_runs >= WORKLOAD_COVERAGE_RUNS);
         let all = jobs
             .chain(workloads)
-            .chain(instances.map(|(_, what)| *what));
+            .chain(instances.chain(agents).map(|(_, what)| *what));
         all.filter(|what| !sum.seen.contains_key(what)).collect()
     };
     if !never.is_empty() {
@@ -243,7 +265,13 @@ fn judge(sum: &Sum) -> Result<()> {
 /// The seed that finds a planted fault, and the invariant that it breaks.
 pub fn find(bug: Bug, first: u64) -> Option<(u64, String)> {
     (first..first + BUG_SEEDS).find_map(|seed| {
-        let violation = run(seed, false, Some(bug), STEPS, false).violation?;
+        let violation = run(seed, bug.scenario(), Some(bug), STEPS, false).violation?;
+        if bug
+            .agent_invariant()
+            .is_some_and(|expected| expected != violation.invariant)
+        {
+            return None;
+        }
         Some((seed, format!("{}: {}", violation.invariant, violation.what)))
     })
 }

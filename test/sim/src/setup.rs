@@ -6,6 +6,18 @@ use crate::rng::Rng;
 /// Messages that may be on their way to a worker where nothing is wrong.
 pub const OUTBOX: usize = 1_024;
 
+/// The work that a run has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scenario {
+    /// Only jobs.
+    #[default]
+    Jobs,
+    /// Jobs, sandboxes and workloads.
+    Instances,
+    /// Agents and one job.
+    Agents,
+}
+
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
         /// The kinds of fault, each on or off for a whole run.
@@ -92,6 +104,8 @@ pub struct Setup {
     pub outbox: usize,
     /// Jobs that clients submit.
     pub jobs: u32,
+    /// The largest offset or jump of a wall clock, in milliseconds.
+    pub clock_skew: u32,
 }
 
 impl Setup {
@@ -115,6 +129,17 @@ impl Setup {
             election: (1_000, [1_100, 2_000][rng.index(2)]),
             outbox: if short { jobs as usize + 1 } else { OUTBOX },
             jobs,
+            clock_skew: 3_600_000,
         }
+    }
+
+    /// Shrinks the cluster and its other work, so that most faults hit an agent.
+    pub(crate) fn focus_on_agents(&mut self) {
+        (self.clients, self.jobs) = (1, 1);
+        self.servers = self.servers.min(3);
+        self.workers = self.workers.min(3);
+        self.chaos = self.chaos / 2 + 10_000;
+        // Sleeps follow the wall clock, so a leader that is an hour behind prolongs them by an hour.
+        self.clock_skew = 20_000;
     }
 }

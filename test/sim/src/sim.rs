@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use prism_state::Command;
 use prism_types::{InstanceId, JobId, TaskRef};
 
+use crate::agents::{AgentTimer, AgentWorld};
 use crate::bugs::Bug;
 use crate::faults::Act;
 use crate::instances::NodeStep;
@@ -154,6 +155,8 @@ pub enum Timer {
     Instances(Box<NodeStep>),
     /// An instance's program exits: the number of its run, and the exit code.
     ProgramExit(InstanceId, u32, i32),
+    /// An agent's process continues.
+    Agent(InstanceId, AgentTimer),
     /// The daemon starts.
     Daemon,
     /// A client does the next thing.
@@ -183,6 +186,8 @@ pub enum Event {
     Operator,
     /// The next request or fault for instances is drawn.
     InstanceActivity,
+    /// The operator and the archiver attend to agents.
+    AgentActivity,
 }
 
 #[derive(Debug)]
@@ -226,10 +231,12 @@ pub struct Sim {
     queue: BinaryHeap<Reverse<Planned>>,
     /// Randomness.
     pub rng: Rng,
-    /// Whether the run has sandboxes and workloads besides jobs.
+    /// Whether the run has sandboxes, workloads or agents besides jobs.
     pub has_instances: bool,
     /// A separate stream for the requests, faults and delays of instances.
     pub instance_rng: Rng,
+    /// The agents' scripts and blobs.
+    pub agents: AgentWorld,
     /// What the seed made.
     pub setup: Setup,
     /// The planted fault.
@@ -269,6 +276,7 @@ impl Sim {
             rng,
             has_instances: false,
             instance_rng: Rng::new(!seed),
+            agents: AgentWorld::default(),
             setup,
             bug,
             conns: BTreeMap::new(),
@@ -328,7 +336,11 @@ impl Sim {
                 let conn = self.conns.get(conn)?;
                 Some(if *server { conn.server } else { conn.worker })
             }
-            Event::Fault(_) | Event::Draw | Event::Operator | Event::InstanceActivity => None,
+            Event::Fault(_)
+            | Event::Draw
+            | Event::Operator
+            | Event::InstanceActivity
+            | Event::AgentActivity => None,
         }
     }
 

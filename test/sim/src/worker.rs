@@ -11,9 +11,11 @@ use prism_protocol::{
 };
 use prism_spec::JobSpec;
 use prism_types::{
-    JobId, LEASE_KILL, Labels, Millis, NodeId, Resources, RunReport, StopCause, TaskRef, TimeMs,
+    InstanceId, JobId, LEASE_KILL, Labels, Millis, NodeId, Resources, RunReport, StopCause,
+    TaskRef, TimeMs,
 };
 
+use crate::agents::AgentProcess;
 use crate::bugs::Bug;
 use crate::instances::{InstanceNode, offers};
 use crate::net::Frame;
@@ -59,6 +61,8 @@ pub struct Worker {
     pub runs: Runs,
     /// Its sandboxes and workload instances.
     pub instances: InstanceNode,
+    /// The processes of agents, which outlive the daemon.
+    pub agents: BTreeMap<InstanceId, AgentProcess>,
     /// Its session.
     pub conn: Option<u64>,
     /// Where to dial next.
@@ -97,6 +101,7 @@ impl Worker {
             clock,
             runs: Runs::new(),
             instances: InstanceNode::default(),
+            agents: BTreeMap::new(),
             conn: None,
             target: None,
             stuck_until: 0,
@@ -176,6 +181,7 @@ impl Worker {
         self.on = false;
         self.boot += 1;
         self.runs.clear();
+        self.agents.clear();
         self.instances.host.reboot();
         sim.truth.singles.lost(self.no);
         sim.sometimes("a worker's machine lost power");
@@ -226,13 +232,13 @@ impl Worker {
         }
         self.step_instances(sim, Input::SessionOpened);
         let instances = self.instances.manager.holdings();
-        // A cluster with workloads has no older servers.
-        let has_workloads = self
+        // A cluster with workloads or agents has no older servers.
+        let is_upgraded = self
             .instances
             .manager
             .records()
-            .any(|r| r.replica.is_some());
-        if sim.rng.permille(200) && !has_workloads {
+            .any(|r| r.replica.is_some() || r.spec.agent.is_some());
+        if sim.rng.permille(200) && !is_upgraded {
             let started = instances
                 .into_iter()
                 .filter_map(|(id, status)| Some((id, status?)));
@@ -303,7 +309,7 @@ impl Worker {
             credits: CREDITS,
         };
         sim.stream(conn, true, Frame::Up(Box::new(heartbeat)));
-        if self.queue.any(|job| self.is_single(job)) {
+        if !self.agents.is_empty() || self.queue.any(|job| self.is_single(job)) {
             self.ask_for_time(sim);
         }
         let old = self.unacknowledged.iter();
@@ -321,7 +327,7 @@ impl Worker {
         self.jobs.get(job).is_some_and(|spec| spec.single_instance)
     }
 
-    fn ask_for_time(&mut self, sim: &mut Sim) {
+    pub(crate) fn ask_for_time(&mut self, sim: &mut Sim) {
         let sent = self.clock.monotonic(sim.now);
         if let Some(conn) = self.conn.filter(|_| self.open) {
             sim.stream(conn, true, Frame::Up(Box::new(ToControl::Renew { sent })));
@@ -336,6 +342,7 @@ impl Worker {
             .unwrap_or_default()
             .max(sent.min(now) + LEASE_KILL.0);
         self.lease = Some(until);
+        self.renew_agents(sim, until);
         let running = self.queue.running().into_iter();
         let single: Vec<TaskRef> = running.filter(|t| self.is_single(&t.job)).collect();
         self.renew(sim, &single, until);
@@ -350,6 +357,7 @@ impl Worker {
         for report in self.instances.reports.drain(..) {
             sim.stream(conn, true, Frame::Up(Box::new(report)));
         }
+        self.send_agent_calls(sim, conn);
         if !self.started.is_empty() {
             let started = std::mem::take(&mut self.started).into_iter().collect();
             sim.stream(conn, true, Frame::Up(Box::new(ToControl::Started(started))));

@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 
 use prism_lifecycle::Effect;
+use prism_state::State;
 use prism_types::{Fence, TaskRef};
 
+use crate::agents::AgentWorld;
 use crate::bugs::Bug;
 use crate::client::Client;
 use crate::disk::Disk;
 use crate::faults::{Act, clock};
 use crate::instances::NodeStep;
 use crate::invariants::everything_converges::Left;
-use crate::invariants::{Held, a_volume_has_one_revision, instances_converge};
+use crate::invariants::{
+    Held, a_volume_has_one_revision, agents_finish, an_agent_has_one_process, instances_converge,
+};
 use crate::log::Config;
 use crate::net::{Frame, SIGN, SILENCE};
 use crate::server::{Server, Written};
+use crate::setup::Scenario;
 use crate::sim::{Addr, Event, Msg, Sim, Timer, Violation};
 use crate::worker::Worker;
 
@@ -63,9 +68,9 @@ pub struct World {
     conns: u64,
 }
 
-/// Runs a seed. `instances` adds sandboxes and workloads to its jobs.
-pub fn run(seed: u64, instances: bool, bug: Option<Bug>, steps: u64, loud: bool) -> Outcome {
-    let mut world = World::new(seed, instances, bug, loud);
+/// Runs a seed. A planted bug that needs a scenario overrides the default one.
+pub fn run(seed: u64, scenario: Scenario, bug: Option<Bug>, steps: u64, loud: bool) -> Outcome {
+    let mut world = World::new(seed, scenario, bug, loud);
     let taken = world.run(steps);
     let requests = world
         .clients
@@ -84,14 +89,25 @@ pub fn run(seed: u64, instances: bool, bug: Option<Bug>, steps: u64, loud: bool)
 }
 
 impl World {
-    fn new(seed: u64, instances: bool, bug: Option<Bug>, loud: bool) -> Self {
+    fn new(seed: u64, scenario: Scenario, bug: Option<Bug>, loud: bool) -> Self {
         let mut sim = Sim::new(seed, bug, 60);
         sim.loud = loud;
-        if instances || bug.is_some_and(Bug::needs_instances) {
+        let scenario = bug
+            .filter(|_| scenario == Scenario::Jobs)
+            .map_or(scenario, Bug::scenario);
+        if scenario != Scenario::Jobs {
             sim.has_instances = true;
             // The handshake has up to three more messages.
             sim.setup.outbox += 3;
-            sim.at(2_000, Event::InstanceActivity);
+        }
+        match scenario {
+            Scenario::Jobs => {}
+            Scenario::Instances => sim.at(2_000, Event::InstanceActivity),
+            Scenario::Agents => {
+                sim.setup.focus_on_agents();
+                sim.agents = AgentWorld::generate(&mut sim.instance_rng);
+                sim.at(2_000, Event::AgentActivity);
+            }
         }
         let setup = sim.setup.clone();
         if loud {
@@ -145,17 +161,24 @@ impl World {
                     self.look_for_ghosts();
                 }
                 let left = self.left();
-                if left.is_nothing() && self.check_instances().is_ok() {
+                if left.is_nothing()
+                    && self.check_agents().is_ok()
+                    && self.check_instances().is_ok()
+                {
                     self.at_the_end();
                     return step;
                 }
                 if self.sim.now > heal + CONVERGES {
                     let held = left.holds(CONVERGES, &self.first_unfinished());
                     self.sim.check("everything_converges", held);
+                    self.sim.check("agents_finish", self.check_agents());
                     let held = self.check_instances();
                     self.sim.check("instances_converge", held);
                 }
             }
+        }
+        if !self.sim.agents.scripts.is_empty() {
+            self.sim.check("agents_finish", self.check_agents());
         }
         steps
     }
@@ -172,6 +195,7 @@ impl World {
             Event::Draw => self.draw(),
             Event::Operator => self.operate(),
             Event::InstanceActivity => self.on_instance_activity(),
+            Event::AgentActivity => self.on_agent_activity(),
         }
     }
 
@@ -246,6 +270,12 @@ impl World {
                     worker.on_order(sim, *message);
                 }
             }
+            (Frame::AgentCall(caller, call), Addr::Server(id), _) => {
+                self.servers[id as usize].on_agent_call(sim, conn, caller, *call);
+            }
+            (Frame::AgentResponse(id, response), _, Addr::Worker(no)) => {
+                self.workers[no as usize].on_agent_response(sim, id, *response);
+            }
             (Frame::Elsewhere(hint), _, Addr::Worker(no)) => {
                 self.workers[no as usize].target = hint;
             }
@@ -309,6 +339,7 @@ impl World {
                 | Timer::Lease(..)
                 | Timer::Journaled(..)
                 | Timer::ProgramExit(..)
+                | Timer::Agent(..)
                 | Timer::Daemon
         );
         let present = if of_machine { worker.boot } else { worker.life };
@@ -333,10 +364,13 @@ impl World {
             }
             Timer::Heartbeat => worker.on_heartbeat(sim),
             Timer::ProgramExit(id, run, code) => worker.on_program_exit(sim, id, run, code),
+            Timer::Agent(id, timer) => worker.on_agent_timer(sim, id, timer),
             Timer::Instances(step) => {
                 let is_start = matches!(*step, NodeStep::Perform(Effect::Start(_)));
                 worker.on_instance_step(sim, *step);
                 if is_start {
+                    let held = an_agent_has_one_process::holds(sim, &self.workers);
+                    sim.check("an_agent_has_one_process", held);
                     sim.check(
                         "a_volume_has_one_revision",
                         a_volume_has_one_revision::holds(&self.workers),
@@ -422,16 +456,24 @@ impl World {
         false
     }
 
-    fn check_instances(&self) -> Held {
+    fn leader_state(&self) -> Result<&State, String> {
         let leaders = self.servers.iter().filter(|s| s.up && s.raft.leads());
         let control = leaders.filter_map(|s| s.control.as_ref()).next();
-        instances_converge::holds(&control.ok_or("there is no leader")?.state, &self.workers)
+        Ok(&control.ok_or("there is no leader")?.state)
+    }
+
+    fn check_agents(&self) -> Held {
+        agents_finish::holds(&self.sim, self.leader_state()?)
+    }
+
+    fn check_instances(&self) -> Held {
+        instances_converge::holds(self.leader_state()?, &self.workers)
     }
 
     fn first_unfinished(&self) -> String {
         let leader = self.servers.iter().find(|s| s.up && s.raft.leads());
         let state = leader.and_then(|s| s.control.as_ref()).map(|c| &c.state);
-        let mut jobs = state.into_iter().flat_map(prism_state::State::jobs);
+        let mut jobs = state.into_iter().flat_map(State::jobs);
         let job = jobs.find(|j| !j.record().state.is_final());
         job.map_or(String::new(), |job| {
             let record = job.record();
@@ -515,6 +557,7 @@ impl World {
         if state.sandboxes().any(|s| s.is_parked()) {
             self.sim.sometimes("a sandbox stayed stopped until the end");
         }
+        agents_finish::check_results(&mut self.sim, state);
         let truth = &self.sim.truth;
         let held = [
             (

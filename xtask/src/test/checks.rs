@@ -106,11 +106,12 @@ pub fn sim(session: &Session<'_>) -> Result<Outcome> {
     let runs: &[&str] = match session.options.long {
         true => &[
             "--seeds 2000",
+            "--agents --seeds 2000",
             "--bugs",
             "--year --seeds 2000",
             "--year --bugs",
         ],
-        false => &["--seeds 100", "--year --seeds 50"],
+        false => &["--seeds 100", "--agents --seeds 12", "--year --seeds 50"],
     };
     runs.iter().try_fold(Outcome::empty(), |sum, args| {
         Ok(sum.and(session.check(Command::new(&program).args(args.split(' ')))?))

@@ -6,7 +6,7 @@ use prism_control::steps::{RoundConfig, RoundRunner, SessionTable, first_command
 use prism_state::{Command, State};
 use prism_types::{Fence, Id, TimeMs};
 
-use super::{Control, Origin, Unconfirmed};
+use super::{Control, Origin, Unconfirmed, agents};
 use crate::bugs::Bug;
 use crate::invariants::{a_retry_waits_no_longer_than_it_may, the_state_is_what_the_store_holds};
 use crate::net::Frame;
@@ -27,6 +27,7 @@ impl Server {
         self.resign(sim);
         let now = TimeMs(self.clock.wall(sim.now));
         check_takeover(sim, &state, now);
+        agents::observe_takeover(sim, &state);
         sim.note(
             "control.leads",
             [u64::from(self.id), fence.0, self.table.revision().0],

@@ -1,6 +1,7 @@
 //! Hosts the leader's production steps ([`prism_control::steps`]) on the simulated clock, store
 //! and network. The daemon's tasks, channels and state lock become queues and timers here.
 
+mod agents;
 mod clients;
 mod confirmation;
 mod connection;
@@ -14,6 +15,7 @@ mod round;
 
 use std::collections::BTreeMap;
 
+use prism_agents::Caller;
 use prism_control::steps::{RoundRunner, SessionTable};
 use prism_state::{Proposal, State};
 use prism_types::{Fence, TimeMs};
@@ -30,6 +32,8 @@ pub enum Origin {
     Client(u32, (u64, u32)),
     /// A worker's connection.
     Connection(u64),
+    /// An agent's program, behind a connection.
+    Agent(u64, Caller),
     /// The answer is dropped.
     Nobody,
 }

@@ -8,7 +8,7 @@ use prism_state::{Command, Proposal, Reply};
 use prism_types::{NodeState, Rejection};
 
 use super::host::SimHost;
-use super::{Origin, Request, planted};
+use super::{Origin, Request, agents, planted};
 use crate::bugs::Bug;
 use crate::invariants::the_state_is_what_the_store_holds;
 use crate::log::Write;
@@ -144,6 +144,7 @@ impl Server {
     }
 
     fn announce(&mut self, sim: &mut Sim, mut round: PendingRound) {
+        agents::observe_commit(sim, &round.outcome.changes);
         let answers = round.take_answers();
         let deliveries = Deliveries::new(round.outcome.actions);
         self.deliver(sim, deliveries.before_answers);
@@ -166,6 +167,7 @@ impl Server {
             match origin {
                 Origin::Client(client, op) => self.answer_client(sim, client, op, answer),
                 Origin::Connection(conn) => self.answer_connection(sim, conn, answer.is_ok()),
+                Origin::Agent(conn, caller) => self.answer_agent(sim, conn, caller, answer),
                 Origin::Nobody => {}
             }
         }

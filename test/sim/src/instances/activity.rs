@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    fn inject_instance_fault(&mut self) {
+    pub(crate) fn inject_instance_fault(&mut self) {
         use DriverCall::{Destroy, FetchImage, Inventory, Prepare, Release, Start, Stop};
         let sim = &mut self.sim;
         let mut running = Vec::new();

@@ -92,7 +92,7 @@ impl Worker {
         }
     }
 
-    fn schedule(&self, sim: &mut Sim, wait: u64, step: NodeStep) {
+    pub(crate) fn schedule(&self, sim: &mut Sim, wait: u64, step: NodeStep) {
         if sim.has_instances && self.up {
             sim.timer(
                 self.addr(),
@@ -171,6 +171,9 @@ impl Worker {
 
     pub(crate) fn on_instance_step(&mut self, sim: &mut Sim, step: NodeStep) {
         match step {
+            NodeStep::Perform(Effect::Start(request)) if self.blocks_agent_start(sim, &request) => {
+                self.defer_agent_start(sim, request)
+            }
             NodeStep::Perform(effect) => self.perform(sim, effect),
             NodeStep::Deliver(input) => self.step_instances(sim, input),
             NodeStep::ReadEvents => {

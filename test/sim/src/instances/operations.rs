@@ -134,7 +134,10 @@ impl Worker {
         let pinned_image = poll_once(self.instances.driver.prepare(id, &request.spec, &staged))?;
         self.step_instances(sim, Input::Prepared { id, pinned_image });
         poll_once(self.instances.driver.start(id, request.generation))?;
-        self.run_program(sim, request);
+        match &request.spec.agent {
+            Some(identity) => self.start_agent(sim, id, identity),
+            None => self.run_program(sim, request),
+        }
         if request.spec.is_sandbox() && self.instances.host.run_count(id) > 1 {
             sim.sometimes("a sandbox started again on its disk");
         }

@@ -28,10 +28,11 @@ impl DiskLedger {
         }
     }
 
-    /// Records the disk of an instance's first run.
+    /// Records the disk of an instance's first run. An agent's disk is disposable.
     pub fn on_save(&mut self, record: &SavedInstance, host: &FakeHost) {
         if let Some(serial) = host.disk_serial(record.id)
             && host.run_count(record.id) > 0
+            && record.spec.agent.is_none()
         {
             self.serials.entry(record.id).or_insert(serial);
         }

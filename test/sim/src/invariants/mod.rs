@@ -11,12 +11,18 @@ pub mod a_task_has_one_result;
 pub mod a_term_has_one_leader;
 pub mod a_volume_has_one_revision;
 pub mod addresses_are_unique;
+pub mod agents_finish;
+pub mod an_agent_has_one_process;
 pub mod an_attempt_has_one_outcome;
 pub mod committed_entries_never_change;
+pub mod directories_match_journals;
+pub mod effects_happen_once;
 pub mod everything_converges;
 pub mod instances_converge;
+pub mod messages_arrive_once_in_order;
 pub mod no_node_is_overcommitted;
 pub mod nothing_runs_unwanted;
+pub mod parked_steps_need_an_operator;
 pub mod reads_and_watches_never_go_back;
 pub mod replicas_agree;
 pub mod restarts_respect_backoff;
@@ -56,4 +62,14 @@ pub struct Truth {
     pub singles: single_runs_never_overlap::Singles,
     /// What readers have seen.
     pub reads: reads_and_watches_never_go_back::Reads,
+    /// The effects of agents' steps.
+    pub effects: effects_happen_once::EffectLog,
+    /// The repeats that an operator has allowed.
+    pub retry_permits: parked_steps_need_an_operator::RetryPermits,
+    /// The writes that agents' directories must have.
+    pub directories: directories_match_journals::RecordedWrites,
+    /// The messages that agents have received.
+    pub messages: messages_arrive_once_in_order::ReceivedMessages,
+    /// Each agent's latest process.
+    pub agent_runs: an_agent_has_one_process::LatestRuns,
 }

@@ -115,6 +115,12 @@ impl FakeHost {
             .finish(id, ExitStatus::Code(code), StopCause::None);
     }
 
+    /// Kills a run as the supervisor does when its lease expires.
+    pub fn expire_lease(&self, id: InstanceId) {
+        self.state()
+            .finish(id, ExitStatus::Signal(9), StopCause::LeaseExpired);
+    }
+
     /// Kills every run and reports it as lost.
     pub fn crash_runtime(&self) {
         for id in self.running() {

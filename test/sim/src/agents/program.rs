@@ -1,0 +1,246 @@
+//! Interprets an agent's script as the SDK would: each run starts at the last stash and requests
+//! every step again by name.
+
+use prism_agents::{
+    BeginStep, CommandReply, Digest, FinishStep, NewChild, NewStash, OnCrash, Payload, ProgramCall,
+    StepAction, StepError, StepRecord, StepResult, StepState,
+};
+use prism_spec::AgentIdentity;
+use prism_types::Reason;
+
+use super::{AgentResponse, AgentTimer, Directory, Operation};
+use crate::bugs::Bug;
+use crate::sim::Sim;
+
+/// The longest delay before a blocked call is repeated, in milliseconds.
+const POLL: u64 = 1_200;
+/// The longest time that a local step takes before its effect, and again after it.
+const WORK: u64 = 2_000;
+
+/// A delay in milliseconds, and what the process does after it.
+pub(super) type NextAction = (u64, AgentTimer);
+
+/// The memory and the directory of one process.
+#[derive(Debug)]
+pub(crate) struct Program {
+    pub(crate) identity: AgentIdentity,
+    position: u8,
+    stash_number: u64,
+    /// Step names count from here, so they repeat after each stash.
+    stash_position: u8,
+    directory: Directory,
+}
+
+impl Program {
+    pub(super) fn new(identity: AgentIdentity) -> Self {
+        Self {
+            identity,
+            position: 0,
+            stash_number: 0,
+            stash_position: 0,
+            directory: Directory::new(),
+        }
+    }
+
+    /// Returns `None` if the process blocks until it is stopped.
+    pub(super) fn on_response(
+        &mut self,
+        sim: &mut Sim,
+        call: ProgramCall,
+        response: AgentResponse,
+    ) -> Option<NextAction> {
+        match &response.reply {
+            Ok(CommandReply::Started(_)) => self.restore(sim, &response),
+            Ok(CommandReply::Step(step)) if step.state == StepState::Running => {
+                return Some((
+                    sim.instance_rng.below(WORK),
+                    AgentTimer::Effect(step.clone()),
+                ));
+            }
+            Ok(CommandReply::Step(step)) if step.state == StepState::Completed => {
+                self.on_result(sim, &call, step)
+            }
+            Ok(CommandReply::Step(step)) if step.is_open() => return Some(self.wait(sim, step)),
+            Ok(CommandReply::Stashed(number)) => {
+                self.position += 1;
+                (self.stash_number, self.stash_position) = (*number, self.position);
+            }
+            Ok(CommandReply::Held) => return Some((POLL, call.into())),
+            Ok(CommandReply::Suspended(true)) => {
+                sim.sometimes("an agent was suspended");
+                return None;
+            }
+            Ok(CommandReply::Suspended(false)) => {
+                sim.sometimes("an agent's suspension was refused")
+            }
+            Ok(CommandReply::Done) => return Some((10, AgentTimer::Exit(0))),
+            Err(error) if error.reason == Reason::Fenced => return Some((10, AgentTimer::Exit(1))),
+            other => {
+                let problem = format!("{} got {other:?} for {call:?}", self.identity.name);
+                sim.check("agents_finish", Err(problem));
+            }
+        }
+        Some((1, self.next_call(sim).into()))
+    }
+
+    fn restore(&mut self, sim: &mut Sim, response: &AgentResponse) {
+        self.directory = sim.agents.directory(response.directory);
+        let held = sim
+            .truth
+            .directories
+            .check(self.identity.id, &self.directory);
+        sim.check("directories_match_journals", held);
+        if let Some(stash) = &response.stash {
+            sim.sometimes("an agent restored a stash");
+            let position = stash.state.inline().and_then(|text| text.parse().ok());
+            self.position = position.expect("a stash holds a position");
+            (self.stash_number, self.stash_position) = (stash.number, self.position);
+        }
+    }
+
+    fn on_result(&mut self, sim: &mut Sim, call: &ProgramCall, step: &StepRecord) {
+        if step.kind.is_local() && matches!(call, ProgramCall::Begin(_)) {
+            sim.sometimes("an agent replayed a recorded step");
+        }
+        if let Some(StepResult::Message(message)) = &step.result {
+            let held = sim.truth.messages.on_receive(self.position, message);
+            sim.check("messages_arrive_once_in_order", held);
+        }
+        self.position += 1;
+    }
+
+    fn wait(&self, sim: &mut Sim, step: &StepRecord) -> NextAction {
+        let call = match sim.instance_rng.permille(250) {
+            true => ProgramCall::Suspend {
+                awaited: vec![step.name.clone()],
+                directory: None,
+            },
+            false => self.next_call(sim),
+        };
+        (sim.instance_rng.below(POLL), call.into())
+    }
+
+    fn operation(&self, sim: &Sim) -> Option<Operation> {
+        sim.agents.scripts[&self.identity.name]
+            .get(usize::from(self.position))
+            .cloned()
+    }
+
+    fn next_call(&self, sim: &mut Sim) -> ProgramCall {
+        let mut name = format!("step{}", self.position - self.stash_position);
+        let mut on_crash = OnCrash::Retry;
+        let action = match self.operation(sim) {
+            None => {
+                let directory = Some(sim.agents.save(&self.directory));
+                return ProgramCall::Complete {
+                    result: None,
+                    directory,
+                };
+            }
+            Some(Operation::Stash) => return self.stash(sim),
+            Some(Operation::Effect(..)) if sim.has(Bug::ParkIgnored) => StepAction::Local,
+            Some(Operation::Effect(policy, _)) => {
+                on_crash = policy;
+                StepAction::Local
+            }
+            Some(Operation::Sleep(duration)) => StepAction::SleepFor(duration),
+            Some(Operation::Send(message)) => {
+                if sim.has(Bug::SendNotReplayed) {
+                    name = format!("{name}-{}", self.identity.fence);
+                }
+                StepAction::Send(message)
+            }
+            Some(Operation::Receive) => StepAction::Receive {
+                subject: None,
+                timeout: None,
+            },
+            Some(Operation::Spawn(name)) => StepAction::Spawn(Box::new(NewChild {
+                name,
+                entry: Default::default(),
+                input: None,
+                budget: Default::default(),
+                methods: None,
+            })),
+            Some(Operation::Join(child)) => StepAction::Join(child),
+        };
+        ProgramCall::Begin(Box::new(BeginStep {
+            name: name.into(),
+            input: Digest([self.position; 32]),
+            token: Some(sim.instance_rng.draw().to_string().into()),
+            stash: Some(self.stash_number),
+            on_crash,
+            max_attempts: 3,
+            cleanup: false,
+            writes: None,
+            action,
+        }))
+    }
+
+    fn stash(&self, sim: &mut Sim) -> ProgramCall {
+        ProgramCall::Stash(Box::new(NewStash {
+            fiber: "".into(),
+            number: self.stash_number + 1,
+            state: Payload::of(&(self.position + 1).to_string()),
+            keep: Vec::new(),
+            directory: Some(sim.agents.save(&self.directory)),
+        }))
+    }
+
+    /// Runs the body of a local step.
+    pub(super) fn execute(&mut self, sim: &mut Sim, step: &StepRecord) -> NextAction {
+        let Some(Operation::Effect(on_crash, message)) = self.operation(sim) else {
+            unreachable!("only a local step can be running: {step:?}");
+        };
+        self.call_outside_server(sim, step, on_crash);
+        let fails = on_crash == OnCrash::Retry && sim.instance_rng.permille(100);
+        let outcome = if fails {
+            Err(StepError::new(Reason::StepFailed, "the response was lost"))
+        } else {
+            self.directory.push(self.position);
+            Ok(Payload::of(&self.position.to_string()))
+        };
+        let finish = ProgramCall::Finish(Box::new(FinishStep {
+            name: step.name.clone(),
+            attempt: Some(step.attempt),
+            effect_key: Some(step.effect_key),
+            outcome,
+            retry: true,
+            usage: Default::default(),
+            set: Vec::new(),
+            send: Vec::from_iter(message.filter(|_| !fails)),
+            directory: (!sim.has(Bug::DirectorySavedLate))
+                .then(|| sim.agents.save(&self.directory)),
+        }));
+        (sim.instance_rng.below(WORK), finish.into())
+    }
+
+    fn call_outside_server(&self, sim: &mut Sim, step: &StepRecord, on_crash: OnCrash) {
+        let mut key = step.effect_key;
+        if sim.has(Bug::EffectKeyPerAttempt) {
+            key.0 ^= u128::from(step.attempt - 1);
+        }
+        sim.note(
+            "agent.effect",
+            [
+                (step.agent.0.0 & 0xffff) as u64,
+                self.position.into(),
+                step.attempt.into(),
+            ],
+        );
+        let is_repeat = sim.truth.effects.has_seen(key);
+        let held = sim
+            .truth
+            .effects
+            .on_effect(&self.identity.name, self.position, key);
+        sim.check("effects_happen_once", held);
+        if on_crash == OnCrash::Park {
+            let held = sim.truth.retry_permits.on_effect(step, is_repeat);
+            sim.check("parked_steps_need_an_operator", held);
+        }
+        sim.sometimes(match on_crash {
+            _ if !is_repeat => "an agent used a new effect key",
+            OnCrash::Park => "an operator repeated a parked step",
+            OnCrash::Retry => "an agent's step was retried",
+        });
+    }
+}

@@ -9,6 +9,7 @@ import "./pages/sweeps.js";
 import "./pages/workloads.js";
 import "./pages/stacks.js";
 import "./pages/sandboxes.js";
+import "./pages/agents.js";
 import "./pages/live.js";
 import "./pages/administration.js";
 import "./pages/overview.js";

@@ -1,0 +1,105 @@
+// Agents, their steps and their approvals.
+
+import assert from "node:assert/strict";
+
+import { MARKUP, browserTest, server } from "../support/fixture.js";
+import { resources } from "../support/server.js";
+
+/** Starts an agent whose program is the test, and returns a function that makes its calls. */
+async function startExternal(name, fields = {}) {
+  await server.api(`/agents/${name}`, { agent: name, external: true, ...fields }, "PUT");
+  const { fence } = await server.api(`/agents/${name}/start`, {});
+  return (call, body) => server.api(`/agents/${name}/${call}?fence=${fence}`, body);
+}
+
+const shellStep = (step) => `curl -sS --unix-socket "$PRISM_AGENT_SOCKET" localhost/v1/step -d '${JSON.stringify(step)}'`;
+
+browserTest("a sub-agent's request is approved on its parent's page", async (tab) => {
+  const ask = shellStep({ name: "confirm", approval: { prompt: `Pay ${MARKUP}?`, details: { amount: 120, to: MARKUP } } });
+  const steps = [
+    { name: "quote", command: { argv: ["echo", "120"] } },
+    { name: "delegate", spawn: { name: "payer", command: ["sh", "-c", ask] } },
+    { name: "collect", join: { agent: "buyer/payer" } },
+  ];
+  await tab.open("/ui/agents");
+  await server.api("/agents/buyer", { agent: "buyer", command: ["sh", "-c", steps.map(shellStep).join("\n")], resources }, "PUT");
+  await tab.see(".approval h3", MARKUP);
+  await tab.inspect("agents");
+  await tab.follow("buyer");
+  await tab.fill("Comment", "within budget");
+  await tab.see("#timeline", "collect");
+  await tab.inspect("agent");
+  await tab.press("Approve");
+  await tab.seeState("Completed");
+
+  await tab.open("/ui/agents?search=pay");
+  assert.equal(await tab.main.locator("tbody tr").count(), 1);
+  await tab.follow("buyer/payer");
+  await tab.follow("Logs");
+  await tab.see(".log-lines", /"approved".*within budget/);
+  await tab.follow("buyer/payer");
+  await tab.follow("buyer");
+  await tab.follow("Events");
+  await tab.navigate(tab.row("agent.completed").getByRole("link"));
+  await tab.confirm("Remove");
+  await tab.row("buyer").first().waitFor({ state: "hidden" });
+});
+
+browserTest("a parked agent is resumed with a result, paused and cancelled", async (tab) => {
+  const call = await startExternal("cashier");
+  await call("step", { name: MARKUP });
+  const { fence } = await server.api("/agents/cashier/start", {});
+  await server.api(`/agents/cashier/step?fence=${fence}`, { name: MARKUP });
+  await tab.open("/ui/agents/cashier");
+  await tab.seeState("Parked");
+  await tab.see("#timeline .badge", "Unknown");
+  await tab.follow("Resume…");
+  await tab.main.getByLabel("Record a result").check();
+  await tab.fill("Result as JSON", "paid");
+  tab.expectError(/status of 400/);
+  await tab.press("Resume");
+  await tab.see("[role=alert]", "result");
+  await tab.inspect("agent-resume");
+  await tab.fill("Result as JSON", '{"receipt": 123456789012345678901}');
+  await tab.press("Resume");
+  await tab.follow(MARKUP);
+  await tab.see("#result", '"receipt": 123456789012345678901');
+  await tab.inspect("agent-step");
+
+  await tab.follow("cashier");
+  await tab.press("Pause");
+  await tab.seeState("Paused");
+  await tab.press("Resume");
+  await tab.confirm("Cancel");
+  await tab.seeState("Cancell(ing|ed)");
+});
+
+browserTest("an agent's steps are paged, its request is denied and its budget is raised", async (tab) => {
+  const call = await startExternal("reader", { budget: { tokens: 1000, cost: 2 } });
+  for (let page = 0; page < 50; page++) await call("step", { name: `read-${page}`, get: { key: "page" } });
+  await call("step", { name: "publish", approval: { prompt: "Publish the summary?", timeout: "1h" }, wait: false });
+  await call("step", { name: "translate" });
+  await call("finish", { name: "translate", error: { message: MARKUP, retry: false } });
+  await call("step", { name: "summarize" });
+  await tab.open("/ui/agents/reader");
+  await tab.follow("Next page");
+  assert.equal(await tab.main.locator("#timeline .bar").count(), 3);
+  await tab.see("#timeline .bad", MARKUP);
+
+  await tab.fill("Comment", "too\nlong");
+  const result = "é".repeat(30_000);
+  await call("finish", { name: "summarize", result, usage: { tokens: 1200, cost: 0.35 } });
+  await tab.seeState("Paused");
+  await tab.inspect("agent-budget");
+  await tab.press("Deny");
+  const [{ result: answer }] = (await server.api("/agents/reader/steps?step=publish")).items;
+  assert.deepEqual([answer.outcome, answer.comment], ["denied", "too\nlong"]);
+
+  await tab.follow("Resume…");
+  await tab.fill("Tokens", "5000");
+  await tab.press("Resume");
+  await tab.see("#budget", "1,200 of 5,000");
+  await tab.follow("Newest first");
+  await tab.follow("Show result");
+  assert.equal(JSON.parse(await tab.download("Download")), result);
+});

@@ -101,7 +101,11 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-vmm", &["prism-driver-microvm", "prism-vm-protocol"]),
     ("prism-telemetry", &["prism-http"]),
     ("prism-raft", &["prism-faults"]),
-    ("prism-gateway", &["prism-control", "prism-pki"]),
+    ("prism-agent-service", &["prism-control"]),
+    (
+        "prism-gateway",
+        &["prism-agent-service", "prism-control", "prism-pki"],
+    ),
     ("prism-dashboard", &["prism-gateway"]),
     ("prism-grpc", &["prism-gateway"]),
     (

@@ -17,6 +17,8 @@ words! {
         Schedules = "schedules",
         /// Sandboxes.
         Sandboxes = "sandboxes",
+        /// Agents with their steps and approvals, and shared keys.
+        Agents = "agents",
         /// Tokens.
         Tokens = "tokens",
         /// Namespaces.

@@ -128,6 +128,9 @@ pub enum DataCall {
     },
     /// Calls a server's store of agent data. Since protocol version 10.
     Blobs(BlobCall),
+    /// Sums the CPU time of those attempts that are running, as [`DataAnswer::CpuMicros`]. Since
+    /// protocol version 10.
+    TaskCpu(Vec<prism_types::TaskRef>),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -162,6 +165,8 @@ pub enum DataAnswer {
     },
     /// The result of an operation on agent data. Since protocol version 10.
     Blobs(Result<BlobAnswer, BlobError>),
+    /// CPU time in microseconds. Since protocol version 10.
+    CpuMicros(u64),
 }
 
 impl DataAnswer {

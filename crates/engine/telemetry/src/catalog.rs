@@ -78,6 +78,10 @@ group! {
         "Jobs and sweeps by state.");
     SANDBOXES: Gauge<1> = new("prism_sandboxes", ["state"],
         "Sandboxes by state.");
+    AGENTS: Gauge<1> = new("prism_agents", ["state"],
+        "Agents by state.");
+    AGENT_APPROVALS_PENDING: Gauge<0> = new("prism_agent_approvals_pending", [],
+        "Approvals that wait for an answer.");
     WORKLOADS: Gauge<1> = new("prism_workloads", ["phase"],
         "Workloads by rollout phase.");
     WORKLOAD_INSTANCES: Gauge<1> = new("prism_workload_instances", ["state"],
@@ -132,6 +136,8 @@ group! {
         "Failed or lost attempts that are retried automatically.");
     JOBS_FINISHED: Counter<1> = new("prism_jobs_finished_total", ["state"],
         "Jobs and sweeps that reached a final state.");
+    AGENT_STEPS_FINISHED: Counter<2> = new("prism_agent_steps_finished_total", ["kind", "state"],
+        "Steps of agents that recorded an outcome.");
     INSTANCE_FAILURES: Counter<2> = new("prism_instance_failures_total", ["kind", "reason"],
         "Failed runs of a sandbox or workload instance.");
     INSTANCE_RESTARTS: Counter<0> = new("prism_instance_restarts_total", [],

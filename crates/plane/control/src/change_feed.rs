@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
 
+use prism_agents::{AgentChange, Record, RecordKey};
 use prism_state::{Change, State, Visibility};
 use prism_types::{JobId, Name, Noun};
 
@@ -55,6 +56,17 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
         Change::Node(_) | Change::NodeRemoved(_) => (Noun::Nodes, None),
         Change::Instance(record) if record.is_sandbox() => {
             (Noun::Sandboxes, Some(&record.spec.namespace))
+        }
+        Change::Instance(record) if record.parent.agent().is_some() => {
+            (Noun::Agents, Some(&record.spec.namespace))
+        }
+        Change::Agent(AgentChange::Put(Record::Key(key))) => (Noun::Agents, Some(&key.namespace)),
+        Change::Agent(AgentChange::Remove(RecordKey::Key(namespace, _))) => {
+            (Noun::Agents, Some(namespace))
+        }
+        Change::Agent(change) => {
+            let agent = state.agents().agent(change.key()?.agent()?);
+            (Noun::Agents, agent.map(|agent| &agent.namespace))
         }
         Change::Instance(record) => (Noun::Workloads, Some(&record.spec.namespace)),
         Change::Workload(record) => (Noun::Workloads, Some(&record.namespace)),

@@ -222,7 +222,7 @@ impl Control {
         f(&*self.shared.state.read().await)
     }
 
-    /// For waiting until the record of one job, instance or workload changes. A change of a
+    /// For waiting until the record of one job, instance, workload or agent changes. A change of a
     /// workload's instance also counts for the workload.
     pub fn await_change(&self, id: Id) -> ChangeWaiter {
         self.shared.waits.begin(id)

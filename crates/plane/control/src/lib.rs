@@ -7,6 +7,7 @@
 mod act;
 mod activity;
 mod agent_calls;
+mod agent_signals;
 mod autoscaler;
 mod backup;
 mod blob_backup;
@@ -39,6 +40,7 @@ pub use activity::{
     ActivityInterval, DurationHistogram, ResourceLevel, ResourceSamples, TaskActivity,
 };
 pub use agent_calls::AgentHandler;
+pub use agent_signals::AgentSignal;
 pub use certificates::{
     AcmeHost, CertificateState, CertificateStatus, IssuedCertificate, PublishedChallenge,
     ValidityPeriod,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use prism_agents::{AgentChange, Record};
 use prism_state::{BLOCK, Cell, Change, InstanceRecord, Job, JobRecord, State, WorkloadRecord};
 use prism_telemetry::{Registry, catalog, global};
 use prism_types::{InstanceState, JobState, Reason, RolloutPhase, TaskState, TimeMs};
@@ -43,6 +44,20 @@ pub(crate) fn count(state: &State, changes: &[Change], metrics: &Registry) {
             }
             Change::Workload(new) if seen.insert((new.id.0, None)) => {
                 count_rollout(state, new, metrics)
+            }
+            Change::Agent(AgentChange::Put(Record::Step(new))) if new.state.is_finished() => {
+                let table = state.agents();
+                // A step that returns from an archive, or is rewritten, has an old sequence number.
+                if table
+                    .agent(new.agent)
+                    .is_some_and(|agent| new.sequence > Some(agent.sequence))
+                {
+                    metrics.add(
+                        &catalog::AGENT_STEPS_FINISHED,
+                        [new.kind.as_str(), new.state.as_str()],
+                        1,
+                    );
+                }
             }
             Change::JobRemoved(_) => removed("job", 1),
             Change::InstanceRemoved(_) => removed("instance", 1),

@@ -1,6 +1,6 @@
 //! State shared by all handlers, the router built from the route table, and handler dispatch.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::body::Body;
@@ -8,6 +8,7 @@ use axum::extract::{RawPathParams, State};
 use axum::http::{Request, Response};
 use axum::routing::{MethodFilter, on};
 use bytes::Bytes;
+use prism_agent_service::AgentService;
 use prism_api::{Method, Op, ROUTES, Route};
 use prism_control::Control;
 use prism_state::{Command, Reply, Subject};
@@ -23,9 +24,9 @@ use crate::memory_budget::MemoryBudget;
 use crate::metrics::Metrics;
 use crate::stream::StreamCounter;
 use crate::{
-    GatewayConfig, answer, backups, ca, cluster, events, execs, explain, files, gossip_keys,
-    health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results, sandboxes,
-    snapshots, stacks, submit, sweeps, tasks, tokens, workloads,
+    GatewayConfig, agents, answer, backups, ca, cluster, events, execs, explain, files,
+    gossip_keys, health, images, jobs, join_tokens, namespaces, nodes, peers, pipeline, results,
+    sandboxes, snapshots, stacks, submit, sweeps, tasks, tokens, workloads,
 };
 
 /// Shared by every request, whoever leads.
@@ -68,6 +69,7 @@ pub(crate) struct GatewayShared {
 #[derive(Debug)]
 pub(crate) struct App {
     pub(crate) control: Control,
+    pub(crate) agents: Arc<AgentService>,
     common: Arc<GatewayShared>,
     /// Ends open streams when the server stops, or leads no more.
     pub(crate) stop: CancellationToken,
@@ -88,14 +90,15 @@ impl App {
         control: Control,
         common: Arc<GatewayShared>,
         stop: CancellationToken,
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|app| Self {
+            agents: Arc::new(AgentService::new(control.clone(), Weak::<Self>::clone(app))),
             control,
             common,
             stop,
             sweep_caches: sweeps::SweepCaches::default(),
             since: std::time::Instant::now(),
-        }
+        })
     }
 
     /// Nodes take a moment to find a new leader.
@@ -339,7 +342,7 @@ pub(crate) async fn dispatch(
         Op::JobProgress => boxed(|| crate::job_progress::get(app, &request)).await,
         Op::JobTasks => boxed(|| tasks::list(app, &request)).await,
         Op::JobResults => boxed(|| results::stream(app, &request)).await,
-        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs => {
+        Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs | Op::AgentLogs => {
             boxed(|| crate::log_events::serve(app, request)).await
         }
         Op::JobCancel | Op::JobRetry | Op::JobPause | Op::JobResume => {
@@ -412,6 +415,35 @@ pub(crate) async fn dispatch(
         | Op::WorkloadRollback => boxed(|| workloads::change(app, &request)).await,
         Op::WorkloadDelete => boxed(|| workloads::delete(app, &request)).await,
         Op::WorkloadExplain => boxed(|| workloads::explain(app, &request)).await,
+        Op::AgentList => boxed(|| agents::read::list(app, &request)).await,
+        Op::AgentGet => boxed(|| agents::read::get(app, &request)).await,
+        Op::AgentSteps => boxed(|| agents::read::steps(app, &request)).await,
+        Op::AgentPut => boxed(|| agents::apply::put(app, &request)).await,
+        Op::AgentUpgrade => boxed(|| agents::apply::upgrade(app, &request)).await,
+        Op::AgentDelete => boxed(|| agents::lifecycle::delete(app, &request)).await,
+        Op::AgentPause | Op::AgentResume | Op::AgentCancel => {
+            boxed(|| agents::lifecycle::change(app, &request)).await
+        }
+        Op::AgentStateGet => boxed(|| agents::directory::state(app, &request)).await,
+        Op::AgentFileGet => boxed(|| agents::directory::file(app, &request)).await,
+        Op::AgentStreamGet => boxed(|| agents::output::step_stream(app, &request)).await,
+        Op::AgentStart
+        | Op::AgentStep
+        | Op::AgentFinish
+        | Op::AgentWait
+        | Op::AgentStash
+        | Op::AgentComplete
+        | Op::AgentFail => boxed(|| agents::program::call(app, &request)).await,
+        Op::AgentSend => boxed(|| agents::messages::send(app, &request)).await,
+        Op::AgentCallCreate => boxed(|| agents::messages::call(app, &request)).await,
+        Op::AgentCallGet => boxed(|| agents::messages::get_call(app, &request)).await,
+        Op::TopicPublish => boxed(|| agents::messages::publish(app, &request)).await,
+        Op::ApprovalList => boxed(|| agents::approvals::list(app, &request)).await,
+        Op::AgentApprove => boxed(|| agents::approvals::decide(app, &request)).await,
+        Op::SharedKeyList => boxed(|| agents::keys::list(app, &request)).await,
+        Op::SharedKeyGet => boxed(|| agents::keys::get(app, &request)).await,
+        Op::SharedKeyPut => boxed(|| agents::keys::put(app, &request)).await,
+        Op::SharedKeyDelete => boxed(|| agents::keys::delete(app, &request)).await,
         Op::StackList => boxed(|| stacks::list(app, &request)).await,
         Op::StackGet => boxed(|| stacks::get(app, &request)).await,
         Op::StackApply => boxed(|| stacks::apply(app, request)).await,

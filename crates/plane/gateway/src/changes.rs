@@ -41,6 +41,7 @@ fn list_op(topic: ChangeTopic) -> Op {
         ChangeTopic::Stacks => Op::StackList,
         ChangeTopic::Schedules => Op::ScheduleList,
         ChangeTopic::Sandboxes => Op::SandboxList,
+        ChangeTopic::Agents => Op::AgentList,
         ChangeTopic::Tokens => Op::TokenList,
         ChangeTopic::Namespaces => Op::NamespaceList,
         ChangeTopic::Events => Op::EventList,

@@ -62,7 +62,7 @@ impl Heartbeat {
             query.flag("follow"),
             matches!(
                 op,
-                Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs
+                Op::JobLogs | Op::SandboxLogs | Op::ExecOutput | Op::WorkloadLogs | Op::AgentLogs
             ),
         );
         let is_filtered =

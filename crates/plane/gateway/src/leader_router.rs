@@ -104,7 +104,7 @@ impl LeaderRouter {
             return app.clone();
         }
         let stop = self.stop.child_token();
-        let app = Arc::new(App::new(control.clone(), self.common.clone(), stop.clone()));
+        let app = App::new(control.clone(), self.common.clone(), stop.clone());
         *current = Some((control.clone(), app.clone()));
         let (seats, all) = (self.deps.seats.clone(), self.stop.clone());
         tokio::spawn(async move {
@@ -114,6 +114,15 @@ impl LeaderRouter {
             }
         });
         app
+    }
+
+    /// Runs the agent service during each leadership of this server.
+    pub(crate) async fn serve_agents(self: Arc<Self>) {
+        let mut seats = self.deps.seats.clone();
+        while let Some(control) = self.stop.run_until_cancelled(seats.control()).await {
+            let app = self.app(control);
+            app.stop.run_until_cancelled(app.agents.clone().run()).await;
+        }
     }
 
     /// Who answers; waits for an election that is held now.
@@ -188,7 +197,6 @@ impl LeaderRouter {
         let control = prism_control::frozen(self.deps.store.clone()).await;
         let control = control.map_err(|why| ApiError::new(Reason::Internal, why.to_string()))?;
         let app = App::new(control, self.common.clone(), self.stop.child_token());
-        let app = Arc::new(app);
         *stale = Some((Instant::now(), app.clone()));
         Ok(app)
     }

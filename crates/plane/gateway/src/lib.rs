@@ -6,6 +6,7 @@
 
 mod accept;
 mod admission;
+mod agents;
 mod answer;
 mod api_error;
 mod api_request;

@@ -110,6 +110,7 @@ pub(crate) async fn refuse_unmatchable(app: &App, request: &ApiRequest) -> ApiRe
         let jobs = s.jobs().map(|job| (job.id().0, &job.spec().namespace));
         let work = jobs.chain(s.sandboxes().map(|it| (it.id.0, &it.spec.namespace)));
         let work = work.chain(s.workloads().map(|it| (it.id.0, &it.namespace)));
+        let work = work.chain(s.agents().agents().map(|it| (it.id.0, &it.namespace)));
         let owners: BTreeSet<&str> = work
             .filter(|(_, of)| visibility.sees(of))
             .filter_map(|(id, _)| Some(&*s.owner(id)?.name))

@@ -17,7 +17,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::stream::{self, Sink};
-use crate::{execs, jobs, logs, sandboxes, sse, workloads};
+use crate::{agents, execs, jobs, logs, sandboxes, sse, workloads};
 
 /// So long the head waits for a refusal; a task may wait for days.
 const HEAD: Duration = Duration::from_secs(1);
@@ -28,6 +28,7 @@ async fn raw(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> 
     match request.route.op {
         Op::JobLogs => logs::job(app, request).await,
         Op::WorkloadLogs => workloads::logs::raw(app, request).await,
+        Op::AgentLogs => agents::output::logs(app, request).await,
         _ => logs::sandbox(app, request).await,
     }
 }
@@ -139,6 +140,9 @@ async fn pin(
         }
         return Ok((job.to_string(), Some(job)));
     }
+    if request.route.op == Op::AgentLogs {
+        return Ok((agents::output::pin(app, request, before).await?, None));
+    }
     if request.route.op == Op::WorkloadLogs {
         let instance = workloads::logs::pin(app, request, before).await?;
         return Ok((instance.to_string(), None));
@@ -240,6 +244,9 @@ impl LogFollower {
                 }),
                 json!({"status": task.map(|it| it.state), "attempt": task.map(|it| it.attempt)}),
             ));
+        }
+        if self.request.route.op == Op::AgentLogs {
+            return agents::output::end_event(&self.app, &self.request).await;
         }
         if self.request.route.op == Op::WorkloadLogs {
             return workloads::logs::end_event(&self.app, &self.request).await;

@@ -165,6 +165,12 @@ impl Source {
                         tokio::time::sleep(LOOK).await;
                     }
                 }
+                LogOf::Agent(id) if end && self.follow && !is_recorded => {
+                    match crate::agents::output::await_run(app, id, &self.log_source.node).await {
+                        Ok(ended) => is_recorded = ended,
+                        Err(why) => return sink.break_off(why).await,
+                    }
+                }
                 _ if end || empty && !self.follow => return,
                 _ => {}
             }

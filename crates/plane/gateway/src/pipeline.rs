@@ -260,7 +260,8 @@ fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, requ
     if matches!(
         route.op,
         Op::ChannelWrite | Op::WorkloadConsoleWrite | Op::ContentWrite
-    ) {
+    ) || route.agent_call().is_some()
+    {
         return;
     }
     let (token, role) = (caller.token, caller.role);
@@ -426,6 +427,9 @@ fn adds(op: Op) -> bool {
             | Op::ScheduleApply
             | Op::ScheduleRun
             | Op::SandboxCreate
+            | Op::AgentPut
+            | Op::AgentUpgrade
+            | Op::SharedKeyPut
             | Op::WorkloadApply
             | Op::WorkloadPlan
             | Op::StackApply

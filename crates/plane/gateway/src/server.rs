@@ -113,6 +113,7 @@ pub fn serve_tls(
 }
 
 async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>) {
+    tokio::spawn(gateway.router.clone().serve_agents());
     let webhooks = crate::webhooks::deliver(gateway.router.clone());
     tokio::spawn(gateway.shutdown.clone().run_until_cancelled_owned(webhooks));
     accept(listener, gateway, face, None).await;

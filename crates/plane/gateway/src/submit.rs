@@ -187,7 +187,7 @@ pub(crate) async fn read(kind: WireKind, body: Bytes) -> ApiResult<prism_spec::S
 }
 
 /// 64 bits of the entropy that an id does not use whole.
-fn seed(entropy: u128) -> u64 {
+pub(crate) fn seed(entropy: u128) -> u64 {
     let low = u64::try_from(entropy & u128::from(u64::MAX)).unwrap_or_default();
     let high = u64::try_from(entropy >> 64).unwrap_or_default();
     low ^ high.rotate_left(32)

@@ -73,9 +73,9 @@ pub(crate) fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()>
         .nouns
         .iter()
         .flatten()
-        .any(|noun| matches!(noun, Noun::Workloads | Noun::Schedules));
+        .any(|noun| matches!(noun, Noun::Workloads | Noun::Schedules | Noun::Agents));
     if names_new_noun && format == DataFormat::Legacy {
-        let message = "older servers cannot read a token for workloads or schedules; upgrade all servers first";
+        let message = "older servers cannot read a token for workloads, schedules or agents; upgrade all servers first";
         return Err(ApiError::new(Reason::WrongState, message)
             .retryable()
             .detail("field", "resources"));

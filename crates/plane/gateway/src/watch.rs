@@ -42,6 +42,10 @@ pub(crate) fn while_good(
 /// A place for a request that follows something, to be held as long as its answer.
 pub(crate) fn place(app: &App, request: &ApiRequest) -> ApiResult<Option<OwnedSemaphorePermit>> {
     let waits = !request.route.changes() && request.query.text("wait").is_some()
+        || matches!(
+            request.route.op,
+            Op::AgentStep | Op::AgentWait | Op::AgentCallCreate
+        )
         || request.route.op == Op::EventList && crate::events::follows(request);
     if !waits
         && request

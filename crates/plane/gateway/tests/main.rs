@@ -5,6 +5,7 @@
 mod harness;
 
 mod access;
+mod agents;
 mod auth;
 mod hostile;
 mod jobs;

@@ -137,6 +137,7 @@ fn request(route: &Route, subject: &str) -> Request {
         .path
         .replace("{id}", subject)
         .replace("{name}", subject)
+        .replace("{key}", subject)
         .replace("{exec}", "nothing")
         .replace("{snapshot}", "nothing")
         .replace("{channel}", "1");
@@ -161,14 +162,14 @@ fn request(route: &Route, subject: &str) -> Request {
 }
 
 /// Secrets, volumes and webhooks have no id: a name means that of the caller's own namespace. The tests of projects try another's.
-/// The same holds for stacks, and for applying or planning a workload.
+/// The same holds for stacks and agents, and for applying or planning a workload.
 fn is_about_one(route: &Route) -> bool {
     route.path_params().next().is_some()
         && !route.path.contains("/stacks/")
         && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
         && !matches!(
             route.noun,
-            Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Schedules
+            Noun::Secrets | Noun::Volumes | Noun::Webhooks | Noun::Schedules | Noun::Agents
         )
 }
 
@@ -220,7 +221,10 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                     if answer.status == 404
                         && !route.path.contains("/stacks/")
                         && route.reach == Reach::Namespaced
-                        && !matches!(route.noun, Noun::Secrets | Noun::Webhooks | Noun::Schedules)
+                        && !matches!(
+                            route.noun,
+                            Noun::Secrets | Noun::Webhooks | Noun::Schedules | Noun::Agents
+                        )
                     {
                         let said = message(&answer, &subject);
                         assert!(!said.contains("IT"), "{cell}: {said}");

@@ -117,6 +117,7 @@ impl Request {
                 call:
                     DataCall::ResolveImage { .. }
                     | DataCall::InstanceUsage(_)
+                    | DataCall::TaskCpu(_)
                     | DataCall::AgentStream { .. }
                     | DataCall::Retain(_)
                     | DataCall::Blobs(_)

@@ -134,6 +134,18 @@ wire! {
         pub comment: Option<String>,
     }
 
+    /// The recorded answer to a request for approval.
+    pub struct ApprovalDecision {
+        /// Approval ID.
+        pub id: String,
+        /// The decision.
+        pub outcome: ApprovalState,
+        /// Name of the token that answered first.
+        pub by: Option<String>,
+        /// Comment given with that answer.
+        pub comment: Option<String>,
+    }
+
     /// A write to a shared key.
     #[request]
     pub struct KeyBody {

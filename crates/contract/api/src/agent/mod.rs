@@ -20,8 +20,8 @@ pub use action::{
 pub use call::{AgentCall, AgentReply, parse_body};
 pub use json::Json;
 pub use manage::{
-    ApprovalAnswer, ApprovalState, ApprovalView, CallBody, CallState, CallView, KeyBody, KeyView,
-    MessageBody, MessageSent, PublishBody, Published, ResumeBody,
+    ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,
+    KeyBody, KeyView, MessageBody, MessageSent, PublishBody, Published, ResumeBody,
 };
 pub use program::{
     CompleteBody, EmptyBody, FailBody, MethodSchemas, StartBody, StartReply, StashBody, StashReply,

@@ -37,6 +37,7 @@ impl Leader {
             }
             committed?;
             self.control.record_activity(&state, &round.changes);
+            self.control.wake_agent_waiters(&state, &round.changes);
             self.control
                 .change_services(|p| p.after_commit(&state, &round.changes, &round.actions));
         }

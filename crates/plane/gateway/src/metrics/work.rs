@@ -1,4 +1,4 @@
-//! Gauges of jobs, tasks, sandboxes and workloads, computed from the state at each scrape.
+//! Gauges of jobs, tasks, sandboxes, workloads and agents, computed from the state at each scrape.
 
 use std::fmt::Display;
 
@@ -20,6 +20,18 @@ pub(super) fn collect(state: &State, scrape: &Registry) {
     count_states(scrape, &catalog::JOBS, JobState::ALL, jobs);
     let sandboxes = state.sandboxes().map(|sandbox| sandbox.state);
     count_states(scrape, &catalog::SANDBOXES, InstanceState::ALL, sandboxes);
+    for agent_state in prism_agents::AgentState::ALL {
+        scrape.set(
+            &catalog::AGENTS,
+            [agent_state.as_str()],
+            state.agents().count(*agent_state) as f64,
+        );
+    }
+    scrape.set(
+        &catalog::AGENT_APPROVALS_PENDING,
+        [],
+        state.agents().approvals().count() as f64,
+    );
     let phases = state.workloads().map(|workload| workload.rollout.phase);
     count_states(scrape, &catalog::WORKLOADS, RolloutPhase::ALL, phases);
     let instances = state.instances().filter(|instance| instance.is_workload());

@@ -1,7 +1,9 @@
-//! The fake node's registry and managed volumes. Data calls are refused until a test enables them.
+//! The fake node's blob store, registry and managed volumes. A test must enable the last two.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
 
+use prism_blobs::{BlobAnswer, BlobCall, BlobRequest, Object, ObjectId};
 use prism_protocol::{DataAnswer, DataCall, NodeError, ToControl, not_found};
 use prism_types::{ImageConfig, NodeOffers, Reason, Rejection, ResolvedImage};
 use tokio::sync::mpsc::WeakSender;
@@ -17,6 +19,8 @@ pub struct FakeData {
     pub digest: Mutex<u8>,
     /// The image names that were looked up.
     pub lookups: Mutex<Vec<String>>,
+    /// The stored data of agents.
+    pub objects: Mutex<BTreeMap<ObjectId, Object>>,
 }
 
 impl FakeData {
@@ -37,6 +41,9 @@ impl FakeData {
     }
 
     pub(super) async fn answer(&self, call: DataCall) -> Result<DataAnswer, NodeError> {
+        if let DataCall::Blobs(BlobCall::Request(_, request)) = call {
+            return Ok(DataAnswer::Blobs(Ok(self.serve_blobs(request))));
+        }
         if self.offers.lock().unwrap().is_none() {
             return Err(Rejection::new(
                 Reason::Unsupported,
@@ -64,6 +71,26 @@ impl FakeData {
             _ => {}
         }
         Ok(DataAnswer::Done)
+    }
+
+    fn serve_blobs(&self, request: BlobRequest) -> BlobAnswer {
+        let mut stored = self.objects.lock().unwrap();
+        match request {
+            BlobRequest::Put(objects) => {
+                stored.extend(objects.into_iter().map(|object| (object.id, object)));
+                BlobAnswer::Done
+            }
+            BlobRequest::Get(ids) => BlobAnswer::Objects(
+                ids.iter()
+                    .filter_map(|id| stored.get(id).cloned())
+                    .collect(),
+            ),
+            BlobRequest::Touch(ids) => BlobAnswer::Missing(
+                ids.into_iter()
+                    .filter(|id| !stored.contains_key(id))
+                    .collect(),
+            ),
+        }
     }
 
     /// The image `missing` does not exist, `slow` never arrives, and `database` declares a volume.

@@ -19,6 +19,15 @@ pub(super) fn answer(shared: &WorkerShared, call: DataCall) -> Result<DataAnswer
     answer.map_err(io_rejection)
 }
 
+fn task_cpu(shared: &WorkerShared, tasks: Vec<prism_types::TaskRef>) -> DataAnswer {
+    let runs = tasks.into_iter().map(prism_types::RunId::task);
+    DataAnswer::CpuMicros(
+        runs.filter_map(|run| shared.runtime.usage(&run).ok())
+            .map(|usage| usage.cpu_us)
+            .sum(),
+    )
+}
+
 pub(super) fn io_rejection(e: io::Error) -> NodeError {
     let reason = match e.kind() {
         ErrorKind::NotFound => Reason::NotFound,
@@ -83,6 +92,7 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
                 .map(|(key, size)| (key.clone(), volumes::taken(shared, key), size.0))
                 .collect(),
         )),
+        DataCall::TaskCpu(tasks) => Ok(task_cpu(shared, tasks)),
         // These involve drivers, so the service routes them to `workloads`.
         DataCall::ResolveImage { .. } | DataCall::InstanceUsage(_) | DataCall::Retain(_) => {
             Err(ErrorKind::Unsupported.into())

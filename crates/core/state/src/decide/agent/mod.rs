@@ -45,6 +45,18 @@ pub(super) fn command(
         _ => {}
     }
     let reply = run(d, command)?;
+    // Only a rejection leaves the idempotency key unused.
+    if let (AgentCommand::SetKey(_, write), CommandReply::Key(key)) = (command, &reply)
+        && !key.ok
+    {
+        let message = format!(
+            "key {:?} has version {}, not {}; read it and try again",
+            write.key,
+            key.version,
+            write.if_version.unwrap_or(0)
+        );
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
     match jobs::requested(d) {
         Some(_) => Err(incomplete()),
         None => Ok(Reply::Agent(reply)),

@@ -43,7 +43,7 @@ pub(in crate::decide) fn upgrade(
     }
     admit(d, to.program, program)?;
     // A program submits jobs with its owner's rights, which another token must not inherit.
-    if agent.program != to.program {
+    if d.actor.as_ref() != d.state.owner(id.0) {
         d.changes
             .extend(d.actor.clone().map(|owner| Change::Owner(id.0, owner)));
     }

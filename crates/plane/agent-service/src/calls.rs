@@ -1,0 +1,233 @@
+//! Turns a program's calls into commands, and their replies into API types.
+
+use std::time::Duration;
+
+use prism_agents::limits::INLINE_MAX;
+use prism_agents::{
+    AgentCommand, BeginStep, BlobRef, CommandReply, Digest, FinishStep, NewStash, OnCrash,
+    ProgramCall, StepAction, StepError, StepResult, Text, Usage,
+};
+use prism_api::agent::{
+    self as api, Action, AgentCall, AgentReply, FinishBody, StashBody, StashReply, StepCall,
+    WaitBody,
+};
+use prism_state::State;
+use prism_types::Reason;
+
+use crate::long_poll::POLL_MAX;
+use crate::service::invalid;
+use crate::{AgentService, CallContext, Result, actions, payloads, views};
+
+/// Bytes in all stashes of an agent, which `start` returns in one reply.
+const STASHES_MAX: u64 = 24 << 20;
+
+type CallResult = Result<Option<AgentReply>>;
+
+impl AgentService {
+    /// Serves a call, and commits the durable version `directory` with it. `None` means that the
+    /// call is held, for example by a pause, and must be repeated.
+    pub async fn program_call(
+        &self,
+        context: &CallContext,
+        call: AgentCall,
+        directory: Option<BlobRef>,
+    ) -> CallResult {
+        let store = self.payloads(&context.namespace);
+        let call = match call {
+            AgentCall::Start(start) => {
+                let methods = store.store_methods(start.methods.as_ref()).await?;
+                let reply = self
+                    .long_poll(context, ProgramCall::Start { methods }, None, POLL_MAX)
+                    .await?;
+                return self.to_reply(context, reply).await;
+            }
+            AgentCall::Step(step) => return self.step(context, &step).await,
+            AgentCall::Finish(finish) => return self.finish(context, *finish, directory).await,
+            AgentCall::Wait(wait) => return self.wait(context, wait).await,
+            AgentCall::Stash(stash) => self.stash(context, stash, directory).await?,
+            AgentCall::Checkpoint => ProgramCall::Checkpoint(directory),
+            AgentCall::Complete(complete) => ProgramCall::Complete {
+                result: store.store_optional(complete.result.as_ref()).await?,
+                directory,
+            },
+            AgentCall::Fail(fail) => ProgramCall::Fail {
+                message: fail.message.into(),
+                step: fail.step.map(Text::from),
+            },
+            AgentCall::Stream(_) => {
+                return Err(invalid("`stream` is available only on the agent's socket"));
+            }
+        };
+        // No long poll: the host holds the directory's lock, which open steps need to finish.
+        let reply = self
+            .propose(AgentCommand::Program(context.caller, call))
+            .await?;
+        self.to_reply(context, reply).await
+    }
+
+    async fn to_reply(&self, context: &CallContext, reply: CommandReply) -> CallResult {
+        let id = context.caller.agent;
+        Ok(Some(match reply {
+            CommandReply::Held => return Ok(None),
+            CommandReply::Started(fence) => {
+                let start = Box::pin(self.start_reply(id, fence)).await;
+                AgentReply::Start(self.park_if_lost(id, "the input or a stash", start).await?)
+            }
+            CommandReply::Step(step) => AgentReply::Step(
+                match self.payloads(&context.namespace).step_view(&step).await {
+                    Ok(view) => view,
+                    failed => {
+                        self.park_if_lost(
+                            id,
+                            &format!("the result of step {:?}", step.name),
+                            failed,
+                        )
+                        .await?
+                    }
+                },
+            ),
+            CommandReply::Stashed(number) => AgentReply::Stash(StashReply { number }),
+            _ => AgentReply::Done,
+        }))
+    }
+
+    async fn step(&self, context: &CallContext, step: &StepCall) -> CallResult {
+        let action = match &step.action {
+            Some(action) => Box::pin(self.to_action(context, action)).await?,
+            None => StepAction::Local,
+        };
+        let begin = Box::new(BeginStep {
+            name: step.name.as_str().into(),
+            input: Digest::of(step.canonical_input().as_bytes()),
+            token: step.token.as_deref().map(Text::from),
+            stash: step.stash,
+            on_crash: match step.on_crash {
+                api::OnCrash::Park => OnCrash::Park,
+                api::OnCrash::Retry => OnCrash::Retry,
+            },
+            max_attempts: step.max_attempts,
+            cleanup: step.cleanup,
+            writes: step.writes,
+            action,
+        });
+        let job = match &step.action {
+            Some(Action::Job(spec) | Action::Sweep(spec)) => Some(spec),
+            _ => None,
+        };
+        let limit = if step.wait { POLL_MAX } else { Duration::ZERO };
+        let reply = self
+            .long_poll(context, ProgramCall::Begin(begin), job, limit)
+            .await?;
+        self.to_reply(context, reply).await
+    }
+
+    async fn finish(
+        &self,
+        context: &CallContext,
+        body: FinishBody,
+        directory: Option<BlobRef>,
+    ) -> CallResult {
+        let store = self.payloads(&context.namespace);
+        let (result, usage) = (
+            body.result.unwrap_or_default(),
+            body.usage.unwrap_or_default(),
+        );
+        let outcome = match &body.error {
+            Some(error) => Err(StepError::new(Reason::StepFailed, &error.message)),
+            None => store.store_outcome(&result).await?,
+        };
+        let sent = outcome.clone().ok().map(StepResult::Value);
+        let mut finish = Box::new(FinishStep {
+            name: body.name.into(),
+            attempt: body.attempt,
+            effect_key: body
+                .effect_key
+                .map(|key| actions::parse_id("effect_key", &key))
+                .transpose()?,
+            outcome,
+            retry: body.error.is_some_and(|error| error.retry != Some(false)),
+            usage: Usage {
+                tokens: usage.tokens.unwrap_or(0),
+                cost: actions::millionths(usage.cost.unwrap_or(0.0))?,
+                ..Usage::default()
+            },
+            set: Vec::new(),
+            send: Vec::new(),
+            directory,
+        });
+        for set in body.set.unwrap_or_default() {
+            finish.set.push(actions::key_write(store, &set).await?);
+        }
+        for send in body.send.unwrap_or_default() {
+            finish.send.push(actions::message(store, &send).await?);
+        }
+        match self
+            .propose(AgentCommand::Program(
+                context.caller,
+                ProgramCall::Finish(finish),
+            ))
+            .await?
+        {
+            // Avoids reading back the blob that was just written.
+            CommandReply::Step(step) if sent.is_some() && step.result == sent => {
+                Ok(Some(AgentReply::Step(views::step(&step, Some(result)))))
+            }
+            reply => self.to_reply(context, reply).await,
+        }
+    }
+
+    /// Returns an unfinished step if none finishes in time.
+    async fn wait(&self, context: &CallContext, body: WaitBody) -> CallResult {
+        let limit = body
+            .timeout
+            .map_or(POLL_MAX, |span| Duration::from_millis(span.0.0));
+        let names = texts(body.steps);
+        let call = ProgramCall::Wait(names.clone());
+        let mut reply = self.long_poll(context, call.clone(), None, limit).await?;
+        if reply == CommandReply::Held {
+            let unfinished = |s: &State| {
+                let mut steps = names
+                    .iter()
+                    .filter_map(|name| s.agents().step(context.caller.agent, name));
+                steps.find(|step| !step.state.is_finished()).cloned()
+            };
+            reply = match self.control.read(unfinished).await {
+                Some(step) => CommandReply::Step(step),
+                None => self.long_poll(context, call, None, Duration::ZERO).await?,
+            };
+        }
+        self.to_reply(context, reply).await
+    }
+
+    async fn stash(
+        &self,
+        context: &CallContext,
+        body: StashBody,
+        directory: Option<BlobRef>,
+    ) -> Result<ProgramCall> {
+        let (fiber, size) = (body.fiber.unwrap_or_default(), body.state.as_str().len());
+        // A stash replaces those of its sub-fibers, so the root's always fits.
+        if !fiber.is_empty() && size > INLINE_MAX {
+            let prefix = format!("{fiber}/");
+            let kept = |s: &State| -> u64 {
+                let all = s.agents().stashes(context.caller.agent);
+                let others =
+                    all.filter(|stash| *stash.fiber != fiber && !stash.fiber.starts_with(&prefix));
+                others.map(|stash| payloads::size(&stash.state)).sum()
+            };
+            let total = self.control.read(kept).await + size as u64;
+            payloads::check_size("all stashes of an agent", total, STASHES_MAX)?;
+        }
+        Ok(ProgramCall::Stash(Box::new(NewStash {
+            fiber: fiber.into(),
+            number: body.number,
+            state: self.payloads(&context.namespace).store(&body.state).await?,
+            keep: texts(body.keep.unwrap_or_default()),
+            directory,
+        })))
+    }
+}
+
+pub(crate) fn texts(names: Vec<String>) -> Vec<Text> {
+    names.into_iter().map(Text::from).collect()
+}

@@ -1,0 +1,155 @@
+//! Authenticates and serves the calls of the nodes that host runs.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::BoxFuture;
+use prism_agents::{
+    AgentCommand, AgentReason, AgentRecord, Caller, CommandReply, ProgramCall, StepState,
+};
+use prism_control::AgentHandler;
+use prism_protocol::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
+use prism_state::State;
+use prism_types::{AgentId, InstanceId, Name, NodeId, Reason, Rejection};
+
+use crate::calls::texts;
+use crate::{AgentService, CallContext, Result};
+
+const VERIFIED_MAX: usize = 4_096;
+
+type RunNamespaces = HashMap<(NodeId, AgentId, Option<InstanceId>), Name>;
+
+/// Runs that are known to belong to a node. Reading the state for each call would wait for the
+/// commit in progress and miss the next batch.
+#[derive(Debug, Default)]
+pub(crate) struct VerifiedRuns(Mutex<RunNamespaces>);
+
+impl VerifiedRuns {
+    fn lock(&self) -> MutexGuard<'_, RunNamespaces> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl AgentHandler for AgentService {
+    fn call(
+        self: Arc<Self>,
+        node: NodeId,
+        request: HostRequest,
+    ) -> BoxFuture<'static, Result<HostReply>> {
+        Box::pin(async move { self.serve_host(node, request).await })
+    }
+}
+
+impl AgentService {
+    async fn serve_host(&self, node: NodeId, request: HostRequest) -> Result<HostReply> {
+        let HostRequest {
+            agent,
+            instance,
+            fence,
+            call,
+            directory,
+        } = request;
+        let caller = Caller {
+            agent,
+            fence,
+            instance: Some(instance),
+        };
+        let namespace = self.verify(node, caller).await?;
+        let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
+        if let Some(version) = directory {
+            let committed = self.control.read(committed).await?;
+            self.control
+                .blobs()
+                .make_version_durable(&namespace, version, committed)
+                .await?;
+        }
+        let command = match call {
+            HostCall::Program(call) => {
+                let context = CallContext {
+                    caller,
+                    namespace,
+                    token: None,
+                };
+                let reply = self.program_call(&context, *call, directory).await?;
+                return Ok(
+                    reply.map_or(HostReply::Held, |reply| HostReply::Program(Box::new(reply)))
+                );
+            }
+            HostCall::Status => return self.control.read(|s| status(s, node, caller)).await,
+            HostCall::Suspend { awaited } => {
+                let awaited = texts(awaited);
+                AgentCommand::Program(caller, ProgramCall::Suspend { awaited, directory })
+            }
+            HostCall::Usage { cpu } => AgentCommand::Program(caller, ProgramCall::ReportCpu(cpu)),
+            HostCall::DataLost { message } => {
+                AgentCommand::Park(agent, AgentReason::DataLost, message.into())
+            }
+            HostCall::SaveFailed { message } => {
+                AgentCommand::Park(agent, AgentReason::SaveFailed, message.into())
+            }
+        };
+        // This command carries no fence.
+        if matches!(command, AgentCommand::Park(..)) {
+            self.control.read(committed).await?;
+        }
+        match self.propose(command).await? {
+            CommandReply::Suspended(false) => Err(Rejection::new(
+                Reason::WrongState,
+                "the agent has work to do",
+            )),
+            _ => Ok(HostReply::Done),
+        }
+    }
+
+    async fn verify(&self, node: NodeId, caller: Caller) -> Result<Name> {
+        let key = (node, caller.agent, caller.instance);
+        let known = self.verified.lock().get(&key).cloned();
+        if let Some(namespace) = known {
+            return Ok(namespace);
+        }
+        let agent = self
+            .control
+            .read(|s| current_run(s, node, caller).cloned())
+            .await?;
+        let mut verified = self.verified.lock();
+        if verified.len() >= VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.insert(key, agent.namespace.clone());
+        Ok(agent.namespace.clone())
+    }
+}
+
+fn current_run(state: &State, node: NodeId, caller: Caller) -> Result<&Arc<AgentRecord>> {
+    let agent = state.agents().agent(caller.agent).filter(|agent| {
+        agent.fence == caller.fence
+            && agent.instance() == caller.instance
+            && state
+                .agent_instance(agent)
+                .is_some_and(|instance| instance.node == Some(node))
+    });
+    agent.ok_or_else(|| {
+        let message = format!(
+            "run {} of agent {} is not current on this node; the process must exit",
+            caller.fence, caller.agent
+        );
+        Rejection::new(Reason::Fenced, message)
+    })
+}
+
+fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
+    let agent = current_run(state, node, caller)?;
+    let running = state
+        .agents()
+        .open_steps(agent.id)
+        .filter(|step| step.state == StepState::Running);
+    Ok(HostReply::Status(RunStatus {
+        directory: agent.directory,
+        open_steps: running
+            .map(|step| OpenStep {
+                name: step.name.to_string(),
+                writes: step.writes,
+            })
+            .collect(),
+    }))
+}

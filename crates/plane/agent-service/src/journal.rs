@@ -1,0 +1,96 @@
+//! Reads an agent's steps and stashes, whether they are in memory or archived.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prism_agents::{AgentRecord, BlobRef, JournalArchive, StepRecord};
+use prism_api::agent::{StartReply, StashView};
+use prism_state::State;
+use prism_types::{AgentId, Name, Reason, Rejection};
+
+use crate::service::find;
+use crate::{AgentService, Result, views};
+
+impl AgentService {
+    /// All steps of an agent, in no particular order.
+    pub async fn steps(&self, id: AgentId) -> Result<Vec<Arc<StepRecord>>> {
+        let in_memory = |s: &State| {
+            find(s, id).map(|agent| (agent.clone(), Vec::from_iter(s.agents().steps(id).cloned())))
+        };
+        let (agent, mut steps) = self.control.read(in_memory).await?;
+        for blob in &agent.archives {
+            steps.extend(self.read_archive(&agent.namespace, *blob).await?.steps);
+        }
+        Ok(steps)
+    }
+
+    /// An agent and its stashes by fiber, as of one commit.
+    pub async fn stashes(
+        &self,
+        id: AgentId,
+    ) -> Result<(Arc<AgentRecord>, BTreeMap<String, StashView>)> {
+        let in_memory = |s: &State| {
+            find(s, id).map(|agent| {
+                (
+                    agent.clone(),
+                    Vec::from_iter(s.agents().stashes(id).cloned()),
+                )
+            })
+        };
+        let (agent, mut records) = self.control.read(in_memory).await?;
+        for blob in &agent.archives {
+            records.extend(self.read_archive(&agent.namespace, *blob).await?.stashes);
+        }
+        let mut stashes = BTreeMap::new();
+        for stash in records {
+            let state = self.payloads(&agent.namespace).load(&stash.state).await?;
+            stashes.insert(
+                stash.fiber.to_string(),
+                StashView {
+                    number: stash.number,
+                    state,
+                },
+            );
+        }
+        Ok((agent, stashes))
+    }
+
+    /// The state that the run with this fence recovers from.
+    pub async fn start_reply(&self, id: AgentId, fence: u64) -> Result<StartReply> {
+        let (agent, stashes) = self.stashes(id).await?;
+        let input = self
+            .payloads(&agent.namespace)
+            .load_optional(agent.input.as_ref())
+            .await?;
+        let open = |s: &State| {
+            Vec::from_iter(
+                s.agents()
+                    .open_steps(id)
+                    .map(|step| views::step(step, None)),
+            )
+        };
+        Ok(StartReply {
+            open_steps: self.control.read(open).await,
+            name: agent.name.to_string(),
+            namespace: agent.namespace.to_string(),
+            fence,
+            entry: agent
+                .entry
+                .as_ref()
+                .and_then(|child| child.entry.as_deref())
+                .map(str::to_owned),
+            input: input.unwrap_or_default(),
+            cancelled: agent.state() == prism_agents::AgentState::Cancelling,
+            stashes,
+        })
+    }
+
+    pub(crate) async fn read_archive(
+        &self,
+        namespace: &Name,
+        blob: BlobRef,
+    ) -> Result<JournalArchive> {
+        let bytes = self.control.blobs().get_archive(namespace, blob).await?;
+        JournalArchive::decode(&bytes).map_err(|error| Rejection::new(Reason::Lost, error.message))
+    }
+}

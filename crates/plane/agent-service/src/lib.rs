@@ -1,0 +1,25 @@
+//! The leader's side of durable agents. It turns calls from hosts and the gateway into commands,
+//! moves large values to and from blob storage, and holds long polls. Its background tasks derive
+//! their work from the state, so a new leader continues them.
+
+#![forbid(unsafe_code)]
+
+mod actions;
+mod background;
+mod calls;
+mod hosts;
+mod job_steps;
+mod journal;
+mod long_poll;
+mod methods;
+mod payloads;
+mod schema;
+mod service;
+pub mod views;
+
+pub use actions::{CALL_TIMEOUT, budget};
+pub use job_steps::{JobAdmission, JobRequest};
+pub use payloads::PayloadStore;
+pub use service::{AgentService, CallContext};
+
+type Result<T, E = prism_types::Rejection> = std::result::Result<T, E>;

@@ -1,0 +1,113 @@
+//! The service of one leadership.
+
+use std::sync::{Arc, Weak};
+
+use prism_agents::{AgentCommand, AgentReason, AgentRecord, Caller, CommandReply};
+use prism_control::Control;
+use prism_state::{Command, Reply, State};
+use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
+
+use crate::hosts::VerifiedRuns;
+use crate::{JobAdmission, PayloadStore, Result};
+
+/// Serves agents' programs while this server is the leader.
+#[derive(Debug)]
+pub struct AgentService {
+    pub(crate) control: Control,
+    pub(crate) admission: Weak<dyn JobAdmission>,
+    pub(crate) verified: VerifiedRuns,
+}
+
+/// The authenticated source of a program's call.
+#[derive(Clone, Debug)]
+pub struct CallContext {
+    /// The run. The state checks its fence.
+    pub caller: Caller,
+    /// The agent's namespace, which is the only one that the call can reach.
+    pub namespace: Name,
+    /// The token of a call through the gateway.
+    pub token: Option<TokenId>,
+}
+
+impl AgentService {
+    /// Creates a service. Hosts reach it once [`Self::run`] has started.
+    pub fn new(control: Control, admission: Weak<dyn JobAdmission>) -> Self {
+        Self {
+            control,
+            admission,
+            verified: VerifiedRuns::default(),
+        }
+    }
+
+    /// The storage for a namespace's JSON values.
+    pub fn payloads<'a>(&'a self, namespace: &'a Name) -> PayloadStore<'a> {
+        PayloadStore {
+            control: &self.control,
+            namespace,
+        }
+    }
+
+    /// Reads an agent's record.
+    pub async fn agent(&self, id: AgentId) -> Result<Arc<AgentRecord>> {
+        self.control.read(|s| find(s, id).cloned()).await
+    }
+
+    pub(crate) async fn propose(&self, command: AgentCommand) -> Result<CommandReply> {
+        self.commit(Command::Agent(command)).await
+    }
+
+    pub(crate) async fn commit(&self, command: Command) -> Result<CommandReply> {
+        match self.control.propose(command, None).await? {
+            Reply::Agent(CommandReply::Refused(error)) => Err(error),
+            Reply::Agent(reply) => Ok(reply),
+            other => Err(internal(format!(
+                "unexpected reply to an agent command: {other:?}"
+            ))),
+        }
+    }
+
+    /// Parks the agent if `result` reports that its `item` is permanently lost.
+    pub(crate) async fn park_if_lost<T>(
+        &self,
+        id: AgentId,
+        item: &str,
+        result: Result<T>,
+    ) -> Result<T> {
+        if let Err(error) = &result
+            && error.reason == Reason::Lost
+            && !error.retryable
+        {
+            let message = format!("cannot read {item}: {}", error.message);
+            self.propose(AgentCommand::Park(
+                id,
+                AgentReason::DataLost,
+                message.into(),
+            ))
+            .await?;
+        }
+        result
+    }
+}
+
+pub(crate) fn find(state: &State, id: AgentId) -> Result<&Arc<AgentRecord>> {
+    state
+        .agents()
+        .agent(id)
+        .ok_or_else(|| Rejection::new(Reason::NotFound, format!("agent {id} was deleted")))
+}
+
+pub(crate) fn invalid(problem: impl ToString) -> Rejection {
+    Rejection::new(Reason::Invalid, one_line(&problem.to_string()))
+}
+
+pub(crate) fn internal(problem: impl ToString) -> Rejection {
+    Rejection::new(Reason::Internal, one_line(&problem.to_string()))
+}
+
+/// Bounds a message that can quote a request.
+fn one_line(text: &str) -> String {
+    text.chars()
+        .take(600)
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .collect()
+}

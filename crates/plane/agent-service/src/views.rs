@@ -1,0 +1,171 @@
+//! Converts records to the API's views.
+
+use prism_agents::{
+    AgentReason, AgentRecord, AgentState, Payload, SharedKey, StepError, StepRecord, StepState,
+    StepWait,
+};
+use prism_api::agent::{
+    self as api, AgentUsage, AgentView, ApprovalState, ApprovalView, BudgetView, Json, KeyView,
+    StepView,
+};
+use prism_spec::ImageRef;
+use prism_state::State;
+
+use crate::{PayloadStore, Result, payloads};
+
+/// An agent without its input, result and approvals.
+pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
+    let (owner, cause) = (state.owner(agent.id.0), agent.cause());
+    let cause = cause.as_ref();
+    let spec = state.agent_program(agent).map(|program| &program.instance);
+    let node = agent
+        .last_node
+        .filter(|_| agent.fence > 0)
+        .and_then(|no| state.node_by_no(no));
+    let budget = agent.budget.as_deref().copied().unwrap_or_default();
+    let units = |millionths: u64| millionths as f64 / 1e6;
+    AgentView {
+        id: agent.id,
+        name: agent.name.to_string(),
+        namespace: agent.namespace.to_string(),
+        owner: owner.map(|owner| owner.name.to_string()),
+        owner_token: owner.map(|owner| owner.token),
+        parent: agent.name.parent().map(|name| name.to_string()),
+        state: agent_state(agent),
+        reason: cause.map(|cause| cause.reason.to_string()),
+        message: cause.map(|cause| cause.message.to_string()),
+        step: cause
+            .and_then(|cause| cause.step.as_deref())
+            .map(str::to_owned),
+        needs_decision: cause.is_some_and(|cause| {
+            matches!(
+                cause.reason,
+                AgentReason::UnknownOutcome | AgentReason::InputChanged
+            )
+        }),
+        external: agent.external,
+        image: spec.and_then(|spec| match spec.image() {
+            ImageRef::Named(name) => Some(name.clone()),
+            ImageRef::Host => None,
+        }),
+        fence: agent.fence,
+        instance: agent.instance(),
+        node: node.map(|node| node.record().id),
+        node_name: node.map(|node| node.record().name.to_string()),
+        steps: u64::from(agent.counts.steps + agent.counts.archived_steps),
+        mailbox: agent.counts.messages.into(),
+        children: agent.counts.children.into(),
+        approvals: Vec::new(),
+        budget: BudgetView {
+            cpu_ms: budget.cpu_time.map(|time| time.0),
+            wall_ms: budget.wall_time.map(|time| time.0),
+            tokens: budget.tokens,
+            cost: budget.cost.map(units),
+        },
+        usage: AgentUsage {
+            cpu_ms: agent.usage.cpu_time.0,
+            wall_ms: agent.usage.wall_time.0,
+            tokens: agent.usage.tokens,
+            cost: units(agent.usage.cost),
+        },
+        labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
+        created: agent.created,
+        finished: agent.is_finished().then_some(agent.updated),
+        input: None,
+        result: None,
+    }
+}
+
+/// An agent's state.
+pub fn agent_state(agent: &AgentRecord) -> api::AgentState {
+    match agent.state() {
+        AgentState::Pending => api::AgentState::Pending,
+        AgentState::Running => api::AgentState::Running,
+        AgentState::Waiting => api::AgentState::Waiting,
+        AgentState::Paused => api::AgentState::Paused,
+        AgentState::Parked => api::AgentState::Parked,
+        AgentState::Cancelling => api::AgentState::Cancelling,
+        AgentState::Completed => api::AgentState::Completed,
+        AgentState::Failed => api::AgentState::Failed,
+        AgentState::Cancelled => api::AgentState::Cancelled,
+    }
+}
+
+/// A step with the given result.
+pub fn step(step: &StepRecord, result: Option<Json>) -> StepView {
+    StepView {
+        name: step.name.to_string(),
+        kind: step.kind.as_str().to_owned(),
+        state: match step.state {
+            StepState::Running => api::StepState::Running,
+            StepState::Waiting => api::StepState::Waiting,
+            StepState::Retrying => api::StepState::Retrying,
+            StepState::Completed => api::StepState::Completed,
+            StepState::Failed => api::StepState::Failed,
+            StepState::Unknown => api::StepState::Unknown,
+            StepState::Cancelled => api::StepState::Cancelled,
+        },
+        attempt: step.attempt,
+        effect_key: step.effect_key.to_string(),
+        result,
+        error: step.error.as_deref().map(error),
+        started: step.started,
+        finished: step.finished,
+        sequence: step.sequence,
+        job: step.job(),
+    }
+}
+
+/// The error of a step or call.
+pub fn error(error: &StepError) -> api::StepError {
+    api::StepError {
+        code: error.code.as_str().to_owned(),
+        message: error.message.to_string(),
+    }
+}
+
+/// A shared key, with its value if that is inline.
+pub fn key(key: &SharedKey) -> KeyView {
+    KeyView {
+        key: key.key.to_string(),
+        namespace: key.namespace.to_string(),
+        version: key.version,
+        size: payloads::size(&key.value),
+        value: Payload::inline(&key.value).and_then(|text| text.parse().ok()),
+    }
+}
+
+impl PayloadStore<'_> {
+    /// A step with its result.
+    pub async fn step_view(self, record: &StepRecord) -> Result<StepView> {
+        let result = match &record.result {
+            Some(result) => Some(self.load_result(result).await?),
+            None => None,
+        };
+        Ok(step(record, result))
+    }
+
+    /// The approval that a step waits for, if any.
+    pub async fn approval_view(
+        self,
+        agent: &AgentRecord,
+        step: &StepRecord,
+    ) -> Result<Option<ApprovalView>> {
+        let Some(StepWait::Approval { prompt, details }) = step.wait.as_deref() else {
+            return Ok(None);
+        };
+        Ok(Some(ApprovalView {
+            id: step.effect_key.to_string(),
+            agent: agent.name.to_string(),
+            namespace: agent.namespace.to_string(),
+            step: step.name.to_string(),
+            prompt: prompt.to_string(),
+            details: self.load_optional(details.as_ref()).await?,
+            outcome: ApprovalState::Pending,
+            by: None,
+            comment: None,
+            created: step.started,
+            expires: step.due,
+        }))
+    }
+}

@@ -1,0 +1,89 @@
+"""Python SDK for Prism. Modules load on first use, because an agent restarts whenever it wakes."""
+
+TYPE_CHECKING = False
+
+_EXPORTS = {
+    "_codec": "decode",
+    "agents.actions": "Pending first",
+    "agents.actors": "Actor method",
+    "agents.directory": "checkpoint db directory",
+    "agents.fibers": "Fiber cleanup fiber parallel",
+    "agents.keys": "Key delete_key get_key set_key watch_key",
+    "agents.messages": "Message call publish receive reply send subscribe timer unsubscribe",
+    "agents.program": "Agent agent info",
+    "agents.steps": "current_step report_usage step stream",
+    "agents.subagents": "Budget Child cancel join spawn",
+    "agents.work": "Approval CommandResult approval command run_job run_sweep sleep sleep_until",
+    "errors": "ApiError Cancelled PermanentError PrismError StepFailed StepTimeout Stopped UsageError",
+}
+
+if TYPE_CHECKING:
+    from ._codec import decode as decode
+    from .agents.actions import Pending as Pending, first as first
+    from .agents.actors import Actor as Actor, method as method
+    from .agents.directory import checkpoint as checkpoint, db as db, directory as directory
+    from .agents.fibers import Fiber as Fiber, cleanup as cleanup, fiber as fiber, parallel as parallel
+    from .agents.keys import (
+        Key as Key,
+        delete_key as delete_key,
+        get_key as get_key,
+        set_key as set_key,
+        watch_key as watch_key,
+    )
+    from .agents.messages import (
+        Message as Message,
+        call as call,
+        publish as publish,
+        receive as receive,
+        reply as reply,
+        send as send,
+        subscribe as subscribe,
+        timer as timer,
+        unsubscribe as unsubscribe,
+    )
+    from .agents.program import Agent as Agent, agent as agent, info as info
+    from .agents.steps import (
+        current_step as current_step,
+        report_usage as report_usage,
+        step as step,
+        stream as stream,
+    )
+    from .agents.subagents import (
+        Budget as Budget,
+        Child as Child,
+        cancel as cancel,
+        join as join,
+        spawn as spawn,
+    )
+    from .agents.work import (
+        Approval as Approval,
+        CommandResult as CommandResult,
+        approval as approval,
+        command as command,
+        run_job as run_job,
+        run_sweep as run_sweep,
+        sleep as sleep,
+        sleep_until as sleep_until,
+    )
+    from .errors import (
+        ApiError as ApiError,
+        Cancelled as Cancelled,
+        PermanentError as PermanentError,
+        PrismError as PrismError,
+        StepFailed as StepFailed,
+        StepTimeout as StepTimeout,
+        Stopped as Stopped,
+        UsageError as UsageError,
+    )
+else:
+    _MODULES = {name: module for module, names in _EXPORTS.items() for name in names.split()}
+    __all__ = sorted(_MODULES)
+
+    def __getattr__(name):
+        if name not in _MODULES:
+            raise AttributeError(f"module 'prism' has no attribute {name!r}")
+        module = __import__(f"{__name__}.{_MODULES[name]}", fromlist=[name])
+        return globals().setdefault(name, getattr(module, name))
+
+    def __dir__():
+        return __all__

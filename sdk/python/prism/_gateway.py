@@ -1,0 +1,68 @@
+"""Keep-alive connections to a server's HTTP API."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import ssl
+from urllib.parse import urlsplit
+
+from ._dual import in_thread
+from .errors import ApiError, UsageError
+
+_TIMEOUT_SECONDS = 90  # The server ends a long poll after 30 seconds.
+_IDLE_MAX = 16
+
+
+class GatewayTransport:
+    """Sends requests with a token. The defaults are `PRISM_API`, `PRISM_TOKEN` and `PRISM_CA`."""
+
+    def __init__(self, api: str | None, token: str | None) -> None:
+        self.address = api or os.environ.get("PRISM_API", "")
+        self._url = urlsplit(self.address)
+        if self._url.scheme not in ("http", "https") or not self._url.hostname:
+            raise UsageError(f"invalid server address {self.address!r}; set PRISM_API to https://HOST:PORT")
+        token = (token or os.environ.get("PRISM_TOKEN", "")).strip()
+        if not (token and token.isascii() and token.isprintable()):
+            raise UsageError("no valid token; set PRISM_TOKEN to one from `prismctl token create`")
+        self._headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        self._tls = None
+        if self._url.scheme == "https":
+            self._tls = ssl.create_default_context(cafile=os.environ.get("PRISM_CA") or None)
+        self._idle: list[http.client.HTTPConnection] = []
+        self._reached = False
+
+    async def post(self, path: str, body: bytes) -> tuple[int, bytes]:
+        """Return the response's status and body. An `OSError` means that a resend may succeed."""
+        return await in_thread(lambda: self._exchange(path, body))
+
+    def _connection(self) -> http.client.HTTPConnection:
+        try:
+            return self._idle.pop()
+        except IndexError:
+            if self._tls:
+                return http.client.HTTPSConnection(
+                    self._url.netloc, timeout=_TIMEOUT_SECONDS, context=self._tls
+                )
+            return http.client.HTTPConnection(self._url.netloc, timeout=_TIMEOUT_SECONDS)
+
+    def _exchange(self, path: str, body: bytes) -> tuple[int, bytes]:
+        connection = self._connection()
+        try:
+            connection.request("POST", self._url.path.rstrip("/") + path, body, self._headers)
+            response = connection.getresponse()
+            content = response.read()
+        except (OSError, http.client.HTTPException) as error:
+            connection.close()
+            if isinstance(error, ssl.SSLCertVerificationError):
+                advice = "set PRISM_CA to the file of its certificate authority"
+                raise UsageError(f"cannot trust {self.address}: {error.verify_message}; {advice}") from None
+            if not self._reached:
+                raise ApiError("unreachable", f"cannot reach {self.address}: {error}") from None
+            raise ConnectionError(error) from error
+        self._reached = True
+        if len(self._idle) < _IDLE_MAX:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        return response.status, content

@@ -1,0 +1,1 @@
+"""Durable agents. The `prism` package exports the public names."""

@@ -1,0 +1,139 @@
+"""Agents that serve typed methods, and the proxies that call them."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import traceback
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+
+from .._codec import decode_fields
+from .._dual import Async, P, T, call_user, is_async
+from .._schema import method_schemas
+from ..errors import describe
+from .actions import Action, Duration, Plan, span
+from .fibers import fiber
+from .messages import Message, receive, reply
+from .program import Entry, Server, register, run_entry
+from .session import Json
+from .signature import Signature
+from .subagents import Budget, plan_spawn
+
+if TYPE_CHECKING:
+    from typing_extensions import Concatenate, Unpack
+
+A = TypeVar("A", bound="Actor")
+
+
+class Method(Generic[P, T]):
+    """An action on a proxy, and an ordinary method on `self`."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self.function, self.signature = function, Signature(function, method=True)
+
+    def __get__(self, instance: object, owner: type) -> Action[P, T]:
+        return cast("Action[P, T]", self if instance is None else self.function.__get__(instance, owner))
+
+    def plan(self, target: Json, /, *args: Any, **kwargs: Any) -> Plan[T]:
+        """Describe a call of this method."""
+        inspect.signature(self.function).bind(None, *args, **kwargs)
+        fields = {**target, "body": self.signature.bind(args, kwargs)}
+        return Plan("call", fields, functools.partial(self.signature.decode, "return"))
+
+
+@overload
+def method(function: Callable[Concatenate[Any, P], Async[T]]) -> Method[P, T]: ...
+@overload
+def method(function: Callable[Concatenate[Any, P], T]) -> Method[P, T]: ...
+def method(function: Callable[..., Any]) -> Method[Any, Any]:
+    """Expose a method of an `Actor`. Prism checks calls against schemas derived from its hints."""
+    return Method(function)
+
+
+class _Proxy(str):
+    """An actor's full name, with an action for each method. As a string, it can be a step's argument."""
+
+
+class _Spawner(Generic[P]):
+    """Binds an action to a subclass, as `classmethod` binds a function."""
+
+    def __init__(self, plan: Callable[Concatenate[Any, P], Plan[Any]]) -> None:
+        self._plan = plan
+
+    def __get__(self, instance: object, owner: type[A]) -> Action[P, A]:
+        return Action(self._plan.__get__(owner))
+
+
+class Actor:
+    """An agent that serves its methods one call at a time, until it is cancelled or its parent ends.
+
+    The input gives the constructor's arguments. After each call, the directory and the attributes
+    without a leading underscore are saved. They are rebuilt from the class's hints.
+    """
+
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        super().__init_subclass__(**kwargs)
+        if reserved := _methods(cls).keys() & vars(Actor).keys():
+            raise TypeError(f"{cls.__name__}.{min(reserved)} hides a method of prism.Actor; rename it")
+        register(cls.__name__, _entry(cls))
+
+    @_Spawner
+    def spawn(cls: Any, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Any]:
+        """Start the class as a sub-agent and return a proxy for it."""
+        # The sub-agent declares its own schemas, so that changed hints do not change this step.
+        return plan_spawn(cls.at, name=name, entry=cls.__name__, input=input, budget=budget)
+
+    @classmethod
+    def at(cls: type[A], name: object, *, timeout: Duration | None = None) -> A:
+        """Return a proxy for an existing agent. Its calls time out after one hour by default."""
+        proxy = _Proxy(name)
+        for label, exposed in _methods(cls).items():
+            target = {"to": str(name), "method": label, "timeout": span(timeout)}
+            setattr(proxy, label, Action(functools.partial(exposed.plan, target)))
+        return cast(A, proxy)
+
+    @classmethod
+    def serve(cls, external: str | None = None, **server: Unpack[Server]) -> None:
+        """Run the class as the program's agent. The arguments are those of `Agent.run`."""
+        run_entry(_entry(cls), external, server)
+
+
+def _methods(cls: type) -> dict[str, Method[Any, Any]]:
+    return dict(inspect.getmembers(cls, lambda member: isinstance(member, Method)))
+
+
+def _entry(cls: type[Actor]) -> Entry:
+    functions = {name: exposed.function for name, exposed in _methods(cls).items()}
+    return Entry(
+        cls.__module__,
+        functools.partial(_serve, cls),
+        any(map(is_async, functions.values())),
+        lambda: {name: method_schemas(function) for name, function in functions.items()},
+    )
+
+
+async def _serve(cls: type[Actor], input: Any) -> None:
+    arguments = Signature(cls.__init__, method=True).arguments(input)
+    actor, methods = await call_user(functools.partial(cls, **arguments)), _methods(cls)
+    with fiber("calls") as calls:
+        while True:
+            vars(actor).update(decode_fields(cls, calls.state or {}))
+            await _dispatch(actor, methods, await receive.aio())
+            await calls.stash.aio({name: value for name, value in vars(actor).items() if name[0] != "_"})
+
+
+async def _dispatch(actor: Actor, methods: dict[str, Method[Any, Any]], message: Message) -> None:
+    """Serve a call. A plain message runs the method that its subject names, without a reply."""
+    try:
+        exposed = methods.get(message.subject or "")
+        if exposed is None:
+            raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(methods)}")
+        arguments = exposed.signature.arguments(message.body)
+        result = await call_user(functools.partial(exposed.function, actor, **arguments))
+        if message.call:
+            await reply.aio(message, result)
+    except Exception as error:
+        traceback.print_exc()
+        if message.call:
+            await reply.aio(message, error=describe(error))

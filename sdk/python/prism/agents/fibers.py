@@ -1,0 +1,121 @@
+"""Fibers, which group steps under a name for stashes, parallel work and clean-up."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import copy_context
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+
+from .._dual import Async, Operation, T, block, call_user, is_async
+from .._json import digest, dumps, restore
+from .scope import Scope, current, labelled
+from .signature import Signature
+
+if TYPE_CHECKING:
+    from .actions import Pending
+
+Item = TypeVar("Item")
+
+
+class Fiber(Generic[T]):
+    """A group of steps. `state` is its last stash, or else the initial state."""
+
+    def __init__(self, scope: Scope, initial: T, hint: Any) -> None:
+        self._scope, self._hint = scope, hint
+        self._stashes = scope.session.started["stashes"]
+        self.state = initial
+        if saved := self._stashes.get(scope.path):
+            scope.stash = saved["number"]
+            self.state = restore(hint, json.loads(dumps(saved["state"])))
+        self.stash = Operation(self._stash)
+
+    async def _stash(self, state: T, *, keep: Iterable[Pending[Any]] = ()) -> None:
+        """Save `state` and the directory, and drop the fiber's finished steps except `keep`."""
+        current().check_can_save("a stash")
+        scope, text = self._scope, dumps(state)
+        restored = restore(self._hint, json.loads(text))
+        saved = {"number": scope.stash + 1, "state": json.loads(text)}
+        await scope.session.call(
+            "stash", {"fiber": scope.path, "keep": [step.name for step in keep], **saved}
+        )
+        scope.advance()
+        self.state = restored
+        # The retry of an enclosing step enters this fiber again in the same process.
+        self._stashes[scope.path] = saved
+        for path in list(self._stashes):
+            if path.startswith(f"{scope.path}/"):
+                self._stashes.pop(path, None)
+
+
+@overload
+def fiber(name: str, *, hint: Any = None) -> AbstractContextManager[Fiber[Any]]: ...
+@overload
+def fiber(name: str, initial: T, *, hint: Any = None) -> AbstractContextManager[Fiber[T]]: ...
+@contextmanager
+def fiber(name: str, initial: Any = None, *, hint: Any = None) -> Iterator[Fiber[Any]]:
+    """Put the steps of a `with` block under `name`.
+
+    A block that stashes must continue from `state`, because its earlier steps would run again.
+    The state is rebuilt as `hint`, by default the type of `initial`.
+    """
+    if hint is None:
+        hint = Any if initial is None or type(initial) is int else type(initial)
+    parent = current()
+    with parent.child(parent.claim(name)) as scope:
+        yield Fiber(scope, initial, hint)
+
+
+@contextmanager
+def cleanup(name: str = "cleanup") -> Iterator[None]:
+    """Open a fiber whose steps may run after a cancellation, for the agent's `grace` period."""
+    with fiber(name):
+        current().cleanup = True
+        yield
+
+
+@overload
+def parallel(  # type: ignore[overload-overlap]
+    function: Callable[[Item], Async[T]], items: Iterable[Item], *, limit: int = 16
+) -> Async[list[T]]: ...
+@overload
+def parallel(function: Callable[[Item], T], items: Iterable[Item], *, limit: int = 16) -> list[T]: ...
+def parallel(function: Callable[[Item], Any], items: Iterable[Item], *, limit: int = 16) -> Any:
+    """Call `function` on up to `limit` items at a time, each in a fiber named after the item.
+
+    Plain functions run in threads. For an async function, await the result. All calls run to their
+    end before the first error in item order is raised, so that a replay raises the same one.
+    """
+    if limit < 1:
+        raise ValueError(f"limit must be at least 1, got {limit}")
+    parent, label = current(), Signature(function).name
+    branches = [(parent.claim(labelled(label, digest(item))), item) for item in items]
+
+    async def run(path: str, item: Item) -> Any:
+        with parent.child(path):
+            return await call_user(lambda: function(item))
+
+    return (_in_tasks if is_async(function) else _in_threads)(run, branches, limit)
+
+
+def _in_threads(run: Callable[..., Async[Any]], branches: list[Any], limit: int) -> list[Any]:
+    from concurrent.futures import ThreadPoolExecutor
+
+    with ThreadPoolExecutor(limit) as pool:
+        futures = [pool.submit(copy_context().run, block, run(*branch)) for branch in branches]
+    return [future.result() for future in futures]
+
+
+async def _in_tasks(run: Callable[..., Async[Any]], branches: list[Any], limit: int) -> list[Any]:
+    import asyncio
+
+    slots = asyncio.Semaphore(limit)
+
+    async def limited(branch: Any) -> Any:
+        async with slots:
+            return await run(*branch)
+
+    tasks = [asyncio.create_task(limited(branch)) for branch in branches]
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return [task.result() for task in tasks]

@@ -1,0 +1,170 @@
+"""The `agent` decorator, and a program's run from its input to its result."""
+
+from __future__ import annotations
+
+import functools
+import io
+import os
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypedDict, overload
+
+from .._dual import Async, T, block, call_user, is_async
+from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe
+from .actions import Action, Plan
+from .scope import Scope, current, hosted_root
+from .session import Json, Session
+from .signature import Signature
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from .subagents import Budget, Child
+
+
+class Entry(NamedTuple):
+    """Code that an agent can run. `main` takes the input."""
+
+    module: str
+    main: Callable[[Any], Async[Any]]
+    asynchronous: bool
+    methods: Callable[[], Json | None]
+
+
+class Server(TypedDict, total=False):
+    """Overrides for `PRISM_API`, `PRISM_TOKEN` and `PRISM_NAMESPACE`."""
+
+    api: str
+    token: str
+    namespace: str
+
+
+class AgentInfo(NamedTuple):
+    """The agent as it was when this process started. `fence` counts its runs from 1."""
+
+    name: str
+    namespace: str
+    fence: int
+    input: Any
+    cancelled: bool
+    open_steps: list[Json]
+
+
+_ENTRIES: dict[str, Entry] = {}
+
+
+def register(name: str, entry: Entry) -> None:
+    """Let sub-agents find `entry` by name."""
+    known = _ENTRIES.get(name, entry).module
+    if known != entry.module:
+        raise UsageError(f"{known} and {entry.module} both define an agent {name}; rename one")
+    _ENTRIES[name] = entry
+
+
+def info() -> AgentInfo:
+    """Describe the running agent."""
+    return AgentInfo._make(map(current().session.started.get, AgentInfo._fields))
+
+
+class Agent(Generic[T]):
+    """A function that runs as an agent or sub-agent."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._function, self._signature = function, Signature(function)
+        self._entry = Entry(function.__module__, self._main, is_async(function), lambda: None)
+        register(self._signature.name, self._entry)
+        self.spawn = Action(self._spawn)
+
+    def run(self, external: str | None = None, **server: Unpack[Server]) -> T:
+        """Run the program, or in a sub-agent the code that it was spawned for.
+
+        `external` names an agent with `external: true`, which this process then runs with a token.
+        """
+        result: T = run_entry(self._entry, external, server)
+        return result
+
+    async def _main(self, input: Any) -> Any:
+        return await call_user(functools.partial(self._function, **self._signature.arguments(input)))
+
+    def _spawn(self, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Child[T]]:
+        """Start the function as a sub-agent."""
+        from .subagents import Child, plan_spawn
+
+        decode = functools.partial(self._signature.decode, "return")
+        entry = self._signature.name
+        return plan_spawn(
+            lambda full: Child(full, decode), name=name, entry=entry, input=input, budget=budget
+        )
+
+
+@overload
+def agent(function: Callable[..., Async[T]]) -> Agent[T]: ...
+@overload
+def agent(function: Callable[..., T]) -> Agent[T]: ...
+def agent(function: Callable[..., Any]) -> Agent[Any]:
+    """Define an agent. An object as input gives keyword arguments; another value gives the first."""
+    if isinstance(function, type):
+        raise TypeError(f"@prism.agent takes a function; derive {function.__name__} from prism.Actor")
+    return Agent(function)
+
+
+def run_entry(entry: Entry, external: str | None, server: Server) -> Any:
+    """Connect to Prism and run an entry to its end."""
+    if external is not None:
+        session = Session.remote(external, server.get("api"), server.get("token"), server.get("namespace"))
+        block(session.start(entry.methods()))
+        return _drive(entry, Scope(session))
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # Prism stops a waiting process with a signal, which would lose buffered output.
+        sys.stdout.reconfigure(line_buffering=True)
+    if name := os.environ.get("PRISM_AGENT_ENTRY"):
+        if name not in _ENTRIES:
+            raise UsageError(f"the program has no agent {name}; define or import it before calling run()")
+        entry = _ENTRIES[name]
+    root = hosted_root(entry.methods())
+    try:
+        result = _drive(entry, root)
+    except Cancelled:
+        sys.exit(0)
+    except (Exception, Stopped) as error:
+        sys.exit(f"prism: {error}")
+    if name:
+        sys.exit(0)  # The code after run() expects the parent's result.
+    return result
+
+
+def _drive(entry: Entry, root: Scope) -> Any:
+    if not entry.asynchronous:
+        return block(_conclude(entry, root))
+    import asyncio
+
+    return asyncio.run(_conclude(entry, root))
+
+
+async def _conclude(entry: Entry, root: Scope) -> Any:
+    session = root.session
+    try:
+        with root:
+            result = await entry.main(session.started["input"])
+        sys.stdout.flush()
+        await session.call("complete", {"result": result})
+        return result
+    except BaseException as error:
+        causes = _leaves(error)
+        if cancelled := next((cause for cause in causes if isinstance(cause, Cancelled)), None):
+            await session.call("complete", {})
+            raise cancelled from None
+        if isinstance(error, Exception):
+            if not session.external:
+                # Prism may stop the process as soon as it has failed.
+                sys.excepthook(type(error), error, error.__traceback__)
+            step = next((cause.step for cause in causes if isinstance(cause, StepFailed)), None)
+            await session.call("fail", {"message": describe(causes[0]), "step": step})
+        raise
+    finally:
+        session.ended = True
+
+
+def _leaves(error: BaseException) -> list[BaseException]:
+    """Flatten the exception groups that task groups raise."""
+    return [leaf for inner in getattr(error, "exceptions", ()) for leaf in _leaves(inner)] or [error]

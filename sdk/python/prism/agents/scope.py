@@ -1,0 +1,142 @@
+"""Names steps so that a replay finds them in whatever order parallel work runs.
+
+A name is `FIBER/LABEL:DIGEST@STASH#REPEAT`. The digest covers the arguments. Only identical calls
+are numbered, and they must come from one thread or task, which makes their order reproducible.
+Journals outlive SDK versions, so this format must not change.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable
+from contextvars import ContextVar, Token
+from typing import TYPE_CHECKING
+
+from .._dual import block
+from .._json import digest
+from ..errors import UsageError
+from .session import Json, Session
+
+if TYPE_CHECKING:
+    from .attempt import Attempt
+
+_ESCAPES = {code: f"%{code:02X}" for code in (*b"%/@#", *range(32), *range(127, 160))}
+_LABEL_BYTES_MAX = 80
+_CURRENT: ContextVar[Scope | None] = ContextVar("prism_scope", default=None)
+_naming = threading.Lock()
+_connecting = threading.Lock()
+_hosted: Scope | None = None
+
+# Frameworks that skip finished work on recovery add a function that selects a scope for each task.
+RESOLVERS: list[Callable[[Scope], Scope]] = []
+
+
+class Scope:
+    """A prefix of step names: the root, a fiber or the inside of a step. `with` makes it current."""
+
+    _token: Token[Scope | None]
+
+    def __init__(self, session: Session, path: str = "") -> None:
+        self.session, self.path = session, path
+        self.cleanup = False
+        self.attempt: Attempt | None = None
+        self.writer: str | None = None
+        self.stash = 0
+        self._calls: dict[tuple[str, str], tuple[int, object]] = {}
+
+    def __enter__(self) -> Scope:
+        self._token = _CURRENT.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _CURRENT.reset(self._token)
+
+    def child(self, path: str) -> Scope:
+        """Return the scope below a name that `claim` or `qualify` returned."""
+        child = Scope(self.session, path)
+        child.cleanup, child.attempt, child.writer = self.cleanup, self.attempt, self.writer
+        return child
+
+    def qualify(self, label: str) -> str:
+        """Return a full name. The stash number keeps it apart from open steps that survived a stash."""
+        name = label.translate(_ESCAPES)
+        if not 0 < len(name.encode()) <= _LABEL_BYTES_MAX:
+            name = labelled(name[:16], digest(label))
+        if self.stash:
+            name = f"{name}@{self.stash}"
+        return f"{self.path}/{name}" if self.path else name
+
+    def claim(self, label: str, inputs: str = "", *, ordered: bool = False) -> str:
+        """Name the next call. With `ordered`, the caller ensures that identical calls are sequential."""
+        caller = None if ordered else _caller()
+        with _naming:
+            count, first_caller = self._calls.get((label, inputs), (0, caller))
+            if first_caller is not caller:
+                raise ambiguous(label)
+            self._calls[label, inputs] = count + 1, caller
+        name = self.qualify(label)
+        return f"{name}#{count + 1}" if count else name
+
+    def request(self, label: str, inputs: object, name: str | None = None, *, ordered: bool = False) -> Json:
+        """Return the fields that identify a step. Prism parks the agent if a `name` gets other inputs."""
+        hashed = digest(inputs)
+        name = self.claim(name or labelled(label, hashed), hashed, ordered=ordered)
+        return {"name": name, "input": hashed, "stash": self.stash, "cleanup": self.cleanup}
+
+    def advance(self) -> None:
+        """Forget the calls that a stash has dropped."""
+        self.stash += 1
+        self._calls.clear()
+
+    def check_can_save(self, operation: str) -> None:
+        """Refuse an operation that would wait forever for the step that contains it."""
+        if self.writer:
+            raise UsageError(f"{operation} cannot save the directory inside step {self.writer}; move it out")
+
+
+def labelled(label: str, hashed: str) -> str:
+    """Join a label and the start of a digest."""
+    return f"{label}:{hashed[:12]}"
+
+
+def ambiguous(label: str) -> UsageError:
+    """Return the error for identical calls whose order a replay could change."""
+    return UsageError(
+        f"parallel tasks or threads make the same call {label}, so a replay could swap their results; "
+        "use prism.parallel, or give each its own `with prism.fiber(NAME)`"
+    )
+
+
+def _caller() -> object:
+    asyncio = sys.modules.get("asyncio")
+    # Another thread may still be importing asyncio.
+    if asyncio and hasattr(asyncio, "current_task") and asyncio._get_running_loop():
+        return asyncio.current_task()
+    thread = threading.current_thread()
+    # A pool reuses its threads for unrelated work, so such a thread proves no order.
+    return thread if _CURRENT.get() or thread is threading.main_thread() else object()
+
+
+def hosted_root(methods: Json | None = None) -> Scope:
+    """Return the root scope of the agent that Prism started this process for."""
+    global _hosted
+    with _connecting:
+        if _hosted is None or methods:
+            root = _hosted or Scope(Session.hosted())
+            block(root.session.start(methods))
+            _hosted = root
+        return _hosted
+
+
+def is_entered() -> bool:
+    """Return whether the calling code runs inside a scope."""
+    return _CURRENT.get() is not None
+
+
+def current() -> Scope:
+    """Return the scope of the calling code."""
+    scope = _CURRENT.get() or hosted_root()
+    for resolve in RESOLVERS:
+        scope = resolve(scope)
+    return scope

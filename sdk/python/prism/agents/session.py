@@ -1,0 +1,117 @@
+"""One run of an agent: sends its calls, and resends them until Prism answers."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import time
+from typing import Any, Protocol
+
+from .._dual import pause
+from .._json import dumps
+from ..errors import ApiError, Cancelled, StepFailed, StepTimeout, Stopped, UsageError
+from .transport import SocketTransport
+
+Json = dict[str, Any]
+FINISHED = ("COMPLETED", "FAILED", "CANCELLED")
+VALUE_BYTES_MAX = 16 << 20
+_BODY_BYTES_MAX = VALUE_BYTES_MAX + (1 << 20)
+_POLL_SECONDS_MIN = 0.2
+
+
+class Transport(Protocol):
+    address: str
+
+    async def post(self, path: str, body: bytes) -> tuple[int, bytes]: ...
+
+
+class Session:
+    """The connection of a program to its agent."""
+
+    def __init__(self, transport: Transport, prefix: str = "/v1/", query: str = "") -> None:
+        self._transport, self._prefix, self._query = transport, prefix, query
+        self.external = bool(query)
+        self.started: Json = {}
+        self.ended = False
+
+    @classmethod
+    def hosted(cls) -> Session:
+        """Connect a program that Prism started."""
+        if address := os.environ.get("PRISM_AGENT_SOCKET"):
+            return cls(SocketTransport(address))
+        raise UsageError("this code is not running in an agent; start it with `prismctl agent run`")
+
+    @classmethod
+    def remote(cls, name: str, api: str | None, token: str | None, namespace: str | None) -> Session:
+        """Connect the program of an external agent."""
+        from urllib.parse import quote
+
+        from .._gateway import GatewayTransport
+
+        namespace = namespace or os.environ.get("PRISM_NAMESPACE")
+        query = f"?namespace={quote(namespace, safe='')}&" if namespace else "?"
+        return cls(GatewayTransport(api, token), f"/api/v1/agents/{quote(name, safe='')}/", query)
+
+    async def start(self, methods: Json | None = None) -> None:
+        """Fetch the input and stashes. An external agent also replaces its previous process."""
+        self.started = await self.call("start", {"methods": methods})
+        if self.external:
+            self._query += f"fence={self.started['fence']}"
+
+    async def call(self, name: str, body: Json) -> Json:
+        """Send a call. All calls are idempotent, so an outage of any length only delays them."""
+        request, failures = dumps(body), 0
+        if len(request) > _BODY_BYTES_MAX:
+            raise ApiError(
+                "too_large", f"`{name}` has {len(request)} bytes; keep data above 16 MiB in a file"
+            )
+        path = self._prefix + name + self._query.rstrip("?&")
+        while True:
+            try:
+                status, content = await self._transport.post(path, request)
+            except OSError as error:
+                if failures == 20:
+                    print(f"prism: still trying to reach {self._transport.address}: {error}", file=sys.stderr)
+            else:
+                if status == 200:
+                    reply: Json = json.loads(content.decode())
+                    return reply
+                _raise_unless_transient(status, content)
+            await pause(0.01 * 2 ** min(failures, 6))
+            failures += 1
+
+    async def poll(self, name: str, body: Json, states: tuple[str, ...] = FINISHED) -> Json:
+        """Repeat a long poll until it returns a step in one of `states`."""
+        while True:
+            began = time.monotonic()
+            step = await self.call(name, body)
+            if step["state"] in states:
+                return step
+            await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
+
+
+def _raise_unless_transient(status: int, content: bytes) -> None:
+    try:
+        error = json.loads(content)
+        reason, message = error["reason"], error["message"]
+    except (ValueError, KeyError, TypeError):
+        if status in (429, 502, 503, 504):  # From a proxy in front of the server.
+            return
+        raise ApiError("internal", f"unexpected HTTP {status} response: {content[:200]!r}") from None
+    if reason == "cancelled":
+        raise Cancelled(message)
+    if reason in ("fenced", "input_changed"):
+        raise Stopped(message)
+    if not error.get("retryable"):
+        raise ApiError(reason, message)
+
+
+def result_of(step: Json) -> Any:
+    """Return the result of a finished step, or raise its error."""
+    if step["state"] == "COMPLETED":
+        return step.get("result")
+    code, message = step["error"]["code"], step["error"]["message"]
+    if step["state"] == "CANCELLED":
+        raise Cancelled(message)
+    raise (StepTimeout if code == "timeout" else StepFailed)(step["name"], code, message)

@@ -1,0 +1,57 @@
+"""Reads a function's parameters and hints without importing `inspect`."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, get_type_hints
+
+from .._dual import unwrap
+from .._json import restore
+from ..errors import UsageError
+
+
+class Signature:
+    """Converts a function's arguments and result from and to JSON."""
+
+    def __init__(self, function: Any, *, method: bool = False) -> None:
+        self._function = inner = unwrap(function)
+        self.name: str = getattr(inner, "__name__", type(inner).__name__)
+        code = getattr(inner, "__code__", None)
+        skipped = int(method or hasattr(function, "__self__"))
+        self._positional = code.co_varnames[skipped : code.co_argcount] if code else ()
+        self._hints: dict[str, Any] = {}
+
+    def hint(self, name: str) -> Any:
+        """Resolve one hint, since the others may name types that only a type checker imports."""
+        if name not in self._hints:
+            written = getattr(self._function, "__annotations__", {}).get(name, Any)
+            holder = SimpleNamespace(__annotations__={name: written})
+            try:
+                self._hints.update(get_type_hints(holder, getattr(self._function, "__globals__", {})))
+            except (NameError, TypeError) as error:
+                raise UsageError(f"cannot resolve the hint {written!r} of {self.name}: {error}") from None
+        return self._hints[name]
+
+    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Return the arguments by name, and any further positional ones under `*`."""
+        named = dict(zip(self._positional, args), **kwargs)
+        if len(args) > len(self._positional):
+            named["*"] = args[len(self._positional) :]
+        return named
+
+    def arguments(self, body: Any) -> dict[str, Any]:
+        """Decode an object as keyword arguments, and any other value as the first argument."""
+        if body is None:
+            return {}
+        if not isinstance(body, dict):
+            if not self._positional:
+                raise TypeError(f"{self.name} takes no input, got {body!r:.80}")
+            body = {self._positional[0]: body}
+        return {name: self.decode(name, value) for name, value in body.items()}
+
+    def decode(self, name: str, value: Any) -> Any:
+        """Convert a JSON value by the hint of a parameter, or of `return`."""
+        try:
+            return restore(self.hint(name), value)
+        except (TypeError, ValueError) as error:
+            raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None

@@ -1,0 +1,120 @@
+"""The `step` decorator, and the calls that belong inside a step."""
+
+from __future__ import annotations
+
+import functools
+import sys
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, overload
+
+from .._dual import Operation, block, is_async
+from ..errors import UsageError
+from .attempt import Attempt, run_step
+from .scope import Scope, current
+from .session import Json
+from .signature import Signature
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class StepPolicy(TypedDict, total=False):
+    """The options of `step` that Prism enforces."""
+
+    on_crash: Literal["park", "retry"]
+    max_attempts: int
+    writes: bool
+
+
+class StepOptions(StepPolicy, total=False):
+    """All options of `step`."""
+
+    name: str
+    ignore: Collection[str]
+    retry_on: tuple[type[Exception], ...]
+
+
+@overload
+def step(function: F, /, **options: Unpack[StepOptions]) -> F: ...
+@overload
+def step(**options: Unpack[StepOptions]) -> Callable[[F], F]: ...
+def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
+    """Record each call of a plain or async function, so that a replay returns its result.
+
+    The result passes through JSON and is rebuilt from the return hint, also on the first run.
+
+    Args:
+        on_crash: If the process dies during the step, `park` the agent (default) or `retry`.
+        max_attempts: Attempts before the agent parks. Default: 3.
+        retry_on: Exceptions that cause another attempt; others raise `StepFailed`. Default: all.
+        writes: Whether the step changes the agent's directory. Required only if it does so in
+            parallel with another step or inside one.
+        name: A fixed name. Other arguments then park the agent instead of starting a new step.
+        ignore: Parameters that do not identify the step, such as a client or `self`.
+    """
+    if unknown := options.keys() - StepOptions.__annotations__.keys():
+        raise TypeError(f"step() has no option {min(unknown)!r}")
+    if function is None:
+        return functools.partial(step, **options)
+    if not callable(function) or isinstance(function, functools.partial):
+        raise TypeError(f"step() takes a function and keyword options, got {function!r}")
+    signature, asynchronous = Signature(function), is_async(function)
+    name, ignore = options.pop("name", None), options.pop("ignore", ())
+    retry_on = options.pop("retry_on", (Exception,))
+
+    async def run(scope: Scope, request: Json, body: Callable[[], Any]) -> Any:
+        signature.hint("return")  # A bad hint must fail before the effect.
+        result = await run_step(scope, request, body, lambda error: isinstance(error, retry_on))
+        return signature.decode("return", result)
+
+    # Not `async def`: the calling task names the step, before `gather` or `wait_for` moves it to another.
+    @functools.wraps(function)
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        scope, inputs = current(), signature.bind(args, kwargs)
+        for parameter in ignore:
+            inputs.pop(parameter, None)
+        try:
+            request = scope.request(signature.name, inputs, name)
+        except (TypeError, ValueError) as error:
+            advice = "list the parameter in `ignore` if it does not identify the step"
+            raise UsageError(f"invalid argument of step {signature.name}: {error}; {advice}") from None
+        request.update(options)
+        work = run(scope, request, lambda: function(*args, **kwargs))
+        return work if asynchronous else block(work)
+
+    if asynchronous and sys.version_info >= (3, 12):
+        import inspect
+
+        inspect.markcoroutinefunction(wrapper)
+    return wrapper
+
+
+def current_step() -> Attempt:
+    """Return the attempt of the step that the calling code runs in."""
+    if attempt := current().attempt:
+        return attempt
+    raise UsageError("no step is running; move this call into a function with @prism.step")
+
+
+def report_usage(*, tokens: int = 0, cost: float = 0) -> None:
+    """Charge the agent's budget when the current attempt ends, even if it fails."""
+    if tokens < 0 or not 0 <= cost < float("inf"):
+        raise UsageError(f"usage must be finite and not negative, got tokens={tokens} and cost={cost}")
+    attempt = current_step()
+    attempt.tokens += int(tokens)
+    attempt.cost += float(cost)
+
+
+@Operation
+async def stream(text: str) -> None:
+    """Append to the current step's live output, one call at a time. External agents have no streams."""
+    attempt, session = current_step(), current().session
+    if session.external:
+        raise UsageError("an external agent cannot stream; print the text instead")
+    offset = attempt.streamed_bytes
+    attempt.streamed_bytes += len(text.encode())
+    await session.call(
+        "stream", {"step": attempt.name, "attempt": attempt.number, "offset": offset, "text": text}
+    )

@@ -1,0 +1,52 @@
+"""Exceptions of the SDK."""
+
+
+class PrismError(Exception):
+    """Base class of the errors that a program may handle."""
+
+
+class UsageError(PrismError):
+    """The program uses the SDK in a way that cannot work or cannot be replayed."""
+
+
+class ApiError(PrismError):
+    """Prism refused a request. `reason` is machine-readable, such as `mailbox_full`."""
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(reason, message)
+        self.reason, self.message = reason, message
+
+    def __str__(self) -> str:
+        return f"{self.message} ({self.reason})"
+
+
+class StepFailed(PrismError):
+    """The journal records an error for a step. Every replay raises it again."""
+
+    def __init__(self, step: str, code: str, message: str) -> None:
+        super().__init__(step, code, message)
+        self.step, self.code, self.message = step, code, message
+
+    def __str__(self) -> str:
+        return f"step {self.step} failed: {self.message}"
+
+
+class StepTimeout(StepFailed):
+    """A `receive`, `call` or `watch_key` reached its timeout."""
+
+
+class PermanentError(PrismError):
+    """Raise this in a step to fail it without another attempt. The caller gets `StepFailed`."""
+
+
+class Cancelled(BaseException):
+    """The agent was cancelled. Only steps inside `with prism.cleanup()` can still run."""
+
+
+class Stopped(BaseException):
+    """This process must exit, because another replaced it or the agent was parked."""
+
+
+def describe(error: BaseException) -> str:
+    """Return an exception's type and message, bounded and valid as UTF-8."""
+    return f"{type(error).__name__}: {error}"[:4096].encode(errors="replace").decode()

@@ -1,0 +1,175 @@
+"""Records a Pydantic AI agent's model requests and tool calls as steps. Needs `pydantic-ai-slim`.
+
+    assistant = Agent(model, name="assistant", capabilities=[PrismDurability()])
+
+A tool sets its own policy with `metadata={"prism": {"on_crash": "retry"}}`. With `{"prism": False}`
+it runs outside a step, so that it can wait for `prism.approval` without a process.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable
+from typing import Any, Literal
+
+from pydantic_ai import AgentRunResult, RunContext
+from pydantic_ai.durable_exec import (
+    JSON_CODEC,
+    BaseDurabilityCapability,
+    CapabilityOperationId,
+    DurabilityEngineSpec,
+    DurableOperationId,
+    EventStreamHandlerId,
+    JournalCallableOperationBackend,
+    ModelCompactMessagesId,
+    ModelRequestId,
+    RoleBasedOperationConfig,
+    ToolsetCallToolId,
+    is_non_retryable,
+    record_durable_unit,
+    replay_scope,
+)
+from pydantic_ai.messages import ModelResponse, ToolCallPart, UserPromptPart
+from pydantic_core import to_jsonable_python
+
+from ._json import digest
+from .agents.attempt import run_step
+from .agents.scope import ambiguous, current, is_entered, labelled
+from .agents.steps import StepPolicy, current_step, report_usage
+from .agents.work import sleep
+from .errors import Cancelled, PermanentError, Stopped
+
+__all__ = ["PrismDurability"]
+
+_RETRY: StepPolicy = {"on_crash": "retry"}
+_active_runs: set[tuple[object, str]] = set()
+
+
+class PrismDurability(BaseDurabilityCapability[Any]):
+    """Makes runs durable and charges their tokens to the budget. It has no effect outside an agent.
+
+    After a crash, a model request in progress is retried and a tool call in progress parks the
+    agent. `model_policy` and `tool_policy` change that. Other options go to the base class.
+    """
+
+    engine_spec = DurabilityEngineSpec(
+        engine_name="Prism",
+        durable_unit_noun="step",
+        durable_container_noun="agent",
+        codec=JSON_CODEC,
+        serialization_failure=PermanentError,
+        unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
+        tool_config_key="prism",
+        cancellation_error_types=(Cancelled,),
+        nondeterminism_error_types=(Stopped,),
+    )
+
+    def __init__(
+        self, *, model_policy: StepPolicy | None = None, tool_policy: StepPolicy | None = None, **options: Any
+    ) -> None:
+        super().__init__(**options)
+        self._model_policy: StepPolicy = {**_RETRY, "writes": False, **(model_policy or {})}
+        self._tool_policy: StepPolicy = tool_policy or {}
+
+    @property
+    def in_durable_context(self) -> bool:
+        return is_entered() or "PRISM_AGENT_SOCKET" in os.environ
+
+    def get_durable_operation_backend(self) -> _StepBackend:
+        config = RoleBasedOperationConfig(
+            model=self._model_policy,
+            event=_RETRY,
+            capability=self._tool_policy,
+            tool=self._tool_policy,
+            resolve_tool=self._policy_of_tool,
+        )
+        return _StepBackend(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+
+    def _policy_of_tool(
+        self, operation: DurableOperationId, tool: Any, _: str
+    ) -> StepPolicy | Literal[False]:
+        own: StepPolicy | Literal[False] = ((tool and tool.tool_def.metadata) or {}).get("prism", {})
+        if own is False:
+            return False
+        # Listing tools and validating arguments have no effects.
+        return {**self._tool_policy, **own} if isinstance(operation, ToolsetCallToolId) else _RETRY
+
+    async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> AgentRunResult[Any]:
+        """Put the run in a fiber that is named after its prompts."""
+        if not self.in_durable_context:
+            return await super().wrap_run(ctx, handler=handler)
+        parts = [part for message in ctx.messages for part in message.parts]
+        prompts = [ctx.prompt, *(part.content for part in parts if isinstance(part, UserPromptPart))]
+        scope = current()
+        label = labelled(self.name, digest(to_jsonable_python(prompts, bytes_mode="base64")))
+        # The library starts a task for each run, so only an overlap shows that two runs are parallel.
+        if (scope, label) in _active_runs:
+            raise ambiguous(label)
+        _active_runs.add((scope, label))
+        try:
+            with scope.child(scope.claim(label, ordered=True)), replay_scope():
+                return await super().wrap_run(ctx, handler=handler)
+        finally:
+            _active_runs.remove((scope, label))
+
+    async def wrap_tool_execute(self, ctx: RunContext[Any], *, call: ToolCallPart, **options: Any) -> Any:
+        """Put each tool call in a fiber, because the calls of one response run in parallel."""
+        if not self.in_durable_context:
+            return await super().wrap_tool_execute(ctx, call=call, **options)
+        scope = current()
+        label = labelled(call.tool_name, digest([ctx.run_step, call.tool_call_id, call.args]))
+        with scope.child(scope.claim(label, ordered=True)):
+            return await super().wrap_tool_execute(ctx, call=call, **options)
+
+    async def durable_sleep(self, seconds: float) -> None:
+        scope = current()
+        with scope.child(scope.claim("delay", ordered=True)):
+            await sleep.aio(max(seconds, 0))
+
+
+class _StepBackend(JournalCallableOperationBackend[StepPolicy]):
+    def execution_attempt(self) -> int:
+        return current_step().number
+
+    async def execute(
+        self,
+        *,
+        operation_id: DurableOperationId,
+        name: str,
+        body: Callable[[], Awaitable[object]],
+        cache_key: tuple[object, ...],
+        config: StepPolicy,
+    ) -> object:
+        executed = False
+
+        async def run() -> object:
+            nonlocal executed
+            executed = True
+            payload = await body()
+            if isinstance(operation_id, (ModelRequestId, ModelCompactMessagesId)):
+                _charge(payload)
+            return payload
+
+        scope = current()
+        label = "tool" if isinstance(operation_id, ToolsetCallToolId) else name.rpartition("__")[2]
+        request = scope.request(label, [name, _identity(operation_id, cache_key)], ordered=True)
+        result = await run_step(scope, {**request, **config}, run, lambda error: not is_non_retryable(error))
+        record_durable_unit(executed=executed)
+        return result
+
+
+def _identity(operation: DurableOperationId, key: tuple[Any, ...]) -> list[object]:
+    """Select the inputs that tell parallel operations apart. Messages have timestamps, so they cannot."""
+    identity: list[object] = [
+        (part.run_step, part.tool_call_id) for part in key if isinstance(part, RunContext)
+    ]
+    if isinstance(operation, EventStreamHandlerId):
+        identity += [getattr(key[0], field, None) for field in ("event_kind", "tool_call_id")]
+    if isinstance(operation, CapabilityOperationId):
+        identity.append({name: value for name, value in key[1].items() if isinstance(value, (str, int))})
+    return identity
+
+
+def _charge(payload: Any) -> None:
+    usage = JSON_CODEC.load(ModelResponse, payload.get("response", payload)).usage
+    report_usage(tokens=usage.total_tokens, cost=float(usage.cost or 0))

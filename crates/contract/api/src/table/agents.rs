@@ -25,6 +25,11 @@ pub(super) const ROUTES: &[Route] = &[
         OWNER,
         ORDER,
         param(
+            "search",
+            ParamKind::Text,
+            "Filter by part of the name, or by ID",
+        ),
+        param(
             "parent",
             ParamKind::Text,
             "Only the direct sub-agents of this agent",

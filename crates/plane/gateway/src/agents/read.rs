@@ -31,6 +31,13 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
         Some(text) => Some(resolve(app, request, text).await?.id),
         None => None,
     };
+    let search = request
+        .query
+        .text("search")
+        .unwrap_or_default()
+        .trim()
+        .to_lowercase();
+    let searched_id: Option<AgentId> = search.parse().ok();
     let select = |s: &State| {
         let mut all: Box<dyn DoubleEndedIterator<Item = &Arc<AgentRecord>> + '_> = match parent {
             Some(parent) => Box::new(Vec::from_iter(s.agents().children(parent)).into_iter()),
@@ -47,6 +54,7 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                     agent.id < after
                 }
             }) && request.query.takes_state(agent.state().as_str())
+                && (agent.name.as_str().contains(&search) || searched_id == Some(agent.id))
                 && filter.takes_owner(s, agent.id.0)
                 && s.agent_program(agent)
                     .is_some_and(|program| filter.takes(&program.instance.labels, &agent.namespace))

@@ -21,9 +21,14 @@ pub(super) fn prepare(form: &mut SpecForm) -> Result<SpecRequest, Problem> {
         ));
     }
     // Jobs can have `services` too, so the keys of Compose come last.
-    let keys = ["job", "sweep", "sandbox", "workload", "services", "include"];
+    let keys = [
+        "job", "sweep", "sandbox", "workload", "agent", "services", "include",
+    ];
     match keys.into_iter().find(|key| form.has_key(key)) {
         Some("workload") => workload(form),
+        Some("agent") => Err(Problem::new(
+            "the dashboard cannot start agents; use prismctl agent run",
+        )),
         Some("services" | "include") => compose::prepare(form),
         _ => match parse_file(SPEC_NAME, form.text.as_bytes())? {
             Document::Job(draft) | Document::Sweep(draft) => job(form, draft),

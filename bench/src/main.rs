@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod agent_step;
 mod beside_parallel;
 mod beside_xargs;
 mod burst;
@@ -66,6 +67,11 @@ struct Bench {
 }
 
 const BENCHES: &[Bench] = &[
+    Bench {
+        name: "agent-step",
+        about: "latency and throughput of durable steps, compared with Restate; wake time and memory of sleeping agents",
+        run: agent_step::run,
+    },
     Bench {
         name: "beside-parallel",
         about: "a project sweep with packages, data and outputs, compared with GNU parallel",

@@ -15,6 +15,11 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 
 /// The supervisor of a node's directory, and everything beneath it.
 pub fn of_node(data_dir: &Path) -> Vec<u32> {
+    with_descendants(|pid| supervises(pid, data_dir))
+}
+
+/// The matching processes and their descendants.
+pub fn with_descendants(is_root: impl Fn(u32) -> bool) -> Vec<u32> {
     let parents: Vec<(u32, u32)> = pids()
         .into_iter()
         .filter_map(|p| Some((p, parent(p)?)))
@@ -22,7 +27,7 @@ pub fn of_node(data_dir: &Path) -> Vec<u32> {
     let mut found: BTreeSet<u32> = parents
         .iter()
         .map(|(pid, _)| *pid)
-        .filter(|pid| supervises(*pid, data_dir))
+        .filter(|pid| is_root(*pid))
         .collect();
     loop {
         let before = found.len();

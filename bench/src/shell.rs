@@ -86,11 +86,16 @@ impl Shell {
             ),
             "grep -q 'prismd is ready' log",
         )?;
-        let pid = self.daemons.last().context("prismd did not start")?.id();
+        let pid = self.last_pid()?;
         let log = std::fs::read_to_string(self.home().join("log"))?;
         let (api, _) = servers::places(&log).context("prismd did not print its address")?;
         let token = servers::token_of(self.home()).context("prismd wrote no token")?;
         Ok((Client::new(&api, Some(&token), servers::WAIT)?, pid))
+    }
+
+    /// The PID of the daemon that was started last.
+    pub fn last_pid(&self) -> Result<u32> {
+        Ok(self.daemons.last().context("no daemon was started")?.id())
     }
 
     /// Starts what runs until this is dropped, and waits for `ready` to succeed.

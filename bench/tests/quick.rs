@@ -63,6 +63,22 @@ pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value
 }
 
 #[test]
+fn agent_step() {
+    let metrics = &check("agent-step", &[], &[])["metrics"];
+    let many = &metrics["many_agents"];
+    assert_eq!(many["prism"]["steps"], 100, "{metrics}");
+    assert!(
+        many["restate"]["steps"] == 100 || metrics["skipped"]["restate"].is_string(),
+        "{metrics}"
+    );
+    assert!(metrics["wake"]["delivered_p50_ms"].is_number(), "{metrics}");
+    for kind in ["external", "sandboxed"] {
+        let memory = &metrics["sleeping"][kind]["kib_per_agent"];
+        assert!(memory.is_number(), "{metrics}");
+    }
+}
+
+#[test]
 fn task_overhead() {
     check(
         "task-overhead",

@@ -1,0 +1,111 @@
+//! Measures how much `prismd`'s resident memory grows for each agent in a 30-day sleep.
+//!
+//! Starting 100,000 processes is slow, so that count uses external agents. A smaller count of sandboxed agents shows what a run
+//! leaves behind. `PRISM_BENCH_SLEEPERS` overrides both counts.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use prism_api::Op;
+use prism_client::RawRequest;
+use serde_json::{Value, json};
+
+use super::prism::AgentNode;
+use crate::Scale;
+use crate::procs::rss_kib;
+use crate::stats::{per_s, ratio, round};
+
+const CONCURRENCY: usize = 32;
+
+#[derive(Clone, Copy)]
+enum SleeperKind {
+    External,
+    Sandboxed,
+}
+
+pub async fn measure(scale: Scale) -> Result<Value> {
+    let [external, sandboxed] = match std::env::var("PRISM_BENCH_SLEEPERS") {
+        Ok(count) => {
+            [count
+                .parse::<u64>()
+                .context("PRISM_BENCH_SLEEPERS must be a number")?; 2]
+        }
+        Err(_) => scale.pick([100_000, 5_000], [200, 10]),
+    };
+    Ok(json!({
+        "external": growth(SleeperKind::External, external, scale).await?,
+        "sandboxed": growth(SleeperKind::Sandboxed, sandboxed, scale).await?,
+    }))
+}
+
+/// Uses a new server, because memory that earlier work freed would hide growth.
+async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
+    let method = match kind {
+        SleeperKind::External => "external agents, each started and put to sleep over HTTP",
+        SleeperKind::Sandboxed => {
+            "sandboxed agents, each suspended while curl waited in a sleep step"
+        }
+    };
+    eprintln!("{agents} {method}");
+    let node = AgentNode::start()?;
+    let settle = Duration::from_secs(scale.pick(5, 0));
+    // The first agents also pay for code pages, threads and connections.
+    let warm_up = (agents / 5).min(1_000);
+    add_sleepers(&node, kind, 0..warm_up).await?;
+    tokio::time::sleep(settle).await;
+    let (before, began) = (rss_kib(node.pid) as f64, Instant::now());
+    add_sleepers(&node, kind, warm_up..warm_up + agents).await?;
+    let rate = per_s(agents, began.elapsed());
+    tokio::time::sleep(settle).await;
+    let after = rss_kib(node.pid) as f64;
+    ensure!(after > 0.0, "prismd has exited");
+    Ok(json!({
+        "method": method,
+        "agents": agents,
+        "warm_up_agents": warm_up,
+        "agents_per_s": rate,
+        "rss_before_mib": round(before / 1024.0),
+        "rss_after_mib": round(after / 1024.0),
+        "kib_per_agent": ratio(after - before, agents as f64),
+    }))
+}
+
+async fn add_sleepers(node: &AgentNode, kind: SleeperKind, numbers: Range<u64>) -> Result<()> {
+    stream::iter(numbers)
+        .map(|number| add_sleeper(node, kind, format!("sleeper-{number}")))
+        .buffer_unordered(CONCURRENCY)
+        .try_collect()
+        .await
+}
+
+async fn add_sleeper(node: &AgentNode, kind: SleeperKind, name: String) -> Result<()> {
+    let mut sleep = json!({"name": "month", "sleep": {"for": "30d"}});
+    match kind {
+        SleeperKind::External => {
+            node.create(&name, json!({"external": true})).await?;
+            let start = RawRequest::new(Op::AgentStart).at(&name).json(&json!({}));
+            let run = node.client.ask(start).await?;
+            sleep["wait"] = json!(false);
+            let request = RawRequest::new(Op::AgentStep)
+                .at(&name)
+                .query("fence", &run["fence"])
+                .json(&sleep);
+            let step = node.client.ask(request).await?;
+            ensure!(
+                step["state"] == "WAITING",
+                "agent {name} is not sleeping: {step}"
+            );
+            Ok(())
+        }
+        SleeperKind::Sandboxed => {
+            let script = format!(
+                "exec curl -fsS --unix-socket \"$PRISM_AGENT_SOCKET\" -d '{sleep}' localhost/v1/step"
+            );
+            let spec = json!({"command": ["/bin/sh", "-c", script], "idle_after": "100ms", "resources": {"memory": "32Mi"}});
+            node.create(&name, spec).await?;
+            node.wait_without_process(&name, "WAITING").await
+        }
+    }
+}

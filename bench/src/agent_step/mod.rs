@@ -1,0 +1,118 @@
+//! `agent-step`: latency and throughput of empty durable steps, compared with Restate. Also the time to wake an agent, and the
+//! memory of sleeping agents.
+//!
+//! Both sides use the system's Python, their own SDK, the same disk and their default durability. They take turns after one
+//! warm-up turn each. The programs time their own steps, so process start is excluded.
+//!
+//! Restate needs root and `scripts/setup-test-host --restate`. Otherwise its metrics are `null`, with a reason under `skipped`.
+
+mod memory;
+mod prism;
+mod restate;
+mod samples;
+mod wake;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::Scale;
+use crate::shell::Shell;
+use crate::stats::{block_on, ratio};
+use prism::AgentNode;
+use restate::RestatePeer;
+use samples::StepSamples;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub fn run(scale: Scale) -> Result<Value> {
+    let mut metrics = json!({"quick": scale.quick, "skipped": {}});
+    let mut shell = Shell::new()?;
+    // Restate starts before the runtime, whose threads must inherit its network namespace.
+    let restate = match RestatePeer::missing_requirement(&shell) {
+        None => Some(RestatePeer::start(&mut shell)?),
+        Some(reason) => {
+            eprintln!("skipping restate: {reason}");
+            metrics["skipped"]["restate"] = json!(reason);
+            None
+        }
+    };
+    block_on(async {
+        let node = AgentNode::start()?;
+        if let Some(restate) = &restate {
+            metrics["restate"] = restate.deploy().await?;
+        }
+        let sizes = scale.pick([(1, 1_000), (64, 100)], [(1, 50), (4, 25)]);
+        for (key, (agents, steps)) in ["one_agent", "many_agents"].into_iter().zip(sizes) {
+            eprintln!("steps, {agents} at a time");
+            metrics[key] = compare(&node, restate.as_ref(), agents, steps, scale).await?;
+        }
+        drop(shell);
+        metrics["wake"] = wake::measure(&node, scale.pick(30, 2)).await?;
+        drop(node);
+        metrics["sleeping"] = memory::measure(scale).await?;
+        Ok(metrics)
+    })
+}
+
+/// Runs `steps` sequential steps per turn in each of `agents` concurrent agents. A speedup above 1 favours Prism.
+async fn compare(
+    node: &AgentNode,
+    restate: Option<&RestatePeer>,
+    agents: usize,
+    steps: u64,
+    scale: Scale,
+) -> Result<Value> {
+    let turns: u64 = scale.pick(5, 1);
+    let names: Vec<String> = (0..agents).map(|n| format!("steps-{agents}-{n}")).collect();
+    for name in &names {
+        node.start_python(name, "never").await?;
+    }
+    let [mut ours, mut theirs] = <[StepSamples; 2]>::default();
+    for turn in 0..=turns {
+        let calls = names.iter().map(|name| node.run_steps(name, steps));
+        ours.measure(&node.processes(), calls)
+            .await
+            .context("cannot measure Prism")?;
+        if let Some(restate) = restate {
+            let calls = (0..agents).map(|agent| restate.run_steps(agent, steps));
+            theirs
+                .measure(&restate.processes(), calls)
+                .await
+                .context("cannot measure Restate")?;
+        }
+        if turn == 0 {
+            [ours, theirs] = <[StepSamples; 2]>::default();
+        }
+    }
+    let expected = (turns + 1) * steps;
+    for name in &names {
+        let recorded = node.recorded_steps(name).await?;
+        ensure!(
+            recorded == expected,
+            "Prism recorded {recorded} of the {expected} steps of {name}"
+        );
+        node.cancel(name).await?;
+    }
+    if let Some(restate) = restate {
+        let (journals, expected) = (
+            restate.journals_with(steps).await?,
+            (turns + 1) * agents as u64,
+        );
+        ensure!(
+            journals == expected,
+            "Restate recorded {journals} of {expected} journals with {steps} steps"
+        );
+    }
+    let (ours, theirs) = (ours.summary(), json!(restate.map(|_| theirs.summary())));
+    let divide = |a: &Value, b: &Value, key: &str| ratio(a[key].as_f64()?, b[key].as_f64()?);
+    Ok(json!({
+        "agents": agents,
+        "prism": ours,
+        "restate": theirs,
+        "p50_speedup": divide(&theirs, &ours, "p50_ms"),
+        "p99_speedup": divide(&theirs, &ours, "p99_ms"),
+        "throughput_speedup": divide(&ours, &theirs, "steps_per_s"),
+    }))
+}

@@ -1,0 +1,116 @@
+//! Runs sandboxed agents on a `prismd` process, through the HTTP API.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use prism_api::Op;
+use prism_client::{Client, RawRequest};
+use serde_json::{Value, json};
+
+use super::TIMEOUT;
+use super::samples::ProcessGroups;
+use crate::procs;
+use crate::shell::Shell;
+
+/// A single node that runs until it is dropped.
+pub struct AgentNode {
+    pub client: Client,
+    pub pid: u32,
+    shell: Shell,
+}
+
+impl AgentNode {
+    pub fn start() -> Result<Self> {
+        let mut shell = Shell::new()?;
+        let (client, pid) = shell.start_prismd("")?;
+        Ok(Self { client, pid, shell })
+    }
+
+    pub fn processes(&self) -> ProcessGroups {
+        let sandboxes = procs::of_node(&self.shell.home().join("data"));
+        vec![("server", vec![self.pid]), ("programs", sandboxes)]
+    }
+
+    pub async fn create(&self, name: &str, mut spec: Value) -> Result<()> {
+        spec["agent"] = json!(name);
+        self.client
+            .ask(RawRequest::new(Op::AgentPut).at(name).json(&spec))
+            .await?;
+        Ok(())
+    }
+
+    /// Starts `prism_agent.py`.
+    pub async fn start_python(&self, name: &str, idle_after: &str) -> Result<()> {
+        let command = ["/usr/bin/python3", "-c", include_str!("prism_agent.py")];
+        let spec =
+            json!({"command": command, "idle_after": idle_after, "resources": {"memory": "64Mi"}});
+        self.create(name, spec).await
+    }
+
+    /// Calls a method of the agent and waits for its result.
+    pub async fn call(&self, name: &str, method: &str, body: Value) -> Result<Value> {
+        let request = RawRequest::new(Op::AgentCallCreate)
+            .at(name)
+            .json(&json!({"method": method, "body": body}));
+        let mut call = self.client.ask(request.waiting(TIMEOUT)).await?;
+        ensure!(
+            call["state"] == "COMPLETED",
+            "agent {name} did not answer {method}: {call}"
+        );
+        Ok(call["result"].take())
+    }
+
+    pub async fn run_steps(&self, name: &str, steps: u64) -> Result<Vec<u64>> {
+        let times = self.call(name, "run_steps", json!(steps)).await?;
+        Ok(serde_json::from_value(times)?)
+    }
+
+    /// Counts the completed local steps in the agent's journal.
+    pub async fn recorded_steps(&self, name: &str) -> Result<u64> {
+        let (mut count, mut cursor) = (0, None::<String>);
+        loop {
+            let request = RawRequest::new(Op::AgentSteps)
+                .at(name)
+                .query("limit", 500)
+                .maybe("cursor", cursor);
+            let page = self.client.ask(request).await?;
+            let steps = page["items"].as_array().context("the page has no items")?;
+            count += steps
+                .iter()
+                .filter(|step| step["kind"] == "local" && step["state"] == "COMPLETED")
+                .count() as u64;
+            cursor = page["next"].as_str().map(str::to_owned);
+            if cursor.is_none() {
+                return Ok(count);
+            }
+        }
+    }
+
+    pub async fn cancel(&self, name: &str) -> Result<()> {
+        self.client
+            .ask(RawRequest::new(Op::AgentCancel).at(name))
+            .await?;
+        self.wait_without_process(name, "CANCELLED").await
+    }
+
+    /// Waits until the agent is in `state` and its process has exited.
+    pub async fn wait_without_process(&self, name: &str, state: &str) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            let agent = self
+                .client
+                .ask(RawRequest::new(Op::AgentGet).at(name))
+                .await?;
+            if agent["state"] == state && agent["instance"].is_null() {
+                return Ok(());
+            }
+            ensure!(
+                began.elapsed() < TIMEOUT
+                    && agent["state"] != "PARKED"
+                    && agent["state"] != "FAILED",
+                "agent {name} did not become {state}: {agent}"
+            );
+            tokio::time::sleep(Duration::from_millis(20).max(began.elapsed() / 2)).await;
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Runs steps on a Restate server and its Python SDK, in a network namespace that has only loopback.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use http_body_util::BodyExt;
+use hyper::Request;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use serde_json::{Value, json};
+
+use super::TIMEOUT;
+use super::samples::ProcessGroups;
+use crate::procs;
+use crate::shell::Shell;
+
+const PROGRAMS: &str = "/opt/prism-test/restate/bin";
+/// The default addresses. They are always free in the benchmark's network namespace.
+const INGRESS: &str = "http://127.0.0.1:8080";
+const ADMIN: &str = "http://127.0.0.1:9070";
+const FIRST_WORKER_PORT: usize = 9080;
+/// This serves the SDK faster than Hypercorn does.
+const ASGI_SERVER: &str = "granian --interface asginl --http 2 --loop uvloop";
+
+/// A server and its workers, which run until their shell is dropped.
+pub struct RestatePeer {
+    client: Client<HttpConnector, String>,
+    server: u32,
+    workers: Vec<u32>,
+}
+
+impl RestatePeer {
+    /// The reason why this host cannot run Restate, if there is one.
+    pub fn missing_requirement(shell: &Shell) -> Option<&'static str> {
+        if !Path::new(PROGRAMS).join("restate-server").exists() {
+            return Some("not installed; run `sudo scripts/setup-test-host --restate`");
+        }
+        shell
+            .time("unshare --net ip link set lo up")
+            .is_err()
+            .then_some("cannot create a network namespace; that needs root, unshare and ip")
+    }
+
+    /// Moves the caller to a new network namespace, and starts the server and one worker per CPU there.
+    pub fn start(shell: &mut Shell) -> Result<Self> {
+        let cpus = std::thread::available_parallelism()?.get();
+        shell.isolate_network()?;
+        shell.daemon(
+            &format!(
+                "env DO_NOT_TRACK=1 RESTATE_LOG_FILTER=warn {PROGRAMS}/restate-server \
+                 --bind-ip 127.0.0.1 --advertised-host 127.0.0.1 --listen-mode tcp --base-dir restate-data"
+            ),
+            &format!("curl -f -m 5 {ADMIN}/health && curl -f -m 5 {INGRESS}/restate/health"),
+        )?;
+        let server = shell.last_pid()?;
+        std::fs::write(
+            shell.home().join("service.py"),
+            include_str!("restate_service.py"),
+        )?;
+        // Each worker is its own deployment. On a shared port, one HTTP/2 connection would take all invocations to one worker.
+        let mut workers = Vec::new();
+        for worker in 0..cpus {
+            let port = FIRST_WORKER_PORT + worker;
+            shell.daemon(
+                &format!(
+                    "env SERVICE=steps{worker} {PROGRAMS}/{ASGI_SERVER} --port {port} service:app"
+                ),
+                &format!("curl -f -m 5 --http2-prior-knowledge 127.0.0.1:{port}/health"),
+            )?;
+            workers.push(shell.last_pid()?);
+        }
+        let client = Client::builder(TokioExecutor::new()).build_http();
+        Ok(Self {
+            client,
+            server,
+            workers,
+        })
+    }
+
+    /// Registers the workers, and describes the setup.
+    pub async fn deploy(&self) -> Result<Value> {
+        let server = self.request(&format!("{ADMIN}/version"), None).await?;
+        let mut setup = json!({"version": server["version"], "asgi_server": ASGI_SERVER, "workers": self.workers.len()});
+        for worker in 0..self.workers.len() {
+            let body = json!({"uri": format!("http://127.0.0.1:{}", FIRST_WORKER_PORT + worker)});
+            let mut deployment = self
+                .request(&format!("{ADMIN}/deployments"), Some(body))
+                .await?;
+            setup["sdk"] = deployment["sdk_version"].take();
+        }
+        Ok(setup)
+    }
+
+    pub fn processes(&self) -> ProcessGroups {
+        let workers = procs::with_descendants(|pid| self.workers.contains(&pid));
+        vec![("server", vec![self.server]), ("programs", workers)]
+    }
+
+    pub async fn run_steps(&self, agent: usize, steps: u64) -> Result<Vec<u64>> {
+        let url = format!("{INGRESS}/steps{}/run_steps", agent % self.workers.len());
+        Ok(serde_json::from_value(
+            self.request(&url, Some(json!(steps))).await?,
+        )?)
+    }
+
+    /// Counts the journals that hold exactly this many step results.
+    pub async fn journals_with(&self, steps: u64) -> Result<u64> {
+        let query = format!(
+            "SELECT count(*) AS journals FROM \
+             (SELECT id FROM sys_journal WHERE entry_type = 'Notification: Run' GROUP BY id HAVING count(*) = {steps})"
+        );
+        let reply = self
+            .request(&format!("{ADMIN}/query"), Some(json!({"query": query})))
+            .await?;
+        reply["rows"][0]["journals"]
+            .as_u64()
+            .with_context(|| format!("Restate returned no count: {reply}"))
+    }
+
+    async fn request(&self, url: &str, body: Option<Value>) -> Result<Value> {
+        let request = Request::builder()
+            .method(if body.is_some() { "POST" } else { "GET" })
+            .uri(url)
+            .header("accept", "application/json")
+            .header("content-type", "application/json")
+            .body(body.as_ref().map(Value::to_string).unwrap_or_default())?;
+        let exchange = async {
+            let (head, body) = self.client.request(request).await?.into_parts();
+            anyhow::Ok((head.status, body.collect().await?.to_bytes()))
+        };
+        let (status, body) = tokio::time::timeout(TIMEOUT, exchange)
+            .await
+            .with_context(|| format!("{url} did not answer"))??;
+        ensure!(
+            status.is_success(),
+            "{url} returned {status}: {}",
+            String::from_utf8_lossy(&body)
+        );
+        Ok(serde_json::from_slice(&body)?)
+    }
+}

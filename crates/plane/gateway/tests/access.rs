@@ -386,7 +386,10 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         // Uploads are part of a submission; the tests of projects look for the others.
         Op::ContentMissing, Op::ContentWrite, Op::WebhookPut, Op::WebhookRemove, Op::WebhookTest, Op::SecretSet, Op::SecretRemove, Op::VolumePut, Op::VolumeRemove, Op::ImagePull, Op::ImageRemove,
     ];
-    let changes = ROUTES.iter().filter(|r| r.changes());
+    // For agents, see agents/mod.rs.
+    let changes = ROUTES
+        .iter()
+        .filter(|r| r.changes() && r.noun != prism_types::Noun::Agents);
     for route in changes.filter(|r| !without.contains(&r.op)) {
         let name = route.op.name();
         assert!(have.contains(&*snake(name)), "{name}: {have:?}");

@@ -46,9 +46,11 @@ fn validate(schema: &str, value: Option<&str>) -> Result<(), String> {
     let (mut compiler, mut compiled) = (Compiler::new(), Schemas::new());
     // The default loader reads files.
     compiler.use_loader(Box::new(SchemeUrlLoader::new()));
-    let index = compiler
+    compiler
         .add_resource(LOCATION, schema.clone())
-        .and_then(|()| compiler.compile(LOCATION, &mut compiled))
+        .map_err(|error| error.to_string())?;
+    let index = compiler
+        .compile(LOCATION, &mut compiled)
         .map_err(|error| match error {
             CompileError::ValidationError { src, .. } => {
                 format!("invalid JSON Schema: {}", first_problem(&src))

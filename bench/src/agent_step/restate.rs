@@ -46,9 +46,10 @@ impl RestatePeer {
     pub fn start(shell: &mut Shell) -> Result<Self> {
         let cpus = std::thread::available_parallelism()?.get();
         shell.isolate_network()?;
+        // On a small host, one partition per CPU is faster than the default of 24.
         shell.daemon(
             &format!(
-                "env DO_NOT_TRACK=1 RESTATE_LOG_FILTER=warn {PROGRAMS}/restate-server \
+                "env DO_NOT_TRACK=1 RESTATE_LOG_FILTER=warn RESTATE_DEFAULT_NUM_PARTITIONS={cpus} {PROGRAMS}/restate-server \
                  --bind-ip 127.0.0.1 --advertised-host 127.0.0.1 --listen-mode tcp --base-dir restate-data"
             ),
             &format!("curl -f -m 5 {ADMIN}/health && curl -f -m 5 {INGRESS}/restate/health"),
@@ -81,7 +82,7 @@ impl RestatePeer {
     /// Registers the workers, and describes the setup.
     pub async fn deploy(&self) -> Result<Value> {
         let server = self.request(&format!("{ADMIN}/version"), None).await?;
-        let mut setup = json!({"version": server["version"], "asgi_server": ASGI_SERVER, "workers": self.workers.len()});
+        let mut setup = json!({"version": server["version"], "asgi_server": ASGI_SERVER, "workers": self.workers.len(), "partitions": self.workers.len()});
         for worker in 0..self.workers.len() {
             let body = json!({"uri": format!("http://127.0.0.1:{}", FIRST_WORKER_PORT + worker)});
             let mut deployment = self

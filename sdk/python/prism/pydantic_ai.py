@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, Literal
 
 from pydantic_ai import AgentRunResult, RunContext
@@ -171,5 +172,9 @@ def _identity(operation: DurableOperationId, key: tuple[Any, ...]) -> list[objec
 
 
 def _charge(payload: Any) -> None:
-    usage = JSON_CODEC.load(ModelResponse, payload.get("response", payload)).usage
-    report_usage(tokens=usage.total_tokens, cost=float(usage.cost or 0))
+    response = JSON_CODEC.load(ModelResponse, payload.get("response", payload))
+    cost = response.usage.cost
+    if cost is None and response.model_name:
+        with suppress(LookupError, ValueError):  # The library has no price for some models.
+            cost = response.cost().total_price
+    report_usage(tokens=response.usage.total_tokens, cost=float(cost or 0))

@@ -2,6 +2,8 @@
 //!
 //! The scripts in `agents/shell` are read at run time, so editing one needs no rebuild.
 
+mod python;
+
 use prism_e2e::{Place, is_long};
 
 use crate::attachments::{AS_ACCOUNT, AS_ROOT, on_machine_as};

@@ -15,6 +15,9 @@ pub const RUFF: &str = "/opt/prism-test/clients/bin/ruff";
 /// The Python type checker that `scripts/setup-test-host` installs.
 pub const MYPY: &str = "/opt/prism-test/clients/bin/mypy";
 
+/// The Python with LangGraph and Pydantic AI that `scripts/setup-test-host` installs.
+pub const AGENT_PYTHON: &str = "/opt/prism-test/agents/bin/python";
+
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &["examples/stack/app", "test/e2e/tests/services"];
 
@@ -68,7 +71,28 @@ pub fn python(session: &Session<'_>) -> Result<Outcome> {
     mypy.current_dir(&session.repo.root)
         .args(["--strict", "--cache-dir=/dev/null"])
         .args(TYPED_PYTHON);
-    Ok(session.check(&mut command)?.and(session.check(&mut mypy)?))
+    let outcome = session.check(&mut command)?.and(session.check(&mut mypy)?);
+    Ok(outcome.and(python_sdk(session)?))
+}
+
+/// Checks the SDK by its own stricter rules, and runs its unit tests.
+fn python_sdk(session: &Session<'_>) -> Result<Outcome> {
+    // Checking the adapters means reading both frameworks, which takes half a minute.
+    let adapters = match session.options.long {
+        true => format!("--python-executable={AGENT_PYTHON}"),
+        false => "--exclude=langgraph|pydantic_ai".to_owned(),
+    };
+    let types = format!("--strict --cache-dir=/dev/null {adapters} prism ../../examples/agents");
+    let runs = [
+        (RUFF, "check --no-cache"),
+        (RUFF, "format --no-cache --check"),
+        (MYPY, types.as_str()),
+        (AGENT_PYTHON, "-B -m unittest discover -s tests"),
+    ];
+    let sdk = session.repo.root.join("sdk/python");
+    runs.iter().try_fold(Outcome::empty(), |sum, (tool, args)| {
+        Ok(sum.and(session.check(Command::new(tool).current_dir(&sdk).args(args.split(' ')))?))
+    })
 }
 
 /// Lints, type-checks and unit-tests the JavaScript.

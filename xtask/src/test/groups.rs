@@ -56,10 +56,10 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "python",
-        about: "ruff and mypy on the Python examples and tests",
+        about: "ruff and mypy on the Python code, and the SDK's unit tests",
         phase: GroupPhase::Lint,
         long_only: false,
-        skip_reason: |_| host::missing(&[checks::RUFF, checks::MYPY]),
+        skip_reason: |_| host::missing(&[checks::RUFF, checks::MYPY, checks::AGENT_PYTHON]),
         work: GroupWork::Check(checks::python),
     },
     Group {

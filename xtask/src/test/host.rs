@@ -121,6 +121,7 @@ pub fn services(session: &Session<'_>) -> Option<String> {
 pub fn agents(session: &Session<'_>) -> Option<String> {
     root(session)
         .or_else(|| missing(&["busybox", "curl", "jq", "nsenter", "sqlite3"]))
+        .or_else(|| missing(&[super::checks::AGENT_PYTHON]))
         .or_else(|| networks(session))
         .or_else(|| user_sandboxes(session))
 }

@@ -1,0 +1,78 @@
+//! Tests the Python SDK, its adapters and `examples/agents`, in a network namespace without a route out.
+
+use prism_e2e::Place;
+
+use crate::attachments::{AS_ROOT, on_machine_as};
+
+/// Runs a function of `python/cases.sh`.
+fn run(case: &str) {
+    let (tests, examples) = (
+        Place::repo("test/e2e/tests"),
+        Place::repo("examples/agents"),
+    );
+    let prepare = format!(
+        "cp '{tests}'/{{operations/machines.sh,agents/shell/helpers.sh,agents/python/*.*}} '{examples}'/*.* ."
+    );
+    let lines = format!(". ./machines.sh; . ./helpers.sh; . ./cases.sh; {case}; shut_down");
+    on_machine_as(AS_ROOT, &prepare, &lines);
+}
+
+#[test]
+fn the_research_example_finishes_after_a_kill() {
+    run("research");
+}
+
+#[test]
+fn the_approval_example_waits_without_a_process() {
+    run("approval");
+}
+
+#[test]
+fn the_orchestrator_example_collects_three_results() {
+    run("orchestrator");
+}
+
+#[test]
+fn every_action_replays_the_same_value() {
+    run("replay");
+}
+
+#[test]
+fn an_actor_keeps_its_state_between_processes() {
+    run("actor");
+}
+
+#[test]
+fn calls_are_resent_through_a_daemon_restart() {
+    run("daemon_restart");
+}
+
+#[test]
+fn a_cancelled_agent_runs_its_cleanup() {
+    run("cancellation");
+}
+
+#[test]
+fn failed_steps_run_again_after_a_resume() {
+    run("resume");
+}
+
+#[test]
+fn an_external_agent_recovers_with_a_token() {
+    run("external");
+}
+
+#[test]
+fn langgraph_conformance_suite_passes() {
+    run("conformance");
+}
+
+#[test]
+fn langgraph_repeats_no_model_call_after_kills() {
+    run("langgraph");
+}
+
+#[test]
+fn pydantic_ai_repeats_no_model_call_after_kills() {
+    run("pydantic_ai");
+}

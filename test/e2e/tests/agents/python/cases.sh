@@ -1,0 +1,98 @@
+# One function for each test of python.rs. The stand-in model logs its prompts to ./prompts.
+frameworks=/opt/prism-test/agents
+python3 stand_in.py > prompts 2> model.log &
+start_server; soon grep -q Listening model.log
+
+# submit_python NAME ENVIRONMENT ARGUMENTS [FLAGS]
+submit_python() {
+    echo "{agent: $1, python: $2, command: [python3, $3], files: ['*.py'], idle_after: 500ms,
+        env: {MODEL_URL: 'http://host.prism.internal:8399/v1', MODEL: stand-in, DO_NOT_TRACK: '1', LANGSMITH_TRACING: 'false'},
+        network: ['host.prism.internal:8399'], volumes: ['outside:/outside'], resources: {cpu: 500m, memory: 512Mi}}" > "$1.yaml"
+    agent run "$1.yaml" "${@:4}"
+}
+scenario() { submit_python "$1" none "scenarios.py, $1" "${@:2}"; }
+distinct_prompts() { same "$(sort prompts | uniq -d)" ''; same "$(wc -l < prompts)" "$1"; }
+
+research() {
+    says 'Summarise these 4 notes' agent run research.yaml
+    has research '[.fence, .usage.tokens]' '[2,60]'; distinct_prompts 6
+}
+
+approval() {
+    agent run approval.yaml --detach --idle-after 200ms
+    soon has approval '[.state, .instance]' '["WAITING",null]'
+    agent approve approval; completes approval
+    has approval .result published; distinct_prompts 1
+}
+
+orchestrator() {
+    agent run orchestrator.yaml
+    has orchestrator '[.result.findings[] | select(.loss < 0.1) | .strategy]' '["grid","random","climb"]'
+    for runner in grid random climb; do
+        agent state orchestrator/$runner agent.db --out $runner.db
+        same "$(sqlite3 $runner.db 'SELECT count(*) FROM trials')" 12
+    done
+    distinct_prompts 1
+}
+
+replay() {
+    submit_python tour none tour.py
+    same "$(wc -l < outside/effects) $(sort -u outside/effects | wc -l)" '2 1'
+    says 'héllo world' agent logs tour --step speak
+}
+
+actor() {
+    scenario counter --detach
+    same "$(agent call counter add '{"amount": 2}')" 2
+    becomes counter WAITING
+    if agent call counter add '{"amount": "two"}'; then false; fi
+    same "$(agent call counter add '{"amount": 2}')" 4
+}
+
+daemon_restart() {
+    scenario patient --detach
+    held_at step; crash s1; release step; serve s1
+    completes patient; has patient .fence 1; same "$(effects)" 'held after'
+}
+
+cancellation() {
+    scenario booking --detach; becomes booking WAITING
+    agent cancel booking; becomes booking CANCELLED
+    same "$(effects)" 'booked released'
+}
+
+resume() {
+    ends 1 scenario fragile; has fragile .state PARKED
+    release transient; agent resume fragile; becomes fragile FAILED
+    release permanent; agent resume fragile; completes fragile
+    same "$(effects)" 'transient transient transient permanent permanent'
+}
+
+external() {
+    # The node unpacks the SDK for its first agent.
+    submit_python unpack none '-c, pass'
+    local sdk; sdk=$(find s1/data -path '*/prism/py.typed' -printf %h/.. -quit)
+    outside() { PYTHONPATH=$sdk PRISM_API=$(context api) PRISM_TOKEN=$(context token) python3 -B scenarios.py remote; }
+    echo '{agent: remote, external: true}' > remote.yaml; agent run remote.yaml --detach
+    ends 137 outside
+    agent send remote hello; outside
+    has remote .result hello; same "$(effects)" '0 1 2 3'
+}
+
+conformance() {
+    submit_python suite $frameworks conformance.py
+    has suite '.result >= 58' true
+}
+
+langgraph() {
+    submit_python graph $frameworks graph.py
+    has graph .result '[4,8]'; distinct_prompts 8
+    same "$(ls outside/*.killed | wc -l)" 3
+}
+
+pydantic_ai() {
+    submit_python assistant $frameworks assistant.py
+    has assistant '[.result.output, .usage.tokens == .result.tokens]' '["Reply to: shipped",true]'; distinct_prompts 4
+    same "$(sort outside/effects | paste -sd ' ')" 'charged shipped streamed'
+    same "$(ls outside/*.killed | wc -l)" 2
+}

@@ -29,9 +29,11 @@ pub(super) fn status(agent: &AgentView) -> String {
 pub(super) fn next_step(agent: &AgentView) -> Option<String> {
     let resume = command("resume", agent);
     Some(match agent.state {
-        AgentState::Parked | AgentState::Failed if agent.needs_decision => format!(
-            "decide the step with one of:\n{resume} --retry\n{resume} --result JSON\n{resume} --fail"
-        ),
+        AgentState::Parked | AgentState::Failed if agent.needs_decision => {
+            format!(
+                "decide the step with one of:\n{resume} --retry\n{resume} --result JSON\n{resume} --fail"
+            )
+        }
         AgentState::Parked | AgentState::Failed => format!("fix the cause, then run: {resume}"),
         AgentState::Paused => resume + &budget_flags(agent),
         _ => return None,

@@ -54,10 +54,15 @@ pub(super) async fn run(args: &StartArgs, server: &Server, out: &CliOutput) -> C
         spec.fields.insert("budget".to_owned(), budget);
     }
     let limit = TimeLimit::start(args.time_limit);
-    let answer = spec.send(Op::AgentPut, limit, out).await.map_err(|e| match e.reason() {
-        Some(Reason::Conflict) => e.next("follow it with `prismctl agent logs -f`, replace its program with `prismctl agent upgrade`, or start over after `prismctl agent rm`"),
-        _ => e,
-    })?;
+    let answer = spec
+        .send(Op::AgentPut, limit, out)
+        .await
+        .map_err(|e| match e.reason() {
+            Some(Reason::Conflict) => {
+                e.next("follow it with `prismctl agent logs -f`, replace its program with `prismctl agent upgrade`, or start over after `prismctl agent rm`")
+            }
+            _ => e,
+        })?;
     let AgentApplied { created, agent } = typed(&answer)?;
     let summary = match created {
         true => format!("started agent {}", agent.name),

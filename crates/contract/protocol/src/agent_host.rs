@@ -47,6 +47,15 @@ pub enum HostCall {
     },
     /// Reads the [`RunStatus`].
     Status,
+    /// Reports a command whose outcome is unknown. The leader then ends the run.
+    Interrupted {
+        /// The command's step.
+        step: String,
+        /// The cause.
+        message: String,
+    },
+    /// The small fields of a `finish` call that was too large to read. Its step fails as `too_large`.
+    Oversized(Box<AgentCall>),
 }
 
 /// The answer to a [`HostRequest`].

@@ -49,6 +49,8 @@ pub enum StepAction {
         method: Text,
         /// The argument.
         body: Payload,
+        /// The callee's method schemas when the argument was checked.
+        schemas: Option<Payload>,
         /// Fail after this time.
         timeout: Millis,
     },

@@ -62,9 +62,12 @@ pub struct AgentRecord {
     /// Why this agent itself is paused.
     #[serde(rename = "ps", default, skip_serializing_if = "is_default")]
     pub pause: Option<AgentReason>,
-    /// Whether an ancestor is paused.
+    /// Whether an ancestor is paused or has failed.
     #[serde(rename = "pp", default, skip_serializing_if = "is_default")]
     pub parent_paused: bool,
+    /// Whether the agent was cancelled after it failed, so that it cannot be resumed.
+    #[serde(rename = "ab", default, skip_serializing_if = "is_default")]
+    pub abandoned: bool,
     /// Whether the agent is deleted once it has stopped.
     #[serde(rename = "rm", default, skip_serializing_if = "is_default")]
     pub deleting: bool,
@@ -248,7 +251,10 @@ impl AgentRecord {
             return self.phase_cause.as_deref().cloned();
         }
         Some(match (self.pause, self.budget_reached()) {
-            (None, _) => AgentCause::new(AgentReason::ParentPaused, "the parent agent is paused"),
+            (None, _) => AgentCause::new(
+                AgentReason::ParentPaused,
+                "the parent agent is paused or has failed",
+            ),
             (_, Some(message)) => AgentCause::new(AgentReason::BudgetReached, &message),
             (Some(reason), None) => AgentCause::new(reason, "paused by request"),
         })
@@ -270,6 +276,16 @@ impl AgentRecord {
     /// Whether a pause is in effect. Cancelling overrides a pause.
     pub fn is_paused(&self) -> bool {
         (self.pause.is_some() || self.parent_paused) && !self.is_ending()
+    }
+
+    /// Whether the program can still do its work, if need be after a resume.
+    pub fn can_continue(&self) -> bool {
+        !self.is_ending() || (self.phase == AgentPhase::Failed && !self.abandoned)
+    }
+
+    /// Whether children and jobs must wait for a resume.
+    pub(crate) fn pauses_dependents(&self) -> bool {
+        self.is_paused() || (self.is_ending() && self.can_continue())
     }
 
     /// The instance of the current run.
@@ -300,10 +316,10 @@ impl AgentRecord {
 
     /// What must happen to the job of an open step with this `cleanup` flag.
     pub fn job_want(&self, cleanup: bool) -> JobWant {
-        if self.is_finished() || (self.is_ending() && !cleanup) {
-            JobWant::Cancel
-        } else if self.is_paused() {
+        if self.pauses_dependents() {
             JobWant::Pause
+        } else if self.is_finished() || (self.is_ending() && !cleanup) {
+            JobWant::Cancel
         } else {
             JobWant::Run
         }

@@ -51,6 +51,8 @@ pub enum AgentCommand {
         method: Text,
         /// The argument.
         body: Payload,
+        /// The callee's method schemas when the argument was checked.
+        schemas: Option<Payload>,
         /// Fail after this time.
         timeout: Millis,
     },
@@ -143,9 +145,7 @@ pub enum Resolution {
 /// How a process ended. Ignored if the agent had asked for the stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunEnd {
-    /// Exit status 0, with the directory saved.
-    Success,
-    /// Any other exit or a failed start, with a description.
+    /// An exit without `Complete` or a failed start, with a description.
     Crashed(Text),
     /// Node loss, eviction or a restore. Does not count as a failed start.
     Lost,

@@ -50,8 +50,8 @@ impl AgentTable {
         counts.children = self.children(agent.id).count() as u32;
         counts.archived_steps = agent.counts.archived_steps;
         let follows = |parent: &AgentRecord| {
-            agent.parent_paused == parent.is_paused()
-                && (agent.is_ending() || !parent.is_ending())
+            agent.parent_paused == parent.pauses_dependents()
+                && (parent.can_continue() || !agent.can_continue())
                 && (agent.deleting || !parent.deleting)
         };
         let follows_parent = agent.parent.is_none_or(|id| {

@@ -58,6 +58,10 @@ pub enum ProgramCall {
     },
     /// Reports the run's cumulative CPU time.
     ReportCpu(Millis),
+    /// Treats a running step as a crash would, for the given cause, and replaces the process.
+    Interrupt(Text, Text),
+    /// Fails a queued call that does not match the agent's methods.
+    RefuseCall(Id, StepError),
 }
 
 /// A request for a step.

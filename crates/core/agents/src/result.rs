@@ -108,8 +108,7 @@ impl StepResult {
         match self {
             Self::Value(_) => payload.to_owned(),
             Self::Message(message) => {
-                let mut object =
-                    json!({"id": message.id, "from": message.from, "subject": message.subject});
+                let mut object = json!({"id": message.id.to_string(), "from": message.from, "subject": message.subject});
                 if let Some(call) = message.call {
                     object["call"] = json!(call);
                 }

@@ -91,7 +91,7 @@ named_enum! {
         Requested = "requested",
         /// A budget is used up.
         BudgetReached = "budget_reached",
-        /// An ancestor is paused.
+        /// An ancestor is paused or has failed.
         ParentPaused = "parent_paused",
         /// The parent finished or was cancelled.
         ParentFinished = "parent_finished",

@@ -91,8 +91,7 @@ fn a_pause_upgrade_or_drain_holds_new_steps_and_lets_open_ones_finish() {
         assert!(!w.must_stop(a));
         w.call(a, finish("x"));
         assert!(w.must_stop(a) && w.changes.contains(&AgentChange::Reconcile(a)));
-        w.end(a, RunEnd::Success);
-        assert!(!w.agent(a).is_finished());
+        assert_eq!(w.refuses(a, complete()), Reason::Fenced);
     }
 }
 

@@ -11,7 +11,7 @@ fn early_messages_are_kept_in_order_without_duplicates() {
     }
     for body in [1, 2] {
         let got = json(&w.act(a, &body.to_string(), receive(None)));
-        assert!(got["body"] == body && got["from"] == "b");
+        assert!(got["body"] == body && got["from"] == "b" && got["id"].is_string());
     }
     assert_eq!(w.agent(a).counts.messages, 0);
 }
@@ -75,7 +75,7 @@ fn calls_fail_at_their_deadline_or_when_the_callee_finishes() {
         w.run(outside_call(b, Id(1)));
         match reason {
             Reason::Timeout => w.advance(GRACE),
-            _ => w.end(b, RunEnd::Success),
+            _ => _ = w.call(b, complete()),
         }
         assert_eq!(code(&w.act(a, "x", call("b"))), reason);
         let outside = w.table.request(b, Id(1)).unwrap().outcome.clone();
@@ -104,5 +104,46 @@ fn a_watch_sees_writes_and_deletions() {
         assert_eq!(w.act(a, step, watch(after)).state, StepState::Waiting);
         w.run(C::SetKey(namespace(), write(value, None)));
         assert_eq!(json(&w.act(a, step, watch(after)))["version"], version);
+    }
+}
+
+#[test]
+fn a_call_to_a_joining_parent_fails_once_neither_can_wake() {
+    for awaited in [vec!["join"], vec!["join", "sleep"]] {
+        let (mut w, a) = running();
+        let b = w.child(a, "b");
+        w.act(a, "join", A::Join(name("a/b")));
+        w.act(a, "sleep", A::SleepFor(GRACE));
+        w.act(b, "x", call("a"));
+        w.sleep_on(b, "x");
+        let deadlocked = awaited.len() == 1;
+        w.call(
+            a,
+            P::Suspend {
+                awaited: awaited.into_iter().map(Text::from).collect(),
+                directory: None,
+            },
+        );
+        assert_eq!(w.state(b) == AgentState::Pending, deadlocked);
+        let error = w.table.step(b, "x").unwrap().error.clone();
+        assert_eq!(
+            error.is_some_and(|error| error.message.contains("a -> a/b -> a")),
+            deadlocked
+        );
+    }
+}
+
+#[test]
+fn a_call_that_was_checked_against_other_methods_must_be_resent() {
+    let (mut w, a) = running();
+    let b = w.launch("b");
+    w.call(
+        b,
+        P::Start {
+            methods: Some(Payload::of("{}")),
+        },
+    );
+    for command in [w.program(a, begin("x", call("b"))), outside_call(b, Id(1))] {
+        assert!(w.rejects(command).retryable);
     }
 }

@@ -108,7 +108,8 @@ fn a_large_result_is_a_referenced_blob() {
     let blob = value.blob().unwrap();
     w.act(a, "x", A::Local);
     w.call(a, finish_with("x", |f| f.outcome = Ok(value)));
-    w.end(a, RunEnd::Success);
+    w.call(a, complete());
+    w.end(a, crash());
     let mut seen = Vec::new();
     w.table.visit_blobs(|_, kind, blob| seen.push((kind, blob)));
     assert_eq!(seen, [(BlobKind::Payload, blob)]);

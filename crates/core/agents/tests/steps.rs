@@ -166,3 +166,20 @@ fn a_finish_commits_everything_once_or_nothing() {
     );
     assert_eq!(w.table.key(&namespace(), "key").unwrap().version, 1);
 }
+
+#[test]
+fn an_interrupted_command_follows_its_crash_policy_in_a_new_process() {
+    for (policy, step, agent) in [
+        (OnCrash::Park, StepState::Unknown, AgentState::Parked),
+        (OnCrash::Retry, StepState::Retrying, AgentState::Pending),
+    ] {
+        let (mut w, a) = running();
+        w.call(a, begin_with("x", A::Command, |b| b.on_crash = policy));
+        w.call(a, P::Interrupt("x".into(), "killed".into()));
+        assert_eq!(
+            (w.table.step(a, "x").unwrap().state, w.state(a)),
+            (step, agent)
+        );
+        assert!(w.must_stop(a));
+    }
+}

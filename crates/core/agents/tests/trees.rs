@@ -130,3 +130,56 @@ fn a_large_tree_is_paused_and_deleted_in_bounded_commits() {
         w.largest_commit
     );
 }
+
+#[test]
+fn a_failure_pauses_children_and_jobs_until_a_resume_or_cancel() {
+    for (cancel, child, job) in [
+        (false, AgentState::Pending, JobWant::Run),
+        (true, AgentState::Cancelling, JobWant::Cancel),
+    ] {
+        let (mut w, a) = running();
+        let b = w.child(a, "b");
+        w.call(a, fail());
+        assert_eq!(
+            (w.state(b), w.agent(a).job_want(false)),
+            (AgentState::Paused, JobWant::Pause)
+        );
+        w.run(if cancel {
+            C::Cancel(a)
+        } else {
+            resume(a, None)
+        });
+        assert_eq!((w.state(b), w.agent(a).job_want(false)), (child, job));
+        assert_eq!(w.propose(&resume(a, None)).is_err(), cancel);
+    }
+}
+
+#[test]
+fn a_failed_child_can_be_resumed_before_its_failed_parent() {
+    let (mut w, a) = running();
+    let b = w.child(a, "b");
+    w.call(b, fail());
+    w.act(a, "join", A::Join(name("a/b")));
+    w.call(a, fail());
+    w.run(resume(b, None));
+    w.run(resume(a, None));
+    w.restart(a);
+    assert_eq!(
+        w.act(a, "join", A::Join(name("a/b"))).state,
+        StepState::Waiting
+    );
+    assert_eq!(w.state(b), AgentState::Pending);
+}
+
+#[test]
+fn the_end_of_a_parent_reaches_below_a_failed_child() {
+    let (mut w, a) = running();
+    let b = w.child(a, "b");
+    let c = w.child(b, "c");
+    w.call(b, fail());
+    w.call(a, complete());
+    assert_eq!(
+        (w.state(b), w.state(c)),
+        (AgentState::Failed, AgentState::Cancelling)
+    );
+}

@@ -187,6 +187,7 @@ pub fn call(to: &str) -> A {
     A::Call {
         to: name(to),
         method: "add".into(),
+        schemas: None,
         body: Payload::null(),
         timeout: GRACE,
     }
@@ -197,6 +198,7 @@ pub fn outside_call(agent: AgentId, id: Id) -> C {
         agent,
         id,
         method: "add".into(),
+        schemas: None,
         body: Payload::null(),
         timeout: GRACE,
     }

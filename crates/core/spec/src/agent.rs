@@ -204,7 +204,6 @@ impl AgentProgram {
             entry: child
                 .and_then(|child| child.entry.as_deref())
                 .map(str::to_owned),
-            directory: agent.directory,
             idle_after: self.idle_after,
         }));
         spec

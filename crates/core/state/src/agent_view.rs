@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use prism_agents::{AgentName, AgentPhase, AgentRecord, AgentTable, JobWant, Usage};
+use prism_agents::{AgentName, AgentRecord, AgentTable, JobWant, Usage};
 use prism_spec::{AgentProgram, InstanceSpec};
 use prism_types::{JobId, Name, Reason, Rejection};
 
@@ -71,7 +71,7 @@ impl State {
             return None;
         }
         self.agents.agents().find(|agent| {
-            let is_final = matches!(agent.phase, AgentPhase::Completed | AgentPhase::Cancelled);
+            let is_final = agent.is_finished() && !agent.can_continue();
             (!is_final || agent.run.is_some()) && programs.contains(&agent.program)
         })
     }

@@ -57,10 +57,10 @@ impl RunActivity {
         Some(names.into_iter().cloned().collect())
     }
 
-    /// Whether another step may be halfway through its writes. That step's finish will save.
+    /// Whether another step is halfway through declared writes. That step's finish will save.
     pub fn others_may_write(&self, name: &str) -> bool {
         let mut others = self.steps.iter().filter(|(other, _)| *other != name);
-        others.any(|(_, step)| step.writes != Some(false) && !step.committing)
+        others.any(|(_, step)| step.writes == Some(true) && !step.committing)
     }
 
     /// Whether the directory may hold writes of a step whose outcome is about to be recorded.
@@ -120,12 +120,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_step_that_will_save_defers_a_save() {
+    fn only_a_declared_writer_defers_a_save() {
         for (writes, committing, defers) in [
-            (None, false, true),
+            (None, false, false),
             (Some(true), false, true),
             (Some(false), false, false),
-            (None, true, false),
+            (Some(true), true, false),
         ] {
             let mut activity = RunActivity::default();
             let step = LocalStep {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use prism_api::agent::{Action, AgentCall, AgentReply, Span, StepView, WaitBody};
+use prism_protocol::HostCall;
 use prism_types::{Millis, Reason, Rejection};
 
 use crate::leader::{program_call, program_reply};
@@ -57,7 +58,9 @@ impl HostedRun {
             },
             AgentCall::Finish(finish) => {
                 self.refuse_command(&finish.name)?;
-                self.finish_local(finish).await.map(AgentReply::Step)
+                self.finish_local(finish, HostCall::Program)
+                    .await
+                    .map(AgentReply::Step)
             }
             AgentCall::Wait(wait) => self.wait_for_first(wait).await,
             AgentCall::Stream(body) => self.append_stream(body).await.map(|()| AgentReply::Done),

@@ -7,9 +7,9 @@ use std::{fs, io};
 
 use prism_agents::Digest;
 use prism_api::agent::{
-    CommandAction, CommandResult, FinishBody, FinishError, Json, OnCrash, StepCall, StepState,
-    StepView,
+    CommandAction, CommandResult, FinishBody, FinishError, Json, StepCall, StepState, StepView,
 };
+use prism_protocol::HostCall;
 use prism_types::{Reason, Rejection};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -32,8 +32,6 @@ struct CommandRecord {
     step: String,
     attempt: u32,
     effect_key: String,
-    /// Whether an unknown outcome allows another attempt.
-    retry: bool,
 }
 
 impl CommandRecord {
@@ -51,24 +49,20 @@ impl HostedRun {
         step.writes.get_or_insert(true);
         // With one token, every request for the step attaches to the same command.
         step.token = Some("command".to_owned());
-        loop {
-            let (view, command) = self.begin_local(step.clone()).await?;
-            let Some(mut command) = command else {
-                return Ok(view);
-            };
-            if !step.wait {
-                // RUNNING would ask the program to run the step.
-                return Ok(StepView {
-                    state: StepState::Waiting,
-                    ..view
-                });
-            }
-            drop(command.wait_for(Option::is_some).await);
-            let view = command.borrow().clone().ok_or_else(interrupted)??;
-            if view.state != StepState::Retrying {
-                return Ok(view);
-            }
+        let wait = step.wait;
+        let (view, command) = self.begin_local(step).await?;
+        let Some(mut command) = command else {
+            return Ok(view);
+        };
+        if !wait {
+            // RUNNING would ask the program to run the step.
+            return Ok(StepView {
+                state: StepState::Waiting,
+                ..view
+            });
         }
+        drop(command.wait_for(Option::is_some).await);
+        command.borrow().clone().ok_or_else(interrupted)?
     }
 
     pub fn refuse_command(&self, name: &str) -> Result<(), Rejection> {
@@ -84,19 +78,11 @@ impl HostedRun {
         Err(Rejection::new(Reason::WrongState, message))
     }
 
-    pub fn start_command(
-        self: &Arc<Self>,
-        step: &StepView,
-        action: CommandAction,
-        on_crash: OnCrash,
-        awaited: bool,
-    ) -> CommandWatch {
+    pub fn start_command(self: &Arc<Self>, step: &StepView, action: CommandAction) -> CommandWatch {
         let record = CommandRecord {
             step: step.name.clone(),
             attempt: step.attempt,
             effect_key: step.effect_key.clone(),
-            // Only a waiting call begins the next attempt.
-            retry: awaited && on_crash == OnCrash::Retry,
         };
         let mut env = action.env.unwrap_or_default();
         env.insert("PRISM_EFFECT_KEY".to_owned(), step.effect_key.clone());
@@ -180,8 +166,15 @@ impl HostedRun {
                 .await
         };
         let output = output.await;
-        if output.is_err() {
+        if let Err(error) = &output
+            && error.reason != Reason::StartFailed
+        {
             tokio::time::sleep(EXIT_REPORT_DELAY).await;
+            let (step, mut message) = (record.step.clone(), error.message.clone());
+            self.mask.text(&mut message);
+            self.notify(HostCall::Interrupted { step, message }).await;
+            // The step stays open here until the run ends, so that its partial writes are not saved.
+            return std::future::pending().await;
         }
         output
     }
@@ -200,11 +193,10 @@ impl HostedRun {
     ) -> Result<StepView, Rejection> {
         let error = output.as_ref().err().map(|error| {
             let mut message = error.message.clone();
-            let retry = record.retry && error.reason != Reason::StartFailed;
             self.mask.text(&mut message);
             FinishError {
                 message,
-                retry: Some(retry),
+                retry: Some(false),
             }
         });
         let result = output.ok().map(|output| {
@@ -227,7 +219,9 @@ impl HostedRun {
             set: None,
             send: None,
         };
-        let mut view = self.finish_local(Box::new(finish)).await?;
+        let mut view = self
+            .finish_local(Box::new(finish), HostCall::Program)
+            .await?;
         include_result(&mut view, result);
         Ok(view)
     }

@@ -13,6 +13,7 @@ mod limits;
 mod local_step;
 mod mask;
 mod monitor;
+mod oversized;
 mod ports;
 mod run;
 mod save;

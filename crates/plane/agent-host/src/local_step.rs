@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use prism_api::agent::{Action, AgentCall, FinishBody, StepCall, StepState, StepView, StreamBody};
+use prism_protocol::HostCall;
 use prism_types::{Reason, Rejection};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::activity::{LocalStep, RunActivity};
 use crate::command::CommandWatch;
-use crate::leader::{Backoff, program_call, program_reply, step_of};
+use crate::leader::{Backoff, program_reply, step_of};
 use crate::run::{HostedRun, blocking, interrupted};
 
 /// How long a call waits for one writing step. The host cannot tell a parallel call from a nested
@@ -36,7 +37,7 @@ impl HostedRun {
             let now = SystemTime::now().duration_since(UNIX_EPOCH);
             format!("host-{}", now.unwrap_or_default().as_nanos())
         });
-        let (action, on_crash) = (step.action.clone(), step.on_crash);
+        let action = step.action.clone();
         let repeat = move |step: &StepView| wait && step.state == StepState::Retrying;
         let view = step_of(Some(self.long_poll(AgentCall::Step(step), repeat).await?))?;
         let mut command = None;
@@ -49,7 +50,7 @@ impl HostedRun {
                 };
                 let open = activity.steps.entry(name.clone()).or_insert(new);
                 if let Some(Action::Command(action)) = action {
-                    let start = || self.start_command(&view, action, on_crash, wait);
+                    let start = || self.start_command(&view, action);
                     command = Some(open.command.get_or_insert_with(start).clone());
                 }
             });
@@ -61,6 +62,7 @@ impl HostedRun {
     pub async fn finish_local(
         self: &Arc<Self>,
         finish: Box<FinishBody>,
+        envelope: fn(Box<AgentCall>) -> HostCall,
     ) -> Result<StepView, Rejection> {
         let name = finish.name.clone();
         let _name = self.lock_name(&name).await;
@@ -75,9 +77,9 @@ impl HostedRun {
         if streamed {
             self.flush_stream(name.clone()).await;
         }
-        let call = program_call(AgentCall::Finish(finish));
+        let call = envelope(Box::new(AgentCall::Finish(finish)));
         let reply = match writes {
-            Some(true) => self.save_and_send(&call).await,
+            Some(true) => self.save_step_and_send(&name, &call).await,
             Some(false) => self.send(&call).await,
             None => self.save_if_changed_and_send(&name, &call).await,
         };

@@ -57,15 +57,27 @@ impl HostedRun {
         self.commit(save, call).await
     }
 
-    /// Finishes a step that declared nothing. Of overlapping steps, the last to finish saves.
+    /// Finishes a step that declared writes. After the capture, no step can leave its save to it.
+    pub async fn save_step_and_send(
+        &self,
+        step: &str,
+        call: &HostCall,
+    ) -> Result<HostReply, Rejection> {
+        let save = self.capture(self.lock_directory().await).await?;
+        self.update_step(step, |step| step.committing = true);
+        self.commit(save, call).await
+    }
+
+    /// Finishes a step that declared nothing. The save may include partial writes of other such
+    /// steps: their crash policy covers those, whereas a recorded step never redoes lost writes.
     pub async fn save_if_changed_and_send(
         self: &Arc<Self>,
         step: &str,
         call: &HostCall,
     ) -> Result<HostReply, Rejection> {
-        let is_last = || !self.activity.borrow().others_may_write(step);
+        let may_save = || !self.activity.borrow().others_may_write(step);
         let directory = self.lock_directory().await;
-        let (directory, changed) = match is_last() {
+        let (directory, changed) = match may_save() {
             true => self.check_for_changes(directory).await,
             false => (directory, false),
         };
@@ -76,8 +88,8 @@ impl HostedRun {
                 directory,
             },
         };
-        // A step that began before the freeze may have left partial writes in the capture.
-        if !is_last() {
+        // A writer that began before the freeze may have left partial writes in the capture.
+        if !may_save() {
             save.capture = None;
         }
         self.update_step(step, |step| step.committing = true);

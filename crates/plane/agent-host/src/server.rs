@@ -25,6 +25,7 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::calls::outlives_client;
 use crate::command::include_result;
 use crate::limits::{Allowance, BODY_MAX, Reservation, RunLimits};
+use crate::oversized::SmallFields;
 use crate::run::{HostedRun, blocking, interrupted, until_cancelled};
 
 /// The socket's name in its directory.
@@ -92,6 +93,11 @@ struct SocketClient {
     _slot: Reservation,
 }
 
+enum RequestBody {
+    Whole(Vec<u8>, Vec<Reservation>),
+    Oversized(SmallFields, Rejection),
+}
+
 /// A response body that counts against the run's memory until the client has read it.
 struct ReservedBody {
     json: Vec<u8>,
@@ -133,7 +139,7 @@ impl SocketClient {
 
     async fn call(self: &Arc<Self>, request: Request<Incoming>) -> Result<AgentReply, Rejection> {
         let (head, body) = request.into_parts();
-        let (body, memory) = self.read_body(body).await?;
+        let body = self.read_body(body).await?;
         let Some(name) = head
             .uri
             .path()
@@ -145,6 +151,18 @@ impl SocketClient {
                 AgentCall::NAMES.join(", ")
             );
             return Err(Rejection::new(Reason::NotFound, message));
+        };
+        let (body, memory) = match body {
+            RequestBody::Whole(body, memory) => (body, memory),
+            RequestBody::Oversized(fields, error) if name == "finish" => {
+                let client = self.clone();
+                let task = tokio::spawn(async move {
+                    let finish = Box::pin(client.run.finish_oversized(fields, error));
+                    until_cancelled(&client.run.released, finish).await
+                });
+                return task.await.map_err(|_| interrupted())?;
+            }
+            RequestBody::Oversized(_, error) => return Err(error),
         };
         // Work that can outlast the connection keeps its reservations.
         let (name, size, client) = (name.to_owned(), body.len(), self.clone());
@@ -173,12 +191,10 @@ impl SocketClient {
     }
 
     /// Reads a refused body to its end too, since most clients see a response only after sending.
-    async fn read_body(
-        &self,
-        mut body: Incoming,
-    ) -> Result<(Vec<u8>, Vec<Reservation>), Rejection> {
+    async fn read_body(&self, mut body: Incoming) -> Result<RequestBody, Rejection> {
         let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-        let mut kept = Some((Vec::new(), Vec::new()));
+        let (mut data, mut memory) = (Vec::<u8>::new(), Vec::new());
+        let mut refused: Option<SmallFields> = None;
         let (mut size, mut reserved) = (0_usize, 0_usize);
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| {
@@ -189,26 +205,39 @@ impl SocketClient {
             })?;
             let chunk = frame.into_data().unwrap_or_default();
             size = size.saturating_add(chunk.len());
-            kept = kept.filter(|_| size.max(declared) <= BODY_MAX).and_then(
-                |(mut data, mut memory)| {
-                    if size > reserved {
-                        let target = size.max(declared).max(2 * reserved).min(BODY_MAX);
-                        memory.push(self.memory.reserve(target - reserved)?);
-                        data.reserve_exact(target - data.len());
-                        reserved = target;
-                    }
-                    data.extend_from_slice(&chunk);
-                    Some((data, memory))
-                },
-            );
+            if refused.is_none() && size > reserved {
+                let target = size.max(declared).max((2 * reserved).min(BODY_MAX));
+                if target <= BODY_MAX
+                    && let Some(more) = self.memory.reserve(target - reserved)
+                {
+                    memory.push(more);
+                    data.reserve_exact(target - data.len());
+                    reserved = target;
+                } else {
+                    refused
+                        .get_or_insert_default()
+                        .feed(&std::mem::take(&mut data));
+                    memory.clear();
+                }
+            }
+            match &mut refused {
+                Some(fields) => fields.feed(&chunk),
+                None => data.extend_from_slice(&chunk),
+            }
         }
+        let Some(fields) = refused else {
+            return Ok(RequestBody::Whole(data, memory));
+        };
         if size > BODY_MAX {
             let message = format!(
                 "the request has {size} bytes and the limit is {BODY_MAX}; keep large data in a file"
             );
-            return Err(Rejection::new(Reason::TooLarge, message));
+            return Ok(RequestBody::Oversized(
+                fields,
+                Rejection::new(Reason::TooLarge, message),
+            ));
         }
-        kept.ok_or_else(|| out_of_memory(Outcome::NotApplied))
+        Err(out_of_memory(Outcome::NotApplied))
     }
 }
 

@@ -82,3 +82,18 @@ async fn an_idle_run_is_suspended_with_its_usage_and_directory() {
     }
     assert_eq!(run.recover().await, "asleep");
 }
+
+#[tokio::test]
+async fn a_finish_above_the_body_limit_closes_its_step() {
+    let run = TestRun::start(None).await;
+    run.begin("a", Some(true)).await;
+    let body = format!(r#"{{"result":"{}","name":"a"}}"#, "x".repeat(32 << 20));
+    assert_eq!(run.call("finish", body).await["name"], "a");
+    let calls = run.leader.0.borrow().calls.clone();
+    assert!(
+        calls
+            .iter()
+            .any(|call| matches!(call, HostCall::Oversized(_)))
+    );
+    run.begin("b", Some(true)).await;
+}

@@ -1,5 +1,7 @@
 //! Commands as steps.
 
+use prism_protocol::HostCall;
+
 use crate::fixture::TestRun;
 
 const COMMAND: &str = r#"{"name":"a","command":{"argv":["work"]}}"#;
@@ -35,4 +37,16 @@ async fn a_command_runs_once_across_a_daemon_restart() {
     );
     assert_eq!(*run.sandbox.starts.borrow(), 1);
     assert_eq!(run.recover().await, "output");
+}
+
+#[tokio::test]
+async fn a_command_with_an_unknown_outcome_is_reported_and_saves_nothing() {
+    let run = TestRun::start(None).await;
+    run.write("partial");
+    let _pending = run.send("step", COMMAND.replace("work", "vanish")).await;
+    let is_report = |call: &HostCall| matches!(call, HostCall::Interrupted { .. });
+    run.leader
+        .until(|journal| journal.calls.iter().any(is_report))
+        .await;
+    assert_eq!(run.leader.directory(), None);
 }

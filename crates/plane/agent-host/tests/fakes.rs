@@ -7,7 +7,7 @@ use prism_agent_host::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
 use prism_agents::BlobRef;
 use prism_api::agent::{Action, AgentCall, AgentReply, StepState};
 use prism_protocol::{BoxFuture, HostCall, HostReply, HostRequest, OpenStep, RunStatus};
-use prism_types::{Millis, Rejection};
+use prism_types::{Millis, Reason, Rejection};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +29,9 @@ impl Journal {
         }
         self.directory = request.directory.or(self.directory);
         Ok(match request.call {
-            HostCall::Program(call) => HostReply::Program(Box::new(self.apply(*call))),
+            HostCall::Program(call) | HostCall::Oversized(call) => {
+                HostReply::Program(Box::new(self.apply(*call)))
+            }
             HostCall::Status => {
                 let open = self
                     .steps
@@ -132,9 +134,14 @@ impl RunSandbox for FakeSandbox {
         vec![b"secret".to_vec()]
     }
 
-    fn start_command(&self, _: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {
+    fn start_command(&self, command: SandboxCommand) -> BoxFuture<'_, Result<(), Rejection>> {
         self.starts.send_modify(|starts| *starts += 1);
-        Box::pin(async { Ok(()) })
+        Box::pin(async move {
+            match command.argv[0].as_str() {
+                "vanish" => Err(Rejection::unknown(Reason::Lost, "interrupted")),
+                _ => Ok(()),
+            }
+        })
     }
 
     fn wait_command(&self, _: String, _: usize) -> BoxFuture<'_, Result<CommandOutput, Rejection>> {

@@ -81,8 +81,8 @@ impl AgentService {
             .control
             .read(|s| s.agents().named(store.namespace, &to).cloned())
             .await;
-        if let Some(callee) = callee {
-            match self.check_call(&callee, &call.method, &call.body).await {
+        if let Some(callee) = &callee {
+            match self.check_call(callee, &call.method, &call.body).await {
                 Err(error) if !error.retryable => {
                     return Ok(StepAction::Rejected(StepKind::Call, error.into()));
                 }
@@ -93,6 +93,7 @@ impl AgentService {
             to,
             method: call.method.as_str().into(),
             body: store.store_field(&call.body).await?,
+            schemas: callee.and_then(|callee| callee.methods.clone()),
             timeout: millis(call.timeout).unwrap_or(CALL_TIMEOUT),
         })
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prism_agents::limits::INLINE_MAX;
 use prism_agents::{
-    AgentCommand, BeginStep, BlobRef, CommandReply, Digest, FinishStep, NewStash, OnCrash,
+    AgentCommand, BeginStep, BlobRef, Caller, CommandReply, Digest, FinishStep, NewStash, OnCrash,
     ProgramCall, StepAction, StepError, StepResult, Text, Usage,
 };
 use prism_api::agent::{
@@ -42,7 +42,11 @@ impl AgentService {
                 return self.to_reply(context, reply).await;
             }
             AgentCall::Step(step) => return self.step(context, &step).await,
-            AgentCall::Finish(finish) => return self.finish(context, *finish, directory).await,
+            AgentCall::Finish(finish) => {
+                return self
+                    .finish(context, *finish, Reason::StepFailed, directory)
+                    .await;
+            }
             AgentCall::Wait(wait) => return self.wait(context, wait).await,
             AgentCall::Stash(stash) => self.stash(context, stash, directory).await?,
             AgentCall::Checkpoint => ProgramCall::Checkpoint(directory),
@@ -70,6 +74,11 @@ impl AgentService {
         Ok(Some(match reply {
             CommandReply::Held => return Ok(None),
             CommandReply::Started(fence) => {
+                Box::pin(self.check_queued_calls(Caller {
+                    fence,
+                    ..context.caller
+                }))
+                .await?;
                 let start = Box::pin(self.start_reply(id, fence)).await;
                 AgentReply::Start(self.park_if_lost(id, "the input or a stash", start).await?)
             }
@@ -121,10 +130,11 @@ impl AgentService {
         self.to_reply(context, reply).await
     }
 
-    async fn finish(
+    pub(crate) async fn finish(
         &self,
         context: &CallContext,
         body: FinishBody,
+        error_code: Reason,
         directory: Option<BlobRef>,
     ) -> CallResult {
         let store = self.payloads(&context.namespace);
@@ -133,7 +143,7 @@ impl AgentService {
             body.usage.unwrap_or_default(),
         );
         let outcome = match &body.error {
-            Some(error) => Err(StepError::new(Reason::StepFailed, &error.message)),
+            Some(error) => Err(StepError::new(error_code, &error.message)),
             None => store.store_outcome(&result).await?,
         };
         let sent = outcome.clone().ok().map(StepResult::Value);

@@ -7,12 +7,14 @@ use futures::future::BoxFuture;
 use prism_agents::{
     AgentCommand, AgentReason, AgentRecord, Caller, CommandReply, ProgramCall, StepState,
 };
+use prism_api::agent::{AgentCall, AgentReply};
 use prism_control::AgentHandler;
 use prism_protocol::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
 use prism_state::State;
 use prism_types::{AgentId, InstanceId, Name, NodeId, Reason, Rejection};
 
 use crate::calls::texts;
+use crate::service::invalid;
 use crate::{AgentService, CallContext, Result};
 
 const VERIFIED_MAX: usize = 4_096;
@@ -42,17 +44,11 @@ impl AgentHandler for AgentService {
 
 impl AgentService {
     async fn serve_host(&self, node: NodeId, request: HostRequest) -> Result<HostReply> {
-        let HostRequest {
-            agent,
-            instance,
-            fence,
-            call,
-            directory,
-        } = request;
+        let (agent, directory) = (request.agent, request.directory);
         let caller = Caller {
             agent,
-            fence,
-            instance: Some(instance),
+            fence: request.fence,
+            instance: Some(request.instance),
         };
         let namespace = self.verify(node, caller).await?;
         let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
@@ -63,17 +59,29 @@ impl AgentService {
                 .make_version_durable(&namespace, version, committed)
                 .await?;
         }
-        let command = match call {
+        let context = CallContext {
+            caller,
+            namespace,
+            token: None,
+        };
+        let command = match request.call {
             HostCall::Program(call) => {
-                let context = CallContext {
-                    caller,
-                    namespace,
-                    token: None,
+                return self
+                    .program_call(&context, *call, directory)
+                    .await
+                    .map(host_reply);
+            }
+            HostCall::Oversized(call) => {
+                let AgentCall::Finish(body) = *call else {
+                    return Err(invalid("only `finish` can fail a step"));
                 };
-                let reply = self.program_call(&context, *call, directory).await?;
-                return Ok(
-                    reply.map_or(HostReply::Held, |reply| HostReply::Program(Box::new(reply)))
-                );
+                return self
+                    .finish(&context, *body, Reason::TooLarge, directory)
+                    .await
+                    .map(host_reply);
+            }
+            HostCall::Interrupted { step, message } => {
+                AgentCommand::Program(caller, ProgramCall::Interrupt(step.into(), message.into()))
             }
             HostCall::Status => return self.control.read(|s| status(s, node, caller)).await,
             HostCall::Suspend { awaited } => {
@@ -118,6 +126,10 @@ impl AgentService {
         verified.insert(key, agent.namespace.clone());
         Ok(agent.namespace.clone())
     }
+}
+
+fn host_reply(reply: Option<AgentReply>) -> HostReply {
+    reply.map_or(HostReply::Held, |reply| HostReply::Program(Box::new(reply)))
 }
 
 fn current_run(state: &State, node: NodeId, caller: Caller) -> Result<&Arc<AgentRecord>> {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use prism_agents::{AgentRecord, Payload};
+use prism_agents::{AgentCommand, AgentRecord, Caller, Payload, ProgramCall};
 use prism_api::agent::{Json, MethodSchemas};
+use prism_state::State;
 use prism_types::{AgentId, Id};
 
 use crate::payloads::check_size;
@@ -59,6 +60,40 @@ impl AgentService {
                 )))
             }
         }
+    }
+
+    /// Fails the invalid calls that arrived before the agent had its present methods.
+    pub(crate) async fn check_queued_calls(&self, run: Caller) -> Result<()> {
+        let queued = |s: &State| {
+            let agent = s
+                .agents()
+                .agent(run.agent)
+                .filter(|agent| agent.methods.is_some())?;
+            Some((
+                agent.clone(),
+                Vec::from_iter(s.agents().messages(agent.id).cloned()),
+            ))
+        };
+        let Some((agent, messages)) = self.control.read(queued).await else {
+            return Ok(());
+        };
+        for message in messages {
+            let (Some(call), Some(method)) = (message.call, &message.subject) else {
+                continue;
+            };
+            let checked = match self.payloads(&agent.namespace).load(&message.body).await {
+                Ok(body) => self.check_call(&agent, method, &body).await,
+                Err(error) => Err(error),
+            };
+            match checked {
+                Err(error) if !error.retryable => {
+                    let refusal = ProgramCall::RefuseCall(call, error.into());
+                    self.propose(AgentCommand::Program(run, refusal)).await?;
+                }
+                checked => checked?,
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn check_reply(&self, callee: AgentId, call: Id, result: &Json) -> Result<()> {

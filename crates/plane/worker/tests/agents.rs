@@ -30,7 +30,6 @@ fn agent() -> Arc<InstanceSpec> {
         name: "research".parse().unwrap(),
         fence: 1,
         entry: None,
-        directory: None,
         idle_after: None,
     }));
     Arc::new(spec)

@@ -64,7 +64,7 @@ wire! {
         /// Default: 3.
         pub max_attempts: Option<u32>,
         /// Whether to save the directory with the result. By default, it is saved if it has changed
-        /// and no other local step is open.
+        /// and no step with `writes: true` is open.
         pub writes: Option<bool>,
         /// Allow the step while the agent is being cancelled.
         pub cleanup: Option<bool>,

@@ -44,8 +44,13 @@ impl Draft<'_> {
                 to,
                 method,
                 body,
+                schemas,
                 timeout,
-            } => self.call(step, to, method, body, *timeout)?,
+            } => {
+                let to = self.find(&self.agent(step.agent).namespace, to)?;
+                self.check_schemas(to, schemas.as_ref())?;
+                self.call(step, to, method, body, *timeout)?;
+            }
             A::Approval {
                 prompt,
                 details,
@@ -80,7 +85,9 @@ impl Draft<'_> {
         match &begin.action {
             A::Get(key) => return Ok(StepResult::Key(Box::new(self.get_key(namespace, key)?))),
             A::Set(write) => return Ok(StepResult::Key(Box::new(self.set_key(namespace, write)?))),
-            A::Send(message) => value = json!({"id": self.send(namespace, from, message)?}),
+            A::Send(message) => {
+                value = json!({"id": self.send(namespace, from, message)?.to_string()})
+            }
             A::Publish { topic, body } => {
                 value = json!({"delivered": self.publish(namespace, from, topic, body)?})
             }

@@ -1,12 +1,11 @@
-//! Calls, replies and joins, with cycle detection.
+//! Calls, replies and joins.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use prism_types::{AgentId, Id, Millis, Reason};
+use prism_types::{AgentId, Id, Millis, Reason, Rejection};
 
 use super::finish::{Outcome, bounded};
-use super::{Draft, Result, reject};
+use super::{Draft, Result};
 use crate::limits::CALL_RETENTION;
 use crate::name::check_name;
 use crate::table::WaitKey;
@@ -15,21 +14,30 @@ use crate::{
     StepKind, StepRecord, StepResult, StepWait, Text,
 };
 
-/// The open steps that one search visits. A cycle of calls beyond that ends at their deadlines.
-const SEARCH_MAX: usize = 10_000;
-
 impl Draft<'_> {
+    /// A starting callee can declare its methods between a call's check and its commit.
+    pub fn check_schemas(&self, callee: AgentId, checked: Option<&Payload>) -> Result<()> {
+        let callee = self.agent(callee);
+        if callee.methods.as_ref() == checked {
+            return Ok(());
+        }
+        let message = format!(
+            "agent {} has just changed its methods; repeat the call",
+            callee.name
+        );
+        Err(Rejection::retryable(Reason::Overloaded, message))
+    }
+
     pub fn call(
         &mut self,
         step: &mut StepRecord,
-        to: &AgentName,
+        to: AgentId,
         method: &Text,
         body: &Payload,
         timeout: Millis,
     ) -> Result<()> {
         check_name("method", method)?;
         let caller = &self.table.agents[&step.agent];
-        let to = self.find(&caller.namespace, to)?;
         self.check_cycle(caller.id, to, StepKind::Call)?;
         let message = self.post(
             to,
@@ -121,43 +129,5 @@ impl Draft<'_> {
             .map_or("", |cause| &cause.message);
         let message = format!("agent {} is {}: {cause}", agent.name, agent.state());
         Err(StepError::new(Reason::StepFailed, &message))
-    }
-
-    /// Follows only steps of one kind, because a parent may serve calls from a child that it joins.
-    fn check_cycle(&self, from: AgentId, to: AgentId, kind: StepKind) -> Result<()> {
-        let mut reached_from = BTreeMap::from([(to, from)]);
-        let mut queue = VecDeque::from([to]);
-        let mut visited = 0;
-        while let Some(id) = queue.pop_front().filter(|_| visited < SEARCH_MAX) {
-            if id == from {
-                let path =
-                    std::iter::successors(Some(from), |id| (*id != to).then(|| reached_from[id]));
-                let mut names: Vec<_> = path
-                    .chain([from])
-                    .map(|id| self.agent(id).name.as_str())
-                    .collect();
-                names.reverse();
-                return reject(
-                    Reason::CircularCall,
-                    format!(
-                        "this {kind} would close the cycle {}; send a message instead",
-                        names.join(" -> ")
-                    ),
-                );
-            }
-            for step in self.table.open_steps(id) {
-                visited += 1;
-                if let Some(StepWait::Call { to: next, .. } | StepWait::Join(next)) =
-                    step.wait.as_deref()
-                    && step.kind == kind
-                {
-                    reached_from.entry(*next).or_insert_with(|| {
-                        queue.push_back(*next);
-                        id
-                    });
-                }
-            }
-        }
-        Ok(())
     }
 }

@@ -35,7 +35,11 @@ impl Draft<'_> {
 
     fn update_children(&mut self, id: AgentId) {
         let parent = self.agent(id);
-        let (paused, ending, deleting) = (parent.is_paused(), parent.is_ending(), parent.deleting);
+        let (paused, ending, deleting) = (
+            parent.pauses_dependents(),
+            !parent.can_continue(),
+            parent.deleting,
+        );
         for child in self.table.children(id).map(|child| child.id) {
             if ending {
                 self.cancel(child, AgentReason::ParentFinished);
@@ -52,11 +56,11 @@ impl Draft<'_> {
     /// A job's step stays open until the job has stopped. A failed agent keeps its other waits for a
     /// resume, except approvals, which nobody should be asked for meanwhile.
     fn cancel_waits(&mut self, id: AgentId) {
-        let (phase, deleting) = (self.agent(id).phase, self.agent(id).deleting);
+        let (phase, abandoned) = (self.agent(id).phase, self.agent(id).abandoned);
         for step in self.open_steps(id) {
             let cancel = match phase {
                 AgentPhase::Cancelling => !step.cleanup,
-                AgentPhase::Failed => deleting || step.kind == StepKind::Approval,
+                AgentPhase::Failed => abandoned || step.kind == StepKind::Approval,
                 _ => true,
             };
             if cancel
@@ -66,9 +70,7 @@ impl Draft<'_> {
                 self.cancel_step(step);
             }
         }
-        if matches!(phase, AgentPhase::Completed | AgentPhase::Cancelled)
-            || (deleting && phase == AgentPhase::Failed)
-        {
+        if matches!(phase, AgentPhase::Completed | AgentPhase::Cancelled) || abandoned {
             for timer in of_agent(&self.table.timers, id) {
                 self.remove(RecordKey::Timer(id, timer.name.clone()));
             }

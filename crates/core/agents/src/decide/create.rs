@@ -129,6 +129,7 @@ impl Draft<'_> {
             phase_cause: None,
             pause: None,
             parent_paused: false,
+            abandoned: false,
             deleting: false,
             cascade: false,
             fence: 0,

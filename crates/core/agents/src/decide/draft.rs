@@ -69,6 +69,7 @@ impl<'a> Draft<'a> {
             [
                 a.is_paused(),
                 a.is_ending(),
+                a.can_continue(),
                 a.is_finished(),
                 a.deleting,
                 a.deleting && a.run.is_none() && a.counts.children == 0,

@@ -117,7 +117,16 @@ impl Draft<'_> {
                 format!("agent {} is being deleted and cannot {action}", agent.name),
             );
         }
-        if agent.is_ending() && agent.phase != AgentPhase::Failed {
+        if agent.abandoned {
+            return reject(
+                Reason::WrongState,
+                format!(
+                    "agent {} was cancelled after it failed and cannot {action}",
+                    agent.name
+                ),
+            );
+        }
+        if !agent.can_continue() {
             return self.wrong_state(id, action);
         }
         Ok(())
@@ -125,6 +134,9 @@ impl Draft<'_> {
 
     pub fn cancel(&mut self, id: AgentId, reason: AgentReason) {
         let agent = self.agent(id);
+        if agent.phase == AgentPhase::Failed {
+            return self.update(id, |agent| agent.abandoned = true);
+        }
         if agent.is_ending() {
             return;
         }

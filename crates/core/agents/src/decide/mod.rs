@@ -6,6 +6,7 @@ mod begin;
 mod calls;
 mod cascade;
 mod create;
+mod cycles;
 mod draft;
 mod finish;
 mod journal;
@@ -59,8 +60,12 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
             id,
             method,
             body,
+            schemas,
             timeout,
-        } => return d.call_from_outside(d.known(*agent)?, *id, method, body, *timeout),
+        } => {
+            d.check_schemas(d.known(*agent)?, schemas.as_ref())?;
+            return d.call_from_outside(*agent, *id, method, body, *timeout);
+        }
         C::Answer(id, answer) => return d.answer(d.known(*id)?, answer),
         C::SetKey(namespace, write) => return d.set_key(namespace, write).map(CommandReply::Key),
         C::StartRun(id, instance) => return d.start_run(d.known(*id)?, *instance),

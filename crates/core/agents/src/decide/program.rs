@@ -67,6 +67,8 @@ impl Draft<'_> {
             }
             P::Fail { message, step } => self.fail(id, message, step.as_ref()),
             P::ReportCpu(total) => self.charge_cpu(id, *total),
+            P::Interrupt(step, cause) => self.interrupt_command(id, step, cause)?,
+            P::RefuseCall(call, error) => _ = self.reply(id, *call, &Err(error.clone())),
         }
         Ok(CommandReply::Done)
     }
@@ -185,6 +187,7 @@ impl Draft<'_> {
         }
         self.mark_progress(id);
         self.set_phase(id, AgentPhase::Waiting, None);
-        Ok(true)
+        self.break_deadlock(id);
+        Ok(self.agent(id).phase == AgentPhase::Waiting)
     }
 }

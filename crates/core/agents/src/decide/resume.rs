@@ -16,7 +16,7 @@ impl Draft<'_> {
         let stopped = matches!(agent.phase, AgentPhase::Parked | AgentPhase::Failed);
         let only_inherited = agent.parent_paused && agent.pause.is_none() && !stopped;
         if let Some(parent) = agent.parent.map(|parent| self.agent(parent))
-            && (parent.is_ending() || (only_inherited && *resume == Resume::default()))
+            && (!parent.can_continue() || (only_inherited && *resume == Resume::default()))
         {
             return reject(
                 Reason::WrongState,

@@ -6,7 +6,7 @@ use super::{Draft, Result};
 use crate::limits::{BACKOFF_MAX, FAILED_STARTS_MAX};
 use crate::{
     AgentCause, AgentPhase, AgentReason, AgentRecord, AgentRun, CommandReply, OnCrash, ProcessWant,
-    RunEnd, StepError, StepState,
+    RunEnd, StepError, StepRecord, StepState, Text,
 };
 
 /// The time that a program has to exit after it calls `complete` or `fail`.
@@ -100,12 +100,8 @@ impl Draft<'_> {
         self.meter(id);
         self.update(id, |agent| agent.run = None);
         let end = if run.stopping { &RunEnd::Lost } else { end };
-        match (self.agent(id).phase, end) {
-            (AgentPhase::Active, RunEnd::Success) => {
-                self.set_phase(id, AgentPhase::Completed, None)
-            }
-            (AgentPhase::Cancelling, RunEnd::Success | RunEnd::Crashed(_)) => self.end_cleanup(id),
-            _ => {}
+        if let (AgentPhase::Cancelling, RunEnd::Crashed(_)) = (self.agent(id).phase, end) {
+            self.end_cleanup(id);
         }
         self.interrupt_steps(id, end);
         if let (AgentPhase::Active, RunEnd::Crashed(message)) = (self.agent(id).phase, end) {
@@ -114,26 +110,36 @@ impl Draft<'_> {
     }
 
     fn interrupt_steps(&mut self, id: AgentId, end: &RunEnd) {
-        for mut step in self.open_steps(id) {
-            if step.state != StepState::Running {
-                continue;
-            }
-            let error = match end {
-                RunEnd::Crashed(message) => {
-                    StepError::new(Reason::Lost, &format!("the process crashed: {message}"))
-                }
-                _ => StepError::new(Reason::Lost, "the process stopped during the step"),
-            };
-            match step.on_crash {
-                OnCrash::Retry => self.fail_attempt(&mut step, error, None),
-                OnCrash::Park => {
-                    step.enter(StepState::Unknown);
-                    step.error = Some(Box::new(error));
-                    self.block(&mut step, AgentReason::UnknownOutcome);
-                }
-            }
-            self.put_step(step);
+        let cause = match end {
+            RunEnd::Crashed(message) => format!("the process crashed: {message}"),
+            RunEnd::Lost => "the process stopped during the step".to_owned(),
+        };
+        for step in self.open_steps(id) {
+            self.interrupt_step(step, &cause);
         }
+    }
+
+    /// Only a new run is free of the command's remaining processes and partial writes.
+    pub fn interrupt_command(&mut self, id: AgentId, name: &Text, cause: &str) -> Result<()> {
+        self.interrupt_step(self.require_step(id, name)?, cause);
+        self.update_run(id, |run| run.replace = true);
+        Ok(())
+    }
+
+    fn interrupt_step(&mut self, mut step: StepRecord, cause: &str) {
+        if step.state != StepState::Running {
+            return;
+        }
+        let error = StepError::new(Reason::Lost, cause);
+        match step.on_crash {
+            OnCrash::Retry => self.fail_attempt(&mut step, error, None),
+            OnCrash::Park => {
+                step.enter(StepState::Unknown);
+                step.error = Some(Box::new(error));
+                self.block(&mut step, AgentReason::UnknownOutcome);
+            }
+        }
+        self.put_step(step);
     }
 
     fn restart(&mut self, id: AgentId, progressed: bool, message: &str) {

@@ -1,6 +1,6 @@
 //! The identity of one run of an agent.
 
-use prism_agents::{AgentName, BlobRef};
+use prism_agents::AgentName;
 use prism_types::{AgentId, Millis, is_default};
 use serde::{Deserialize, Serialize};
 
@@ -17,9 +17,6 @@ pub struct AgentIdentity {
     /// The entry point of a sub-agent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub entry: Option<String>,
-    /// The directory version that the run starts from. `None` is an empty directory.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub directory: Option<BlobRef>,
     /// Idle time after which the process is suspended. `None` keeps it running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub idle_after: Option<Millis>,

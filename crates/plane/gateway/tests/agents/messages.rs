@@ -152,3 +152,22 @@ async fn keys_are_paged_within_a_prefix() {
     assert_eq!(rest["items"][0]["key"], "b&2");
     assert!(rest["next"].is_null());
 }
+
+#[tokio::test]
+async fn queued_calls_are_checked_when_the_methods_are_declared() {
+    let server = server().await;
+    let client = Client::started(&server).await;
+    let mut calls = Vec::new();
+    for (body, state) in [(json!(1), "WAITING"), (json!("one"), "FAILED")] {
+        let call = client
+            .post("agents/a/calls", json!({"method": "double", "body": body}))
+            .await;
+        calls.push((call.ok().json(), state));
+    }
+    let methods = json!({"methods": {"double": {"input": {"type": "integer"}}}});
+    client.post("agents/a/start", methods).await.ok();
+    for (call, state) in calls {
+        let path = format!("agents/a/calls/{}", call["id"].as_str().unwrap());
+        assert_eq!(client.get(&path).await.ok().json()["state"], state);
+    }
+}

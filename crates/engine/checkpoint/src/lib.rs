@@ -18,5 +18,5 @@ pub use client::BlobClient;
 pub use directory::{AgentDirectory, DirectoryOptions};
 pub use error::CheckpointError;
 pub use helper::maybe_directory_helper;
-pub use prism_blobs::{BlobError, BlobRef};
+pub use prism_blobs::{BlobAnswer, BlobCall, BlobError, BlobRef, BlobRequest};
 pub use store::ObjectStore;

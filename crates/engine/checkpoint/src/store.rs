@@ -20,8 +20,6 @@ use prism_types::Name;
 const PAGE_OBJECTS: usize = 128 << 10;
 /// Above this many files, one sync of the file system is faster than one for each.
 const SEPARATE_SYNCS: usize = 64;
-/// Free space that is left to the cluster state, which shares the disk.
-const RESERVED_BYTES: u64 = 64 << 20;
 const TEMPORARY_PREFIX: &str = ".new-";
 /// A temporary file of this age was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
@@ -89,10 +87,6 @@ impl NamespaceStore {
 
     fn put(&self, objects: &[Object]) -> io::Result<BlobAnswer> {
         let (dir, mut written) = (self.open()?, Vec::new());
-        let space = rustix::fs::fstatvfs(&dir)?;
-        if space.f_bavail.saturating_mul(space.f_frsize) < RESERVED_BYTES {
-            return Err(ErrorKind::StorageFull.into());
-        }
         for object in objects {
             let path = self.path(object.id);
             if read(&path).is_ok_and(|data| data == object.data) && restamp(&dir, &path).is_ok() {

@@ -5,21 +5,31 @@ use std::time::Duration;
 use prism_agents::BlobRef;
 use prism_api::agent::{AgentCall, AgentReply, StepView};
 use prism_protocol::{HostCall, HostReply, HostRequest, RunStatus};
-use prism_types::{Outcome, Reason, Rejection};
+use prism_types::{AgentId, Outcome, Reason, Rejection};
 
 use crate::run::HostedRun;
 
 const DELAY_MIN: Duration = Duration::from_millis(10);
 const DELAY_MAX: Duration = Duration::from_millis(500);
 
+/// Resends between warnings: about 30 seconds, which is longer than an election.
+const WARN_EVERY: u32 = 60;
+
 /// An exponential delay between resends.
 #[derive(Default)]
-pub(crate) struct Backoff(Duration);
+pub(crate) struct Backoff {
+    delay: Duration,
+    resends: u32,
+}
 
 impl Backoff {
-    pub async fn wait(&mut self) {
-        self.0 = (self.0 * 2).clamp(DELAY_MIN, DELAY_MAX);
-        tokio::time::sleep(self.0).await;
+    pub async fn wait(&mut self, agent: AgentId, error: String) {
+        self.resends += 1;
+        if self.resends.is_multiple_of(WARN_EVERY) {
+            tracing::warn!(%agent, %error, "an agent is waiting for the servers");
+        }
+        self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
+        tokio::time::sleep(self.delay).await;
     }
 }
 
@@ -57,7 +67,9 @@ impl HostedRun {
         let mut backoff = Backoff::default();
         loop {
             match self.send_once(call, None).await {
-                Err(error) if is_transient(&error) => backoff.wait().await,
+                Err(error) if is_transient(&error) => {
+                    backoff.wait(self.config.agent, error.to_string()).await
+                }
                 answer => return answer,
             }
         }

@@ -100,7 +100,7 @@ impl HostedRun {
             match self.status().await {
                 Ok(status) => break status.open_steps,
                 Err(error) if matches!(error.reason, Reason::Fenced | Reason::NotFound) => return,
-                Err(_) => backoff.wait().await,
+                Err(error) => backoff.wait(self.config.agent, error.to_string()).await,
             }
         };
         let permit = self.writer.clone().try_acquire_owned().ok().map(Arc::new);

@@ -40,7 +40,9 @@ impl HostedRun {
             };
             match blocking(restore).await {
                 Ok(()) => return Ok(()),
-                Err(error) if error.is_retryable() => backoff.wait().await,
+                Err(error) if error.is_retryable() => {
+                    backoff.wait(self.config.agent, error.to_string()).await
+                }
                 Err(error) => break error,
             }
         };
@@ -161,7 +163,9 @@ impl HostedRun {
                 Err(error) => Err(error),
             };
             match answer {
-                Err(error) if is_transient(&error) => backoff.wait().await,
+                Err(error) if is_transient(&error) => {
+                    backoff.wait(self.config.agent, error.to_string()).await
+                }
                 Err(error) if error.reason == Reason::Lost && tries < TRIES => tries += 1,
                 Err(_) | Ok(HostReply::Held) => return answer,
                 Ok(reply) => {

@@ -1,15 +1,42 @@
 //! Agent data on a node: the client for its runs and, on a server, the store.
 
-use prism_checkpoint::{BlobClient, BlobError, ObjectStore};
+use prism_checkpoint::{BlobAnswer, BlobCall, BlobClient, BlobError, BlobRequest, ObjectStore};
 use prism_protocol::{DataAnswer, DataRequest};
 use prism_types::InstanceId;
 
 use crate::Config;
+use crate::disk::{Disk, DiskCapacity};
 use crate::session::WorkerShared;
 use crate::staging::wants::DataRequester;
 
-pub(crate) fn store(config: &Config) -> ObjectStore {
-    ObjectStore(config.data_dir.join("agent-data"))
+/// Agent data leaves this much free, or a tenth of a small disk. Both reserves exceed the level at
+/// which the server refuses new work, so that agents cannot block the rest of the cluster.
+const RESERVED_BYTES: u64 = 2 << 30;
+const RESERVED_INODES: u64 = 100_000;
+
+/// Serves the leader's call to this server's store. Blocking.
+pub(crate) fn serve(config: &Config, call: BlobCall) -> Result<BlobAnswer, BlobError> {
+    if matches!(call, BlobCall::Request(_, BlobRequest::Put(_)))
+        && let Some(disk) = Disk::of(&config.data_dir)
+    {
+        check_reserve(disk)?;
+    }
+    ObjectStore(config.data_dir.join("agent-data")).serve(call)
+}
+
+fn check_reserve(disk: Disk) -> Result<(), BlobError> {
+    let is_low =
+        |capacity: DiskCapacity, reserve: u64| capacity.free < reserve.min(capacity.total / 10);
+    let left = if is_low(disk.bytes, RESERVED_BYTES) {
+        format!("{} MiB", disk.bytes.free >> 20)
+    } else if is_low(disk.files, RESERVED_INODES) {
+        format!("{} inodes", disk.files.free)
+    } else {
+        return Ok(());
+    };
+    Err(BlobError::Unavailable(format!(
+        "the data disk has only {left} free; remove agents or free space"
+    )))
 }
 
 /// A client for the namespace of an agent's run. Its calls must not run on an async thread.
@@ -22,4 +49,26 @@ pub(crate) fn client(shared: &WorkerShared, run: InstanceId) -> BlobClient {
             Err(error) => Err(BlobError::Unavailable(error.to_string())),
         },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agent_data_leaves_a_reserve_of_bytes_and_inodes() {
+        let capacity = |(free, total): (u64, u64)| DiskCapacity { total, free };
+        for (bytes, files, accepted) in [
+            ((3 << 30, 1 << 40), (0, 0), true),
+            ((1 << 30, 1 << 40), (0, 0), false),
+            ((1 << 30, 2 << 30), (100, 1000), true),
+            ((1 << 30, 2 << 30), (99, 1000), false),
+        ] {
+            let disk = Disk {
+                bytes: capacity(bytes),
+                files: capacity(files),
+            };
+            assert_eq!(check_reserve(disk).is_ok(), accepted, "{disk:?}");
+        }
+    }
 }

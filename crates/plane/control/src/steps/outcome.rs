@@ -8,6 +8,8 @@ use prism_types::{JobId, Rejection};
 const ROUND_BYTES: usize = 8 << 20;
 /// The approximate size of a job's key in a commit.
 const KEY_BYTES: u64 = 64;
+/// The approximate size of an agent's record. One command, such as a publication, can write thousands.
+const AGENT_RECORD_BYTES: usize = 1024;
 
 /// The decisions of one round. None may become visible until `changes` are durable.
 #[derive(Debug, Default)]
@@ -52,6 +54,7 @@ impl RoundOutcome {
                 Change::Job(record) if record.state.is_final() => {
                     self.finished_jobs.push(record.id)
                 }
+                Change::Agent(_) => self.bytes += AGENT_RECORD_BYTES,
                 Change::JobRemoved(job) => {
                     self.bytes += usize::try_from(job.keys() * KEY_BYTES).unwrap_or(ROUND_BYTES);
                 }

@@ -103,7 +103,7 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
             attempt,
             offset,
         } => read_stream(shared, agent, &step, attempt, offset),
-        DataCall::Blobs(call) => Ok(DataAnswer::Blobs(crate::blobs::store(config).serve(call))),
+        DataCall::Blobs(call) => Ok(DataAnswer::Blobs(crate::blobs::serve(config, call))),
         DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
         DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
     }

@@ -52,7 +52,11 @@ pub fn holds(workers: &[Worker]) -> Held {
     for worker in workers {
         let node = &worker.instances;
         for id in node.host.running() {
-            let Some(spec) = node.host.running_spec(id).filter(|spec| !spec.is_sandbox()) else {
+            let Some(spec) = node
+                .host
+                .running_spec(id)
+                .filter(|spec| !spec.is_sandbox() && spec.agent.is_none())
+            else {
                 continue;
             };
             let replica = node

@@ -12,7 +12,8 @@ async function startExternal(name, fields = {}) {
   return (call, body) => server.api(`/agents/${name}/${call}?fence=${fence}`, body);
 }
 
-const shellStep = (step) => `curl -sS --unix-socket "$PRISM_AGENT_SOCKET" localhost/v1/step -d '${JSON.stringify(step)}'`;
+const quote = (text) => `'${text.replaceAll("'", "'\\''")}'`;
+const shellStep = (step) => `curl -sS --unix-socket "$PRISM_AGENT_SOCKET" localhost/v1/step -d ${quote(JSON.stringify(step))}`;
 
 browserTest("a sub-agent's request is approved on its parent's page", async (tab) => {
   const ask = shellStep({ name: "confirm", approval: { prompt: `Pay ${MARKUP}?`, details: { amount: 120, to: MARKUP } } });
@@ -45,11 +46,23 @@ browserTest("a sub-agent's request is approved on its parent's page", async (tab
   await tab.row("buyer").first().waitFor({ state: "hidden" });
 });
 
+browserTest("a click or comment does not reach an agent's next request", async (tab) => {
+  const call = await startExternal("asker");
+  for (const name of ["first", "second"]) await call("step", { name, approval: { prompt: name }, wait: false });
+  const [{ id }] = (await server.api("/approvals?agent=asker")).items;
+  await tab.open("/ui/agents/asker");
+  await tab.fill("Comment", "only this one");
+  const blocked = tab.page.waitForFunction(() => getComputedStyle(document.querySelector(".approval button")).pointerEvents === "none");
+  await Promise.all([blocked, server.api(`/agents/asker/approvals/${id}`, { approve: true })]);
+  assert.equal(await tab.main.getByLabel("Comment").inputValue(), "");
+  await tab.press("Deny");
+});
+
 browserTest("a parked agent is resumed with a result, paused and cancelled", async (tab) => {
   const call = await startExternal("cashier");
   await call("step", { name: MARKUP });
-  const { fence } = await server.api("/agents/cashier/start", {});
-  await server.api(`/agents/cashier/step?fence=${fence}`, { name: MARKUP });
+  // A new run replaces the one that has the step open.
+  await server.api("/agents/cashier/start", {});
   await tab.open("/ui/agents/cashier");
   await tab.seeState("Parked");
   await tab.see("#timeline .badge", "Unknown");
@@ -95,6 +108,8 @@ browserTest("an agent's steps are paged, its request is denied and its budget is
   const [{ result: answer }] = (await server.api("/agents/reader/steps?step=publish")).items;
   assert.deepEqual([answer.outcome, answer.comment], ["denied", "too\nlong"]);
 
+  await tab.open("/ui/agents/reader?cursor=invalid");
+  await tab.see(".notice", "Cannot show the steps");
   await tab.follow("Resume…");
   await tab.fill("Tokens", "5000");
   await tab.press("Resume");

@@ -164,7 +164,7 @@ pub fn javascript(_: &Session<'_>) -> Option<String> {
 /// Requires Chromium and a network namespace to run it in.
 pub fn browser(session: &Session<'_>) -> Option<String> {
     javascript(session)
-        .or_else(|| missing(&["chromium", "/bin/busybox"]))
+        .or_else(|| missing(&["chromium", "curl", "/bin/busybox"]))
         .or_else(|| networks(session))
 }
 

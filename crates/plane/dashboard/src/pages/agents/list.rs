@@ -43,6 +43,7 @@ pub(super) async fn list(cx: PageContext) -> PageResult {
     };
     Layout::new(title)
         .asset(STYLE)
+        .asset("js/approvals.js")
         .live("agents")
         .render(&cx, &page)
 }

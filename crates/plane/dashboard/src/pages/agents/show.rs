@@ -27,7 +27,8 @@ struct AgentPage {
     result: Option<JsonBlock>,
     children: Option<Table>,
     all_children_url: Option<String>,
-    timeline: Timeline,
+    /// An agent whose journal is lost must still have a page.
+    timeline: PageResult<Timeline>,
     input: Option<JsonBlock>,
 }
 
@@ -35,6 +36,7 @@ struct AgentPage {
 #[template(path = "agents/logs.html")]
 struct LogsPage {
     viewer: String,
+    is_active: bool,
 }
 
 pub(super) async fn show(cx: PageContext) -> PageResult {
@@ -45,7 +47,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     };
     let approvals = Approvals::fetch(&cx, Some(&agent)).await?;
     let children = fetch_children(&cx, &agent).await?;
-    let timeline = Timeline::fetch(&cx, &agent).await?;
+    let timeline = Timeline::fetch(&cx, &agent).await;
     let block = |field: &str, value: Option<&Json>| {
         let url = agent_url(&cx, &agent, "/value", &[("field", field)]);
         value
@@ -96,9 +98,14 @@ fn layout(cx: &PageContext, agent: &AgentView) -> Layout {
         .subtitle(&id)
         .badge(Badge::state(agent.state))
         .asset(STYLE)
+        .asset("js/approvals.js")
         .live("agents");
     if agent.node.is_some() && cx.can(Op::AgentLogs) {
-        layout = layout.link("Logs", agent_url(cx, agent, "/logs", &[]));
+        let stream = match agent.state {
+            AgentState::Parked | AgentState::Failed => "stderr",
+            _ => "stdout",
+        };
+        layout = layout.link("Logs", agent_url(cx, agent, "/logs", &[("stream", stream)]));
     }
     if cx.can(Op::EventList) {
         layout = layout.link(
@@ -154,6 +161,7 @@ pub(super) async fn logs(cx: PageContext) -> PageResult {
     };
     let page = LogsPage {
         viewer: viewer(&cx, &source, false)?,
+        is_active: !agent.state.is_finished(),
     };
     let runs = agent
         .node_name

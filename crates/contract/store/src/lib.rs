@@ -3,6 +3,7 @@
 //! [`SharedTable`] provides their in-memory state.
 
 mod data;
+mod entry;
 mod error;
 mod store;
 mod table;

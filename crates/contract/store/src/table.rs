@@ -1,10 +1,11 @@
 //! A deterministic in-memory map that keeps current values and a window of recent revisions.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use prism_types::Fence;
 use serde::{Deserialize, Serialize};
 
+use crate::entry::{TableEntry, Version};
 use crate::{Batch, Change, Commit, Key, Revision, StoreError, Value};
 
 /// Limits on the history that a table retains.
@@ -42,13 +43,6 @@ impl TableRejection {
             Self::Ahead(latest) => StoreError::Ahead { asked, latest },
         }
     }
-}
-
-/// A value or tombstone and the revision that wrote it.
-#[derive(Clone, Debug)]
-pub(crate) struct Version {
-    revision: u64,
-    value: Option<Value>,
 }
 
 /// A retained commit and the versions it replaced (`None` for new keys). Old versions are stored
@@ -99,7 +93,7 @@ const CHANGE_COST: usize = 128;
 pub struct Table {
     /// Latest version of every key. A tombstone remains while any retained revision can see the old
     /// value.
-    pub(crate) map: BTreeMap<Key, Version>,
+    pub(crate) entries: BTreeSet<TableEntry>,
     /// Number of keys, excluding tombstones.
     live: usize,
     past: VecDeque<RetainedCommit>,
@@ -115,7 +109,7 @@ impl Table {
     /// An empty table.
     pub fn new(window: HistoryLimits) -> Self {
         Self {
-            map: BTreeMap::new(),
+            entries: BTreeSet::new(),
             live: 0,
             past: VecDeque::new(),
             past_cost: 0,
@@ -138,11 +132,8 @@ impl Table {
 
     /// Inserts an entry from a snapshot.
     pub fn load(&mut self, key: Key, value: Value, revision: Revision) {
-        let latest = Version {
-            revision: revision.0,
-            value: Some(value),
-        };
-        if self.map.insert(key, latest).is_none() {
+        let latest = TableEntry::new(&key, revision.0, Some(&value));
+        if self.entries.replace(latest).is_none() {
             self.live += 1;
         }
     }
@@ -211,40 +202,29 @@ impl Table {
 
     /// Sets or removes a key. Returns the replaced version, or `None` if nothing changed.
     fn set(&mut self, change: &Change, revision: u64) -> Option<Option<Version>> {
-        let version = Version {
-            revision,
-            value: change.value.clone(),
-        };
-        let Some(latest) = self.map.get_mut(&change.key) else {
-            change.value.as_ref()?;
-            self.map.insert(change.key.clone(), version);
-            self.live += 1;
-            return Some(None);
-        };
-        if latest.value.is_none() && change.value.is_none() {
+        let (key, value) = (change.key.as_bytes(), change.value.as_ref());
+        if value.is_none() && self.entries.get(key).is_none_or(TableEntry::is_tombstone) {
             return None;
         }
-        self.live += usize::from(change.value.is_some());
-        self.live -= usize::from(latest.value.is_some());
-        Some(Some(std::mem::replace(latest, version)))
+        let replaced = self.entries.replace(TableEntry::new(key, revision, value));
+        self.live += usize::from(value.is_some());
+        self.live -= usize::from(replaced.as_ref().is_some_and(|old| !old.is_tombstone()));
+        Some(replaced.as_ref().map(TableEntry::to_version))
     }
 
     /// Returns a key's value at a retained revision, and the revision that set it.
-    pub(crate) fn shown<'a>(
-        &'a self,
-        key: &Key,
-        latest: &'a Version,
-        at: Revision,
-    ) -> Option<(&'a Value, Revision)> {
-        let mut version = latest;
+    pub(crate) fn shown(&self, latest: &TableEntry, at: Revision) -> Option<(Value, Revision)> {
+        let (key, mut version) = (latest.key(), latest.to_version());
         while version.revision > at.0 {
             let nth = usize::try_from(version.revision - self.floor - 1).ok()?;
             let past = self.past.get(nth)?;
             let changes = &past.commit.changes;
-            let change = changes.binary_search_by(|c| c.key.cmp(key)).ok()?;
-            version = past.replaced.get(change)?;
+            let change = changes
+                .binary_search_by(|c| c.key.as_bytes().cmp(key))
+                .ok()?;
+            version = past.replaced.get(change)?.clone();
         }
-        Some((version.value.as_ref()?, Revision(version.revision)))
+        Some((version.value?, Revision(version.revision)))
     }
 
     /// Discards history before `to`.
@@ -288,10 +268,10 @@ impl Table {
     }
 
     /// Drops a tombstone unless the key was set again or its old value is still visible.
-    fn forget(&mut self, key: &Key) {
-        let gone = |latest: &Version| latest.value.is_none() && latest.revision <= self.floor;
-        if self.map.get(key).is_some_and(gone) {
-            self.map.remove(key);
+    fn forget(&mut self, key: &[u8]) {
+        let gone = |latest: &TableEntry| latest.is_tombstone() && latest.revision() <= self.floor;
+        if self.entries.get(key).is_some_and(gone) {
+            self.entries.remove(key);
         }
     }
 

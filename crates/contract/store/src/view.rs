@@ -2,8 +2,9 @@
 
 use std::ops::Bound;
 
-use crate::table::{Table, Version};
-use crate::{Item, Key, KeyRange, Page, Revision, StoreError};
+use crate::entry::TableEntry;
+use crate::table::Table;
+use crate::{Item, KeyRange, Page, Revision, StoreError};
 
 impl Table {
     /// Reads a key at the given or latest revision.
@@ -13,8 +14,8 @@ impl Table {
     pub fn get(&self, key: &[u8], at: Option<Revision>) -> Result<Option<Item>, StoreError> {
         let at = at.unwrap_or(self.revision());
         self.check(at)?;
-        let found = self.map.get_key_value(key);
-        Ok(found.and_then(|(name, latest)| self.item(name, latest, at)))
+        let found = self.entries.get(key);
+        Ok(found.and_then(|latest| self.item(latest, at)))
     }
 
     /// Reads up to `limit` items in key order at the given or latest revision.
@@ -42,8 +43,8 @@ impl Table {
             None => Bound::Unbounded,
         };
         let bounds = (Bound::Included(range.start.as_bytes()), end);
-        for (key, latest) in self.map.range::<[u8], _>(bounds) {
-            let Some(item) = self.item(key, latest, at) else {
+        for latest in self.entries.range::<[u8], _>(bounds) {
+            let Some(item) = self.item(latest, at) else {
                 continue;
             };
             if page.items.len() == limit {
@@ -56,11 +57,11 @@ impl Table {
     }
 
     /// Returns a key's item at a revision.
-    fn item(&self, key: &Key, latest: &Version, at: Revision) -> Option<Item> {
-        let (value, revision) = self.shown(key, latest, at)?;
+    fn item(&self, latest: &TableEntry, at: Revision) -> Option<Item> {
+        let (value, revision) = self.shown(latest, at)?;
         Some(Item {
-            key: key.clone(),
-            value: value.clone(),
+            key: latest.key().into(),
+            value,
             revision,
         })
     }

@@ -86,11 +86,19 @@ impl Shell {
             ),
             "grep -q 'prismd is ready' log",
         )?;
-        let pid = self.last_pid()?;
+        let (api, token) = self.prismd_access()?;
+        Ok((
+            Client::new(&api, Some(&token), servers::WAIT)?,
+            self.last_pid()?,
+        ))
+    }
+
+    /// The URL and token of the running `prismd`.
+    pub fn prismd_access(&self) -> Result<(String, String)> {
         let log = std::fs::read_to_string(self.home().join("log"))?;
         let (api, _) = servers::places(&log).context("prismd did not print its address")?;
         let token = servers::token_of(self.home()).context("prismd wrote no token")?;
-        Ok((Client::new(&api, Some(&token), servers::WAIT)?, pid))
+        Ok((api, token))
     }
 
     /// The PID of the daemon that was started last.

@@ -32,7 +32,7 @@ pub async fn measure(scale: Scale) -> Result<Value> {
                 .parse::<u64>()
                 .context("PRISM_BENCH_SLEEPERS must be a number")?; 2]
         }
-        Err(_) => scale.pick([100_000, 5_000], [200, 10]),
+        Err(_) => scale.pick([100_000, 5_000], [50, 10]),
     };
     Ok(json!({
         "external": growth(SleeperKind::External, external, scale).await?,
@@ -51,9 +51,11 @@ async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
     eprintln!("{agents} {method}");
     let node = AgentNode::start()?;
     let settle = Duration::from_secs(scale.pick(5, 0));
-    // The first agents also pay for code pages, threads and connections.
-    let warm_up = (agents / 5).min(1_000);
-    add_sleepers(&node, kind, 0..warm_up).await?;
+    let empty = rss_kib(node.pid) as f64;
+    // The first agents also fill buffers of a fixed size: two rings of 10,000 events, and the store's history.
+    let (fillers, warm_up) = scale.pick((11_000, 12_000), (5, 10));
+    add_sleepers(&node, SleeperKind::External, 0..fillers).await?;
+    add_sleepers(&node, kind, fillers..warm_up).await?;
     tokio::time::sleep(settle).await;
     let (before, began) = (rss_kib(node.pid) as f64, Instant::now());
     add_sleepers(&node, kind, warm_up..warm_up + agents).await?;
@@ -66,9 +68,12 @@ async fn growth(kind: SleeperKind, agents: u64, scale: Scale) -> Result<Value> {
         "agents": agents,
         "warm_up_agents": warm_up,
         "agents_per_s": rate,
+        "idempotency_keys": false,
+        "rss_empty_mib": round(empty / 1024.0),
         "rss_before_mib": round(before / 1024.0),
         "rss_after_mib": round(after / 1024.0),
         "kib_per_agent": ratio(after - before, agents as f64),
+        "kib_per_agent_with_warm_up": ratio(after - empty, (warm_up + agents) as f64),
     }))
 }
 

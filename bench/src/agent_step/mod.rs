@@ -6,6 +6,7 @@
 //!
 //! Restate needs root and `scripts/setup-test-host --restate`. Otherwise its metrics are `null`, with a reason under `skipped`.
 
+mod http;
 mod memory;
 mod prism;
 mod restate;

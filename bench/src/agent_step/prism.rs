@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use hyper::Request;
 use prism_api::Op;
 use prism_client::{Client, RawRequest};
 use serde_json::{Value, json};
 
 use super::TIMEOUT;
+use super::http::JsonClient;
 use super::samples::ProcessGroups;
 use crate::procs;
 use crate::shell::Shell;
@@ -16,6 +18,9 @@ use crate::shell::Shell;
 pub struct AgentNode {
     pub client: Client,
     pub pid: u32,
+    http: JsonClient,
+    api: String,
+    token: String,
     shell: Shell,
 }
 
@@ -23,7 +28,15 @@ impl AgentNode {
     pub fn start() -> Result<Self> {
         let mut shell = Shell::new()?;
         let (client, pid) = shell.start_prismd("")?;
-        Ok(Self { client, pid, shell })
+        let (api, token) = shell.prismd_access()?;
+        Ok(Self {
+            client,
+            pid,
+            http: JsonClient::new(),
+            api,
+            token,
+            shell,
+        })
     }
 
     pub fn processes(&self) -> ProcessGroups {
@@ -31,11 +44,12 @@ impl AgentNode {
         vec![("server", vec![self.pid]), ("programs", sandboxes)]
     }
 
+    /// Sends no idempotency key. The server would keep one for a day, whether or not the agent still exists.
     pub async fn create(&self, name: &str, mut spec: Value) -> Result<()> {
         spec["agent"] = json!(name);
-        self.client
-            .ask(RawRequest::new(Op::AgentPut).at(name).json(&spec))
-            .await?;
+        let request = Request::put(format!("{}/api/v1/agents/{name}", self.api))
+            .header("authorization", format!("Bearer {}", self.token));
+        self.http.send(request, Some(spec)).await?;
         Ok(())
     }
 

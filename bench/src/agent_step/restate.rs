@@ -2,15 +2,11 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
-use http_body_util::BodyExt;
+use anyhow::{Context, Result};
 use hyper::Request;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
 
-use super::TIMEOUT;
+use super::http::JsonClient;
 use super::samples::ProcessGroups;
 use crate::procs;
 use crate::shell::Shell;
@@ -25,7 +21,7 @@ const ASGI_SERVER: &str = "granian --interface asginl --http 2 --loop uvloop";
 
 /// A server and its workers, which run until their shell is dropped.
 pub struct RestatePeer {
-    client: Client<HttpConnector, String>,
+    client: JsonClient,
     server: u32,
     workers: Vec<u32>,
 }
@@ -71,7 +67,7 @@ impl RestatePeer {
             )?;
             workers.push(shell.last_pid()?);
         }
-        let client = Client::builder(TokioExecutor::new()).build_http();
+        let client = JsonClient::new();
         Ok(Self {
             client,
             server,
@@ -122,22 +118,7 @@ impl RestatePeer {
     async fn request(&self, url: &str, body: Option<Value>) -> Result<Value> {
         let request = Request::builder()
             .method(if body.is_some() { "POST" } else { "GET" })
-            .uri(url)
-            .header("accept", "application/json")
-            .header("content-type", "application/json")
-            .body(body.as_ref().map(Value::to_string).unwrap_or_default())?;
-        let exchange = async {
-            let (head, body) = self.client.request(request).await?.into_parts();
-            anyhow::Ok((head.status, body.collect().await?.to_bytes()))
-        };
-        let (status, body) = tokio::time::timeout(TIMEOUT, exchange)
-            .await
-            .with_context(|| format!("{url} did not answer"))??;
-        ensure!(
-            status.is_success(),
-            "{url} returned {status}: {}",
-            String::from_utf8_lossy(&body)
-        );
-        Ok(serde_json::from_slice(&body)?)
+            .uri(url);
+        self.client.send(request, body).await
     }
 }

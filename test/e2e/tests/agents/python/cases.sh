@@ -7,7 +7,7 @@ start_server; soon grep -q Listening model.log
 submit_python() {
     echo "{agent: $1, python: $2, command: [python3, $3], files: ['*.py'], idle_after: 500ms,
         env: {MODEL_URL: 'http://host.prism.internal:8399/v1', MODEL: stand-in, DO_NOT_TRACK: '1', LANGSMITH_TRACING: 'false'},
-        network: ['host.prism.internal:8399'], volumes: ['outside:/outside'], resources: {cpu: 500m, memory: 512Mi}}" > "$1.yaml"
+        network: ['host.prism.internal:8399'], volumes: [{name: shared, at: /outside}], resources: {cpu: 500m, memory: 512Mi}}" > "$1.yaml"
     agent run "$1.yaml" "${@:4}"
 }
 scenario() { submit_python "$1" none "scenarios.py, $1" "${@:2}"; }
@@ -19,7 +19,7 @@ research() {
 }
 
 approval() {
-    agent run approval.yaml --detach --idle-after 200ms
+    echo 'idle_after: 200ms' >> approval.yaml; agent run approval.yaml --detach
     soon has approval '[.state, .instance]' '["WAITING",null]'
     agent approve approval; completes approval
     has approval .result published; distinct_prompts 1

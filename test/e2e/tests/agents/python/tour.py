@@ -9,7 +9,7 @@ import prism
 from outside_world import effect, kill_once
 
 raises = unittest.TestCase().assertRaises
-SMALL = {"python": "none", "resources": {"cpu": "100m", "memory": "32Mi"}}
+SMALL = {"resources": {"cpu": "100m", "memory": "32Mi"}}
 
 
 @dataclass

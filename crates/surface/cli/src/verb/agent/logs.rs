@@ -9,7 +9,7 @@ use prism_api::{Op, Stream};
 use prism_client::LogsQuery;
 use prism_types::{NodeId, Reason};
 
-use super::{follow, get};
+use super::{follow, get, stream};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::output::screen::TerminalFilter;
@@ -40,7 +40,7 @@ pub struct LogsArgs {
 pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
     let agent = get::view(&args.agent, server).await?;
     if let Some(step) = &args.step {
-        return print_stream(&agent, step, args.follow, server, out).await;
+        return stream::print(&agent, step, args.follow, server, out).await;
     }
     let mut logs = LogReader::new(args.tail, false, server, out);
     match agent.node {
@@ -56,34 +56,6 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Re
         None => out.note(&format!("agent {} has not run on a node", agent.name)),
     }
     Ok(())
-}
-
-async fn print_stream(
-    agent: &AgentView,
-    step: &str,
-    follow: bool,
-    server: &Server,
-    out: &CliOutput,
-) -> Result<(), Failure> {
-    let open = async |query: &LogsQuery| {
-        let request = get::request(Op::AgentStreamGet, agent)
-            .query("step", step)
-            .query("follow", query.follow)
-            .maybe("attempt", query.attempt)
-            .maybe("offset", query.offset);
-        server
-            .client()
-            .download(request, 0)
-            .await
-            .map_err(Failure::from)
-    };
-    let mut screen = TerminalFilter::default();
-    let mut write = async |data: &[u8]| out.own(false, &mut screen, data).await;
-    let mut query = LogsQuery {
-        follow,
-        ..LogsQuery::default()
-    };
-    copy_to(out, &mut write, &mut query, &open).await.map(drop)
 }
 
 /// Prints the output that it has not printed before.

@@ -12,6 +12,7 @@ mod program;
 pub(super) mod show;
 mod start;
 mod state;
+mod stream;
 
 use clap::{Args, Subcommand};
 use prism_api::Op;

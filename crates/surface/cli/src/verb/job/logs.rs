@@ -308,7 +308,7 @@ async fn hint(
 pub struct PrintedLog {
     bytes: u64,
     dropped: u64,
-    attempt: Option<u32>,
+    pub(crate) attempt: Option<u32>,
     /// Whether it is a part of an attempt, or more than one.
     is_not_one_attempt: bool,
 }

@@ -1,0 +1,84 @@
+//! `agent logs --step`: print the text that a step streams, and follow it through retries.
+
+use std::time::Duration;
+
+use prism_api::Op;
+use prism_api::agent::{AgentView, StepView};
+use prism_client::LogsQuery;
+use prism_types::Reason;
+
+use super::{follow, get};
+use crate::exit::Failure;
+use crate::output::CliOutput;
+use crate::output::screen::TerminalFilter;
+use crate::server::{Server, typed, typed_all};
+use crate::verb::job::copy_to;
+use crate::verb::workload::logs::is_unavailable;
+
+const RETRY_POLL: Duration = Duration::from_millis(500);
+
+pub(super) async fn print(
+    agent: &AgentView,
+    step: &str,
+    follow: bool,
+    server: &Server,
+    out: &CliOutput,
+) -> Result<(), Failure> {
+    let open = async |query: &LogsQuery| {
+        let request = get::request(Op::AgentStreamGet, agent)
+            .query("step", step)
+            .query("follow", query.follow)
+            .maybe("attempt", query.attempt)
+            .maybe("offset", query.offset);
+        let opened = server.client().download(request, 0).await;
+        let stream = opened.map_err(Failure::from)?;
+        if query.attempt.is_some() && stream.attempt() != query.attempt {
+            let message = format!("step {step:?} was retried while its text was being read");
+            return Err(Failure::defect(message).because(Reason::WrongState, ""));
+        }
+        Ok(stream)
+    };
+    let mut screen = TerminalFilter::default();
+    let mut write = async |data: &[u8]| out.own(false, &mut screen, data).await;
+    let mut query = LogsQuery {
+        follow,
+        ..LogsQuery::default()
+    };
+    loop {
+        let copied = match copy_to(out, &mut write, &mut query, &open).await {
+            Err(e) if !is_unavailable(&e) => return Err(e),
+            copied => copied,
+        };
+        let latest = match follow {
+            true => latest_attempt(agent, step, server).await?,
+            false => None,
+        };
+        let printed = copied.as_ref().map_or(query.attempt, |log| log.attempt);
+        match latest {
+            Some((attempt, _)) if printed.is_some_and(|printed| printed != attempt) => {
+                out.note(&format!("step {step:?} starts over with attempt {attempt}"));
+                (query.attempt, query.offset) = (None, None);
+            }
+            Some((_, true)) => tokio::time::sleep(RETRY_POLL).await,
+            _ => return copied.map(drop),
+        }
+    }
+}
+
+/// Returns the step's attempt and whether more text can follow, unless the step has left the journal.
+async fn latest_attempt(
+    agent: &AgentView,
+    step: &str,
+    server: &Server,
+) -> Result<Option<(u32, bool)>, Failure> {
+    let Some(answer) = follow::refresh(agent, server).await? else {
+        return Ok(None);
+    };
+    let view: AgentView = typed(&answer)?;
+    let is_active = !view.external && !view.state.is_finished();
+    let request = get::request(Op::AgentSteps, agent).query("step", step);
+    let steps: Vec<StepView> = typed_all(&get::items(request, server).await?)?;
+    Ok(steps
+        .first()
+        .map(|step| (step.attempt, is_active && !step.state.is_finished())))
+}

@@ -268,6 +268,6 @@ impl Control {
                 return Ok(answer);
             }
         }
-        Err("no connected node has all of the files; resubmit the job or apply the workload again (with the HTTP API, upload them to /contents first)".to_owned())
+        Err("no connected node has all of the files; resubmit the job, apply the workload again or upgrade the agent (with the HTTP API, upload them to /contents first)".to_owned())
     }
 }

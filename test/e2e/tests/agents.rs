@@ -104,7 +104,8 @@ fn a_shell_agent_keeps_its_container_image() {
 
 #[test]
 fn an_ordinary_accounts_agent_runs_as_the_images_user() {
-    run(AS_ACCOUNT, "image.sh");
+    let subordinate_ids = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid";
+    run(&format!("{subordinate_ids}\n{AS_ACCOUNT}"), "image.sh");
 }
 
 #[test]

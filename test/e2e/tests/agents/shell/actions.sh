@@ -1,5 +1,5 @@
 program() {
-    small='"python": "none", "resources": {"cpu": "100m", "memory": "32Mi"}'
+    small='"resources": {"cpu": "100m", "memory": "32Mi"}'
     step command '"command": {"argv": ["sh", "-c", "echo ran >> runs; echo $WORD; echo oops >&2; exit 3"], "cwd": "/agent", "env": {"WORD": "hello"}}'
     step slow '"command": {"argv": ["sleep", "600"], "timeout": "200ms"}'
     step job '"job": {"job": "answer", "command": ["echo", "{\"answer\": 42}"], '"$small}"
@@ -14,5 +14,5 @@ step_has runner command '.result | [.exit_code, .stdout, .stderr]' '[3,"hello\n"
 step_has runner slow .result.timed_out true
 step_has runner job .result.results '[{"answer":42}]'
 step_has runner broken .error.code step_failed
-step_has runner sweep .result.best.params.x 1
+step_has runner sweep .result.best.point.x 1
 same "$(agent state runner runs)" ran; same "$(api jobs | jq '.items | length')" 3

@@ -5,13 +5,13 @@ program() {
     fi
     if begin ask; then effect ask; finish ask null '"usage": {"tokens": 150}'; fi
     once think
-    step spin '"job": {"job": "spin", "python": "none", "volumes": ["outside:/outside"], "resources": {"cpu": 1, "memory": "32Mi"},
+    step spin '"job": {"job": "spin", "volumes": [{"name": "shared", "at": "/outside"}], "resources": {"cpu": 1, "memory": "32Mi"},
         "command": ["flock", "/outside/spinning", "sh", "-c", "until test -e /outside/spin.released; do :; done"]}'
     reply_has '"state":"COMPLETED"'
 }
 tree_pauses() {
     soon has boss '[.state, .reason]' '["PAUSED","budget_reached"]'
-    becomes boss/helper PAUSED; soon no_process
+    settles boss/helper PAUSED; soon no_process
 }
 start_server; launch boss 'budget: {tokens: 100}'
 tree_pauses; has boss .usage.tokens 150; same "$(effects)" ask

@@ -19,7 +19,7 @@ PATIENCE_SECONDS = 300
 SPEC = {
     "command": ["/usr/bin/python3", "-ISc", Path("chaos_agent.py").read_text(), str(STEPS), "chaos-agent-of", os.getcwd()],
     "network": ["host.prism.internal:9000"],
-    "resources": {"cpu": "20m", "memory": "64Mi"},
+    "resources": {"memory": "64Mi"},
 }
 
 
@@ -39,7 +39,11 @@ class Effects:
                 self.repeated_after_record.append(key)
             count = self.counts[key] = self.counts.get(key, 0) + 1
             self.changed.notify_all()
-            self.changed.wait_for(lambda: len(self.counts) < self.limit, PATIENCE_SECONDS)
+            number = len(self.counts)
+            if count == 1 and number % EFFECTS_PER_KILL == 0:
+                # This step makes a kill due, and stays open through it.
+                number += EFFECTS_PER_KILL
+            self.changed.wait_for(lambda: number < self.limit, PATIENCE_SECONDS)
             return count
 
     def advance(self, due, limit):
@@ -133,4 +137,5 @@ for_all_agents(check_agent)
 repeats = sum(effects.counts.values()) - len(effects.counts)
 print(f"{AGENTS} agents completed through {KILLS} kills: {len(effects.counts)} effect keys, {repeats} repeats of open steps")
 assert len(effects.counts) == AGENTS * STEPS
+assert repeats or not KILLS, "no kill fell between an effect and its record"
 assert not effects.repeated_after_record, effects.repeated_after_record

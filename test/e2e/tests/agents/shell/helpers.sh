@@ -2,7 +2,7 @@
 #
 # A script defines its agent as the function `program`. Every node offers ./outside as /outside,
 # where programs leave effects that no restore undoes and wait for the test's signals.
-export PRISM_PRESSURE_THRESHOLD=1 PRISM_TIMEOUT=60s PRISM_VOLUME=outside=$PWD/outside
+export PRISM_PRESSURE_THRESHOLD=1 PRISM_TIMEOUT=60s PRISM_VOLUME=shared=$PWD/outside
 export PRISM_VM_DRIVER=false PRISM_MICROVM_DRIVER=false
 trap 'echo "${BASH_SOURCE[0]}:$LINENO: failed: $BASH_COMMAND" >&2' ERR
 mkdir -m 777 outside
@@ -23,9 +23,9 @@ api() { curl -sS --max-time 60 -H "Authorization: Bearer $(context token)" "${@:
 agent() { prismctl agent "$@"; }
 # write_spec NAME [FIELDS]. The last argument of the command identifies this test's processes.
 write_spec() {
-    { cat client.sh; declare -f program; echo program; } > program.sh
+    { cat client.sh; declare -f program | sed 's/^ *function //'; echo program; } > program.sh
     echo "{agent: $1, command: [sh, program.sh, '$PWD'], files: [program.sh], python: none,
-        volumes: ['outside:/outside'], resources: {cpu: 250m, memory: 256Mi}, ${2:-}}" > "$1.yaml"
+        volumes: [{name: shared, at: /outside}], resources: {memory: 256Mi}, ${2:-}}" > "$1.yaml"
 }
 launch() { write_spec "$@"; agent run "$1.yaml" --detach; }
 processes() { pgrep -xf "sh program.sh $PWD"; }
@@ -39,8 +39,9 @@ effects() { paste -sd ' ' outside/effects; }
 # get AGENT FILTER
 get() { api "agents/${1//\//%2F}" | jq -rc "$2"; }
 has() { same "$(get "$1" "$2")" "$3"; }
-becomes() { soon has "$1" .state "$2"; }
-completes() { becomes "$1" COMPLETED; }
+# For a state that ends the API's wait, which is cheaper than polling.
+settles() { soon has "$1?wait=20s" .state "$2"; }
+completes() { settles "$1" COMPLETED; }
 # step_has AGENT STEP FILTER VALUE
 step_has() { same "$(agent get "$1" --step "$2" -o json | jq -rc "$3")" "$4"; }
 # waits_in AGENT STEP

@@ -270,8 +270,9 @@ impl World {
                     worker.on_order(sim, *message);
                 }
             }
-            (Frame::AgentCall(caller, call), Addr::Server(id), _) => {
+            (Frame::AgentCall(caller, call), Addr::Server(id), Addr::Worker(no)) => {
                 self.servers[id as usize].on_agent_call(sim, conn, caller, *call);
+                self.disrupt_agent_call(conn, id, no);
             }
             (Frame::AgentResponse(id, response), _, Addr::Worker(no)) => {
                 self.workers[no as usize].on_agent_response(sim, id, *response);

@@ -12,10 +12,28 @@ use super::Operation;
 use super::script::ROOT;
 use crate::bugs::Bug;
 use crate::control::Origin;
+use crate::faults::Act;
 use crate::sim::{Event, Sim};
 use crate::world::World;
 
 impl World {
+    /// Sometimes injects a fault between a call and its response, which random times rarely hit.
+    pub(crate) fn disrupt_agent_call(&mut self, conn: u64, server: u32, worker: u32) {
+        let (sim, worker) = (&mut self.sim, worker as usize);
+        let kinds = sim.setup.kinds;
+        let fault = match sim.instance_rng.below(150) {
+            _ if self.healed => return,
+            0..3 if kinds.breaks => return sim.sever(conn),
+            3..6 if kinds.server_crashes => Act::Fall(server),
+            6..9 if kinds.daemon_crashes => Act::Daemon(worker),
+            9 if kinds.machine_crashes => Act::Power(worker),
+            _ => return,
+        };
+        sim.sometimes("a fault hit an agent's call");
+        let wait = sim.instance_rng.below(12);
+        sim.after(wait, Event::Fault(fault));
+    }
+
     /// Proposes whatever the agents need, and may inject a fault of a program or driver.
     pub(crate) fn on_agent_activity(&mut self) {
         if !self.healed && self.sim.instance_rng.permille(150) {

@@ -54,9 +54,11 @@ impl EffectLog {
             return Ok(());
         }
         Err(format!(
-            "{steps} steps used {} effect keys and recorded {}",
+            "{steps} steps used {} effect keys, and {} keys were either only used or only recorded",
             self.seen.len(),
-            self.recorded.len()
+            BTreeSet::from_iter(self.seen.keys().copied())
+                .symmetric_difference(&self.recorded)
+                .count()
         ))
     }
 }

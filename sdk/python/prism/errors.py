@@ -1,5 +1,8 @@
 """Exceptions of the SDK."""
 
+import os
+import sys
+
 
 class PrismError(Exception):
     """Base class of the errors that a program may handle."""
@@ -50,3 +53,12 @@ class Stopped(BaseException):
 def describe(error: BaseException) -> str:
     """Return an exception's type and message, bounded and valid as UTF-8."""
     return f"{type(error).__name__}: {error}"[:4096].encode(errors="replace").decode()
+
+
+def print_traceback(error: BaseException) -> None:
+    """Print an exception to standard error without the SDK's own frames."""
+    import traceback
+
+    report, package = traceback.TracebackException.from_exception(error), os.path.dirname(__file__) + os.sep
+    report.stack[:] = [frame for frame in report.stack if not frame.filename.startswith(package)]
+    sys.stderr.write("".join(report.format()))

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import functools
 import inspect
-import traceback
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from .._codec import decode_fields
 from .._dual import Async, P, T, call_user, is_async
 from .._schema import method_schemas
-from ..errors import describe
+from ..errors import describe, print_traceback
 from .actions import Action, Duration, Plan, span
 from .fibers import fiber
 from .messages import Message, receive, reply
@@ -134,6 +133,6 @@ async def _dispatch(actor: Actor, methods: dict[str, Method[Any, Any]], message:
         if message.call:
             await reply.aio(message, result)
     except Exception as error:
-        traceback.print_exc()
+        print_traceback(error)
         if message.call:
             await reply.aio(message, error=describe(error))

@@ -11,7 +11,16 @@ from typing import Any
 
 from .._dual import Async, call_user
 from .._json import dumps
-from ..errors import ApiError, Cancelled, PermanentError, StepFailed, Stopped, UsageError, describe
+from ..errors import (
+    ApiError,
+    Cancelled,
+    PermanentError,
+    StepFailed,
+    Stopped,
+    UsageError,
+    describe,
+    print_traceback,
+)
 from .scope import Scope
 from .session import FINISHED, VALUE_BYTES_MAX, Json, Session, result_of
 
@@ -108,10 +117,8 @@ async def _execute(
         await session.call("finish", attempt._failure(error, retry=True))
         raise
     except Exception as error:
-        import traceback
-
         print(f"prism: attempt {attempt.number} of step {attempt.name} failed", file=sys.stderr)
-        traceback.print_exc()
+        print_traceback(error)
         return attempt._failure(error, retry=not isinstance(error, _PERMANENT) and retries(error))
     return attempt._outcome(result=result, **attempt._effects)
 

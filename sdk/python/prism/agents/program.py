@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypedDict, overload
 
 from .._dual import Async, T, block, call_user, is_async
-from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe
+from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, print_traceback
 from .actions import Action, Plan
 from .scope import Scope, current, hosted_root
 from .session import Json, Session
@@ -126,7 +126,9 @@ def run_entry(entry: Entry, external: str | None, server: Server) -> Any:
         result = _drive(entry, root)
     except Cancelled:
         sys.exit(0)
-    except (Exception, Stopped) as error:
+    except Exception:
+        sys.exit(1)  # The error is already printed and recorded.
+    except Stopped as error:
         sys.exit(f"prism: {error}")
     if name:
         sys.exit(0)  # The code after run() expects the parent's result.
@@ -157,7 +159,7 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
         if isinstance(error, Exception):
             if not session.external:
                 # Prism may stop the process as soon as it has failed.
-                sys.excepthook(type(error), error, error.__traceback__)
+                print_traceback(error)
             step = next((cause.step for cause in causes if isinstance(cause, StepFailed)), None)
             await session.call("fail", {"message": describe(causes[0]), "step": step})
         raise

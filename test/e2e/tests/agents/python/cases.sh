@@ -44,7 +44,7 @@ replay() {
 actor() {
     scenario counter --detach
     same "$(agent call counter add '{"amount": 2}')" 2
-    becomes counter WAITING
+    settles counter WAITING
     if agent call counter add '{"amount": "two"}'; then false; fi
     same "$(agent call counter add '{"amount": 2}')" 4
 }
@@ -56,14 +56,14 @@ daemon_restart() {
 }
 
 cancellation() {
-    scenario booking --detach; becomes booking WAITING
-    agent cancel booking; becomes booking CANCELLED
+    scenario booking --detach; settles booking WAITING
+    agent cancel booking; settles booking CANCELLED
     same "$(effects)" 'booked released'
 }
 
 resume() {
     ends 1 scenario fragile; has fragile .state PARKED
-    release transient; agent resume fragile; becomes fragile FAILED
+    release transient; agent resume fragile; settles fragile FAILED
     release permanent; agent resume fragile; completes fragile
     same "$(effects)" 'transient transient transient permanent permanent'
 }

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin
 from uuid import UUID
 
 from ._json import dumps
+from ._models import dump_model
 
 TEXT_TYPES = (Decimal, UUID, PurePath)
 ARRAY_TYPES = (list, tuple, set, frozenset, abc.Sequence, abc.Collection, abc.Iterable)
@@ -28,7 +29,7 @@ def to_json(value: Any) -> Any:
     if dataclasses.is_dataclass(value):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "model_dump"):
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+        return dump_model(value)
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, (set, frozenset)):

@@ -11,6 +11,7 @@ from typing import Literal, Optional, TypedDict, Union
 import prism
 from prism._json import digest, dumps
 from prism._schema import method_schemas, schema
+from prism.agents.signature import Signature
 
 
 class Colour(Enum):
@@ -52,6 +53,13 @@ class Values(unittest.TestCase):
         ]:
             with self.subTest(hint=hint), self.assertRaises(TypeError):
                 prism.decode(hint, value)
+
+    def test_an_object_can_be_the_only_argument(self):
+        def plant(tree: Tree): ...
+
+        for body in ({"colour": 1}, {"tree": {"colour": 1}}):
+            self.assertEqual(Signature(plant).arguments(body), {"tree": Tree(Colour.RED)})
+        self.assertRaises(TypeError, Signature(plant).arguments, {"three": {"colour": 1}})
 
     def test_digests_ignore_the_order_of_keys_and_sets(self):
         self.assertEqual(digest({"a": set("cba"), "b": 1}), digest({"b": 1, "a": ["a", "b", "c"]}))

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any, Generic, Union
 
 from .._dual import Async, Operation, P, T, block
 from .._json import dumps
+from ..errors import ApiError, UsageError
 from .scope import current
-from .session import Json, result_of
+from .session import Json, Session, result_of
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -20,15 +21,30 @@ Duration = Union[str, float, "timedelta"]
 
 
 def span(duration: Duration | None) -> str | float | None:
-    """Return a duration as the API takes it: text such as `30s`, or seconds."""
-    if duration is None or isinstance(duration, (str, int, float)):
+    """Return a duration as the API takes it: text such as `30s`, or seconds. Negative time is zero."""
+    if duration is None or isinstance(duration, str):
         return duration
-    return duration.total_seconds()
+    return max(duration if isinstance(duration, (int, float)) else duration.total_seconds(), 0)
 
 
 def unchanged(result: Any) -> Any:
     """Decode a result that stays a JSON value."""
     return result
+
+
+async def _wait(session: Session, call: str, body: Json, names: list[str]) -> Json:
+    """Return the first of the steps to finish, and track those that stay open."""
+    try:
+        session.receivers.begin_wait(names)
+        step = await session.poll(call, body)
+        session.receivers.remove(step["name"])
+        return step
+    except (ApiError, UsageError):
+        if call == "step":  # A refused step never started.
+            session.receivers.remove(body["name"])
+        raise
+    finally:
+        session.receivers.abandon(names)
 
 
 class Plan(Generic[T]):
@@ -52,7 +68,9 @@ class Pending(Generic[T]):
 
     async def _result(self) -> T:
         """Wait for the action and return its result."""
-        step = await self._session.poll("wait", {"steps": [self.name], "suspend": self.suspend})
+        step = await _wait(
+            self._session, "wait", {"steps": [self.name], "suspend": self.suspend}, [self.name]
+        )
         return self._decode(result_of(step))
 
 
@@ -88,8 +106,11 @@ class Action(Generic[P, T]):
         request[plan.kind] = plan.fields
 
         async def perform() -> Any:
+            # Cancelling the agent ends its open waits, so none is ahead of a cleanup step.
+            if plan.kind == "receive" and not scope.cleanup:
+                scope.session.receivers.add(request["name"], plan.fields["subject"])
             if wait:
-                return plan.decode(result_of(await scope.session.poll("step", request)))
+                return plan.decode(result_of(await _wait(scope.session, "step", request, [request["name"]])))
             await scope.session.call("step", request)
             return Pending(request["name"], plan.decode, suspend=self._suspend)
 
@@ -101,4 +122,4 @@ async def first(*actions: Pending[Any]) -> Pending[Any]:
     """Return the action that finished first. The others continue: a `receive` still takes a message."""
     by_name = {action.name: action for action in actions}
     body = {"steps": list(by_name), "suspend": all(action.suspend for action in actions)}
-    return by_name[(await current().session.poll("wait", body))["name"]]
+    return by_name[(await _wait(current().session, "wait", body, list(by_name)))["name"]]

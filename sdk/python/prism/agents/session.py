@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from .._dual import pause
 from .._json import dumps
 from ..errors import ApiError, Cancelled, StepFailed, StepTimeout, Stopped, UsageError
+from .receivers import Receivers
 from .transport import SocketTransport
 
 Json = dict[str, Any]
@@ -34,6 +35,7 @@ class Session:
         self.external = bool(query)
         self.started: Json = {}
         self.ended = False
+        self.receivers = Receivers()
 
     @classmethod
     def hosted(cls) -> Session:

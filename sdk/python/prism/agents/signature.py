@@ -9,6 +9,8 @@ from .._dual import unwrap
 from .._json import restore
 from ..errors import UsageError
 
+_CO_VARKEYWORDS = 0x08
+
 
 class Signature:
     """Converts a function's arguments and result from and to JSON."""
@@ -18,7 +20,8 @@ class Signature:
         self.name: str = getattr(inner, "__name__", type(inner).__name__)
         code = getattr(inner, "__code__", None)
         skipped = int(method or hasattr(function, "__self__"))
-        self._positional = code.co_varnames[skipped : code.co_argcount] if code else ()
+        self._positional: tuple[str, ...] = code.co_varnames[skipped : code.co_argcount] if code else ()
+        self._takes_keywords = bool(code and (code.co_kwonlyargcount or code.co_flags & _CO_VARKEYWORDS))
         self._hints: dict[str, Any] = {}
 
     def hint(self, name: str) -> Any:
@@ -43,11 +46,18 @@ class Signature:
         """Decode an object as keyword arguments, and any other value as the first argument."""
         if body is None:
             return {}
-        if not isinstance(body, dict):
+        if not isinstance(body, dict) or self._is_sole_argument(body):
             if not self._positional:
                 raise TypeError(f"{self.name} takes no input, got {body!r:.80}")
             body = {self._positional[0]: body}
         return {name: self.decode(name, value) for name, value in body.items()}
+
+    def _is_sole_argument(self, body: dict[str, Any]) -> bool:
+        """Return whether an object is the only parameter's value. Its hint catches misspelled keywords."""
+        if len(self._positional) != 1 or self._takes_keywords:
+            return False
+        name = self._positional[0]
+        return bool(body.keys() - {name}) and self.hint(name) is not Any
 
     def decode(self, name: str, value: Any) -> Any:
         """Convert a JSON value by the hint of a parameter, or of `return`."""

@@ -1,0 +1,32 @@
+"""Tests the encoding of Pydantic models."""
+
+import json
+import unittest
+
+from pydantic import AliasChoices, AliasPath, BaseModel, Field, RootModel, SecretStr
+
+import prism
+from prism._json import dumps
+
+
+class Line(BaseModel):
+    both: int = Field(0, alias="Both")
+    written: int = Field(0, serialization_alias="Written")
+    read: int = Field(0, validation_alias=AliasChoices("Read", "r"))
+
+
+class Models(unittest.TestCase):
+    def test_aliased_fields_keep_their_values(self):
+        line = Line(Both=1, written=2, r=3)
+        for value in (line, RootModel[dict[int, list[Line]]]({1: [line]})):
+            self.assertEqual(prism.decode(type(value), json.loads(dumps(value))), value)
+
+    def test_fields_that_cannot_be_read_back_are_refused(self):
+        class Login(BaseModel):
+            password: SecretStr
+
+        class Nested(BaseModel):
+            first: int = Field(0, validation_alias=AliasPath("items", 0))
+
+        for value in (Login(password="word"), Nested(items=[1])):
+            self.assertRaises(TypeError, dumps, value)

@@ -316,8 +316,10 @@ impl TestCluster {
     }
 
     pub fn active(&self) -> impl Iterator<Item = &InstanceRecord> {
+        let instances = self.state.instances();
         self.state
             .instances_of(WORKLOAD)
+            .chain(instances.filter(|i| i.parent.agent().is_some()))
             .filter(|i| !i.state.is_final() && i.role != InstanceRole::Prefetch)
     }
 

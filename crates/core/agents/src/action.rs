@@ -4,7 +4,7 @@ use prism_types::{Id, JobId, Millis, Name, TimeMs};
 
 use crate::{AgentName, Budget, ChildEntry, Payload, StepError, StepKind, Text};
 
-/// What a step does. Agent names are full names in the caller's namespace.
+/// The action of a step. Agent names are full names in the caller's namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepAction {
     /// The program runs its own code.

@@ -199,7 +199,7 @@ pub struct AgentRun {
     pub stopping: bool,
 }
 
-/// What the controller or the service must do about an agent's process.
+/// The desired state of an agent's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessWant {
     /// There is no process, and none is needed.
@@ -214,7 +214,7 @@ pub enum ProcessWant {
     Stop(InstanceId),
 }
 
-/// What an agent requires of a job that it started.
+/// The desired state of a job that an agent started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobWant {
     /// Let the job run.
@@ -293,7 +293,7 @@ impl AgentRecord {
         self.run.as_ref()?.instance
     }
 
-    /// What must happen to the process.
+    /// The desired state of the process.
     pub fn process_want(&self, now: TimeMs) -> ProcessWant {
         if let Some(run) = &self.run {
             let want = if run.stopping {
@@ -314,7 +314,7 @@ impl AgentRecord {
         }
     }
 
-    /// What must happen to the job of an open step with this `cleanup` flag.
+    /// The desired state of the job of an open step with this `cleanup` flag.
     pub fn job_want(&self, cleanup: bool) -> JobWant {
         if self.pauses_dependents() {
             JobWant::Pause

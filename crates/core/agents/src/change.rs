@@ -23,7 +23,7 @@ pub enum AgentChange {
     Remove(RecordKey),
     /// An agent left this state, or was created.
     Transition(Option<AgentState>, Arc<AgentRecord>),
-    /// What the agent requires of its process or jobs has changed.
+    /// The desired state of the agent's process or jobs has changed.
     Reconcile(AgentId),
     /// A step began, and its job must be submitted in the same commit.
     SubmitJob(AgentId, JobId),

@@ -74,7 +74,7 @@ pub struct BlobRef {
     pub size: u64,
 }
 
-/// What a blob holds.
+/// The type of a blob's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BlobKind {
     /// JSON text.

@@ -83,7 +83,7 @@ pub struct BeginStep {
     pub cleanup: bool,
     /// Whether a local step declared that it writes to the directory.
     pub writes: Option<bool>,
-    /// What the step does.
+    /// The step's action.
     pub action: StepAction,
 }
 

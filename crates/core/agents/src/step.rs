@@ -35,7 +35,7 @@ impl StepState {
 }
 
 named_enum! {
-    /// What a step does.
+    /// The kind of step.
     StepKind {
         /// Runs the program's own code.
         Local = "local",
@@ -87,7 +87,7 @@ impl StepKind {
     }
 }
 
-/// What happens to a local step if the process stops during it.
+/// The recovery policy for an interrupted local step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnCrash {
@@ -107,7 +107,7 @@ pub struct StepRecord {
     /// Unique in the journal.
     #[serde(rename = "n")]
     pub name: Text,
-    /// What the step does.
+    /// The kind of step.
     #[serde(rename = "k")]
     pub kind: StepKind,
     /// The state.

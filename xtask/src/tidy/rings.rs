@@ -107,6 +107,8 @@ const WITHIN: &[(&str, &[&str])] = &[
         &["prism-agent-service", "prism-control", "prism-pki"],
     ),
     ("prism-dashboard", &["prism-gateway"]),
+    ("prism-e2b", &["prism-gateway"]),
+    ("prism-mcp", &["prism-gateway"]),
     ("prism-grpc", &["prism-gateway"]),
     (
         "prism-cluster",
@@ -123,6 +125,8 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-gossip",
             "prism-grpc",
             "prism-dashboard",
+            "prism-e2b",
+            "prism-mcp",
             "prism-acme",
             "prism-history",
             "prism-transport",

@@ -1,0 +1,3 @@
+//! The E2B-compatible API.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! The MCP server.
+
+#![forbid(unsafe_code)]

@@ -11,6 +11,16 @@ words! {
         Stderr = "stderr",
     }
 
+    /// The actions that a file session allows.
+    pub enum FileSessionKind {
+        /// Stat, list, read, remove and create directories.
+        Basic = "basic",
+        /// Also write and move.
+        Write = "write",
+        /// Also watch.
+        Watch = "watch",
+    }
+
     /// File type.
     pub enum FileType {
         /// A regular file.
@@ -114,6 +124,8 @@ wire! {
         pub pack: Option<Vec<String>>,
         /// Unpacks a tar archive at this path.
         pub unpack: Option<String>,
+        /// Opens a file session, which carries length-prefixed calls and replies.
+        pub files: Option<FileSessionKind>,
     }
 
     /// An open channel.

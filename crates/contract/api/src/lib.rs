@@ -59,7 +59,7 @@ pub use error::{ErrorBody, retry_after, status_of};
 pub use exec::{BULK_LINES, ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};
 pub use files::{
     ChannelOpen, ChannelTaken, ChannelView, ConsoleView, DiskSnapshotView, FileEntryView, FileList,
-    FileType, SnapshotView, Stream, Written,
+    FileSessionKind, FileType, SnapshotView, Stream, Written,
 };
 pub use guest::{GuestDiskView, GuestView, StoragePoolView};
 pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};

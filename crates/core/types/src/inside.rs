@@ -15,6 +15,8 @@ pub enum Endpoint {
     Connect(u16),
     /// Listens on such a port; carries no bytes itself.
     Listen(u16),
+    /// Carries a [file session](crate::file_session). Since protocol version 10.
+    Files(crate::file_session::SessionKind),
 }
 
 /// Set to `stdout` for a command whose standard error is its standard output, as with `2>&1`.

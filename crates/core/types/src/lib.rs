@@ -12,6 +12,7 @@ mod env;
 mod event_kinds;
 mod fair;
 mod fault;
+pub mod file_session;
 mod grace;
 mod guest;
 mod id;

@@ -69,6 +69,8 @@ impl Channels {
     fn transfer(&self, to: Endpoint, control: &UnixStream) -> io::Result<()> {
         let space = match &to {
             Endpoint::Unpack(path) => free_space(Path::new(path)),
+            // The guest's file system enforces the limit.
+            Endpoint::Files(_) => u64::MAX,
             _ => 0,
         };
         let (socket, copy) = open_endpoint(to, space)?;

@@ -7,9 +7,10 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
-use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, Op, Route};
+use prism_api::{ChannelOpen, ChannelTaken, ChannelView, ConsoleView, FileSessionKind, Op, Route};
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError};
 use prism_state::Subject;
+use prism_types::file_session::SessionKind;
 use prism_types::{Endpoint, Noun, Reason, Rejection};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -80,12 +81,17 @@ impl Channel {
 
     /// All that comes out of it as an answer. One that `closes` it at the end breaks off if the far end failed.
     pub(crate) fn answer(self, app: &App, closes: bool) -> Response<Body> {
+        self.stream(app, closes, false)
+    }
+
+    /// With `once`, the response ends after the first bytes.
+    fn stream(self, app: &App, closes: bool, once: bool) -> Response<Body> {
         let stop = app.stop.clone();
         stream::answer(app, "application/octet-stream", move |sink| async move {
             let mut sent = tokio::select! {
                 () = stop.cancelled() => Err("the server is shutting down".to_owned()),
                 () = sink.gone() => Err("the client disconnected".to_owned()),
-                sent = self.send(&sink) => sent.map_err(|e| e.message),
+                sent = self.send(&sink, once) => sent.map_err(|e| e.message),
             };
             if closes || sent.is_err() {
                 sent = sent.and(self.close().await.map_err(|e| e.message));
@@ -96,7 +102,7 @@ impl Channel {
         })
     }
 
-    async fn send(&self, sink: &Sink) -> Result<(), NodeError> {
+    async fn send(&self, sink: &Sink, once: bool) -> Result<(), NodeError> {
         loop {
             let most = u32::try_from(sink.piece()).unwrap_or(u32::MAX);
             let data = match self.call(ChannelCall::Read(self.number, most)).await? {
@@ -108,6 +114,9 @@ impl Channel {
             let mut sent = std::pin::pin!(sink.send(data));
             while tokio::time::timeout(REMIND, &mut sent).await.is_err() {
                 self.call(ChannelCall::Read(self.number, 0)).await?;
+            }
+            if once {
+                return Ok(());
             }
         }
     }
@@ -126,11 +135,12 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         accept,
         pack,
         unpack,
+        files,
     } = request.json()?;
-    let to = match (connect, listen, accept, pack, unpack) {
-        (Some(port @ 1..), None, None, None, None) => Endpoint::Connect(port),
-        (None, Some(port @ 1..), None, None, None) => Endpoint::Listen(port),
-        (None, None, Some(id), None, None) => {
+    let to = match (connect, listen, accept, pack, unpack, files) {
+        (Some(port @ 1..), None, None, None, None, None) => Endpoint::Connect(port),
+        (None, Some(port @ 1..), None, None, None, None) => Endpoint::Listen(port),
+        (None, None, Some(id), None, None, None) => {
             let listener = Channel::named(app, request, &id).await?;
             return view(
                 match listener.call(ChannelCall::Accept(listener.number)).await? {
@@ -139,16 +149,24 @@ pub(crate) async fn open(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
                 },
             );
         }
-        (None, None, None, Some(paths), None) => {
+        (None, None, None, Some(paths), None, None) => {
             Endpoint::Pack(paths.iter().map(|path| absolute(path)).collect())
         }
-        (None, None, None, None, Some(path)) => {
+        (None, None, None, None, Some(path), None) => {
             pipeline::refuse_when_full(app, Route::of(Op::ArchivePut))?;
             Endpoint::Unpack(absolute(&path))
         }
+        (None, None, None, None, None, Some(kind)) => Endpoint::Files(match kind {
+            FileSessionKind::Basic => SessionKind::Basic,
+            FileSessionKind::Watch => SessionKind::Watch,
+            FileSessionKind::Write => {
+                pipeline::refuse_when_full(app, Route::of(Op::ArchivePut))?;
+                SessionKind::Write
+            }
+        }),
         _ => {
             return Err(ApiError::invalid(
-                "expected exactly one of connect, listen, accept, pack and unpack; ports are 1 to 65535",
+                "expected exactly one of connect, listen, accept, pack, unpack and files; ports are 1 to 65535",
             ));
         }
     };
@@ -183,7 +201,7 @@ pub(crate) async fn open_console(
 pub(crate) async fn read(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let channel = Channel::named(app, request, request.param("channel")?).await?;
     channel.call(ChannelCall::Read(channel.number, 0)).await?;
-    let mut answer = channel.answer(app, false);
+    let mut answer = channel.stream(app, false, request.query.flag("once"));
     answer.headers_mut().insert(
         "x-accel-buffering",
         axum::http::HeaderValue::from_static("no"),

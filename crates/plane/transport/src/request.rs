@@ -132,7 +132,7 @@ impl Request {
             } => versions::NAMED,
             Self::Instance { .. }
             | Self::Channel {
-                call: ChannelCall::OpenConsole,
+                call: ChannelCall::OpenConsole | ChannelCall::Open(prism_types::Endpoint::Files(_)),
                 ..
             } => versions::NAMED,
             Self::Data { .. }

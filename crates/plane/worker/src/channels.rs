@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes as Blob;
 use prism_protocol::{ChannelAnswer, ChannelCall, NodeError, not_found};
 use prism_runtime::{OpenedChannel, RuntimeError};
+use prism_types::file_session::SessionKind;
 use prism_types::{Endpoint, InstanceId, Reason, Rejection};
 use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};
 use tokio::io::Interest;
@@ -22,6 +23,11 @@ use crate::session::WorkerShared;
 /// How long a call waits, and after how long without one a channel is closed.
 const WAIT: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(60);
+/// Clients poll a directory watch whenever they like, and send nothing in between.
+const WATCH_IDLE: Duration = Duration::from_secs(24 * 3600);
+/// Maximum watches per sandbox. Each uses an inotify instance, of which an account has 128 by default.
+const WATCH_MAX: usize = 32;
+const WATCH: Endpoint = Endpoint::Files(SessionKind::Watch);
 /// Most channels of one sandbox, and most bytes of one reading.
 const OPEN_MAX: usize = 256;
 const READ_MAX: usize = 256 << 10;
@@ -31,11 +37,15 @@ struct Channel {
     outcome: Box<dyn FnOnce() -> Result<(), RuntimeError> + Send>,
     used: Instant,
     was_read: bool,
-    /// The port that it listens on.
-    listens: Option<u16>,
+    /// Set for listeners and watches.
+    endpoint: Option<Endpoint>,
 }
 
 impl Channel {
+    fn is_watch(&self) -> bool {
+        self.endpoint == Some(WATCH)
+    }
+
     fn close(self) -> tokio::task::JoinHandle<Result<(), RuntimeError>> {
         let _closed_by_the_other_end = net::shutdown(&self.socket, Shutdown::Both);
         spawn_blocking(self.outcome)
@@ -61,7 +71,9 @@ impl Channels {
 
     /// Closes those whose client has gone.
     pub(crate) fn sweep(&self) {
-        self.close_if(|channel| channel.used.elapsed() > IDLE);
+        self.close_if(|channel| {
+            channel.used.elapsed() > if channel.is_watch() { WATCH_IDLE } else { IDLE }
+        });
     }
 
     /// What was on its way to a reader in an earlier session is lost, and the next reader would get the rest as if it were all.
@@ -88,7 +100,7 @@ impl Channels {
             self.lock()
                 .get(&sandbox)?
                 .iter()
-                .find(|(_, c)| c.listens == Some(port))
+                .find(|(_, c)| c.endpoint == Some(Endpoint::Listen(port)))
                 .map(|(number, c)| (*number, c.used))
         };
         let Some((number, used)) = listener() else {
@@ -108,11 +120,17 @@ impl Channels {
         self.lock().get(&sandbox).map_or(0, BTreeMap::len) >= OPEN_MAX
     }
 
+    fn watches(&self, sandbox: InstanceId) -> usize {
+        self.lock()
+            .get(&sandbox)
+            .map_or(0, |open| open.values().filter(|c| c.is_watch()).count())
+    }
+
     fn add(
         &self,
         sandbox: InstanceId,
         OpenedChannel { socket, outcome }: OpenedChannel,
-        listens: Option<u16>,
+        endpoint: Option<Endpoint>,
     ) -> Result<ChannelAnswer, NodeError> {
         // Not counted up: after a restart an old number must not be another's channel.
         let mut number = [0; 8];
@@ -128,7 +146,7 @@ impl Channels {
                 outcome,
                 used: Instant::now(),
                 was_read: false,
-                listens,
+                endpoint,
             },
         );
         Ok(ChannelAnswer::Opened(number))
@@ -267,14 +285,19 @@ fn open(
     let spec = running(shared, sandbox)?.spec;
     check_limit(shared, sandbox)?;
     let files = shared.drivers.files(&spec).map_err(rejection)?;
-    let listens = match to {
-        Endpoint::Listen(port) => Some(port),
-        _ => None,
-    };
+    if to == WATCH && shared.channels.watches(sandbox) >= WATCH_MAX {
+        return Err(Rejection::new(
+            Reason::WrongState,
+            format!(
+                "the sandbox has reached its limit of {WATCH_MAX} directory watches; stop one first"
+            ),
+        ));
+    }
+    let endpoint = (to == WATCH || matches!(to, Endpoint::Listen(_))).then(|| to.clone());
     shared.channels.add(
         sandbox,
         files.open_channel(sandbox, &spec, to).map_err(rejection)?,
-        listens,
+        endpoint,
     )
 }
 

@@ -50,6 +50,7 @@ impl Sandboxes<'_> {
             Endpoint::Listen(port) => json!({"listen": port}),
             Endpoint::Pack(paths) => json!({"pack": paths}),
             Endpoint::Unpack(path) => json!({"unpack": path}),
+            Endpoint::Files(kind) => json!({"files": kind}),
             Endpoint::File(..) => {
                 return Err(self
                     .0

@@ -354,6 +354,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "Read from a channel until it ends",
     )
+    .query(&[WITHIN, param("once", ParamKind::Flag, "Return after the next bytes and keep the channel open; an empty body marks its end")])
     .role(Role::Submitter)
     .answers(Payload::Raw),
     post(

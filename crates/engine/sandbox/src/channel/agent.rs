@@ -13,6 +13,7 @@ use prism_runtime::RuntimeError;
 use prism_sys::process::{self, SingleThread};
 use prism_sys::{creds, filter, stdio};
 use prism_types::Endpoint;
+use prism_types::file_session::SessionKind;
 
 use super::AgentRequest;
 use crate::transfer::{self, FixedSizeReader, Target, about};
@@ -68,7 +69,9 @@ fn enter(order: &AgentRequest) -> io::Result<u64> {
         process::join(proof, File::open(users)?.as_fd(), libc::CLONE_NEWUSER)?;
     }
     let room = match order.to {
-        Endpoint::Unpack(_) => supervisor::room_in(&order.disk.0, order.disk.1),
+        Endpoint::Unpack(_) | Endpoint::Files(SessionKind::Write) => {
+            supervisor::room_in(&order.disk.0, order.disk.1)
+        }
         _ => 0,
     };
     creds::limit(creds::Resource::Data, MEMORY_MAX)?;
@@ -105,6 +108,7 @@ pub fn open(to: Endpoint, room: u64) -> io::Result<ReadyChannel> {
                 file.check().map_err(|e| about(&path, e))
             })
         }
+        Endpoint::Files(kind) => through(move |node| super::file_session::serve(&node, kind, room)),
         Endpoint::Pack(paths) => {
             let found = transfer::expand_all(&paths)?;
             through(

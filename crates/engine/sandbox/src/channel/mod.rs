@@ -2,6 +2,7 @@
 //! one from inside, with the sandbox's view of paths and only its root user's privileges.
 
 pub(crate) mod agent;
+mod file_session;
 
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};

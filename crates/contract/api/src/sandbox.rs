@@ -62,6 +62,9 @@ wire! {
         pub node: Option<String>,
         /// Key-value labels.
         pub labels: Labels,
+        /// Free-form data of clients, if any.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub annotations: Option<Labels>,
         /// Submission time.
         pub created: TimeMs,
         /// Start time.

@@ -52,6 +52,8 @@ pub const ENV_BYTES_MAX: usize = 64 << 10;
 pub const LABELS_MAX: usize = 64;
 /// Longest label value, in bytes.
 pub const LABEL_VALUE_MAX: usize = 256;
+/// Total size of the keys and values of a sandbox's annotations.
+pub const ANNOTATION_BYTES_MAX: usize = 16 << 10;
 /// Longest task text, in characters.
 pub const TASK_TEXT_MAX: usize = 4_096;
 /// Most `after:` entries.

@@ -29,6 +29,9 @@ pub struct SandboxSpec {
     pub timeout: Option<Millis>,
     /// For finding it again.
     pub labels: Labels,
+    /// Free-form data of clients.
+    #[serde(default, with = "prism_types::named::only")]
+    pub annotations: Labels,
     /// `Sandbox` or `MicroVm`.
     #[serde(default, with = "prism_types::named::only")]
     pub isolation: IsolationSpec,

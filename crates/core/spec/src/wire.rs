@@ -323,6 +323,7 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
         // Older servers refuse these fields.
         fields.extend(instance::without_nulls(json!({
             "isolation": said(&spec.isolation),
+            "annotations": said(&spec.annotations),
             "cold_boot": said(&spec.cold_boot),
         })));
     }

@@ -44,6 +44,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
             .node
             .and_then(|id| Some(state.node(id)?.record().name.to_string())),
         labels: spec.labels.clone(),
+        annotations: (!spec.annotations.is_empty()).then(|| spec.annotations.clone()),
         created: record.created,
         started: record.started,
         finished: record.finished.filter(|_| record.state.is_final()),

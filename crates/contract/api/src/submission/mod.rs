@@ -409,6 +409,10 @@ fn sandbox(defs: &mut Definitions) -> Value {
     fields.insert("sandbox".to_owned(), name());
     fields.insert("name".to_owned(), name());
     fields.insert("snapshot".to_owned(), text());
+    fields.insert(
+        "annotations".to_owned(),
+        json!({"type": "object", "additionalProperties": text()}),
+    );
     fields.insert("cold_boot".to_owned(), boolean());
     fields.insert("isolation".to_owned(), workload::keyword("sandbox|microvm"));
     fields.insert(

@@ -1,10 +1,11 @@
 //! Decodes a sandbox spec.
 
-use prism_types::Millis;
+use prism_types::{Labels, Millis};
 
 use super::common;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
+use crate::limits::ANNOTATION_BYTES_MAX;
 use crate::sandbox::SandboxSpec;
 
 const FIELDS: &[&str] = &[
@@ -24,6 +25,7 @@ const FIELDS: &[&str] = &[
     "env",
     "timeout",
     "labels",
+    "annotations",
     "volumes",
     "network",
     "publish",
@@ -76,11 +78,34 @@ pub(super) fn sandbox(
         },
         attached: prism_types::Detached(super::attachments::attachments(top, isolation, None)?),
         labels: common::labels(top)?,
+        annotations: annotations(top)?,
     };
     if isolation == crate::IsolationSpec::MicroVm {
         common::check_guest(top, &spec.resources, &spec.attached)?;
     }
     Ok(spec)
+}
+
+fn annotations(top: &Cursor<'_>) -> Result<Labels, SpecError> {
+    let (mut annotations, mut bytes) = (Labels::new(), 0);
+    let Some(table) = top.get("annotations") else {
+        return Ok(annotations);
+    };
+    for entry in table.entries("a table of annotations")? {
+        let c = table.enter(entry);
+        let (key, value) = (
+            common::label_key(&c, &entry.key)?,
+            c.text("a string", ANNOTATION_BYTES_MAX)?,
+        );
+        bytes += key.len() + value.len();
+        if bytes > ANNOTATION_BYTES_MAX {
+            return Err(table.error(format!(
+                "the annotations exceed {ANNOTATION_BYTES_MAX} bytes"
+            )));
+        }
+        annotations.insert(key, value.to_owned());
+    }
+    Ok(annotations)
 }
 
 fn snapshot(c: &Cursor<'_>) -> Result<String, SpecError> {

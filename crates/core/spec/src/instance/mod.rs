@@ -72,6 +72,9 @@ pub struct InstanceSpec {
     /// Labels for filtering.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: Labels,
+    /// Free-form data of a sandbox's clients.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub annotations: Labels,
     /// Resource limits.
     #[serde(default)]
     pub resources: Resources,

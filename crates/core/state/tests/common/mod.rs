@@ -359,6 +359,7 @@ pub fn sandbox_spec(label: Option<&str>) -> SandboxSpec {
     SandboxSpec {
         isolation: IsolationSpec::Sandbox,
         cold_boot: false,
+        annotations: prism_types::Labels::new(),
         name: label.map(name),
         namespace: name("default"),
         image: ImageRef::Host,

@@ -145,6 +145,7 @@ pub fn sandbox_spec() -> SandboxSpec {
     SandboxSpec {
         isolation: IsolationSpec::Sandbox,
         cold_boot: false,
+        annotations: prism_types::Labels::new(),
         name: Some("s".parse().unwrap()),
         namespace: "ns".parse().unwrap(),
         image: ImageRef::Host,

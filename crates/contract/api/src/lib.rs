@@ -35,6 +35,7 @@ mod stack;
 mod sweep;
 mod sweep_analysis;
 mod table;
+mod template;
 mod webhook;
 mod workload;
 
@@ -92,6 +93,7 @@ pub use sweep_analysis::{
     BeamCurve, BeamField, BeamSample, BeamSummary, SweepAnalysis, SweepParameter,
 };
 pub use table::ROUTES;
+pub use template::{TemplateBody, TemplateView};
 pub use webhook::{WebhookBody, WebhookMessage, WebhookTested, WebhookView};
 pub use workload::{
     CertificateState, CertificateView, FieldChangeView, INLINE_ITEMS_MAX, InstanceView,

@@ -698,6 +698,14 @@ NodeLabel,
     SharedKeyPut,
     /// `DELETE /keys/{key}`
     SharedKeyDelete,
+    /// `GET /templates`
+    TemplateList,
+    /// `GET /templates/{name}`
+    TemplateGet,
+    /// `PUT /templates/{name}`
+    TemplatePut,
+    /// `DELETE /templates/{name}`
+    TemplateDelete,
     /// `POST /agents/{name}/start`
     AgentStart,
     /// `POST /agents/{name}/step`

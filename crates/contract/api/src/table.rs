@@ -18,6 +18,7 @@ mod sandboxes;
 mod schedules;
 mod stacks;
 mod sweeps;
+mod templates;
 mod webhooks;
 mod workload_instances;
 mod workload_machines;
@@ -30,6 +31,7 @@ const PARTS: &[&[Route]] = &[
     jobs::ROUTES,
     sweeps::ROUTES,
     sandboxes::ROUTES,
+    templates::ROUTES,
     workloads::ROUTES,
     workload_instances::ROUTES,
     workload_machines::ROUTES,

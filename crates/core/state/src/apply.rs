@@ -74,6 +74,13 @@ impl State {
             }
             Change::ScheduledSpec(id, spec) => self.put_scheduled_spec(*id, spec),
             Change::ScheduleRemoved(id) => self.take_schedule(*id),
+            Change::Template(r) => drop(
+                self.templates
+                    .insert((r.namespace.clone(), r.name.clone()), (**r).clone()),
+            ),
+            Change::TemplateRemoved(namespace, name) => {
+                drop(self.templates.remove(&(namespace.clone(), name.clone())))
+            }
             Change::Stack(record) => self.put_stack(record),
             Change::StackRemoved(namespace, name) => self.take_stack(namespace, name),
             Change::Workload(record) => self.put_workload(record),

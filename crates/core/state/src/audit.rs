@@ -251,10 +251,12 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::PutNamespace { name, .. }
         | Command::SetRetention { name, .. }
         | Command::RemoveSecret(name, _)
+        | Command::RemoveTemplate(name, ..)
         | Command::RemoveWebhook(name, _)
         | Command::EmptyNamespace { name }
         | Command::RemoveNamespace { name } => namespace(name),
         Command::SetSecret(new) => namespace(&new.namespace),
+        Command::SetTemplate(new) => namespace(&new.namespace),
         Command::SetWebhook(new) => namespace(&new.namespace),
         Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
             DenyTarget::Node(id) => (Subject::Node(*id), None),

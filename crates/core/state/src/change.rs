@@ -38,6 +38,10 @@ pub enum Change {
     Webhook(Box<crate::WebhookRecord>),
     /// A webhook is removed.
     WebhookRemoved(prism_types::Name, prism_types::Name),
+    /// A sandbox template was written.
+    Template(Box<crate::TemplateRecord>),
+    /// The template with this namespace and name was removed.
+    TemplateRemoved(prism_types::Name, prism_types::Name),
     /// Later changes use [`crate::DataFormat::Named`]. It has no key; a [`Change::Meta`] follows.
     FormatUpgraded,
     /// `meta`.

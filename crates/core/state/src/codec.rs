@@ -337,6 +337,8 @@ impl Change {
             Self::WorkloadRemoved(id) => delete(key::workload(*id)),
             Self::Revision(id, r) => put(key::revision(*id, r.number), encode_named(r)),
             Self::RevisionRemoved(id, revision) => delete(key::revision(*id, *revision)),
+            Self::Template(r) => put(key::template(&r.namespace, &r.name), encode_named(r)),
+            Self::TemplateRemoved(namespace, name) => delete(key::template(namespace, name)),
             Self::Stack(r) => put(key::stack(&r.namespace, &r.name), encode_named(r)),
             Self::StackRemoved(namespace, name) => delete(key::stack(namespace, name)),
             Self::Schedule(r) => put(key::schedule(r.id), encode_named(r)),

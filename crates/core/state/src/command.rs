@@ -50,6 +50,10 @@ pub enum Command {
     AdvanceWebhook(prism_types::Id, crate::WebhookProgress),
     /// Removes the one of a namespace and name.
     RemoveWebhook(prism_types::Name, prism_types::Name),
+    /// Writes a sandbox template. Its `version` must be the current one, or 0 for a new template.
+    SetTemplate(Box<crate::TemplateRecord>),
+    /// Removes the template with this namespace, name and, if given, version.
+    RemoveTemplate(prism_types::Name, prism_types::Name, Option<u64>),
     /// Names the cluster; once.
     Init {
         /// The cluster.

@@ -109,6 +109,10 @@ pub(crate) fn secret(namespace: &Name, name: &str) -> String {
     format!("secrets/{namespace}/{name}")
 }
 
+pub(crate) fn template(namespace: &Name, name: &Name) -> String {
+    format!("templates/{namespace}/{name}")
+}
+
 pub(crate) fn webhook(namespace: &Name, name: &Name) -> String {
     format!("webhooks/{namespace}/{name}")
 }

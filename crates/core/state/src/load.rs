@@ -61,6 +61,7 @@ impl State {
         "schedules/",
         "scheduled/",
         "stacks/",
+        "templates/",
         "agent-jobs/",
         "agent-programs/",
         "agents/",
@@ -270,6 +271,8 @@ impl State {
         out.extend(self.gossip.clone().map(Change::Gossip));
         let owners = self.owners.iter();
         out.extend(owners.map(|(id, r)| Change::Owner(*id, r.clone())));
+        let templates = self.templates.values().cloned();
+        out.extend(templates.map(Box::new).map(Change::Template));
         out.extend(self.webhooks().cloned().map(Box::new).map(Change::Webhook));
         out.extend(self.secrets().cloned().map(Change::Secret));
         out.extend(self.retention.map(Change::Retention));
@@ -324,6 +327,7 @@ impl LoadedChanges {
             "sandboxes" => self.instances.push(instance::decode(key, value)?),
             "workloads" => self.first.push(Change::Workload(decode_named(key, value)?)),
             "revisions" => self.first.push(decode_revision(key, rest, value)?),
+            "templates" => self.last.push(Change::Template(decode_named(key, value)?)),
             "stacks" => self.last.push(Change::Stack(decode_named(key, value)?)),
             "schedules" => self.last.push(Change::Schedule(decode_named(key, value)?)),
             "scheduled" => self.last.push(decode_scheduled_spec(key, rest, value)?),

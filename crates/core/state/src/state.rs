@@ -44,6 +44,7 @@ pub struct State {
     pub(crate) history: crate::HistoryRecord,
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
+    pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
     pub(crate) index: Index,
 }
 

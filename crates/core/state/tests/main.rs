@@ -30,4 +30,5 @@ mod schedules;
 mod secrets;
 mod single;
 mod sweeps;
+mod templates;
 mod workloads;

@@ -146,6 +146,7 @@ impl Control {
                     let namespace = snapshot_namespace(s, &snapshot).map(|n| &n.name);
                     let mut there = s.instances().filter(|b| !b.state.is_final() || b.is_kept());
                     s.limits(namespace, self.now()).age == Some(age)
+                        && !namespace.is_some_and(|name| s.is_template_snapshot(name, id))
                         && !there.any(|b| b.spec.snapshot() == Some(id.as_str()))
                 };
                 if self.read(is_due).await

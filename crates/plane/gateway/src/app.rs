@@ -501,6 +501,10 @@ pub(crate) async fn dispatch(
         Op::JobSubmissionGet | Op::SweepSubmissionGet => {
             boxed(|| crate::resubmit::get(app, &request)).await
         }
+        Op::TemplateList => boxed(|| crate::templates::list(app, &request)).await,
+        Op::TemplateGet => boxed(|| crate::templates::get(app, &request)).await,
+        Op::TemplatePut => boxed(|| crate::templates::put(app, &request)).await,
+        Op::TemplateDelete => boxed(|| crate::templates::delete(app, &request)).await,
         Op::WebhookList => boxed(|| crate::webhooks::list(app, &request)).await,
         Op::WebhookGet => boxed(|| crate::webhooks::get(app, &request)).await,
         Op::WebhookPut => boxed(|| crate::webhooks::put(app, &request)).await,

@@ -80,6 +80,7 @@ mod stream;
 mod submit;
 mod sweeps;
 mod tasks;
+mod templates;
 mod tls;
 mod tokens;
 mod vault_secrets;

@@ -442,6 +442,7 @@ fn adds(op: Op) -> bool {
             | Op::ImagePull
             | Op::ContentWrite
             | Op::VolumePut
+            | Op::TemplatePut
             | Op::WebhookPut
             | Op::FilePut
             | Op::ArchivePut

@@ -379,6 +379,8 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         // These need a driver; see the daemon's facet tests.
         Op::SandboxPause, Op::SandboxResume, Op::SandboxFork, Op::WorkloadConsoleOpen, Op::WorkloadConsoleWrite, Op::WorkloadConsoleClose,
         Op::WorkloadSnapshotCreate, Op::WorkloadSnapshotRestore, Op::WorkloadSnapshotDelete,
+        // See the E2B template tests.
+        Op::TemplatePut, Op::TemplateDelete,
         // See workloads/stacks.rs.
         Op::StackApply, Op::StackPlan, Op::StackDelete, Op::StackRedeploy, Op::StackPush,
         // These need a schedule or a Vault; see schedules.rs and vault_secrets.rs.

@@ -165,6 +165,7 @@ fn request(route: &Route, subject: &str) -> Request {
 /// The same holds for stacks and agents, and for applying or planning a workload.
 fn is_about_one(route: &Route) -> bool {
     route.path_params().next().is_some()
+        && !route.path.contains("/templates/")
         && !route.path.contains("/stacks/")
         && !matches!(route.op, Op::WorkloadApply | Op::WorkloadPlan)
         && !matches!(
@@ -219,6 +220,7 @@ async fn every_route_answers_each_role_in_each_namespace_as_the_table_says() {
                         "{cell}"
                     );
                     if answer.status == 404
+                        && !route.path.contains("/templates/")
                         && !route.path.contains("/stacks/")
                         && route.reach == Reach::Namespaced
                         && !matches!(

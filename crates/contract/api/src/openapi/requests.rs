@@ -143,6 +143,7 @@ fn agent_example(op: Op) -> Value {
         Op::AgentSend | Op::TopicPublish => json!({"body": {"focus": "tides"}}),
         Op::AgentCallCreate => json!({"method": "review", "body": {"draft": 2}}),
         Op::AgentApprove => json!({"approve": true, "comment": "within the limit"}),
+        Op::TemplatePut => json!({"if_version": 0, "snapshots": [], "document": "{}"}),
         Op::SharedKeyPut => json!({"value": {"phase": 1}, "if_version": 0}),
         Op::AgentStart => json!({"methods": {"review": {"input": {"type": "object"}}}}),
         Op::AgentStep => json!({"name": "search", "input": "tides", "on_crash": "retry"}),

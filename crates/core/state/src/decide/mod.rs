@@ -48,6 +48,7 @@ mod some_tasks;
 mod stack;
 mod submit;
 mod task;
+mod template;
 mod tick;
 mod token;
 mod webhook;
@@ -157,6 +158,10 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::Returned { node, tasks } => Ok(task::returned(d, *node, tasks, Returned)),
         Command::Recalled { node, tasks } => Ok(task::returned(d, *node, tasks, Recalled)),
         Command::Progress { node, metrics } => Ok(progress::progress(d, *node, metrics)),
+        Command::SetTemplate(new) => template::set(d, new),
+        Command::RemoveTemplate(namespace, name, version) => {
+            template::remove(d, namespace, name, *version)
+        }
         Command::SetWebhook(new) => webhook::set(d, new),
         Command::AdvanceWebhook(id, progress) => Ok(webhook::advance(d, *id, progress)),
         Command::RemoveWebhook(namespace, name) => webhook::remove(d, namespace, name),

@@ -212,6 +212,9 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
     let state = d.state;
     let instances = state.instances().filter(|i| i.spec.namespace == *name);
     instances.for_each(|i| super::instance::forget(d, i));
+    let templates = state.templates(name);
+    d.changes
+        .extend(templates.map(|it| Change::TemplateRemoved(name.clone(), it.name.clone())));
     let hooks = state.webhooks().filter(|hook| hook.namespace == *name);
     d.changes
         .extend(hooks.map(|hook| Change::WebhookRemoved(name.clone(), hook.name.clone())));

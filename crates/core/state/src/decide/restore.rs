@@ -40,6 +40,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "stacks/",
     "sweeps/",
     "tasks/",
+    "templates/",
     "webhooks/",
     "workloads/",
 ];
@@ -62,6 +63,7 @@ pub const RESTORED_FIRST: &[&str] = &[
     "stacks/",
     "sweeps/",
     "tasks/",
+    "templates/",
     "workloads/",
 ];
 
@@ -118,6 +120,8 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
     name(state.workloads.len(), "workload", workload);
     let stack = state.stacks().next().map(|s| s.name.to_string());
     name(state.stacks.len(), "stack", stack);
+    let template = state.templates.values().next().map(|t| t.name.to_string());
+    name(state.templates.len(), "template", template);
     let schedule = state.schedules().next().map(|s| s.name.to_string());
     name(state.schedules.len(), "schedule", schedule);
     let agent = state.agents.agents().next().map(|a| a.name.to_string());

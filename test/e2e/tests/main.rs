@@ -15,6 +15,7 @@ mod dashboard_login;
 mod dashboard_services;
 mod disk_faults;
 mod docker;
+mod e2b;
 mod errors;
 mod etcd;
 mod everyday;

@@ -207,6 +207,14 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Tests(Suite::Agents, RunAs::Caller),
     },
     Group {
+        name: "e2b",
+        about: "the E2B SDKs, MCP clients and the Python package",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::e2b,
+        work: GroupWork::Tests(Suite::E2b, RunAs::Caller),
+    },
+    Group {
         name: "grpc",
         about: "the node service through grpcurl and a Python client",
         phase: GroupPhase::Concurrent,

@@ -126,6 +126,18 @@ pub fn agents(session: &Session<'_>) -> Option<String> {
         .or_else(|| user_sandboxes(session))
 }
 
+/// Requires the E2B and MCP clients, and network namespaces to run them in.
+pub fn e2b(session: &Session<'_>) -> Option<String> {
+    networks(session)
+        .or_else(|| {
+            missing(&[
+                "/opt/prism-test/e2b/sdk/bin/python",
+                super::checks::AGENT_PYTHON,
+            ])
+        })
+        .or_else(|| user_sandboxes(session))
+}
+
 /// Requires Docker and the programs of `examples/stack`.
 pub fn stacks(session: &Session<'_>) -> Option<String> {
     docker(session)

@@ -1,0 +1,82 @@
+//! Tests the E2B API, MCP and the Python package with real clients, on loopback only.
+
+use prism_e2e::Place;
+
+const CLIENTS: &str = "/opt/prism-test/e2b";
+
+/// Runs shell lines in which `$here` is this directory.
+fn bash(lines: &str) {
+    let here = Place::repo("test/e2e/tests/e2b");
+    Place::new().bash(&format!("here='{here}'\n{lines}"));
+}
+
+/// Returns the command that runs a test file in one of the environments of `requirements/`.
+fn pytest(environment: &str, file: &str) -> String {
+    format!(r#""$here/with-server" {CLIENTS}/{environment}/bin/python -m pytest "$here"/{file}"#)
+}
+
+#[test]
+fn sandboxes_are_created_paused_forked_and_killed() {
+    bash(&pytest("sdk", "sdk/test_sandboxes.py"));
+}
+
+#[test]
+fn commands_and_terminals_run() {
+    bash(&pytest("sdk", "sdk/test_commands.py"));
+}
+
+#[test]
+fn files_are_transferred_and_watched() {
+    bash(&pytest("sdk", "sdk/test_files.py"));
+}
+
+#[test]
+fn the_interpreter_keeps_state_and_returns_rich_results() {
+    bash(&pytest("sdk", "sdk/test_interpreter.py"));
+}
+
+#[test]
+fn ports_are_reached_by_host_name() {
+    bash(&pytest("sdk", "sdk/test_ports.py"));
+}
+
+#[test]
+fn templates_are_built_and_started() {
+    bash(&pytest("sdk", "sdk/test_templates.py"));
+}
+
+#[test]
+fn mcp_clients_complete_tasks() {
+    bash(&pytest("sdk", "sdk/test_mcp.py"));
+}
+
+#[test]
+fn the_python_package_runs_sandboxes_jobs_sweeps_and_functions() {
+    // The executor needs the same Python version as the sandboxes, which use the host's.
+    let package = Place::repo("sdk/python");
+    bash(&format!(
+        r#"PYTHONPATH='{package}' "$here/with-server" /opt/prism-test/agents/bin/python -m pytest "$here/package""#
+    ));
+}
+
+mod suites {
+    use super::{bash, pytest};
+
+    #[test]
+    fn langchain_passes() {
+        bash(&pytest("langchain", "suites/test_langchain.py"));
+    }
+
+    #[test]
+    fn pydantic_ai_passes() {
+        bash(&pytest("pydantic", "suites/test_pydantic.py"));
+    }
+
+    #[test]
+    fn inspect_passes() {
+        bash(&pytest(
+            "inspect",
+            "suites/test_inspect.py --asyncio-mode=auto",
+        ));
+    }
+}

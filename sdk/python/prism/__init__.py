@@ -14,7 +14,13 @@ _EXPORTS = {
     "agents.steps": "current_step report_usage step stream",
     "agents.subagents": "Budget Child cancel join spawn",
     "agents.work": "Approval CommandResult approval command run_job run_sweep sleep sleep_until",
-    "errors": "ApiError Cancelled PermanentError PrismError StepFailed StepTimeout Stopped UsageError",
+    "compute.client": "Client",
+    "compute.executor": "Executor",
+    "compute.jobs": "Beam Job Sweep Task",
+    "compute.process": "CompletedProcess Process",
+    "compute.sandbox": "FileInfo Sandbox",
+    "errors": "ApiError Cancelled PermanentError PrismError StepFailed StepTimeout Stopped UsageError "
+    "WorkFailed",
 }
 
 if TYPE_CHECKING:
@@ -65,6 +71,11 @@ if TYPE_CHECKING:
         sleep as sleep,
         sleep_until as sleep_until,
     )
+    from .compute.client import Client as Client
+    from .compute.executor import Executor as Executor
+    from .compute.jobs import Beam as Beam, Job as Job, Sweep as Sweep, Task as Task
+    from .compute.process import CompletedProcess as CompletedProcess, Process as Process
+    from .compute.sandbox import FileInfo as FileInfo, Sandbox as Sandbox
     from .errors import (
         ApiError as ApiError,
         Cancelled as Cancelled,
@@ -74,6 +85,7 @@ if TYPE_CHECKING:
         StepTimeout as StepTimeout,
         Stopped as Stopped,
         UsageError as UsageError,
+        WorkFailed as WorkFailed,
     )
 else:
     _MODULES = {name: module for module, names in _EXPORTS.items() for name in names.split()}

@@ -13,7 +13,7 @@ from contextvars import ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 if TYPE_CHECKING:
-    from typing_extensions import ParamSpec
+    from typing_extensions import Concatenate, ParamSpec
 
     P = ParamSpec("P")
 else:
@@ -108,3 +108,14 @@ class Operation(Generic[P, T]):
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return block(self.aio(*args, **kwargs))
+
+
+class Method(Generic[P, T]):
+    """Turns an async method into an `Operation` of its object."""
+
+    def __init__(self, function: Callable[Concatenate[Any, P], Async[T]]) -> None:
+        self._function: Any = function
+        self.__doc__ = function.__doc__
+
+    def __get__(self, instance: object, owner: object = None) -> Operation[P, T]:
+        return Operation(self._function.__get__(instance, owner))

@@ -5,10 +5,14 @@ from __future__ import annotations
 import http.client
 import os
 import ssl
+from collections.abc import Callable
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 from ._dual import in_thread
 from .errors import ApiError, UsageError
+
+T = TypeVar("T")
 
 _TIMEOUT_SECONDS = 90  # The server ends a long poll after 30 seconds.
 _IDLE_MAX = 16
@@ -17,7 +21,7 @@ _IDLE_MAX = 16
 class GatewayTransport:
     """Sends requests with a token. The defaults are `PRISM_API`, `PRISM_TOKEN` and `PRISM_CA`."""
 
-    def __init__(self, api: str | None, token: str | None) -> None:
+    def __init__(self, api: str | None, token: str | None, ca: str | None = None) -> None:
         self.address = api or os.environ.get("PRISM_API", "")
         self._url = urlsplit(self.address)
         if self._url.scheme not in ("http", "https") or not self._url.hostname:
@@ -28,13 +32,13 @@ class GatewayTransport:
         self._headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         self._tls = None
         if self._url.scheme == "https":
-            self._tls = ssl.create_default_context(cafile=os.environ.get("PRISM_CA") or None)
+            self._tls = ssl.create_default_context(cafile=ca or os.environ.get("PRISM_CA") or None)
         self._idle: list[http.client.HTTPConnection] = []
         self._reached = False
 
     async def post(self, path: str, body: bytes) -> tuple[int, bytes]:
         """Return the response's status and body. An `OSError` means that a resend may succeed."""
-        return await in_thread(lambda: self._exchange(path, body))
+        return await in_thread(lambda: self.exchange("POST", path, body, {}, lambda r: (r.status, r.read())))
 
     def _connection(self) -> http.client.HTTPConnection:
         try:
@@ -46,12 +50,21 @@ class GatewayTransport:
                 )
             return http.client.HTTPConnection(self._url.netloc, timeout=_TIMEOUT_SECONDS)
 
-    def _exchange(self, path: str, body: bytes) -> tuple[int, bytes]:
+    def exchange(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: dict[str, str],
+        read: Callable[[http.client.HTTPResponse], T],
+    ) -> T:
+        """Send a request and return the value that `read` takes from the response."""
         connection = self._connection()
         try:
-            connection.request("POST", self._url.path.rstrip("/") + path, body, self._headers)
+            connection.request(method, self._url.path.rstrip("/") + path, body, self._headers | headers)
             response = connection.getresponse()
-            content = response.read()
+            self._reached = True
+            value = read(response)
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             if isinstance(error, ssl.SSLCertVerificationError):
@@ -60,9 +73,11 @@ class GatewayTransport:
             if not self._reached:
                 raise ApiError("unreachable", f"cannot reach {self.address}: {error}") from None
             raise ConnectionError(error) from error
-        self._reached = True
-        if len(self._idle) < _IDLE_MAX:
+        except BaseException:
+            connection.close()
+            raise
+        if response.isclosed() and len(self._idle) < _IDLE_MAX:
             self._idle.append(connection)
         else:
             connection.close()
-        return response.status, content
+        return value

@@ -1,5 +1,7 @@
 """Exceptions of the SDK."""
 
+from __future__ import annotations
+
 import os
 import sys
 
@@ -14,6 +16,17 @@ class UsageError(PrismError):
 
 class ApiError(PrismError):
     """Prism refused a request. `reason` is machine-readable, such as `mailbox_full`."""
+
+    def __init__(self, reason: str, message: str, status: int | None = None) -> None:
+        super().__init__(reason, message)
+        self.reason, self.message, self.status = reason, message, status
+
+    def __str__(self) -> str:
+        return f"{self.message} ({self.reason})"
+
+
+class WorkFailed(PrismError):
+    """A command, task, job or sandbox did not succeed. `reason` is machine-readable, such as `timeout`."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(reason, message)

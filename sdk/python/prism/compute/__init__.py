@@ -1,0 +1,1 @@
+"""Sandboxes, jobs, sweeps and remote function calls through the HTTP API."""

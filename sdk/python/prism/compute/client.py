@@ -1,0 +1,143 @@
+"""Sends API requests, with retries and idempotency keys."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import json
+import os
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from http.client import HTTPResponse
+from typing import Any, TypeVar
+from urllib.parse import urlencode, urlsplit
+
+from .._dual import in_thread, pause
+from .._gateway import GatewayTransport
+from .._json import dumps
+from ..errors import ApiError, UsageError
+from .contexts import load_context
+
+T = TypeVar("T")
+
+BODY_MAX = 1 << 20  # The limit for command input and channel writes.
+_RETRY_DELAYS = (0, 0.1, 0.5, 1, 2, 4, 8, 15, 15, 15)
+_POLL_SECONDS = 30
+
+
+class _RetryableError(ApiError):
+    """The same request may succeed later."""
+
+
+class Client:
+    """A connection to a cluster. The defaults are the variables and the current context of `prismctl`."""
+
+    def __init__(
+        self,
+        api: str | None = None,
+        token: str | None = None,
+        *,
+        context: str | None = None,
+        namespace: str | None = None,
+        ca: str | None = None,
+    ) -> None:
+        variable = os.environ.get
+        api = api or (None if context else variable("PRISM_API"))
+        # A context's token must not go to another address.
+        saved = {"api": api} if api else load_context(context or variable("PRISM_CONTEXT"))
+        token = token or (None if context else variable("PRISM_TOKEN")) or saved.get("token")
+        ca = ca or variable("PRISM_CA") or saved.get("ca")
+        self.namespace = namespace or variable("PRISM_NAMESPACE") or saved.get("namespace")
+        self._transport = GatewayTransport(saved["api"], token, ca)
+        url = urlsplit(saved["api"])
+        if url.scheme == "https" and not ca and (variable("PRISM_PIN") or saved.get("pin")):
+            raise UsageError("Python cannot verify a key pin; set PRISM_CA to the cluster's root certificate")
+        if url.scheme == "http" and not _is_loopback(url.hostname) and variable("PRISM_CLEAR_TEXT") != "1":
+            raise UsageError(f"{saved['api']} is not encrypted; use https, or set PRISM_CLEAR_TEXT=1")
+
+    async def call(self, method: str, route: str, body: Any = None, /, **query: Any) -> Any:
+        """Send JSON or bytes to a route under `/api/v1`, and return the decoded response."""
+        return json.loads(await self.stream(method, route, body, HTTPResponse.read, **query) or b"null")
+
+    async def download(self, route: str, /, **query: Any) -> bytes:
+        """Return the body of a GET request."""
+        return await self.stream("GET", route, None, HTTPResponse.read, **query)
+
+    async def stream(
+        self, method: str, route: str, body: Any, read: Callable[[HTTPResponse], T], /, **query: Any
+    ) -> T:
+        """Send a request and pass the response to `read`. A retry calls `read` again."""
+        query = {"namespace": self.namespace, **query}
+        pairs = {k: json.dumps(v) if isinstance(v, bool) else v for k, v in query.items() if v is not None}
+        path = f"/api/v1/{route}?{urlencode(pairs)}"
+        headers = {} if method == "GET" else {"Idempotency-Key": uuid.uuid4().hex}
+        if isinstance(body, bytes):
+            headers["Content-Type"] = "application/octet-stream"
+        elif body is not None:
+            body = dumps(body)
+
+        def attempt() -> T:
+            try:
+                return self._transport.exchange(method, path, body, headers, lambda r: read(_checked(r)))
+            except ConnectionError as error:
+                raise _RetryableError("unreachable", f"lost {self._transport.address}: {error}") from None
+
+        delays = iter(_RETRY_DELAYS)
+        while True:
+            started = time.monotonic()
+            try:
+                return await in_thread(attempt)
+            except _RetryableError as error:
+                if time.monotonic() - started > 120:
+                    delays = iter(_RETRY_DELAYS)  # A stream worked for longer than any timeout.
+                delay = next(delays, None)
+                if delay is None:
+                    raise ApiError(error.reason, error.message, error.status) from None
+            await pause(delay)
+
+    async def wait(self, route: str, done: Callable[[Any], bool], timeout: float | None) -> Any:
+        """Long-poll a resource until `done` accepts it. Raises `TimeoutError`."""
+        deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+        while True:
+            seconds = max(0.001, min(_POLL_SECONDS, deadline - time.monotonic()))
+            view = await self.call("GET", route, wait=f"{round(seconds * 1000)}ms")
+            if done(view):
+                return view
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f"{route} is {view.get('status', 'running').lower()} after {timeout} s")
+            await pause(0.05)
+
+
+def json_lines(response: HTTPResponse) -> Iterator[Any]:
+    """Decode JSON lines. Unlike `readline`, `read1` reports a stream that was cut off."""
+    rest = b""
+    while chunk := response.read1(BODY_MAX):
+        *lines, rest = (rest + chunk).split(b"\n")
+        yield from (json.loads(line) for line in lines if line.strip())
+
+
+def from_view(kind: type[T], view: dict[str, Any]) -> T:
+    """Build a dataclass from a response, which may have more fields."""
+    fields = dataclasses.fields(kind)  # type: ignore[arg-type]
+    return kind(**{field.name: view.get(field.name) for field in fields})
+
+
+def _checked(response: HTTPResponse) -> HTTPResponse:
+    if response.status < 300:
+        return response
+    text = response.read(BODY_MAX)
+    try:
+        error = json.loads(text)
+        reason, message, retry = error.get("reason") or error["code"], error["message"], error["retryable"]
+    except (ValueError, KeyError, AttributeError):
+        reason, message, retry = f"http_{response.status}", text[:200].decode(errors="replace"), True
+    kind = _RetryableError if retry and response.status in (429, 502, 503, 504) else ApiError
+    raise kind(reason, message, response.status)
+
+
+def _is_loopback(host: str | None) -> bool:
+    try:
+        return host == "localhost" or ipaddress.ip_address(host or "").is_loopback
+    except ValueError:
+        return False

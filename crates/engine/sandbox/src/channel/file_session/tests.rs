@@ -1,0 +1,134 @@
+use std::collections::BTreeMap;
+use std::os::unix::fs::{PermissionsExt, symlink};
+
+use prism_types::file_session::{FileChange, WatchOptions};
+
+use super::*;
+
+fn user(home: &Path) -> FileUser {
+    FileUser {
+        uid: rustix::process::geteuid().as_raw(),
+        gid: rustix::process::getegid().as_raw(),
+        home: home.to_owned(),
+        is_root: false,
+    }
+}
+
+fn session(socket: &UnixStream, space: u64) -> FileSession<'_> {
+    FileSession {
+        frames: FrameStream::new(socket),
+        kind: SessionKind::Write,
+        space,
+    }
+}
+
+fn write(path: &Path, contents: &[u8], space: u64) -> io::Result<FileReply> {
+    let (client, server) = UnixStream::pair()?;
+    let mut client = FrameStream::new(&client);
+    client.send(contents)?;
+    client.send(&[])?;
+    client.flush()?;
+    let action = FileAction::Write {
+        clear_attributes: None,
+        attributes: BTreeMap::new(),
+    };
+    session(&server, space).run(&user(path), path, action)
+}
+
+fn events_until_done(client: &mut FrameStream<'_>) -> Vec<(String, FileChange)> {
+    std::iter::from_fn(|| {
+        match serde_json::from_slice(&client.receive().unwrap().unwrap()).unwrap() {
+            FileReply::Event(event) => Some((event.name, event.change)),
+            _ => None,
+        }
+    })
+    .collect()
+}
+
+#[test]
+fn paths_start_at_the_home_and_stop_at_the_root() {
+    let user = user(Path::new("/home/a"));
+    for (path, resolved) in [
+        ("", "/home/a"),
+        ("~/x/", "/home/a/x"),
+        ("~x", "/home/a/~x"),
+        ("/b/./c/..", "/b"),
+        ("../../../../etc", "/etc"),
+    ] {
+        assert_eq!(user.resolve(path).to_str(), Some(resolved));
+    }
+}
+
+#[test]
+fn a_write_is_limited_to_the_free_space_plus_the_old_contents() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a/b");
+    assert_eq!(
+        write(&path, &[1; 9000], 8192).unwrap_err().kind(),
+        ErrorKind::StorageFull
+    );
+    write(&path, &[1; 9000], 9000).unwrap();
+    write(&path, b"new", 0).unwrap();
+    assert_eq!(fs::read(path).unwrap(), b"new");
+}
+
+#[test]
+fn an_oversized_frame_ends_the_session() {
+    let (mut client, server) = UnixStream::pair().unwrap();
+    io::Write::write_all(&mut client, &[0xff; 4]).unwrap();
+    let error = serve(&server, SessionKind::Basic, 0).unwrap_err();
+    assert!(error.to_string().contains("exceeds the limit"));
+}
+
+#[test]
+fn a_copied_tree_keeps_modes_times_and_links() {
+    let dir = tempfile::tempdir().unwrap();
+    let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+    write(&from.join("d/f"), b"data", u64::MAX).unwrap();
+    fs::set_permissions(from.join("d/f"), fs::Permissions::from_mode(0o710)).unwrap();
+    symlink("d/f", from.join("link")).unwrap();
+    let (_client, server) = UnixStream::pair().unwrap();
+    session(&server, u64::MAX).copy_tree(&from, &to, 0).unwrap();
+    let [old, new] = [&from, &to].map(|top| OwnerNames::load().describe(&top.join("d/f")).unwrap());
+    assert_eq!((old.mode, old.modified), (new.mode, new.modified));
+    assert!(to.join("link").is_symlink());
+    assert_eq!(fs::read(to.join("link")).unwrap(), b"data");
+}
+
+#[test]
+fn a_recursive_watch_follows_a_renamed_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir_all(dir.path().join("old/sub")).unwrap();
+    let (client, server) = UnixStream::pair().unwrap();
+    let options = WatchOptions {
+        recursive: true,
+        polled: true,
+        ..WatchOptions::default()
+    };
+    let top = dir.path().to_owned();
+    std::thread::spawn(move || {
+        watch::serve(
+            &mut FrameStream::new(&server),
+            &OwnerNames::load(),
+            &top,
+            options,
+        )
+    });
+    let mut client = FrameStream::new(&client);
+    events_until_done(&mut client);
+    let mut poll = || {
+        client.send(&[]).and_then(|()| client.flush()).unwrap();
+        events_until_done(&mut client)
+    };
+    fs::rename(dir.path().join("old"), dir.path().join("new")).unwrap();
+    assert_eq!(
+        poll(),
+        [
+            ("old".to_owned(), FileChange::Rename),
+            ("new".to_owned(), FileChange::Create)
+        ]
+    );
+    File::create_new(dir.path().join("new/sub/f")).unwrap();
+    assert_eq!(poll(), [("new/sub/f".to_owned(), FileChange::Create)]);
+    assert!(poll().is_empty());
+}

@@ -127,6 +127,8 @@ pub enum Command {
     Ca(verb::ca::CaCommand),
     /// Open the dashboard in a browser, logged in
     Open(verb::open::OpenArgs),
+    /// Serve Model Context Protocol tools to an AI client on standard input and output
+    Mcp,
     /// Show a summary of the cluster
     Info(verb::info::InfoArgs),
     /// Show resource use, throughput, failures and recent events
@@ -195,7 +197,9 @@ impl Command {
             Self::Server(c) => ("join token", false, (None, c.changes())),
             Self::Ca(c) => ("node", true, (None, c.changes())),
             Self::Explain(_) => ("job", true, (None, false)),
-            Self::Info(_) | Self::Top(_) | Self::Events(_) => ("job", false, (None, false)),
+            Self::Info(_) | Self::Mcp | Self::Top(_) | Self::Events(_) => {
+                ("job", false, (None, false))
+            }
             Self::Doctor(_) | Self::Context(_) | Self::Completion(_) | Self::Example(_) => {
                 ("context", false, (None, false))
             }

@@ -411,6 +411,7 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
         Command::Backup(args) => verb::backup::backup(&args, server, out).await,
         Command::Restore(args) => verb::backup::restore(&args, server, out).await,
         Command::Namespace(command) => verb::namespace::run(command, server, out).await,
+        Command::Mcp => verb::mcp::run(server).await,
         Command::Open(args) => verb::open::run(&args, server, out).await,
         Command::Token(command) => verb::token::run(command, server, out).await,
         Command::Run(_)

@@ -14,6 +14,7 @@ pub mod info;
 pub mod issue;
 pub mod job;
 pub mod key;
+pub mod mcp;
 pub mod namespace;
 pub mod node;
 pub mod open;

@@ -1,0 +1,95 @@
+//! The interface through which tools reach the HTTP API.
+
+use std::fmt;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use prism_api::Op;
+use serde_json::Value;
+
+use crate::error::{ToolError, ToolResult};
+use crate::excerpt::Excerpt;
+
+/// Sends API requests with the credentials of the MCP client.
+pub trait NativeApi: Send + Sync {
+    /// Returns a successful response. Any other status is an error.
+    fn send(&self, call: ApiCall) -> BoxFuture<'_, Result<ApiResponse, ToolError>>;
+}
+
+/// An API request. Its strings are not percent-encoded.
+#[derive(Clone, Debug)]
+pub struct ApiCall {
+    /// The route.
+    pub op: Op,
+    /// Values of the route's path parameters, in order.
+    pub path: Vec<String>,
+    /// Query parameters.
+    pub query: Vec<(&'static str, String)>,
+    /// The body, in the route's format.
+    pub body: Vec<u8>,
+    /// The idempotency key.
+    pub key: Option<String>,
+}
+
+impl ApiCall {
+    pub(crate) fn new(op: Op, path: &[&str]) -> Self {
+        Self {
+            op,
+            path: path.iter().map(ToString::to_string).collect(),
+            query: Vec::new(),
+            body: Vec::new(),
+            key: None,
+        }
+    }
+
+    pub(crate) fn query(self, name: &'static str, value: impl ToString) -> Self {
+        self.maybe(name, Some(value))
+    }
+
+    pub(crate) fn maybe(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
+        self.query
+            .extend(value.map(|value| (name, value.to_string())));
+        self
+    }
+
+    pub(crate) fn json(mut self, body: &Value) -> Self {
+        self.body = body.to_string().into_bytes();
+        self
+    }
+}
+
+/// A successful response whose body has not been read.
+pub struct ApiResponse {
+    /// The `X-Offset` header.
+    pub offset: Option<u64>,
+    /// The body.
+    pub body: BoxStream<'static, Result<Bytes, ToolError>>,
+}
+
+impl ApiResponse {
+    /// Reads up to `limit` bytes of a body that was requested from `offset`.
+    pub(crate) async fn read(mut self, offset: u64, limit: usize) -> ToolResult<Excerpt> {
+        let mut bytes = Vec::new();
+        while bytes.len() <= limit {
+            match self.body.try_next().await? {
+                Some(chunk) => bytes.extend_from_slice(&chunk),
+                None => break,
+            }
+        }
+        let more = bytes.len() > limit;
+        bytes.truncate(limit);
+        Ok(Excerpt {
+            offset: self.offset.unwrap_or(offset),
+            bytes,
+            more,
+        })
+    }
+}
+
+impl fmt::Debug for ApiResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ApiResponse").finish_non_exhaustive()
+    }
+}

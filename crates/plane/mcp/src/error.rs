@@ -1,0 +1,33 @@
+//! Tool failures. They are returned as results, not protocol errors, so that the model sees them.
+
+use prism_api::ErrorBody;
+use serde_json::{Value, json};
+
+pub(crate) type ToolResult<T = Value> = Result<T, ToolError>;
+
+/// A failed tool call, as a JSON object with at least a `message`.
+#[derive(Debug)]
+pub struct ToolError(Box<Value>);
+
+impl ToolError {
+    /// Creates an error that did not come from the API.
+    pub fn new(message: impl ToString) -> Self {
+        Self(Box::new(json!({"message": message.to_string()})))
+    }
+
+    /// Adds a field, such as the ID of work that started before the failure.
+    pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
+        self.0[name] = value.into();
+        self
+    }
+
+    pub(crate) fn into_json(self) -> Value {
+        *self.0
+    }
+}
+
+impl From<ErrorBody> for ToolError {
+    fn from(body: ErrorBody) -> Self {
+        Self(Box::new(json!(body)))
+    }
+}

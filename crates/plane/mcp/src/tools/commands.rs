@@ -1,0 +1,151 @@
+//! Tools that run commands and code in a sandbox.
+
+use prism_api::Op;
+use rmcp::model::CallToolResult;
+use serde_json::json;
+
+use super::{Effect, Reply, SANDBOX, ToolSpec};
+use crate::call::{KEY, NAMESPACE, ToolCall, WAIT};
+use crate::excerpt::EXCERPT_MAX;
+use crate::parameter::ValueType::{Choice, Count, Name, Object, Text};
+use crate::parameter::{Parameter, optional, required};
+use crate::{ApiCall, ToolError};
+
+const COMMAND_ID: Parameter = required("command_id", Name, "From run_command or run_code");
+const CWD: Parameter = optional("cwd", Name, "Working directory");
+const ENV: Parameter = optional("env", Object, "Additional environment variables");
+const TIMEOUT: Parameter = optional(
+    "timeout_seconds",
+    Count,
+    "Kill the command after this time. Default: no limit",
+);
+
+pub(super) const TOOLS: &[ToolSpec] = &[
+    ToolSpec {
+        name: "run_command",
+        description: "Run a shell command in a sandbox and return its output and exit status. \
+            If `running` or a stream's `more` is true, continue with get_command.",
+        effect: Effect::Destructive,
+        parameters: &[
+            SANDBOX,
+            required("command", Text, "Command for `/bin/sh -c`"),
+            CWD,
+            ENV,
+            TIMEOUT,
+            WAIT,
+            KEY,
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(start(call, &["/bin/sh", "-c", "--"], "command")),
+    },
+    ToolSpec {
+        name: "run_code",
+        description: "Run source code in a sandbox; the result is as for run_command. Each call \
+            starts a new interpreter: files persist, variables do not. Print the values you need. \
+            To see a chart, save it as PNG and use view_image.",
+        effect: Effect::Destructive,
+        parameters: &[
+            SANDBOX,
+            required("code", Text, "The program"),
+            optional(
+                "language",
+                Choice(&["python", "javascript", "bash"]),
+                "Default: python. The image must have python3, node or bash",
+            ),
+            CWD,
+            ENV,
+            TIMEOUT,
+            WAIT,
+            KEY,
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(start(call, interpreter(call.optional("language")), "code")),
+    },
+    ToolSpec {
+        name: "get_command",
+        description: "Wait for a command to exit and read its output.",
+        effect: Effect::ReadOnly,
+        parameters: &[
+            SANDBOX,
+            COMMAND_ID,
+            optional(
+                "stdout_offset",
+                Count,
+                "Byte offset, usually the last `stdout.next_offset`. Default 0",
+            ),
+            optional(
+                "stderr_offset",
+                Count,
+                "Byte offset, usually the last `stderr.next_offset`. Default 0",
+            ),
+            WAIT,
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(report(call, call.text("command_id"))),
+    },
+    ToolSpec {
+        name: "kill_command",
+        description: "Kill a command and its child processes.",
+        effect: Effect::Destructive,
+        parameters: &[
+            SANDBOX,
+            COMMAND_ID,
+            optional("signal", Choice(&["KILL", "TERM"]), "Default: KILL"),
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(kill(call)),
+    },
+];
+
+fn interpreter(language: Option<&str>) -> &'static [&'static str] {
+    match language {
+        Some("javascript") => &["node", "-e"],
+        Some("bash") => &["bash", "-c", "--"],
+        _ => &["python3", "-u", "-c"],
+    }
+}
+
+/// Runs `program` with the argument named `source` as its last word.
+async fn start(call: &ToolCall, program: &'static [&'static str], source: &'static str) -> Reply {
+    let mut argv: Vec<&str> = program.to_vec();
+    argv.push(call.text(source));
+    let body = json!({
+        "argv": argv,
+        "cwd": call.arguments["cwd"],
+        "env": call.arguments["env"],
+        "timeout": call.arguments["timeout_seconds"],
+    });
+    let request = ApiCall::new(Op::ExecStart, &[call.text("sandbox")]).json(&body);
+    let exec = call.json(request).await?;
+    let id = exec["id"]
+        .as_str()
+        .ok_or_else(|| ToolError::new("the API response has no ID"))?;
+    let result = report(call, id).await;
+    result.map_err(|error| error.with("command_id", id).with("outcome", "applied"))
+}
+
+/// Reads the status before the output, so that the output of a finished command is complete.
+async fn report(call: &ToolCall, id: &str) -> Reply {
+    let path = [call.text("sandbox"), id];
+    let request = ApiCall::new(Op::ExecGet, &path).maybe("wait", call.remaining_wait());
+    let exec = call.json(request).await?;
+    let running = exec["exit"].is_null();
+    let mut result = json!({"command_id": id, "running": running, "exit": exec["exit"]});
+    for (stream, offset) in [("stdout", "stdout_offset"), ("stderr", "stderr_offset")] {
+        let request = ApiCall::new(Op::ExecOutput, &path).query("stream", stream);
+        let excerpt = call.read(request, call.count(offset), EXCERPT_MAX).await?;
+        result[stream] = excerpt.output(running);
+    }
+    Ok(match exec["exit"]["reason"].is_null() {
+        true => CallToolResult::structured(result),
+        false => CallToolResult::structured_error(result),
+    })
+}
+
+async fn kill(call: &ToolCall) -> Reply {
+    let body = json!({"signal": call.optional("signal").unwrap_or("KILL")});
+    let path = [call.text("sandbox"), call.text("command_id")];
+    call.json(ApiCall::new(Op::ExecSignal, &path).json(&body))
+        .await?;
+    Ok(CallToolResult::structured(body))
+}

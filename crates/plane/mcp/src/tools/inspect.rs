@@ -1,0 +1,124 @@
+//! Tools that report the state, results and logs of work.
+
+use prism_api::Op;
+use rmcp::model::CallToolResult;
+
+use super::kind::{ANY_KIND, BATCH_KIND, WorkKind};
+use super::{CURSOR, Effect, ID, LIMIT, Reply, ToolSpec, reply};
+use crate::ApiCall;
+use crate::call::{NAMESPACE, ToolCall, WAIT};
+use crate::excerpt::EXCERPT_MAX;
+use crate::parameter::ValueType::{Choice, Count, Name};
+use crate::parameter::{Parameter, optional, required};
+
+const STATE: Parameter = optional(
+    "state",
+    Name,
+    "Filter by state, such as `running` or `failed`",
+);
+
+pub(super) const TOOLS: &[ToolSpec] = &[
+    ToolSpec {
+        name: "list_work",
+        description: "List sandboxes, jobs, sweeps or workloads, newest first.",
+        effect: Effect::ReadOnly,
+        parameters: &[
+            ANY_KIND,
+            STATE,
+            optional("label", Name, "Filter by label, as `key=value`"),
+            LIMIT,
+            CURSOR,
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(list(call)),
+    },
+    ToolSpec {
+        name: "get_status",
+        description: "Wait for a job or sweep to finish, a sandbox to start, or a workload to roll out, and return its state.",
+        effect: Effect::ReadOnly,
+        parameters: &[ANY_KIND, ID, WAIT, NAMESPACE],
+        run: |call| Box::pin(status(call)),
+    },
+    ToolSpec {
+        name: "get_results",
+        description: "List a job's tasks in order, or a sweep's trials with the best first, with their states and results.",
+        effect: Effect::ReadOnly,
+        parameters: &[BATCH_KIND, ID, STATE, LIMIT, CURSOR, NAMESPACE],
+        run: |call| Box::pin(results(call)),
+    },
+    ToolSpec {
+        name: "get_logs",
+        description: "Read up to 32 KiB of the output of one task, trial or workload instance.",
+        effect: Effect::ReadOnly,
+        parameters: &[
+            required(
+                "kind",
+                Choice(&["job", "sweep", "workload"]),
+                "Kind of work",
+            ),
+            ID,
+            optional("task", Count, "Index of a task or trial. Default 0"),
+            optional("instance", Name, "A workload's instance, from get_status"),
+            optional("stream", Choice(&["stdout", "stderr"]), "Default: stdout"),
+            optional(
+                "offset",
+                Count,
+                "Byte offset. By default, the end of the log is returned",
+            ),
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(logs(call)),
+    },
+    ToolSpec {
+        name: "explain_work",
+        description: "Explain why a sandbox, job, sweep or workload is waiting or has failed.",
+        effect: Effect::ReadOnly,
+        parameters: &[
+            required("id", Name, "ID or name, or `JOB.INDEX` for a task"),
+            NAMESPACE,
+        ],
+        run: |call| Box::pin(explain(call)),
+    },
+];
+
+async fn list(call: &ToolCall) -> Reply {
+    let request = ApiCall::new(WorkKind::of(call)?.routes().list, &[])
+        .maybe("state", call.optional("state"))
+        .maybe("label", call.optional("label"));
+    reply::page(call, request).await
+}
+
+async fn status(call: &ToolCall) -> Reply {
+    let kind = WorkKind::of(call)?;
+    kind.wait(call, call.text("id")).await.map(reply::view)
+}
+
+async fn results(call: &ToolCall) -> Reply {
+    let op = match WorkKind::of(call)? {
+        WorkKind::Sweep => Op::SweepBeams,
+        _ => Op::JobTasks,
+    };
+    let request = ApiCall::new(op, &[call.text("id")]).maybe("state", call.optional("state"));
+    reply::page(call, request).await
+}
+
+async fn logs(call: &ToolCall) -> Reply {
+    let op = match WorkKind::of(call)? {
+        WorkKind::Workload => Op::WorkloadLogs,
+        _ => Op::JobLogs,
+    };
+    let offset = call.count("offset");
+    let request = ApiCall::new(op, &[call.text("id")])
+        .maybe("task", call.count("task"))
+        .maybe("instance", call.optional("instance"))
+        .maybe("stream", call.optional("stream"))
+        .maybe("tail_bytes", offset.is_none().then_some(EXCERPT_MAX));
+    let excerpt = call.read(request, offset, EXCERPT_MAX).await?;
+    Ok(CallToolResult::structured(excerpt.output(true)))
+}
+
+async fn explain(call: &ToolCall) -> Reply {
+    call.json(ApiCall::new(Op::Explain, &[call.text("id")]))
+        .await
+        .map(reply::view)
+}

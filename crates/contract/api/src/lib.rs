@@ -78,7 +78,9 @@ pub use overview::{
     OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
 };
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
-pub use sandbox::{SandboxCreate, SandboxForks, SandboxView, TimeoutBody};
+pub use sandbox::{
+    SandboxCreate, SandboxForks, SandboxUpdate, SandboxUsage, SandboxView, TimeoutBody,
+};
 pub use schedule::{ScheduleRunView, ScheduleView};
 pub use schema::{Definitions, Described, Page};
 pub use stack::{

@@ -446,6 +446,10 @@ NodeLabel,
     SandboxPause,
     /// `POST /sandboxes/{id}/resume`
     SandboxResume,
+    /// `POST /sandboxes/{id}/settings`
+    SandboxUpdate,
+    /// `GET /sandboxes/{id}/usage`
+    SandboxUsage,
     /// `POST /sandboxes/{id}/fork`
     SandboxFork,
     /// `GET /sandboxes/{id}/execs/{exec}/events`

@@ -46,6 +46,18 @@ wire! {
         /// Whether the driver on the sandbox's node can pause it.
         #[serde(default)]
         pub pausable: bool,
+        /// When the current pause began.
+        pub paused_at: Option<TimeMs>,
+        /// When the sandbox is deleted if it stays paused.
+        pub paused_until: Option<TimeMs>,
+        /// Whether the sandbox pauses when its lifetime expires.
+        #[serde(default)]
+        pub pause_on_timeout: bool,
+        /// Whether a command, file operation or forwarded port resumes the sandbox.
+        #[serde(default)]
+        pub wake_on_request: bool,
+        /// The longest pause before the sandbox is deleted, in milliseconds.
+        pub pause_retention_ms: Option<u64>,
         /// Root file system.
         pub image: String,
         /// `sandbox` or `microvm`.
@@ -89,6 +101,33 @@ wire! {
         /// The sandbox's `network`, `publish`, `secrets`, `volumes` and `devices`, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub attached: Option<serde_json::Value>,
+    }
+
+    /// Request to change a sandbox. Omitted settings keep their values.
+    #[request]
+    pub struct SandboxUpdate {
+        /// Replaces all `network` rules. An empty list blocks outgoing connections.
+        pub network: Option<Vec<String>>,
+        /// The longest pause before the sandbox is deleted, such as `24h`, or `0` for no limit.
+        pub pause_retention: Option<String>,
+    }
+
+    /// The current resource usage of a sandbox.
+    pub struct SandboxUsage {
+        /// Time of the reading.
+        pub at: TimeMs,
+        /// CPU use over the last 200 ms, in thousandths of a CPU.
+        pub cpu_millis: u64,
+        /// CPU time since the start, in microseconds.
+        pub cpu_us: u64,
+        /// Memory use in bytes.
+        pub memory_bytes: u64,
+        /// Disk space of the sandbox's own files in bytes, if the driver measures it.
+        pub disk_bytes: Option<u64>,
+        /// Number of processes.
+        pub pids: u32,
+        /// The sandbox's limits.
+        pub limits: Resources,
     }
 
     /// The result of a fork.

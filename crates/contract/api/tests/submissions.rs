@@ -115,7 +115,8 @@ fn sandboxes_as_well() {
         "image_settings": true, "entrypoint": ["e"], "user": "app", "workdir": "/srv",
         "resources": {"cpu": 1, "memory": "64Mi"}, "env": {"A": "b"}, "timeout": "30m", "labels": {"a": "b"},
         "volumes": [{"name": "data"}], "network": "internet", "publish": [8080], "secrets": ["key"], "devices": ["scope"],
-        "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true, "annotations": {"a": "b"},
+        "constraints": {"disk": "ssd"}, "services": "web", "isolation": "sandbox", "cold_boot": true,
+        "pause": {"on_timeout": true, "wake": true, "retention": "1h"}, "annotations": {"a": "b"},
     });
     let read = parse_sandbox_wire(&serde_json::to_vec(&body).unwrap()).unwrap();
     let printed = sandbox_to_wire(&read);

@@ -68,6 +68,7 @@ pub fn test_spec(kind: KindSpec, memory: Bytes) -> InstanceSpec {
         options: Default::default(),
         mounts: Vec::new(),
         fetch_only: false,
+        pause: prism_spec::PausePolicy::default(),
         annotations: prism_types::Labels::new(),
         agent: None,
         resolved: Default::default(),

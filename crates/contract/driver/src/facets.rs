@@ -116,6 +116,11 @@ pub trait FilesFacet: Send + Sync {
     /// Whether the instance, running or not, has a disk that outlasts a stop.
     fn has_disk(&self, id: InstanceId) -> bool;
 
+    /// The bytes that this disk takes on the node. `None` if unknown.
+    fn disk_used(&self, _id: InstanceId, _spec: &InstanceSpec) -> Option<u64> {
+        None
+    }
+
     /// Creates a symbolic link through which an operator can rescue that disk.
     fn link_disk(&self, _id: InstanceId, _link: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())

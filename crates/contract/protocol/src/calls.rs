@@ -105,6 +105,10 @@ pub enum InstanceCall {
     SetPaused(bool),
     /// Manages the snapshots that are stored with the instance's disks.
     DiskSnapshots(DiskSnapshotCall),
+    /// Replaces the egress rules of the current run.
+    SetNetwork(Vec<prism_types::EgressRule>),
+    /// Measures the current run.
+    Usage,
 }
 
 /// An operation on disk snapshots.
@@ -127,4 +131,13 @@ pub enum InstanceAnswer {
     Done,
     /// The listed or affected snapshots.
     DiskSnapshots(Vec<DiskSnapshot>),
+    /// The resource usage of a run.
+    Usage {
+        /// The latest reading.
+        reading: crate::InstanceUsage,
+        /// CPU use just before the reading, in thousandths of a CPU.
+        cpu_millis: u64,
+        /// Disk space in bytes, if the driver measures it.
+        disk: Option<u64>,
+    },
 }

@@ -110,6 +110,11 @@ pub trait HostFiles: Send + Sync + 'static {
         max: usize,
     ) -> Result<(Vec<u8>, bool), RuntimeError>;
 
+    /// The bytes used in a scratch directory, counted up to its size limit. `None` if unknown.
+    fn disk_used(&self, _disk: (PathBuf, u64)) -> Option<u64> {
+        None
+    }
+
     /// Reserves `bytes` before a write. `disk` is the sandbox's scratch directory and size limit.
     ///
     /// # Errors

@@ -457,6 +457,22 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Holds or releases a sandboxed run. While it is held, the time limits of its execs stop, and
+    /// a freeze outlasts both [`Self::thaw`] and this process. A stop releases the run.
+    ///
+    /// # Errors
+    /// `NotFound` if the run is not active.
+    fn hold(&self, _id: &RunId, _held: bool) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Unsupported(
+            "this runtime cannot pause runs".to_owned(),
+        ))
+    }
+
+    /// Whether [`Self::hold`] and [`Self::freeze`] work.
+    fn supports_pausing(&self) -> bool {
+        false
+    }
+
     /// Discards the records of finished runs. The caller must have stored their reports durably.
     ///
     /// # Errors

@@ -43,6 +43,7 @@ fn a_start_waits_until_a_conflicting_instance_is_released() {
             desired: DesiredState::Running,
             spec: Some(new.into()),
             replica: None,
+            pause: false,
         };
         assert_eq!(starts(&mut node, Input::Order(order)), !waits);
         node.succeed();

@@ -88,6 +88,7 @@ fn an_app_waits_for_its_local_database_whatever_the_table_says() {
             desired: Running,
             spec: Some(spec.into()),
             replica: replica(DATABASE),
+            pause: false,
         };
         let run = ObservedRun::Running {
             since: node.now.wall,

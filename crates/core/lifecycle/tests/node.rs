@@ -118,6 +118,7 @@ impl TestNode {
             desired,
             replica: self.replica,
             spec,
+            pause: false,
         }));
     }
 

@@ -57,7 +57,7 @@ pub fn explain_instance(
 fn placed_sentence(instance: &InstanceRecord, node: &str) -> String {
     let mut sentence = match instance.next_restart {
         Some(_) => format!("RESTARTING on {node}"),
-        None if instance.pause.is_some() => format!("PAUSED on {node}"),
+        None if instance.is_paused() => format!("PAUSED on {node}"),
         None => format!("{} on {node}", instance.state),
     };
     if instance.disconnected {

@@ -91,7 +91,7 @@ pub use project::{
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_spread};
 pub use results::{BeamRow, Columns, TooWide, csv_cell, field_texts, row_json};
-pub use sandbox::SandboxSpec;
+pub use sandbox::{PausePolicy, SandboxSpec};
 pub use schedule::ScheduleSpec;
 pub use script::is_of_windows;
 pub use search::{

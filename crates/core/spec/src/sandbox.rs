@@ -38,9 +38,24 @@ pub struct SandboxSpec {
     /// Boots a microVM from the snapshot's disk and ignores its memory.
     #[serde(default, with = "prism_types::named::only")]
     pub cold_boot: bool,
+    /// When the sandbox pauses and resumes without being asked to.
+    #[serde(default, with = "prism_types::named::only")]
+    pub pause: PausePolicy,
     /// What it gets from outside.
     #[serde(default)]
     pub attached: prism_types::Detached<crate::Attachments>,
+}
+
+/// Automatic transitions into and out of a pause.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct PausePolicy {
+    /// Pause instead of stopping when the lifetime expires.
+    pub on_timeout: bool,
+    /// Resume when a request needs the sandbox's processes or files.
+    pub wake: bool,
+    /// Delete the sandbox after a pause of this length. `None` keeps it.
+    pub retention: Option<Millis>,
 }
 
 impl SandboxSpec {

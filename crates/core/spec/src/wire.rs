@@ -325,6 +325,11 @@ pub fn sandbox_to_wire(spec: &SandboxSpec) -> Value {
             "isolation": said(&spec.isolation),
             "annotations": said(&spec.annotations),
             "cold_boot": said(&spec.cold_boot),
+            "pause": said(&spec.pause).map(|pause| json!({
+                "on_timeout": pause.on_timeout,
+                "wake": pause.wake,
+                "retention": format!("{}ms", pause.retention.map_or(0, |time| time.0)),
+            })),
         })));
     }
     body

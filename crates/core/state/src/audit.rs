@@ -217,6 +217,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::ForkSandbox { id, .. }
         | Command::StopSandbox { id }
         | Command::StartSandbox { id }
+        | Command::UpdateSandbox { id, .. }
         | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
         Command::ApplyWorkload { id, spec, .. } => {
             let namespace = &spec.instance.namespace;

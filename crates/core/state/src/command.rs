@@ -279,6 +279,15 @@ pub enum Command {
         /// When it ends; `None`: never.
         until: Option<TimeMs>,
     },
+    /// Changes the given settings of a sandbox.
+    UpdateSandbox {
+        /// The sandbox.
+        id: InstanceId,
+        /// Replaces the egress rules. The proposer passes them to a running sandbox's node.
+        network: Option<Vec<prism_types::EgressRule>>,
+        /// Replaces the pause retention. Zero keeps a paused sandbox.
+        pause_retention: Option<Millis>,
+    },
     /// Records a worker's status of an instance, unless its generation is outdated.
     InstanceReport {
         /// The reporting node.

@@ -110,6 +110,8 @@ pub struct LastExit {
 pub struct SandboxPause {
     /// Replaces `expires` until the pause ends. `None` if the lifetime is unlimited.
     pub lifetime_left: Option<Millis>,
+    /// When the pause began.
+    pub since: TimeMs,
 }
 
 /// One long-lived thing on one node. `Spec` differs only in the stored form, which may omit it.
@@ -171,9 +173,12 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// Why the scheduler chose the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement_note: String,
-    /// Set while the node reports a running sandbox as paused.
+    /// Set while the node reports a running sandbox as paused. It stays set if the sandbox fails.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<SandboxPause>,
+    /// The lifetime has expired, and the node has until `expires` to pause the sandbox.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pausing: bool,
     /// The address of a replica or hook on the service network.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address: Option<Ipv4Addr>,
@@ -271,6 +276,16 @@ impl InstanceRecord {
         self.is_parked() || self.counts_as_sandbox() && self.state != InstanceState::Stopping
     }
 
+    /// Whether this is a running sandbox that is paused.
+    pub fn is_paused(&self) -> bool {
+        self.pause.is_some() && self.state == InstanceState::Running
+    }
+
+    /// When the retention of a paused sandbox ends.
+    pub fn paused_until(&self) -> Option<TimeMs> {
+        Some(self.pause?.since.after(self.spec.pause.retention?))
+    }
+
     /// When the instance expires or, if it has finished, when its record is removed.
     pub fn due(&self) -> Option<TimeMs> {
         let finished = self.finished.unwrap_or(self.created);
@@ -278,6 +293,9 @@ impl InstanceRecord {
             InstanceState::Stopping => None,
             // The agent controller removes the record.
             _ if self.is_agent() => None,
+            _ if self.pause.is_some() && (self.is_paused() || self.is_kept()) => {
+                self.paused_until()
+            }
             state if !state.is_final() => self.expires,
             // Without this record, the controller would fill the slot again.
             _ if !self.is_sandbox() && !self.is_deleted() => None,

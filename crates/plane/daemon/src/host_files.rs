@@ -135,6 +135,13 @@ impl HostFiles for EngineFiles {
         }
     }
 
+    fn disk_used(&self, (scratch, limit): (PathBuf, u64)) -> Option<u64> {
+        match self.run(&FileOp::Room(scratch, limit)).ok()? {
+            FileOutcome::Room(room) => Some(limit.saturating_sub(room)),
+            _ => None,
+        }
+    }
+
     fn take_room(&self, (scratch, limit): (PathBuf, u64), bytes: u64) -> Result<(), RuntimeError> {
         let counts = || self.room.lock().unwrap_or_else(PoisonError::into_inner);
         {

@@ -148,6 +148,7 @@ fn request(route: &Route, subject: &str) -> Request {
     let body = match route.op {
         Op::NodeLabel => json!({}),
         Op::NodeDrain => json!({"deadline": "none"}),
+        Op::SandboxUpdate => json!({"pause_retention": "24h"}),
         Op::SandboxTimeout => json!({"timeout": "1h"}),
         Op::WorkloadScale => json!({"replicas": 1}),
         Op::WorkloadApply | Op::WorkloadPlan => json!({"workload": "applied", "command": ["x"]}),

@@ -69,6 +69,7 @@ pub fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
         desired: DesiredState::Running,
         spec: Some(spec),
         replica: None,
+        pause: false,
     }])
 }
 

@@ -92,6 +92,7 @@ impl TestWorker {
                 revision: 7,
                 address: None,
             }),
+            pause: false,
         };
         self.control
             .to_worker

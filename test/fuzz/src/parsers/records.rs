@@ -49,6 +49,7 @@ fn messages() -> Vec<Vec<u8>> {
             desired: DesiredState::Running,
             spec: Some(spec),
             replica: None,
+            pause: false,
         }])
     };
     let backoff = InstancePhase::Backoff {

@@ -108,6 +108,7 @@ pub(super) fn example(op: Op) -> Value {
         Op::SecretLink => json!({"vault": "secret/app#password"}),
         Op::WorkloadScale => json!({"replicas": 2}),
         Op::WorkloadRollback => json!({"revision": 1}),
+        Op::SandboxUpdate => json!({"pause_retention": "24h"}),
         Op::SandboxTimeout => json!({"timeout": "30m"}),
         Op::ExecStart | Op::WorkloadExecStart => {
             json!({"argv": ["echo", "hello"], "timeout": "30s"})

@@ -10,7 +10,8 @@ use crate::row::{
 };
 use crate::{
     ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FORK_MAX, FileList,
-    Page, Role, SandboxForks, SandboxView, SignalBody, SnapshotView, TimeoutBody, TtySize, Written,
+    Page, Role, SandboxForks, SandboxUpdate, SandboxUsage, SandboxView, SignalBody, SnapshotView,
+    TimeoutBody, TtySize, Written,
 };
 
 const ENTRY_LIMIT: Param = param(
@@ -301,6 +302,11 @@ pub(super) const ROUTES: &[Route] = &[
         "Resume a paused sandbox",
     )
     .answers(json::<SandboxView>()),
+    post(Op::SandboxUpdate, "/api/v1/sandboxes/{id}/settings", Noun::Sandboxes, "Change a sandbox's network rules or pause retention")
+    .takes(json::<SandboxUpdate>())
+    .answers(json::<SandboxView>()),
+    get(Op::SandboxUsage, "/api/v1/sandboxes/{id}/usage", Noun::Sandboxes, "Measure a sandbox's CPU, memory and disk use")
+    .answers(json::<SandboxUsage>()),
     post(
         Op::SandboxFork,
         "/api/v1/sandboxes/{id}/fork",

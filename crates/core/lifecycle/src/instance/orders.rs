@@ -20,6 +20,9 @@ impl ManagedInstance {
             }
             self.record.reset_health();
         }
+        if order.pause && !self.record.paused {
+            self.record.pause_target = Some(true);
+        }
         if order.replica.is_some() {
             self.record.replica = order.replica;
         }

@@ -6,7 +6,7 @@ use super::common;
 use crate::cursor::Cursor;
 use crate::error::{SpecError, quoted};
 use crate::limits::ANNOTATION_BYTES_MAX;
-use crate::sandbox::SandboxSpec;
+use crate::sandbox::{PausePolicy, SandboxSpec};
 
 const FIELDS: &[&str] = &[
     "sandbox",
@@ -24,6 +24,7 @@ const FIELDS: &[&str] = &[
     "pids",
     "env",
     "timeout",
+    "pause",
     "labels",
     "annotations",
     "volumes",
@@ -64,6 +65,7 @@ pub(super) fn sandbox(
     let spec = SandboxSpec {
         isolation,
         cold_boot,
+        pause: top.optional("pause", pause_policy)?.unwrap_or_default(),
         name,
         namespace: common::namespace(top)?,
         image: common::image(top)?,
@@ -106,6 +108,20 @@ fn annotations(top: &Cursor<'_>) -> Result<Labels, SpecError> {
         annotations.insert(key, value.to_owned());
     }
     Ok(annotations)
+}
+
+fn pause_policy(c: &Cursor<'_>) -> Result<PausePolicy, SpecError> {
+    c.only(
+        "a table of pause settings",
+        &["on_timeout", "wake", "retention"],
+    )?;
+    Ok(PausePolicy {
+        on_timeout: c.optional("on_timeout", |c| c.truth())?.unwrap_or(false),
+        wake: c.optional("wake", |c| c.truth())?.unwrap_or(false),
+        retention: c
+            .optional("retention", |c| c.duration())?
+            .filter(|time| time.0 > 0),
+    })
 }
 
 fn snapshot(c: &Cursor<'_>) -> Result<String, SpecError> {

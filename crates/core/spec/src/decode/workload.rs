@@ -119,6 +119,7 @@ pub(super) fn instance(
         options: options::options(top, &kind)?,
         mounts: Vec::new(),
         fetch_only: false,
+        pause: crate::PausePolicy::default(),
         annotations: prism_types::Labels::new(),
         agent: None,
         resolved: ResolvedInputs::default(),

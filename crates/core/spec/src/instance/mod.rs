@@ -90,6 +90,9 @@ pub struct InstanceSpec {
     /// Initial lifetime, enforced by the leader. `None` never expires.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timeout: Option<Millis>,
+    /// When a sandbox pauses and resumes without being asked to.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pause: crate::PausePolicy,
     /// When the worker restarts the instance.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart: RestartPolicy,

@@ -24,6 +24,9 @@ pub struct InstanceOrder {
     /// Present for the instances of a workload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<ReplicaIdentity>,
+    /// Asks to pause the current run. `false` leaves a pause as it is.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub pause: bool,
 }
 
 /// The position of an instance in its workload.

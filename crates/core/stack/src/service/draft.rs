@@ -84,6 +84,7 @@ impl ServiceDraft {
             },
             mounts: Vec::new(),
             fetch_only: false,
+            pause: prism_spec::PausePolicy::default(),
             annotations: prism_types::Labels::new(),
             agent: None,
             resolved: Default::default(),

@@ -73,6 +73,7 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         cause: record.cause,
         placement_note: record.placement_note,
         pause: record.pause,
+        pausing: record.pausing,
         guest: record.guest,
         address: record.address,
     }

@@ -93,6 +93,7 @@ pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         cause: None,
         placement_note: String::new(),
         pause: None,
+        pausing: false,
         guest: None,
         address: None,
     })

@@ -51,6 +51,7 @@ pub(super) fn pending(
         cause: None,
         placement_note: String::new(),
         pause: None,
+        pausing: false,
         guest: None,
         address: None,
     }
@@ -208,7 +209,10 @@ pub(super) fn end(
         true => with_desired(d, instance, DesiredState::Stopped),
         false => instance.clone(),
     };
-    super::pause::restart_lifetime(&mut record, d.now);
+    // A sandbox that fails during a pause, as in a reboot, keeps its files for the pause's retention.
+    if record.pausing {
+        super::pause::stop_lifetime(&mut record, d.now);
+    }
     record.state = state;
     record.disconnected = false;
     record.reason = reason;

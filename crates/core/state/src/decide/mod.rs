@@ -190,6 +190,11 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
         Command::StopSandbox { id } => sandbox::park(d, *id),
         Command::StartSandbox { id } => sandbox::start(d, *id),
         Command::DeleteSandbox { id } => sandbox::delete(d, *id),
+        Command::UpdateSandbox {
+            id,
+            network,
+            pause_retention,
+        } => sandbox::update(d, *id, network.as_deref(), *pause_retention),
         Command::SetSandboxTimeout { id, until } => sandbox::set_timeout(d, *id, *until),
         Command::InstanceReport { node, id, status } => {
             Ok(instance_report::report(d, *node, *id, status))

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, SandboxSpec};
 use prism_types::{
-    DesiredState, FailureCause, InstanceId, InstanceState, NodeId, NodeState, Reason, Rejection,
-    TimeMs,
+    DesiredState, EgressRule, FailureCause, InstanceId, InstanceState, Millis, NodeId, NodeState,
+    Reason, Rejection, TimeMs,
 };
 
 use super::draft::ChangeBuilder;
@@ -26,6 +26,9 @@ pub(super) fn create(
         return Err(Rejection::new(Reason::Conflict, message));
     }
     d.state.check_placement_support(&spec.attached)?;
+    if !prism_types::is_default(&spec.pause) {
+        d.state.require_named_format("`pause` settings")?;
+    }
     let spec = Arc::new(InstanceSpec::from(spec));
     super::token::may_start(d, &spec)?;
     admit(d, &spec)?;
@@ -146,7 +149,7 @@ pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
     }
     let expired =
         sandbox.reason == Some(Reason::Expired) || sandbox.expires.is_some_and(|at| at <= d.now);
-    let again = InstanceRecord {
+    let mut again = InstanceRecord {
         // `finished` stays until it runs: it says that there are files to keep if this start fails.
         started: None,
         expires: if expired {
@@ -158,6 +161,7 @@ pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         message: String::new(),
         ..instance::with_desired(d, sandbox, DesiredState::Running)
     };
+    super::pause::restart_lifetime(&mut again, d.now);
     place_by_files(d, &again, node)?;
     Ok(Reply::Ok)
 }
@@ -243,6 +247,7 @@ pub(super) fn set_timeout(
     }
     let mut record = InstanceRecord {
         expires: until,
+        pausing: false,
         ..sandbox.clone()
     };
     if record.pause.is_some() {
@@ -251,6 +256,31 @@ pub(super) fn set_timeout(
     if record != *sandbox {
         d.changes.push(Change::Instance(record));
     }
+    Ok(Reply::Ok)
+}
+
+pub(super) fn update(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    network: Option<&[EgressRule]>,
+    pause_retention: Option<Millis>,
+) -> Result<Reply, Rejection> {
+    let mut record = known(d, id)?.clone();
+    d.state.require_named_format("changes to a sandbox")?;
+    if !record.holds_name() {
+        return Err(wrong_state(&record, "its settings cannot be changed"));
+    }
+    let spec = Arc::make_mut(&mut record.spec);
+    if let Some(rules) = network {
+        // The old rules count too: they decide who may run commands in the sandbox.
+        super::token::may_start(d, spec)?;
+        spec.attached.network = rules.to_vec();
+        super::token::may_start(d, spec)?;
+    }
+    if let Some(time) = pause_retention {
+        spec.pause.retention = (time.0 > 0).then_some(time);
+    }
+    instance::store(d, record);
     Ok(Reply::Ok)
 }
 

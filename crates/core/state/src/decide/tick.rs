@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_types::{Reason, TaskState};
+use prism_types::TaskState;
 
 use super::draft::ChangeBuilder;
 use super::{drain, finish_sweep, instance};
@@ -40,11 +40,15 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
                         group: None,
                         namespace: dead.spec.namespace.clone(),
                         at: now,
-                        why: "with its files, an hour after its lifetime expired".to_owned(),
+                        why: match dead.pause {
+                            Some(_) => "with its files, when its pause retention expired",
+                            None => "with its files, an hour after its lifetime expired",
+                        }
+                        .to_owned(),
                     }));
                 }
             }
-            Some(alive) => instance::stop(d, alive, Some(Reason::Expired), "its lifetime expired"),
+            Some(alive) => super::pause::expire(d, alive),
             None => {}
         }
     }

@@ -359,6 +359,7 @@ pub fn sandbox_spec(label: Option<&str>) -> SandboxSpec {
     SandboxSpec {
         isolation: IsolationSpec::Sandbox,
         cold_boot: false,
+        pause: prism_spec::PausePolicy::default(),
         annotations: prism_types::Labels::new(),
         name: label.map(name),
         namespace: name("default"),

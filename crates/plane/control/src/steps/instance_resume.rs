@@ -37,6 +37,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
             desired: DesiredState::Deleted,
             spec: None,
             replica: None,
+            pause: false,
         };
     };
     let desired = match record.desired {
@@ -50,6 +51,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
         desired,
         spec: (desired == DesiredState::Running).then(|| Arc::clone(&record.spec)),
         replica: record.replica(),
+        pause: record.pausing,
     }
 }
 
@@ -71,6 +73,7 @@ pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> 
                 desired: DesiredState::Running,
                 spec: Some(Arc::clone(&record.spec)),
                 replica: None,
+                pause: false,
             };
             orders.insert(0, start);
         }
@@ -195,7 +198,7 @@ impl HeldInstances {
             }
             if record.desired != DesiredState::Running {
                 stops.push(instance_order(state, record.id));
-            } else if self.needs_start_order(record) {
+            } else if record.pausing || self.needs_start_order(record) {
                 starts.push(instance_order(state, record.id));
             }
         }

@@ -164,6 +164,7 @@ fn start_orders(specs: SandboxSpecs) -> Current {
         desired: DesiredState::Running,
         spec: Some(Arc::new(InstanceSpec::from(&*spec))),
         replica: None,
+        pause: false,
     });
     Current::Apply(orders.collect())
 }
@@ -175,6 +176,7 @@ fn stop_orders(ids: Vec<InstanceId>, desired: DesiredState) -> Current {
         desired,
         spec: None,
         replica: None,
+        pause: false,
     });
     Current::Apply(orders.collect())
 }

@@ -145,6 +145,7 @@ pub fn sandbox_spec() -> SandboxSpec {
     SandboxSpec {
         isolation: IsolationSpec::Sandbox,
         cold_boot: false,
+        pause: prism_spec::PausePolicy::default(),
         annotations: prism_types::Labels::new(),
         name: Some("s".parse().unwrap()),
         namespace: "ns".parse().unwrap(),
@@ -166,6 +167,7 @@ pub fn order(desired: DesiredState) -> InstanceOrder {
         desired,
         spec: None,
         replica: None,
+        pause: false,
     }
 }
 

@@ -137,6 +137,11 @@ impl FilesFacet for MicroVmHost {
         self.control(id).open_channel(to)
     }
 
+    fn disk_used(&self, id: InstanceId, _spec: &InstanceSpec) -> Option<u64> {
+        let disk = disk_path(&self.jails.dir(id)).metadata().ok()?;
+        Some(std::os::unix::fs::MetadataExt::blocks(&disk) * 512)
+    }
+
     fn has_disk(&self, id: InstanceId) -> bool {
         disk_path(&self.jails.dir(id)).exists()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prism_driver::{
     AgentFacet, DiskSource, Driver, DriverError, DriverFuture, DriverResult, EventSink, ExecFacet,
-    FilesFacet, Fingerprint, InventoryEntry, ObservedRun, OpenedChannel, SnapshotFacet,
+    FilesFacet, Fingerprint, InventoryEntry, ObservedRun, OpenedChannel, PauseFacet, SnapshotFacet,
     StagedInstance, Usage,
 };
 use prism_spec::{ContainerSpec, ImageRef, InstanceSpec, ProcessSpec};
@@ -142,6 +142,11 @@ impl Driver for NativeDriver {
             let (run, disk) = (RunId::sandbox(id), (host.scratch_dir(id), 0));
             connected_socket(host.files.open(&run, Endpoint::Connect(port), disk))
         })
+    }
+
+    fn pausing(&self) -> Option<&dyn PauseFacet> {
+        let facet: &dyn PauseFacet = &*self.host;
+        self.host.runtime.supports_pausing().then_some(facet)
     }
 
     fn agents(&self) -> Option<&dyn AgentFacet> {

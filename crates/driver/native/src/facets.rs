@@ -1,11 +1,11 @@
-//! Execs, files, channels, snapshots and agents.
+//! Execs, files, channels, snapshots, pauses and agents.
 
 use std::io;
 use std::path::Path;
 
 use prism_driver::{
     AgentFacet, DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet,
-    OpenedChannel, SnapshotFacet, SnapshotSize,
+    OpenedChannel, PauseFacet, SnapshotFacet, SnapshotSize,
 };
 use prism_spec::InstanceSpec;
 use prism_types::{BootMs, Endpoint, InstanceId, Millis, RunId};
@@ -46,6 +46,23 @@ impl AgentFacet for NativeHost {
         Ok(Millis(
             self.runtime.usage(&RunId::sandbox(id))?.cpu_us / 1_000,
         ))
+    }
+}
+
+impl PauseFacet for NativeHost {
+    fn pause(&self, id: InstanceId) -> DriverResult<()> {
+        let run = RunId::sandbox(id);
+        self.runtime.hold(&run, true)?;
+        // The thaw leaves the freeze to the hold, which outlasts the daemon.
+        let frozen = self
+            .runtime
+            .freeze(&run)
+            .and_then(|()| self.runtime.thaw(&run));
+        frozen.map(drop).inspect_err(|_| drop(self.resume(id)))
+    }
+
+    fn resume(&self, id: InstanceId) -> DriverResult<()> {
+        self.runtime.hold(&RunId::sandbox(id), false)
     }
 }
 
@@ -124,6 +141,11 @@ impl FilesFacet for NativeHost {
         lock(&self.had_channel).insert(id);
         let disk = (self.scratch_dir(id), disk_limit(spec).0);
         self.files.open(&RunId::sandbox(id), to, disk)
+    }
+
+    fn disk_used(&self, id: InstanceId, spec: &InstanceSpec) -> Option<u64> {
+        self.files
+            .disk_used((self.scratch_dir(id), disk_limit(spec).0))
     }
 
     fn has_disk(&self, id: InstanceId) -> bool {

@@ -125,7 +125,13 @@ async fn look_up(relay: &Relay, name: &str, query: &[u8]) -> Result<Vec<IpAddr>,
     }
     let found = timeout(PROXIED_LOOKUP, look_up_on_host(name)).await;
     // The late answer could be a private address, which the proxy would then connect to.
-    if found.is_err() && !relay.policy.rules().any(|rule| names_exactly(rule, name)) {
+    if found.is_err()
+        && !relay
+            .policy
+            .rules()
+            .iter()
+            .any(|rule| names_exactly(rule, name))
+    {
         relay.policy.note_refused(format!(
             "{name} (the node's DNS lookup timed out; list the exact name)"
         ));

@@ -9,6 +9,7 @@ mod dns_transport;
 mod egress_proxy;
 mod http;
 mod inspect;
+mod live_rules;
 mod name_servers;
 mod namespace;
 mod packet;
@@ -21,5 +22,6 @@ mod tcp;
 mod udp;
 
 pub use egress_proxy::EgressProxy;
+pub use live_rules::replace_rules;
 pub use relay::maybe_relay;
 pub use settings::{Credential, GuestFiles, Settings, take_refusals};

@@ -4,8 +4,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use prism_types::{Destination, EgressRule, is_private};
+use tokio::sync::watch;
 
 use crate::egress_proxy::ProxyHop;
 use crate::namespace::{V4, V6};
@@ -18,6 +20,8 @@ const REFUSALS_TOLD: usize = 4;
 
 pub(crate) struct Policy {
     pub settings: Settings,
+    /// The current rules, including the hosts of credentials.
+    rules: watch::Sender<Rc<[EgressRule]>>,
     /// The names of the rules that the run has looked up, by the addresses that it was told.
     resolved: RefCell<HashMap<IpAddr, Vec<String>>>,
     placeholders: RefCell<Placeholders>,
@@ -62,9 +66,18 @@ fn is_public(address: IpAddr) -> bool {
     !is_private(address) && !is_local(address)
 }
 
+fn with_credentials(allow: &[EgressRule], settings: &Settings) -> Rc<[EgressRule]> {
+    let hosts = settings
+        .credentials
+        .iter()
+        .map(|credential| &credential.host);
+    allow.iter().chain(hosts).cloned().collect()
+}
+
 impl Policy {
     pub(crate) fn new(settings: Settings, refusals_file: PathBuf) -> Self {
         Self {
+            rules: watch::Sender::new(with_credentials(&settings.allow, &settings)),
             settings,
             resolved: RefCell::default(),
             placeholders: RefCell::default(),
@@ -73,18 +86,28 @@ impl Policy {
         }
     }
 
-    pub(crate) fn rules(&self) -> impl Iterator<Item = &EgressRule> + Clone {
-        self.settings.allow.iter().chain(
-            self.settings
-                .credentials
-                .iter()
-                .map(|credential| &credential.host),
-        )
+    pub(crate) fn rules(&self) -> Rc<[EgressRule]> {
+        Rc::clone(&self.rules.borrow())
+    }
+
+    pub(crate) fn replace_rules(&self, allow: &[EgressRule]) {
+        self.rules
+            .send_replace(with_credentials(allow, &self.settings));
+    }
+
+    /// Completes when new rules no longer allow everything that `route` can carry.
+    pub(crate) async fn revoked(&self, asked: SocketAddr, route: &Route) {
+        let covers = |new: Route| {
+            new.is_open || !route.is_open && route.names.iter().all(|name| new.names.contains(name))
+        };
+        let mut changes = self.rules.subscribe();
+        while changes.changed().await.is_ok() && self.route(asked).is_some_and(covers) {}
     }
 
     /// A question for any other name could carry data out.
     pub(crate) fn may_look_up(&self, name: &str) -> bool {
         self.rules()
+            .iter()
             .any(|rule| rule.to == Destination::Internet || rule.has_name(name))
     }
 
@@ -94,7 +117,7 @@ impl Policy {
             .proxy
             .as_ref()
             .is_some_and(|proxy| proxy.excludes(name));
-        if !bypasses_proxy && !self.rules().any(|rule| rule.has_name(name)) {
+        if !bypasses_proxy && !self.rules().iter().any(|rule| rule.has_name(name)) {
             return;
         }
         let mut resolved = self.resolved.borrow_mut();
@@ -148,7 +171,8 @@ impl Policy {
 
     fn route_by_name(&self, host: ProxiedHost, asked: SocketAddr) -> Option<Route> {
         let (name, port) = (host.name, asked.port());
-        let mut rules = self.rules().filter(|rule| rule.has_port(port));
+        let all = self.rules();
+        let mut rules = all.iter().filter(|rule| rule.has_port(port));
         let is_open = rules.clone().any(|rule| rule.to == Destination::Internet);
         if !is_open && !rules.any(|rule| rule.has_name(&name)) {
             self.note_refused(format!("{name}:{port}"));
@@ -181,7 +205,8 @@ impl Policy {
             address => address,
         };
         let to = SocketAddr::new(address, asked.port());
-        let rules = self.rules().filter(|rule| rule.has_port(to.port()));
+        let all = self.rules();
+        let rules = all.iter().filter(|rule| rule.has_port(to.port()));
         let mut names = self
             .resolved
             .borrow()
@@ -219,6 +244,7 @@ impl Policy {
         let may = route.is_open
             || self
                 .rules()
+                .iter()
                 .any(|rule| rule.has_name(host) && rule.has_port(route.to.port()));
         if !may {
             self.note_refused(format!("{host:?} at {}", route.to));

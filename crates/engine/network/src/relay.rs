@@ -10,7 +10,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use prism_types::PublishedPort;
+use prism_types::{PublishedPort, RunId};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use tokio::io::unix::AsyncFd;
 use tokio::net::{TcpListener, TcpStream};
@@ -18,6 +18,7 @@ use tokio::task::{JoinSet, LocalSet, spawn_local};
 use tokio::time::sleep;
 
 use crate::authority::{Authority, BoxedResult};
+use crate::live_rules::RulesFile;
 use crate::namespace::{self, MTU, SocketFactory};
 use crate::packet::{self, Device};
 use crate::policy::Policy;
@@ -109,6 +110,10 @@ pub(crate) fn drop_privileges() -> io::Result<()> {
 
 async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Relay>, JoinSet<()>)> {
     let settings = Settings::read(dir)?;
+    let instance = RunId::new(run).ok().filter(RunId::is_instance);
+    let rules = instance
+        .map(|run| RulesFile::create(dir, &run, &settings.allow))
+        .transpose()?;
     let (inside, device, listeners) = namespace::enter(namespace)?;
     let mut ports = Vec::new();
     for PublishedPort {
@@ -155,14 +160,23 @@ async fn start(dir: &Path, run: &str, namespace: OwnedFd) -> BoxedResult<(Rc<Rel
             }
         });
     }
-    spawn_local(read_packets(relay.clone()));
+    spawn_local(read_packets(relay.clone(), rules));
     Ok((relay, published))
 }
 
-async fn read_packets(relay: Rc<Relay>) {
+async fn read_packets(relay: Rc<Relay>, mut rules: Option<RulesFile>) {
     let (mut buffer, mut udp) = (vec![0; MTU as usize], udp::Flows::default());
     while let Ok(length) = relay.device.receive(&mut buffer).await {
-        match packet::parse(&buffer[..length]) {
+        let packet = packet::parse(&buffer[..length]);
+        let is_open_connection = matches!(&packet, Some((_, Some(header), _)) if !header.syn);
+        if let Some(new) = rules
+            .as_mut()
+            .and_then(|file| file.poll(is_open_connection))
+        {
+            relay.policy.replace_rules(&new);
+            udp.close_revoked(&relay);
+        }
+        match packet {
             Some((ends, Some(header), payload)) => {
                 relay.tcp.borrow_mut().take(&relay, ends, header, payload)
             }

@@ -199,7 +199,24 @@ async fn connect(
         return Some(());
     }
     let route = relay.policy.route(ends.1)?;
-    let server = dial(relay, &route).await?;
+    tokio::select! {
+        biased;
+        () = relay.policy.revoked(ends.1, &route) => {
+            // The run's next segment is then answered with a reset.
+            relay.tcp.borrow_mut().ports.remove(&ends);
+            None
+        }
+        served = serve(relay, &route, translated, first) => served,
+    }
+}
+
+async fn serve(
+    relay: &Rc<Relay>,
+    route: &Route,
+    translated: AddressPair,
+    first: &TcpHeader,
+) -> Option<()> {
+    let server = dial(relay, route).await?;
     let run = handshake(relay, translated, first).await?;
     prepare([&run, &server]);
     if route
@@ -209,7 +226,7 @@ async fn connect(
     {
         let _both_ends_see_it_closed = crate::http::carry(
             &relay.policy,
-            (&route, None),
+            (route, None),
             Box::new(run),
             Box::new(server),
         )
@@ -218,11 +235,11 @@ async fn connect(
         && route
             .names
             .iter()
-            .all(|name| relay.policy.credentials(&route, name).next().is_none())
+            .all(|name| relay.policy.credentials(route, name).next().is_none())
     {
         carry(run, server).await;
     } else {
-        let _both_ends_see_it_closed = crate::inspect::carry(relay, &route, run, server).await;
+        let _both_ends_see_it_closed = crate::inspect::carry(relay, route, run, server).await;
     }
     Some(())
 }

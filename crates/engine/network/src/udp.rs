@@ -36,6 +36,12 @@ pub(crate) fn connected(to: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 impl Flows {
+    /// Closes the flows that the current rules do not allow.
+    pub(crate) fn close_revoked(&mut self, relay: &Relay) {
+        self.open
+            .retain(|(_, to), _| relay.policy.route(*to).is_some_and(|route| route.is_open));
+    }
+
     pub(crate) fn take(
         &mut self,
         relay: &Rc<Relay>,

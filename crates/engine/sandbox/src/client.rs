@@ -526,6 +526,15 @@ impl Runtime for ProcessRuntime {
         self.poll_freeze(id).inspect_err(|_| drop(self.thaw(id)))
     }
 
+    fn hold(&self, id: &RunId, held: bool) -> Result<(), RuntimeError> {
+        self.ask_frozen(SupervisorQuery::Hold(id.clone(), held))
+            .map(drop)
+    }
+
+    fn supports_pausing(&self) -> bool {
+        self.supports_workloads()
+    }
+
     fn thaw(&self, id: &RunId) -> Result<bool, RuntimeError> {
         self.ask_frozen(SupervisorQuery::Thaw(id.clone()))
     }

@@ -70,6 +70,8 @@ pub enum SupervisorQuery {
     Freeze(RunId),
     /// Thaw a run. Since version 5.
     Thaw(RunId),
+    /// Hold (`true`) or release a run. Since version 5.
+    Hold(RunId, bool),
 }
 
 /// To the daemon, in answer.

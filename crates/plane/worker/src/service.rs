@@ -491,6 +491,10 @@ impl NodeRpc for Service {
     fn instance_call(&self, id: InstanceId, call: InstanceCall) -> NodeFuture<'_, InstanceAnswer> {
         match call {
             InstanceCall::SetPaused(paused) => Box::pin(self.set_paused(id, paused)),
+            InstanceCall::SetNetwork(rules) => {
+                self.blocking(move |s| instance_calls::set_network(s, id, &rules))
+            }
+            InstanceCall::Usage => Box::pin(self.measure(id)),
             InstanceCall::DiskSnapshots(call) => self.blocking(move |s| {
                 instance_calls::disk_snapshots(s, id, call).map(InstanceAnswer::DiskSnapshots)
             }),

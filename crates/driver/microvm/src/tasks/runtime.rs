@@ -86,6 +86,14 @@ impl Runtime for TaskRuntime {
         self.0.inner.freeze(id)
     }
 
+    fn hold(&self, id: &RunId, held: bool) -> DriverResult<()> {
+        self.0.inner.hold(id, held)
+    }
+
+    fn supports_pausing(&self) -> bool {
+        self.0.inner.supports_pausing()
+    }
+
     fn thaw(&self, id: &RunId) -> DriverResult<bool> {
         self.0.inner.thaw(id)
     }

@@ -274,6 +274,11 @@ impl Supervisor {
             self.kill(index);
             return;
         }
+        if run.hold.is_some() {
+            // Frozen processes could not use their grace period.
+            self.release_hold(index);
+            return self.end(index, cause, grace);
+        }
         // A second signal would end what the first has begun to save the work.
         if !std::mem::replace(&mut run.saves, true)
             || !matches!(kind, RunKind::Task | RunKind::Plain)

@@ -14,8 +14,8 @@ use crate::procfs;
 /// A freeze that is in progress or complete.
 #[derive(Debug)]
 pub struct RunFreeze {
-    /// The daemon connection whose end thaws the run.
-    peer: usize,
+    /// The daemon connection whose end thaws the run. `None` if only a hold keeps it frozen.
+    pub(super) peer: Option<usize>,
     method: FreezeMethod,
 }
 
@@ -52,6 +52,7 @@ impl Supervisor {
         let Some(run) = self.run(index) else {
             return Ok(false);
         };
+        let peer = Some(peer);
         let freeze = run
             .freeze
             .get_or_insert_with(|| Box::new(RunFreeze { peer, method }));
@@ -72,6 +73,12 @@ impl Supervisor {
     /// Returns whether the run was still frozen.
     pub(super) fn thaw(&mut self, id: &RunId) -> Result<bool, RuntimeError> {
         let (index, _) = self.sandboxed_run(id)?;
+        if let Some(run) = self.run(index).filter(|run| run.hold.is_some())
+            && let Some(freeze) = &mut run.freeze
+        {
+            freeze.peer = None;
+            return Ok(true);
+        }
         let was_frozen = self.end_freeze(index);
         self.exec_early(id.clone());
         Ok(was_frozen)
@@ -81,7 +88,7 @@ impl Supervisor {
         let is_held = |run: &&Run| {
             run.freeze
                 .as_ref()
-                .is_some_and(|freeze| freeze.peer == peer)
+                .is_some_and(|freeze| freeze.peer == Some(peer))
         };
         let held = self.runs.iter().flatten().filter(is_held);
         for id in Vec::from_iter(held.map(|run| run.id.clone())) {
@@ -129,7 +136,7 @@ impl Supervisor {
         }
     }
 
-    fn sandboxed_run(&self, id: &RunId) -> Result<(usize, &Run), RuntimeError> {
+    pub(super) fn sandboxed_run(&self, id: &RunId) -> Result<(usize, &Run), RuntimeError> {
         let found = self
             .by_id
             .get(id)

@@ -245,8 +245,8 @@ impl Supervisor {
         };
         let driver = self.driver.as_deref();
         let mut slot = self.slots.take(driver, &launch.limits, needs)?;
-        // These are agents, which are frozen often. Other runs avoid the cost of another join.
-        let freezable = launch.lease.is_some() && launch.is_instance();
+        // Only agents and sandboxes are frozen. Other runs avoid the cost of another join.
+        let freezable = launch.program.is_none() || launch.lease.is_some() && launch.is_instance();
         if let Some((cgroups, group)) = driver.zip(slot.group.as_mut())
             && let Err(e) = cgroups.set_freezable(group, freezable)
         {
@@ -501,6 +501,7 @@ pub(super) fn fresh(
         trouble: None,
         has_survivors: false,
         freeze: None,
+        hold: None,
         had_all_pids: false,
         kills_before: 0,
         ooms_before: 0,

@@ -26,6 +26,7 @@ mod orphan_reaper;
 mod output;
 mod output_backlog;
 mod output_throttle;
+mod pausing;
 mod peers;
 mod plain;
 mod preparing;

@@ -213,6 +213,7 @@ impl Supervisor {
                 Ok(QueryResponse::Frozen(false))
             }
             SupervisorQuery::Freeze(id) => self.freeze(peer, &id).map(QueryResponse::Frozen),
+            SupervisorQuery::Hold(id, held) => self.set_held(&id, held).map(QueryResponse::Frozen),
             SupervisorQuery::Thaw(id) => self.thaw(&id).map(QueryResponse::Frozen),
             SupervisorQuery::Observe => Ok(QueryResponse::Runs(self.observe())),
             SupervisorQuery::Usage(id) => self.usage(&id).map(QueryResponse::Usage),

@@ -129,6 +129,8 @@ pub struct Run {
     pub has_survivors: bool,
     /// Set from a freeze request until the thaw.
     pub freeze: Option<Box<super::freezing::RunFreeze>>,
+    /// Set while the sandbox is paused.
+    pub hold: Option<Box<super::pausing::RunHold>>,
     /// Whether it was seen at its limit of processes, where no group counts refusals.
     pub had_all_pids: bool,
     /// Out-of-memory kills of its sandbox when it began (for programs in sandboxes).

@@ -221,12 +221,7 @@ impl DriverSet {
 
     pub(crate) fn pausing(&self, spec: &InstanceSpec) -> DriverResult<&dyn PauseFacet> {
         let facet = self.find(spec)?.ready()?.pausing();
-        facet.ok_or_else(|| {
-            unsupported(
-                spec,
-                "pausing; create the sandbox with `isolation: microvm`",
-            )
-        })
+        facet.ok_or_else(|| unsupported(spec, "pausing"))
     }
 
     pub(crate) fn agents(&self, spec: &InstanceSpec) -> DriverResult<&dyn AgentFacet> {

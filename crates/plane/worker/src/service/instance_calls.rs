@@ -1,18 +1,39 @@
-//! Serves pause, resume and disk snapshot requests.
+//! Serves pause, resume, usage, network and disk snapshot requests.
 
 use std::time::Duration;
 
 use prism_protocol::{DiskSnapshotCall, InstanceAnswer, NodeError, not_found};
-use prism_types::{DiskSnapshot, InstanceId, Name, Reason, Rejection};
+use prism_types::{DiskSnapshot, EgressRule, InstanceId, Name, Reason, Rejection, RunId};
 
-use super::{Service, rejection, running_or_paused};
+use super::workloads::read_usage;
+use super::{Service, gone, rejection, running_or_paused};
 use crate::session::WorkerShared;
 
+/// The time between the two readings that give a CPU rate.
+const CPU_WINDOW: Duration = Duration::from_millis(200);
 const PAUSE_WAIT: Duration = Duration::from_secs(60);
 /// Each snapshot can grow to the size of the disks, and no quota counts it.
 const DISK_SNAPSHOTS_MAX: usize = 16;
 
 impl Service {
+    pub(super) async fn measure(&self, id: InstanceId) -> Result<InstanceAnswer, NodeError> {
+        let spec = running_or_paused(&self.shared, id)?.spec;
+        let disk = self.blocking(move |s| {
+            let files = s.drivers.files(&spec).ok();
+            Ok(files.and_then(|files| files.disk_used(id, &spec)))
+        });
+        let disk = disk.await?;
+        let first = read_usage(&self.shared, id).await.ok_or_else(|| gone(id))?;
+        tokio::time::sleep(CPU_WINDOW).await;
+        let reading = read_usage(&self.shared, id).await.ok_or_else(|| gone(id))?;
+        let elapsed_ms = reading.sampled_ms.saturating_sub(first.sampled_ms).max(1);
+        Ok(InstanceAnswer::Usage {
+            reading,
+            cpu_millis: reading.cpu_us.saturating_sub(first.cpu_us) / elapsed_ms,
+            disk,
+        })
+    }
+
     pub(super) async fn set_paused(
         &self,
         id: InstanceId,
@@ -26,6 +47,32 @@ impl Service {
                 Reason::Internal,
                 format!("the driver has not responded; check with: prismctl sandbox get {id}"),
             )),
+        }
+    }
+}
+
+/// Blocking. The record keeps the rules of the start, and the next start order brings the new ones.
+pub(super) fn set_network(
+    shared: &WorkerShared,
+    id: InstanceId,
+    rules: &[EgressRule],
+) -> Result<InstanceAnswer, NodeError> {
+    let needs_restart = |why: &str| {
+        let message = format!("sandbox {id} {why}; stop it, change its rules and start it again");
+        Rejection::new(Reason::WrongState, message)
+    };
+    if !running_or_paused(shared, id)?.spec.attached.has_network() {
+        return Err(needs_restart("was started without a network"));
+    }
+    let dir = crate::staging::secrets::dir(&shared.config, id.0);
+    match prism_network::replace_rules(&dir, &RunId::sandbox(id), rules) {
+        Ok(()) => Ok(InstanceAnswer::Done),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
+            Err(needs_restart("was started by an older version"))
+        }
+        Err(e) => {
+            let message = format!("cannot write the network rules of sandbox {id}: {e}");
+            Err(Rejection::retryable(Reason::Internal, message))
         }
     }
 }

@@ -108,7 +108,7 @@ async fn look_up(
     Ok(image)
 }
 
-async fn read_usage(shared: &WorkerShared, id: InstanceId) -> Option<InstanceUsage> {
+pub(super) async fn read_usage(shared: &WorkerShared, id: InstanceId) -> Option<InstanceUsage> {
     let record = shared.table.get(id).filter(|record| record.is_running())?;
     let driver = shared.drivers.ready(record.spec.kind.name()).ok()?;
     let usage = driver.usage(id).await.ok()?;

@@ -375,9 +375,13 @@ pub(crate) async fn dispatch(
         Op::FilePut => boxed(|| files::put(app, request)).await,
         Op::FileDelete => boxed(|| files::delete(app, &request)).await,
         Op::SandboxPause | Op::SandboxResume => {
-            boxed(|| to_the_end(sandboxes::set_paused(app.clone(), request))).await
+            boxed(|| to_the_end(sandboxes::pause::set_paused(app.clone(), request))).await
         }
         Op::SandboxFork => boxed(|| to_the_end(crate::forks::fork(app.clone(), request))).await,
+        Op::SandboxUpdate => {
+            boxed(|| to_the_end(sandboxes::settings::update(app.clone(), request))).await
+        }
+        Op::SandboxUsage => boxed(|| sandboxes::usage::get(app, &request)).await,
         Op::SandboxStop => boxed(|| sandboxes::stop(app, &request)).await,
         Op::SandboxStart => boxed(|| sandboxes::start(app, &request)).await,
         Op::ExecEvents | Op::WorkloadExecEvents => boxed(|| execs::events(app, request)).await,

@@ -1,14 +1,18 @@
 //! Handlers for `/sandboxes`: list, read and stop sandboxes, and find a sandbox's node.
 
+pub(crate) mod pause;
+pub(crate) mod settings;
+pub(crate) mod usage;
+
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
 
-use prism_api::{Op, SandboxView, TimeoutBody};
-use prism_protocol::{InstanceCall, NodeRpc};
+use prism_api::{SandboxView, TimeoutBody};
+use prism_protocol::NodeRpc;
 use prism_spec::ImageRef;
-use prism_state::{Command, DataFormat, InstanceRecord, State, Subject};
+use prism_state::{Command, InstanceRecord, State, Subject};
 use prism_types::{InstanceId, InstanceState, Reason, parse_duration};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -29,8 +33,16 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         owner: state.owner(record.id.0).map(|by| by.name.to_string()),
         owner_token: state.owner(record.id.0).map(|by| by.token),
         status: record.state,
-        paused: record.pause.is_some(),
-        pausable: is_pausable(state, record),
+        paused: record.is_paused(),
+        pausable: state.can_pause(record),
+        paused_at: record
+            .pause
+            .filter(|_| record.is_paused())
+            .map(|pause| pause.since),
+        paused_until: record.paused_until().filter(|_| record.is_paused()),
+        pause_on_timeout: spec.pause.on_timeout,
+        wake_on_request: spec.pause.wake,
+        pause_retention_ms: spec.pause.retention.map(|time| time.0),
         image: match spec.image() {
             ImageRef::Host => "host".to_owned(),
             ImageRef::Named(name) => name.clone(),
@@ -48,19 +60,13 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         created: record.created,
         started: record.started,
         finished: record.finished.filter(|_| record.state.is_final()),
-        expires: record.expires,
+        expires: record.expires.filter(|_| !record.pausing),
         reason: record.reason,
         message: jobs::some(&record.message),
         kept: record.is_kept().then_some(true),
         guest: record.guest.as_deref().map(Into::into),
         kept_until: record.due().filter(|_| record.is_kept()),
     }
-}
-
-fn is_pausable(state: &State, record: &InstanceRecord) -> bool {
-    let node = record.node.and_then(|id| state.node(id));
-    let driver = node.and_then(|node| node.record().offers.drivers.get(record.spec.kind.name()));
-    driver.is_some_and(|status| status.can_pause)
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -143,31 +149,6 @@ pub(crate) async fn start(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Res
     app.propose(request, Command::StartSandbox { id }).await?;
     submit::settled(app, id).await;
     by_id(app, id).await
-}
-
-/// Pauses or resumes a sandbox. Responds once the node's report of the change is committed.
-pub(crate) async fn set_paused(app: Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
-    let paused = request.route.op == Op::SandboxPause;
-    let LocatedInstance {
-        id, node, subject, ..
-    } = place(&app, &request, false).await?;
-    if app.control.read(State::data_format).await == DataFormat::Legacy {
-        let message = "older servers cannot record a pause; upgrade all servers first";
-        return Err(ApiError::new(Reason::WrongState, message).retryable());
-    }
-    let _turn = app.locks.turn(format!("pause {id}")).await;
-    let call = node.instance_call(id, InstanceCall::SetPaused(paused));
-    app.on_node(&request, subject, call).await?;
-    let is_pending = move |s: &State| {
-        s.sandbox(id)
-            .is_some_and(|b| b.state == InstanceState::Running && b.pause.is_some() != paused)
-    };
-    submit::wait_while(&app, id, is_pending).await;
-    if app.control.read(is_pending).await {
-        let message = format!("the node of sandbox {id} has not reported the change; try again");
-        return Err(ApiError::new(Reason::Lost, message).retryable());
-    }
-    by_id(&app, id).await
 }
 
 /// Refuses while its node is away, or has not ended it yet.
@@ -278,7 +259,7 @@ pub(crate) struct LocatedInstance {
 }
 
 /// Finds the sandbox of the request and its node. One that is being started is waited for; with `over`, one that has ended
-/// (its output and snapshots may still be there) is found as well.
+/// (its output and snapshots may still be there) is found as well. Without `over`, a paused one is woken or refused.
 pub(crate) async fn place(
     app: &App,
     request: &ApiRequest,
@@ -289,7 +270,11 @@ pub(crate) async fn place(
     } else {
         id_of(app, request).await?
     };
-    place_of(app, id, over).await
+    let located = place_of(app, id, over).await?;
+    if !over {
+        pause::wake(app, request, &located).await?;
+    }
+    Ok(located)
 }
 
 /// The same by its id.

@@ -118,6 +118,8 @@ pub fn small() -> SandboxCreate {
 pub fn exec(argv: &[&str]) -> ExecBody {
     ExecBody {
         user: None,
+        login: None,
+        tag: None,
         id: None,
         argv: argv.iter().map(|a| (*a).to_owned()).collect(),
         env: None,

@@ -38,6 +38,14 @@ wire! {
         /// User name or ID in the sandbox, optionally followed by `:group`. Default: root.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub user: Option<String>,
+        /// Starts a login command, in sandboxes only. Unless the sandbox sets them, the user is
+        /// `user` and the directory is the image's `WORKDIR` or the home. `cwd` is relative to the
+        /// home and must exist. No entrypoint applies.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub login: Option<bool>,
+        /// A name of at most 256 bytes to find the exec by. It need not be unique.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub tag: Option<String>,
     }
 
     /// Exit status and resource usage of a program.
@@ -78,6 +86,18 @@ wire! {
         pub started: Option<TimeMs>,
         /// Exit status; `null` while running.
         pub exit: Option<ExitView>,
+        /// Process ID of a login command inside its sandbox.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub pid: Option<u32>,
+        /// The requested tag.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub tag: Option<String>,
+        /// The requested working directory.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cwd: Option<String>,
+        /// Present and true if the exec has a terminal.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub terminal: Option<bool>,
     }
 
     /// One line of an exec stream: `exec` first, then output, then `exit` or `error`. Unused fields
@@ -86,6 +106,9 @@ wire! {
         /// Exec ID, in the first line.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub exec: Option<String>,
+        /// Process ID of a login command that has started, in the first line.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub pid: Option<u32>,
         /// Stream that produced the output.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub stream: Option<Stream>,
@@ -127,6 +150,8 @@ impl ExecBody {
             tty: None,
             timeout: None,
             user: None,
+            login: None,
+            tag: None,
         }
     }
 }
@@ -139,6 +164,7 @@ impl ExecEvent {
     pub const fn empty() -> Self {
         Self {
             exec: None,
+            pid: None,
             stream: None,
             offset: None,
             text: None,

@@ -147,6 +147,13 @@ pub(crate) const EXEC_STREAM: Param = param(
     ParamKind::Flag,
     "Stream the output and then the exit status, one JSON event per line",
 );
+pub(crate) const EXEC_ACTIVE: Param = param("active", ParamKind::Flag, "Omit finished execs");
+pub(crate) const EXEC_PID: Param = param(
+    "pid",
+    ParamKind::Integer(u32::MAX as u64),
+    "Filter by process ID",
+);
+pub(crate) const EXEC_TAG: Param = param("tag", ParamKind::Text, "Filter by tag");
 pub(crate) const STDOUT_OFFSET: Param = param(
     "stdout_offset",
     ParamKind::Integer(u64::MAX),

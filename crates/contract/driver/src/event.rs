@@ -22,6 +22,8 @@ pub enum DriverEvent {
         id: InstanceId,
         /// [`crate::ExecCommand::id`].
         exec: String,
+        /// The PID inside the instance, if the driver knows it when the command starts.
+        pid: Option<u32>,
         /// The new state.
         run: ObservedRun,
     },

@@ -31,6 +31,8 @@ pub struct ExecCommand {
     pub tty: Option<(u16, u16)>,
     /// The command is killed after this time.
     pub timeout: Option<Millis>,
+    /// Whether this is a login command; see [`prism_types::Login`]. Only sandboxes get them.
+    pub login: bool,
     /// Receives the output.
     pub logs: LogTarget,
 }
@@ -48,6 +50,7 @@ impl ExecCommand {
             stdin: false,
             tty: None,
             timeout: None,
+            login: false,
             logs,
         }
     }
@@ -60,6 +63,11 @@ pub trait ExecFacet: Send + Sync {
 
     /// Writes to standard input, then closes it if `eof` is set. `Busy` while the buffer is full.
     fn input(&self, id: InstanceId, exec: &str, bytes: &[u8], eof: bool) -> DriverResult<()>;
+
+    /// Asks for the PID of a command whose start event had none.
+    fn pid(&self, _id: InstanceId, _exec: &str) -> Option<u32> {
+        None
+    }
 
     /// Signals a command.
     fn signal(&self, id: InstanceId, exec: &str, signal: i32) -> DriverResult<()>;

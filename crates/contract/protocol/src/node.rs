@@ -32,10 +32,16 @@ pub struct ExecRequest {
     pub tty: Option<(u16, u16)>,
     /// Wall-clock limit in milliseconds.
     pub timeout_ms: Option<u64>,
+    /// Whether this is a login command. Since protocol version 10.
+    #[serde(default, with = "prism_types::named::only")]
+    pub login: bool,
+    /// The client's name for the exec. Since protocol version 10.
+    #[serde(default, with = "prism_types::named::only")]
+    pub tag: Option<String>,
 }
 
 /// Status of an exec.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ExecInfo {
     /// Unique ID.
     pub id: String,
@@ -45,6 +51,18 @@ pub struct ExecInfo {
     pub started: Option<TimeMs>,
     /// Exit report, once finished.
     pub report: Option<RunReport>,
+    /// Process ID of a login command inside its sandbox.
+    #[serde(default, with = "prism_types::named::only")]
+    pub pid: Option<u32>,
+    /// See [`ExecRequest::tag`].
+    #[serde(default, with = "prism_types::named::only")]
+    pub tag: Option<String>,
+    /// See [`ExecRequest::cwd`].
+    #[serde(default, with = "prism_types::named::only")]
+    pub cwd: Option<String>,
+    /// Whether the exec has a terminal.
+    #[serde(default, with = "prism_types::named::only")]
+    pub terminal: bool,
 }
 
 /// An output stream.

@@ -54,6 +54,7 @@ fn ended(id: RunId, at: TimeMs) -> [RunEvent; 2] {
         id: id.clone(),
         at,
         pid: 0,
+        inner_pid: None,
     };
     [started, RunEvent::Exited { id, report }]
 }

@@ -282,6 +282,9 @@ pub enum RunEvent {
         /// Host PID of the first process. For a sandboxed run this is the sandbox's PID 1, which
         /// holds its root.
         pid: u32,
+        /// PID of an exec inside its sandbox.
+        #[serde(default, with = "prism_types::named::only")]
+        inner_pid: Option<u32>,
     },
     /// The run finished, or failed to start with cause `start_failed`.
     Exited {

@@ -109,7 +109,12 @@ impl EventRouter {
         }
         let run = exit.map_or(ObservedRun::Running { since }, ObservedRun::Exited);
         Some(match exec.map(str::to_owned) {
-            Some(exec) => DriverEvent::Exec { id, exec, run },
+            Some(exec) => DriverEvent::Exec {
+                id,
+                exec,
+                pid: None,
+                run,
+            },
             None => DriverEvent::Instance { id, run },
         })
     }
@@ -117,7 +122,16 @@ impl EventRouter {
     /// Returns false if the task loop needs the event.
     fn consume(self: &Arc<Self>, event: &RunEvent) -> bool {
         let own = match event {
-            RunEvent::Started { id, at, .. } => self.to_event(id, *at, None),
+            RunEvent::Started {
+                id, at, inner_pid, ..
+            } => {
+                let mut event = self.to_event(id, *at, None);
+                // On a branch, the runtime's process only stands in for the command.
+                if let (Some(DriverEvent::Exec { pid, .. }), None) = (&mut event, &self.owner) {
+                    *pid = *inner_pid;
+                }
+                event
+            }
             RunEvent::Exited { id, report } => self.to_event(id, report.started, Some(report)),
             RunEvent::Returned { .. } => None,
             RunEvent::Restarted => {

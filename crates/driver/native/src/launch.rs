@@ -10,8 +10,8 @@ use prism_runtime::{
 };
 use prism_spec::{ImageRef, InstanceSpec, KindSpec, TASK_DIR, TASK_PATH, of_its_share};
 use prism_types::{
-    Bytes, DISK_VARIABLE, Env, GRACE, GRACE_VARIABLE, InstanceId, RunId, grace_text, split_user,
-    with_user,
+    Bytes, DISK_VARIABLE, Env, GRACE, GRACE_VARIABLE, InstanceId, LOGIN_PATH_VARIABLE, LOGIN_USER,
+    Login, RunId, grace_text, split_user, with_user,
 };
 
 use crate::disks::disk_limit;
@@ -34,6 +34,10 @@ fn apply_start_settings(
     command: &mut ExecCommand,
 ) -> Option<String> {
     let settings = &spec.attached.start;
+    if command.login {
+        apply_login(spec, image, command);
+        return None;
+    }
     if prism_types::is_default(settings) {
         return None;
     }
@@ -43,6 +47,47 @@ fn apply_start_settings(
     command.argv = with_user(own_user.map(str::to_owned), start.argv);
     command.cwd.get_or_insert(start.workdir);
     start.user
+}
+
+/// Marks a login command, and fills in its default user and directory.
+fn apply_login(spec: &InstanceSpec, image: Option<&ImageInfo>, command: &mut ExecCommand) {
+    let settings = &spec.attached.start;
+    let config = image.map(|image| &image.config);
+    let image_user = config
+        .filter(|_| settings.image_settings)
+        .and_then(|config| config.user.as_deref());
+    let (user, argv) = split_user(&command.argv);
+    let user = user
+        .or(settings.user.as_deref())
+        .or(image_user)
+        .unwrap_or(LOGIN_USER);
+    let login = match command.cwd {
+        Some(_) => Login::ExistingDirectory,
+        None => Login::DefaultDirectory,
+    };
+    command.argv = with_user(
+        Some(user.to_owned()),
+        [&[login.marker().to_owned()], argv].concat(),
+    );
+    let image_dir = config
+        .and_then(|config| config.workdir.as_deref())
+        .filter(|dir| dir.starts_with('/') && *dir != "/");
+    let directory = settings.workdir.as_deref().or(image_dir).unwrap_or("~");
+    command.cwd.get_or_insert_with(|| directory.to_owned());
+}
+
+/// Adds Prism's tools to `PATH`, and saves it if an image's login shell may reset it.
+fn complete_path(env: &mut Env, is_image_login: bool) {
+    let Some(mut path) = env.get("PATH").map(str::to_owned) else {
+        return;
+    };
+    if !path.split(':').any(|dir| dir == TOOLS) {
+        path = format!("{TOOLS}:{path}");
+        env.set("PATH", &path);
+    }
+    if is_image_login {
+        env.set(LOGIN_PATH_VARIABLE, path);
+    }
 }
 
 /// Builds the runtime requests of `process`, `container` and `microvm` instances.
@@ -238,6 +283,7 @@ impl LaunchBuilder<'_> {
             env.remove("HOME");
             env.remove("USER");
         }
+        let is_image_login = command.login && image.is_some();
         match image {
             Some(image) => env.extend(image.env),
             None if *HAS_LOCAL_GIT => env.set("GIT_CONFIG_SYSTEM", "/etc/gitconfig"),
@@ -251,11 +297,8 @@ impl LaunchBuilder<'_> {
         env.extend(&spec.env);
         command.staged_env.apply_to(&mut env);
         env.extend(command.env);
-        if !is_image_workload
-            && let Some(path) = env.get("PATH")
-            && !path.split(':').any(|dir| dir == TOOLS)
-        {
-            env.set("PATH", format!("{TOOLS}:{path}"));
+        if !is_image_workload {
+            complete_path(&mut env, is_image_login);
         }
         if command.tty.is_some() {
             env.set_default("TERM", "xterm");

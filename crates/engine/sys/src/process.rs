@@ -136,6 +136,9 @@ pub struct SpawnPlan {
     pub sibling: bool,
     /// Make terminal 0 the controlling one.
     pub terminal: bool,
+    /// Start a session. Otherwise the program stays in the caller's session, in a new process
+    /// group that it does not lead, and so can call `setsid` itself without forking.
+    pub leads_session: bool,
     /// Ignore SIGXFSZ.
     pub outlives_full_disk: bool,
     /// Die with the parent.
@@ -163,6 +166,7 @@ impl SpawnPlan {
                 .collect::<Result<_, _>>()?,
             sibling: false,
             terminal: false,
+            leads_session: true,
             outlives_full_disk: false,
             die_with_parent: false,
             entry: None,
@@ -216,11 +220,41 @@ extern "C" fn exec_child(arg: *mut c_void) -> libc::c_int {
     unsafe { libc::_exit(127) }
 }
 
+/// Joins a new process group whose leader has exited. Async-signal-safe.
+fn join_leaderless_group() {
+    extern "C" fn lead(_: *mut c_void) -> libc::c_int {
+        // SAFETY: no memory is passed.
+        unsafe { libc::setpgid(0, 0) }
+    }
+    let mut stack = [MaybeUninit::<u128>::uninit(); STACK / 8];
+    // SAFETY: the stack is aligned, and CLONE_VFORK suspends this process until the child has
+    // exited. The child makes one system call.
+    unsafe {
+        let top = stack.as_mut_ptr().add(stack.len());
+        let flags = libc::CLONE_VM | libc::CLONE_VFORK;
+        let leader = libc::clone(lead, top.cast(), flags, std::ptr::null_mut());
+        // The zombie keeps its group alive. At the process limit, this process leads instead.
+        if leader < 0 || libc::setpgid(0, leader) != 0 {
+            libc::setpgid(0, 0);
+        }
+        if leader > 0 {
+            libc::waitpid(leader, std::ptr::null_mut(), libc::__WALL);
+        }
+    }
+}
+
 /// Turns this process into the program, or says why that failed. Makes only async-signal-safe calls.
 fn become_program(exec: &Exec<'_>) -> i32 {
     // SAFETY: system calls on memory that was prepared and outlives them; no allocation, no locks, no unwinding.
     unsafe {
-        libc::setsid();
+        if exec.plan.leads_session {
+            libc::setsid();
+        } else {
+            join_leaderless_group();
+        }
+        if let Some(entry) = exec.plan.entry.filter(|_| exec.plan.sibling) {
+            entry.set_inner_pid(libc::getpid().cast_unsigned());
+        }
         if exec.plan.terminal {
             libc::ioctl(0, libc::TIOCSCTTY, 0);
         }

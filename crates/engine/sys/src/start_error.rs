@@ -15,6 +15,10 @@ pub enum StartErrorKind {
     NoexecMount,
     /// The host path of a volume does not exist.
     MountMissing,
+    /// The user of a login command does not exist.
+    UserMissing,
+    /// The working directory of a login command does not exist.
+    DirectoryMissing,
 }
 
 impl StartErrorKind {
@@ -26,6 +30,8 @@ impl StartErrorKind {
             Self::ProgramUnresolved,
             Self::NoexecMount,
             Self::MountMissing,
+            Self::UserMissing,
+            Self::DirectoryMissing,
         ]
         .into_iter()
         .find(|kind| *kind as i32 == code)

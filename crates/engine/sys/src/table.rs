@@ -35,6 +35,8 @@ pub struct Entry {
     made: AtomicU32,
     narrow: AtomicU32,
     stays: AtomicU32,
+    inner_pid: AtomicU32,
+    session: AtomicU32,
     own: [AtomicU64; WORDS],
     cpu_us: AtomicU64,
     peak: AtomicU64,
@@ -80,6 +82,8 @@ impl Entry {
         self.made.store(0, Ordering::Release);
         self.narrow.store(0, Ordering::Release);
         self.stays.store(0, Ordering::Release);
+        self.set_inner_pid(0);
+        self.set_session(0);
         self.state.store(0, Ordering::Release);
         self.pid.store(0, Ordering::Release);
     }
@@ -142,6 +146,25 @@ impl Entry {
     /// 1 while it is held; a futex.
     pub(crate) fn held(&self) -> &AtomicU32 {
         &self.hold
+    }
+
+    pub(crate) fn set_inner_pid(&self, pid: u32) {
+        self.inner_pid.store(pid, Ordering::Release);
+    }
+
+    /// The PID of a command in its sandbox's namespace.
+    pub fn inner_pid(&self) -> Option<u32> {
+        Some(self.inner_pid.load(Ordering::Acquire)).filter(|pid| *pid != 0)
+    }
+
+    /// Records the session of a command that does not lead it.
+    pub fn set_session(&self, session: u32) {
+        self.session.store(session, Ordering::Release);
+    }
+
+    /// The value from [`Entry::set_session`].
+    pub fn session(&self) -> Option<u32> {
+        Some(self.session.load(Ordering::Acquire)).filter(|id| *id != 0)
     }
 
     /// Tells that the program runs.

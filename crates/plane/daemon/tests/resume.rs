@@ -245,6 +245,7 @@ impl Site {
             id,
             at: TimeMs(5),
             pid: 1,
+            inner_pid: None,
         };
         self.script.tell(ids.into_iter().map(started).collect());
         until("the leader knows that they run", async || {

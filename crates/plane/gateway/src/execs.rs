@@ -37,6 +37,14 @@ const BLOCK: usize = 256;
 const REST: Duration = Duration::from_millis(50);
 /// Most arguments.
 const ARGS_MAX: usize = 65_536;
+const TAG_BYTES_MAX: usize = 256;
+
+fn working_directory(dir: &str, login: bool) -> String {
+    match login && !matches!(dir.split('/').next(), Some("" | "~")) {
+        true => format!("~/{dir}"),
+        false => prism_spec::working_directory(dir),
+    }
+}
 
 fn request(api_request: &ApiRequest, body: ExecBody) -> ApiResult<ExecRequest> {
     let field = |name: &str, why: String| ApiError::invalid(why).detail("field", name.to_owned());
@@ -82,11 +90,24 @@ fn request(api_request: &ApiRequest, body: ExecBody) -> ApiResult<ExecRequest> {
             "a terminal must have at least one row and one column".to_owned(),
         ));
     }
+    if body
+        .tag
+        .as_ref()
+        .is_some_and(|tag| tag.len() > TAG_BYTES_MAX)
+    {
+        return Err(field("tag", format!("tag exceeds {TAG_BYTES_MAX} bytes")));
+    }
+    let login = body.login.unwrap_or(false);
+    if login && api_request.route.noun == Noun::Workloads {
+        return Err(field("login", "login needs a sandbox".to_owned()));
+    }
     Ok(ExecRequest {
         id,
         argv: prism_types::with_user(body.user, body.argv),
         env: env.into_iter().collect(),
-        cwd: body.cwd.as_deref().map(prism_spec::working_directory),
+        cwd: body.cwd.map(|dir| working_directory(&dir, login)),
+        login,
+        tag: body.tag,
         stdin: body.stdin.unwrap_or(false),
         tty: body.tty.map(|t| (t.rows, t.columns)),
         timeout_ms: timeout.map(|t| t.0).filter(|ms| *ms > 0),
@@ -251,7 +272,7 @@ pub(crate) async fn start(app: &Arc<App>, api_request: ApiRequest) -> ApiResult<
         .unwrap_or_else(|| api_request.prefers(&[JSON, LINES]) == LINES);
     let instance = place.id;
     let mut response = if streams {
-        streamed(app, place, info.id, api_request)
+        streamed(app, place, info, api_request)
     } else {
         if let Some(report) = &mut info.report {
             say_why_cut(app, instance, report).await;
@@ -271,20 +292,22 @@ pub(crate) async fn events(app: &Arc<App>, api_request: ApiRequest) -> ApiResult
         .node
         .exec_info(place.id, api_request.param("exec")?.to_owned(), None)
         .await?;
-    Ok(streamed(app, place, info.id, api_request))
+    Ok(streamed(app, place, info, api_request))
 }
 
 fn streamed(
     app: &Arc<App>,
     place: LocatedInstance,
-    exec: String,
+    info: prism_protocol::ExecInfo,
     api_request: ApiRequest,
 ) -> Response<Body> {
     let streamer = Streamer {
         app: app.clone(),
         node: place.node,
         instance: place.id,
-        exec,
+        exec: info.id,
+        pid: info.pid,
+        tail_bytes: api_request.query.number("tail_bytes"),
         bulk: api_request
             .header("accept")
             .is_some_and(|types| types.contains(prism_api::BULK_LINES)),
@@ -311,6 +334,8 @@ struct Streamer {
     bulk: bool,
     stdout_offset: u64,
     stderr_offset: u64,
+    tail_bytes: Option<u64>,
+    pid: Option<u32>,
     request_id: String,
 }
 
@@ -349,14 +374,22 @@ impl Streamer {
     }
 
     async fn all(&self, sink: &Sink) -> Result<(), ExecStreamEnd> {
+        // Before the first event, so that the client gets all output that it causes afterwards.
+        let stdout_offset = self
+            .first_offset(Stream::Stdout, self.stdout_offset)
+            .await?;
+        let stderr_offset = self
+            .first_offset(Stream::Stderr, self.stderr_offset)
+            .await?;
         let first = ExecEvent {
             exec: Some(self.exec.clone()),
+            pid: self.pid,
             ..ExecEvent::empty()
         };
         sink.send(answer::line(&first)).await?;
         let (out, err) = futures::join!(
-            self.copy(Stream::Stdout, self.stdout_offset, sink),
-            self.copy(Stream::Stderr, self.stderr_offset, sink)
+            self.copy(Stream::Stdout, stdout_offset, sink),
+            self.copy(Stream::Stderr, stderr_offset, sink)
         );
         out?;
         err?;
@@ -376,13 +409,24 @@ impl Streamer {
         }
     }
 
-    /// One stream to its end, or to the end of the exec.
-    async fn copy(&self, stream: Stream, offset: u64, sink: &Sink) -> Result<(), ExecStreamEnd> {
-        let log_source = LogSource {
+    fn log_source(&self, stream: Stream) -> LogSource {
+        LogSource {
             node: self.node.clone(),
             of: LogOf::Exec(self.instance, self.exec.clone()),
             stream: output::link_stream(stream),
-        };
+        }
+    }
+
+    async fn first_offset(&self, stream: Stream, offset: u64) -> Result<u64, NodeError> {
+        match self.tail_bytes {
+            Some(bytes) => self.log_source(stream).tail_offset(offset, bytes).await,
+            None => Ok(offset),
+        }
+    }
+
+    /// One stream to its end, or to the end of the exec.
+    async fn copy(&self, stream: Stream, offset: u64, sink: &Sink) -> Result<(), ExecStreamEnd> {
+        let log_source = self.log_source(stream);
         // What is read from there on follows what is held: the beginning of a character.
         let (mut next, mut held) = (offset, Bytes::new());
         let mut patience = WAIT;
@@ -492,7 +536,14 @@ pub(crate) async fn list(app: &Arc<App>, api_request: &ApiRequest) -> ApiResult<
     let limit = list::limit(api_request)?;
     let after: Option<String> = list::cursor(api_request, "e")?;
     let place = place(app, api_request, true).await?;
-    let all = place.node.execs(place.id).await?;
+    let mut all = place.node.execs(place.id).await?;
+    let query = &api_request.query;
+    let (pid, tag) = (query.number("pid"), query.text("tag"));
+    all.retain(|info| {
+        (info.report.is_none() || !query.flag("active"))
+            && (pid.is_none() || pid == info.pid.map(u64::from))
+            && (tag.is_none() || tag == info.tag.as_deref())
+    });
     let total = all.len();
     // The node forgets the oldest, so a place in its list would move.
     let from = after.map_or(0, |after| {

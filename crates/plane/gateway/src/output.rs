@@ -33,6 +33,10 @@ pub(crate) fn exec(info: ExecInfo) -> ExecView {
         id: info.id,
         argv: prism_types::split_user(&info.argv).1.to_vec(),
         started: info.started,
+        pid: info.pid,
+        tag: info.tag,
+        cwd: info.cwd,
+        terminal: info.terminal.then_some(true),
     }
 }
 

@@ -113,6 +113,7 @@ impl Request {
     /// The first version of the session that has it.
     pub(crate) fn since(&self) -> u16 {
         match self {
+            Self::Exec { exec, .. } if exec.login || exec.tag.is_some() => versions::NAMED,
             Self::Data {
                 call:
                     DataCall::ResolveImage { .. }

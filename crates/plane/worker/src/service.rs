@@ -294,6 +294,7 @@ pub(crate) fn exec_command(
         cwd: request.cwd,
         stdin: request.stdin,
         tty: request.tty,
+        login: request.login,
         timeout: request.timeout_ms.map(Millis),
         ..base_command(shared, record, request.id, request.argv)?
     })
@@ -303,7 +304,19 @@ type NodeFuture<'a, T> = BoxFuture<'a, Result<T, NodeError>>;
 
 impl NodeRpc for Service {
     fn exec(&self, sandbox: InstanceId, exec: ExecRequest) -> NodeFuture<'_, ExecInfo> {
-        Box::pin(self.start_exec(sandbox, exec))
+        Box::pin(async move {
+            let is_login = exec.login;
+            let mut info = self.start_exec(sandbox, exec).await?;
+            let Some(at) = info.started.filter(|_| is_login && info.pid.is_none()) else {
+                return Ok(info);
+            };
+            self.blocking(move |s| {
+                info.pid = exec_facet(s, sandbox, &info.id)?.pid(sandbox, &info.id);
+                s.table.exec_started(sandbox, &info.id, at, info.pid);
+                Ok(info)
+            })
+            .await
+        })
     }
 
     fn exec_info(

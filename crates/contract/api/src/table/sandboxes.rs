@@ -4,9 +4,10 @@ use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json, lines};
 use crate::row::{
-    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, EXEC_EOF, EXEC_STREAM, FOLLOW, LABEL,
-    LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER, OUTPUT_FORMAT, PATH, STDERR_OFFSET, STDOUT_OFFSET,
-    STREAM, WITHIN, get, param, post, row,
+    ACCESS_TOKEN, CREATED_AFTER, CREATED_BEFORE, CURSOR, EXEC_ACTIVE, EXEC_EOF, EXEC_PID,
+    EXEC_STREAM, EXEC_TAG, FOLLOW, LABEL, LAST_EVENT, LIMIT, NAMESPACE, OFFSET, ORDER,
+    OUTPUT_FORMAT, PATH, STDERR_OFFSET, STDOUT_OFFSET, STREAM, TAIL_BYTES, WITHIN, get, param,
+    post, row,
 };
 use crate::{
     ChannelOpen, ChannelTaken, ChannelView, ExecBody, ExecEvent, ExecView, FORK_MAX, FileList,
@@ -142,7 +143,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "List a sandbox's execs, oldest first",
     )
-    .query(&[WITHIN, LIMIT, CURSOR])
+    .query(&[WITHIN, LIMIT, CURSOR, EXEC_ACTIVE, EXEC_PID, EXEC_TAG])
     .answers(json::<Page<ExecView>>()),
     get(
         Op::ExecGet,
@@ -323,7 +324,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "Stream an exec's output and then its exit status, one JSON event per line",
     )
-    .query(&[WITHIN, STDOUT_OFFSET, STDERR_OFFSET])
+    .query(&[WITHIN, STDOUT_OFFSET, STDERR_OFFSET, TAIL_BYTES])
     .answers(lines::<ExecEvent>()),
     get(
         Op::ArchiveGet,

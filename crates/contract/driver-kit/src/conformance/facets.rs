@@ -38,6 +38,7 @@ fn wait_exec_exit<F: DriverFixture>(rig: &DriverRig<F>) -> RunReport {
                 id,
                 exec,
                 run: ObservedRun::Exited(report),
+                ..
             } if id == FIRST && exec == EXEC => Some(report),
             _ => None,
         })

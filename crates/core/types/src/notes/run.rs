@@ -82,6 +82,10 @@ notes! {
     ExitCodeOnly = "exit_code_only",
     /// The command failed, and ran without its image's entrypoint, directory or user.
     ImageSettings = "image_settings",
+    /// The user of a login command does not exist.
+    UserNotFound = "user_not_found",
+    /// The working directory of a login command does not exist.
+    DirectoryNotFound = "directory_not_found",
 }
 
 const _: () = assert!(RunNote::ALL.len() <= u32::BITS as usize);

@@ -62,6 +62,7 @@ impl DockerHost {
                 });
             }
             self.emit(DriverEvent::Exec {
+                pid: None,
                 id,
                 exec,
                 run: ObservedRun::Exited(report),

@@ -100,6 +100,7 @@ impl DockerHost {
             },
         );
         self.emit(DriverEvent::Exec {
+            pid: None,
             id,
             exec: command.id.clone(),
             run: ObservedRun::Running { since },
@@ -113,6 +114,7 @@ impl DockerHost {
             host.save_exec(id, &command.id, &saved).await;
             lock(&host.execs).remove(&(id, command.id.clone()));
             host.emit(DriverEvent::Exec {
+                pid: None,
                 id,
                 exec: command.id,
                 run: ObservedRun::Exited(saved.report),

@@ -42,7 +42,8 @@ impl GuestProgram<'_> {
     /// Replaces this process with the program.
     pub fn exec(&self, proof: SingleThread) -> Result<Infallible, StartError> {
         let follows_docker = self.workload.is_some() || self.main.is_some();
-        let (user, program) = user::of(self.program, follows_docker)?;
+        let login = super::login::prepare(self.program)?;
+        let (user, program) = user::of(login.as_ref().unwrap_or(self.program), follows_docker)?;
         if let (Some(user), Some(files)) = (&user, self.main) {
             user.claim(files)?;
         }
@@ -50,7 +51,8 @@ impl GuestProgram<'_> {
         if self.main.is_some() && self.workload.is_some_and(|it| it.container.read_only) {
             mount_points::remount_read_only(Path::new("/")).step("make the root read-only")?;
         }
-        let plan = program::plan(&program)?;
+        let mut plan = program::plan(&program)?;
+        plan.leads_session = login.is_none() || plan.terminal;
         for (number, fd) in (0..).zip(&self.stdio) {
             stdio::place(fd.as_fd(), number).step("redirect a standard stream")?;
         }

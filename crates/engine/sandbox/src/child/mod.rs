@@ -8,6 +8,7 @@ mod driver_modules;
 pub mod guest;
 mod harden;
 mod hosts;
+pub mod login;
 mod mount_paths;
 mod mount_points;
 mod network;
@@ -606,13 +607,20 @@ pub fn enter_sandbox(
     creds::become_root_inside(ctx.user.is_some() && inside.uses_host_files)
         .step("become root in the sandbox")?;
     std::env::set_current_dir("/").step("enter the root")?;
-    let (user, program) = &user::of(program, inside.workload.is_some())?;
+    let login = login::prepare(program)?;
+    let (user, program) = &user::of(login.as_ref().unwrap_or(program), inside.workload.is_some())?;
     program::enter(Some(program), &[])?;
     process::set_dumpable(false);
     each.set(ctx.grouped)?;
     let mut plan = program::plan(program)?;
     plan.entry = Some(ctx.entry);
     plan.sibling = true;
+    plan.leads_session = login.is_none() || plan.terminal;
+    if !plan.leads_session {
+        let session = rustix::process::setsid().step("start a session")?;
+        ctx.entry
+            .set_session(session.as_raw_nonzero().get().cast_unsigned());
+    }
     // Where a full disk is to be expected, it is an error of the write and not the end of the program.
     plan.outlives_full_disk = each.writes == Some(0)
         || program

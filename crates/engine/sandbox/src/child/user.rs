@@ -93,7 +93,7 @@ pub fn of(asked: &Program, is_workload: bool) -> SetupResult<(Option<User>, Prog
 }
 
 /// The rows of a file that the sandbox may have made anything of.
-fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
+pub fn table(path: &str, columns: usize) -> Vec<Vec<String>> {
     let mut bytes = Vec::new();
     let file = File::options()
         .read(true)

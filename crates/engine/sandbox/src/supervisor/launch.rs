@@ -87,6 +87,7 @@ impl Supervisor {
             let started = RunEvent::Started {
                 id: id.clone(),
                 at: run.started,
+                inner_pid: run.inner_pid,
                 pid: run.pid,
             };
             self.events.push(started);
@@ -460,6 +461,7 @@ pub(super) fn fresh(
         kind,
         phase: RunPhase::Starting,
         pid: 0,
+        inner_pid: None,
         helper: None,
         beginning: ends.beginning,
         apart: None,

@@ -20,7 +20,8 @@ pub fn explained(asked: &PendingStart, why: &str) -> Option<String> {
         PendingStart::Exec(exec, _) => (&exec.program, Isolation::Sandboxed, false),
         PendingStart::Stopped | PendingStart::Returned => return None,
     };
-    let name = prism_types::split_user(&program.argv).1.first()?;
+    let (_, command) = prism_types::split_user(&program.argv);
+    let name = prism_types::Login::split(command).1.first()?;
     let is_task = matches!(asked, PendingStart::Launch(_));
     if is_sent(program, name) {
         let sent = match is_task {

@@ -172,6 +172,8 @@ pub fn start_notes(kind: StartErrorKind) -> RunNotes {
             RunNote::ProgramNotFound.into()
         }
         StartErrorKind::NoexecMount => RunNote::NoexecMount.into(),
+        StartErrorKind::UserMissing => RunNote::UserNotFound.into(),
+        StartErrorKind::DirectoryMissing => RunNote::DirectoryNotFound.into(),
         StartErrorKind::MountMissing => RunNote::MountMissing.into(),
         StartErrorKind::Namespaces | StartErrorKind::Other => RunNotes::NONE,
     }

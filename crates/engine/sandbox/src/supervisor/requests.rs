@@ -106,6 +106,7 @@ impl Supervisor {
             .map(|run| RunEvent::Started {
                 id: run.id.clone(),
                 at: run.started,
+                inner_pid: run.inner_pid,
                 pid: run.pid,
             });
         let exited = self.ended.values().filter_map(|run| {

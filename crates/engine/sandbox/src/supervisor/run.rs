@@ -47,6 +47,8 @@ pub struct Run {
     pub phase: RunPhase,
     /// Its first process: pid 1 of a sandbox, else the program; 0 until known.
     pub pid: u32,
+    /// The PID of a command inside its sandbox.
+    pub inner_pid: Option<u32>,
     /// The short-lived process that starts a program in a running sandbox.
     pub helper: Option<u32>,
     /// Closes when a plain run's program begins (or it failed to).

@@ -52,17 +52,25 @@ impl Supervisor {
             let all = self.started_by(command);
             let session = |pid: &u32| procfs::family(*pid).map(|f| f.session);
             let sessions: BTreeSet<u32> = all.iter().filter_map(session).collect();
+            // A login command does not lead its process group.
+            let group = all
+                .first()
+                .and_then(|pid| procfs::family(*pid))
+                .filter(|f| command.sessions.contains(&f.session))
+                .map(|f| f.group);
             send(&all, signal);
             if signal == libc::SIGKILL {
                 // Also what was forked while they were listed.
-                let _ = process::kill(-command.pid.cast_signed(), signal);
+                for group in group.into_iter().chain([command.pid]) {
+                    let _ = process::kill(-group.cast_signed(), signal);
+                }
             }
             if let Some(command) = self.run(index) {
                 command.sessions = sessions;
                 command.saves |= matches!(signal, libc::SIGTERM | libc::SIGKILL);
             }
         } else if command.over.is_none() {
-            let front = procfs::family(command.pid).and_then(|f| f.foreground);
+            let front = procfs::family(command.pid).map(|f| f.foreground.unwrap_or(f.group));
             let whom = match signal {
                 libc::SIGINT | libc::SIGQUIT | libc::SIGTSTP => {
                     -front.unwrap_or(command.pid).cast_signed()

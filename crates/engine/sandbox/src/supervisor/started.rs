@@ -103,6 +103,8 @@ impl Supervisor {
         self.shortage.has_begun(&run.id);
         if matches!(run.kind, RunKind::Exec(_)) {
             run.pid = told;
+            run.inner_pid = self.table[index].inner_pid();
+            run.sessions.extend(self.table[index].session());
             self.by_pid.insert(told, index);
             self.busy.insert(told);
         }
@@ -123,6 +125,7 @@ impl Supervisor {
         self.events.push(RunEvent::Started {
             id: id.clone(),
             at: run.started,
+            inner_pid: run.inner_pid,
             pid: run.pid,
         });
         self.journal.note(&Record::Run(run.observed()));

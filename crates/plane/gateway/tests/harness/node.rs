@@ -226,6 +226,7 @@ impl FakeNode {
             argv: exec.argv,
             started: Some(TimeMs(1)),
             report,
+            ..ExecInfo::default()
         };
         entry.info = Some(info.clone());
         Ok(info)

@@ -29,6 +29,8 @@ async fn check_every_call(version: u16) {
         stdin: true,
         tty: Some((1, 2)),
         timeout_ms: Some(3),
+        login: false,
+        tag: None,
     };
     assert_eq!(node.exec(s, request).await.unwrap().argv, ["a", "b"]);
     assert_eq!(node.exec_info(s, "i".into(), None).await.unwrap().id, "i");

@@ -36,7 +36,7 @@ fn info(id: String) -> ExecInfo {
         id,
         argv: Vec::new(),
         started: Some(TimeMs(5)),
-        report: None,
+        ..ExecInfo::default()
     }
 }
 

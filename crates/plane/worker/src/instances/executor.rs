@@ -208,8 +208,10 @@ impl InstanceExecutor {
             }
             DriverEvent::Guest { id, status } => self.step(Input::Guest { id, status }),
             DriverEvent::Drift(report) => self.report_drift(report),
-            DriverEvent::Exec { id, exec, run } => match run {
-                ObservedRun::Running { since } => self.shared.table.exec_started(id, &exec, since),
+            DriverEvent::Exec { id, exec, pid, run } => match run {
+                ObservedRun::Running { since } => {
+                    self.shared.table.exec_started(id, &exec, since, pid)
+                }
                 ObservedRun::Exited(report) => {
                     execs::on_exit(&self.shared, &self.inbox, driver, (id, exec), report);
                 }

@@ -43,6 +43,8 @@ pub(super) fn start(
         cwd: command.cwd,
         stdin: false,
         tty: None,
+        login: false,
+        tag: None,
         timeout_ms: command.timeout.map(|timeout| timeout.0),
     };
     let record = shared.table.get(id).ok_or_else(interrupted)?;

@@ -20,6 +20,9 @@ pub(crate) struct ExecRecord {
     pub(crate) started: Option<TimeMs>,
     /// Its report.
     pub(crate) report: Option<RunReport>,
+    /// The PID of a login command inside its sandbox.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pid: Option<u32>,
 }
 
 impl ExecRecord {
@@ -34,6 +37,10 @@ impl ExecRecord {
             argv: self.request.argv.clone(),
             started: self.started.or(ran.map(|report| report.started)),
             report: self.report.clone(),
+            pid: self.pid,
+            tag: self.request.tag.clone(),
+            cwd: self.request.cwd.clone(),
+            terminal: self.request.tty.is_some(),
         }
     }
 }
@@ -86,6 +93,7 @@ impl InstanceTable {
             asked: now,
             started: None,
             report: None,
+            pid: None,
         };
         let mut held = self.lock();
         let Some(sandbox) = held.instances.get(&id) else {
@@ -122,14 +130,24 @@ impl InstanceTable {
     }
 
     /// Notes that an exec runs.
-    pub(crate) fn exec_started(&self, id: InstanceId, exec: &str, at: TimeMs) {
-        if let Some(sender) = self
-            .lock()
-            .instances
-            .get(&id)
-            .and_then(|s| s.execs.get(exec))
+    pub(crate) fn exec_started(&self, id: InstanceId, exec: &str, at: TimeMs, pid: Option<u32>) {
+        let mut held = self.lock();
+        let Some(sender) = held.instances.get(&id).and_then(|s| s.execs.get(exec)) else {
+            return;
+        };
+        let mut unsaved = None;
+        sender.send_modify(|record| {
+            record.started = Some(at);
+            if record.request.login && record.pid.is_none() && pid.is_some() {
+                record.pid = pid;
+                unsaved = record.report.is_none().then(|| Box::new(record.clone()));
+            }
+        });
+        // Clients find the command by its PID after a restart of the daemon.
+        if let Some(record) = unsaved
+            && let Err(e) = held.append(&JournalRecord::Exec(id, record))
         {
-            sender.send_modify(|r| r.started = Some(at));
+            tracing::warn!(sandbox = %id, exec, error = %e, "could not save the PID of an exec");
         }
     }
 

@@ -81,6 +81,8 @@ impl ExecOptions {
             tty: self.tty.then(size),
             timeout: self.time_limit,
             user: self.user,
+            login: None,
+            tag: None,
         })
     }
 

@@ -44,6 +44,11 @@ impl InstanceJails {
         })
     }
 
+    /// Stops (`true`) or continues the time limits of a paused guest's execs.
+    pub fn hold(&self, id: InstanceId, held: bool) -> DriverResult<()> {
+        self.runtime.hold(&RunId::sandbox(id), held)
+    }
+
     /// The runtime that runs the jails.
     pub fn runtime(&self) -> &dyn Runtime {
         &*self.runtime

@@ -313,6 +313,8 @@ async fn change_everything(server: &Server, a: &As<'_>) -> String {
     }
     // Not the 1 h that it has: within the same millisecond that would change nothing.
     a.post(&at("/timeout"), json!({"timeout": "2h"})).await;
+    a.post(&at("/settings"), json!({"pause_retention": "2h"}))
+        .await;
     let file = at("/files?path=/work/f");
     a.ok("PUT", &file, json!("hunter2")).await;
     a.ok("DELETE", &file, none.clone()).await;

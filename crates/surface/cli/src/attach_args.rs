@@ -49,7 +49,7 @@ pub struct AttachArgs {
     pub queue: bool,
 }
 
-fn network(text: &str) -> Result<String, String> {
+pub(crate) fn network(text: &str) -> Result<String, String> {
     if text != "none" {
         text.parse::<EgressRule>()?;
     }

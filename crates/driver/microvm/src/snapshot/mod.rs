@@ -83,13 +83,15 @@ impl PauseFacet for MicroVmHost {
         let control = self.control(id);
         let _lock = control.lock()?;
         let _usually_missing = fs::remove_file(control.dir.private().join(RESUME_MARKER));
-        flush_and_pause(&control)
+        flush_and_pause(&control)?;
+        self.jails.hold(id, true)
     }
 
     fn resume(&self, id: InstanceId) -> DriverResult<()> {
         let control = self.control(id);
         let _lock = control.lock()?;
-        control.command(&ControlRequest::Resume)
+        control.command(&ControlRequest::Resume)?;
+        self.jails.hold(id, false)
     }
 }
 

@@ -221,7 +221,10 @@ fn lookup_error(
     }
     // A broken driver is more informative than a missing one.
     let mut nodes: Vec<_> = nodes().collect();
-    nodes.sort_by_key(|node| !node.offers.drivers.contains_key(spec.required_kind()));
+    nodes.sort_by_key(|node| {
+        let driver = node.offers.drivers.get(spec.required_kind());
+        driver.is_none_or(|status| status.error.is_none())
+    });
     let reasons: Vec<_> = nodes
         .iter()
         .take(3)

@@ -45,6 +45,8 @@ pub struct CreateArgs {
     /// Boot a microVM from the snapshot's disk and ignore its saved memory
     #[arg(long)]
     cold_boot: bool,
+    #[command(flatten)]
+    pause: super::pause::PolicyArgs,
     /// Isolation mode; `microvm` gives the sandbox its own kernel [default: sandbox]
     #[arg(long, value_parser = ["sandbox", "microvm"])]
     isolation: Option<String>,
@@ -181,6 +183,7 @@ fn set_machine_fields(args: &CreateArgs, body: &mut Value) {
     if let Some(isolation) = &args.isolation {
         body["isolation"] = json!(isolation);
     }
+    args.pause.apply(body);
     if args.cold_boot {
         body["cold_boot"] = json!(true);
     }

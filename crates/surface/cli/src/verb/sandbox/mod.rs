@@ -15,6 +15,8 @@ mod pause;
 mod screen;
 mod snapshot;
 mod terminal;
+mod update;
+mod usage;
 
 pub use create::pair;
 pub use env::variable;
@@ -112,12 +114,19 @@ pub enum SandboxCommand {
         /// Sandbox ID or name
         sandbox: String,
     },
-    /// Freeze the processes and lifetime of microVM sandboxes
+    /// Freeze the processes and lifetime of sandboxes
     Pause(pause::PauseArgs),
     /// Resume paused sandboxes
     Resume(pause::PauseArgs),
     /// Copy a microVM sandbox with its running processes
     Fork(fork::ForkArgs),
+    /// Change a sandbox's network rules or pause retention
+    Update(update::UpdateArgs),
+    /// Show a sandbox's CPU, memory and disk use
+    Usage {
+        /// Sandbox ID or name
+        sandbox: String,
+    },
     /// Set a new lifetime for a sandbox, counted from now
     Extend {
         /// Sandbox ID or name
@@ -164,14 +173,16 @@ impl SandboxCommand {
         match self {
             Self::Create(_) => (None, true),
             Self::Ls { .. } | Self::Cp(_) => (None, false),
-            Self::Get { sandbox } | Self::Execs { sandbox, .. } | Self::Logs { sandbox, .. } => {
-                (Some(sandbox.clone()), false)
-            }
+            Self::Usage { sandbox }
+            | Self::Get { sandbox }
+            | Self::Execs { sandbox, .. }
+            | Self::Logs { sandbox, .. } => (Some(sandbox.clone()), false),
             Self::Snapshot(args) => (args.sandbox.clone(), !args.ls && args.sandbox.is_some()),
             Self::Start { sandbox } | Self::Extend { sandbox, .. } => (Some(sandbox.clone()), true),
             Self::Attach { which, .. } | Self::Kill { which, .. } => {
                 (Some(which.sandbox.clone()), false)
             }
+            Self::Update(args) => (Some(args.sandbox.clone()), true),
             Self::Fork(args) => (Some(args.sandbox.clone()), true),
             Self::Forward(args) => (Some(args.sandbox.clone()), false),
             Self::Exec(args) => (Some(args.sandbox.clone()), false),
@@ -205,11 +216,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         SandboxCommand::Get { sandbox } => {
-            let answer = server
-                .ask(RawRequest::new(Op::SandboxGet).at(sandbox))
-                .await?;
-            let view: SandboxView = typed(&answer)?;
-            out.doc(&answer, || fields(&view, now()))?;
+            print_view(RawRequest::new(Op::SandboxGet).at(sandbox), server, out).await?
         }
         SandboxCommand::Exec(args) => return exec::run(args, server, out).await,
         SandboxCommand::Cp(args) => cp::run(&args, server, out).await?,
@@ -226,6 +233,8 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         }
         SandboxCommand::Pause(args) => args.run(Op::SandboxPause, "paused", server, out).await?,
         SandboxCommand::Resume(args) => args.run(Op::SandboxResume, "resumed", server, out).await?,
+        SandboxCommand::Update(args) => update::run(args, server, out).await?,
+        SandboxCommand::Usage { sandbox } => usage::run(&sandbox, server, out).await?,
         SandboxCommand::Fork(args) => fork::run(args, server, out).await?,
         SandboxCommand::Stop { sandboxes } => stop(&sandboxes, server, out).await?,
         SandboxCommand::Start { sandbox } => {
@@ -299,13 +308,13 @@ async fn extend(
     let timeout = prism_types::parse_duration(&lifetime)
         .is_ok_and(|time| time.0 > 0)
         .then_some(lifetime);
-    let answer = server
-        .ask(
-            RawRequest::new(Op::SandboxTimeout)
-                .at(sandbox)
-                .json(&TimeoutBody { timeout }),
-        )
-        .await?;
+    let request = RawRequest::new(Op::SandboxTimeout).at(sandbox);
+    print_view(request.json(&TimeoutBody { timeout }), server, out).await
+}
+
+/// Sends a request that returns a sandbox, and prints the sandbox.
+async fn print_view(request: RawRequest, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let answer = server.ask(request).await?;
     let view: SandboxView = typed(&answer)?;
     out.doc(&answer, || fields(&view, now()))?;
     Ok(())
@@ -443,6 +452,7 @@ fn fields(s: &SandboxView, now: TimeMs) -> Table {
         t.row(["gpu", &s.resources.gpu.to_string()]);
     }
     add_attachments(&mut t, s);
+    pause::add_rows(&mut t, s);
     let labels: Vec<String> = s.labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
     if !labels.is_empty() {
         t.row(["labels", &labels.join(", ")]);

@@ -1,10 +1,13 @@
-//! `sandbox pause` and `sandbox resume`.
+//! `sandbox pause`, `sandbox resume` and the flags of the pause policy.
 
 use clap::Args;
-use prism_api::Op;
+use prism_api::{Op, SandboxView};
 use prism_client::RawRequest;
+use prism_types::Millis;
+use serde_json::{Value, json};
 
 use super::create::START_MAX;
+use super::human;
 use crate::bulk;
 use crate::exit::Failure;
 use crate::output::{CliOutput, Format, Table};
@@ -36,5 +39,59 @@ impl PauseArgs {
             Ok(())
         };
         bulk::each(&self.sandboxes, (done, "prismctl sandbox ls"), out, one).await
+    }
+}
+
+/// When a new sandbox pauses and resumes by itself.
+#[derive(Args, Debug)]
+pub(super) struct PolicyArgs {
+    /// Pause the sandbox when its lifetime expires, instead of stopping it
+    #[arg(long)]
+    pause_on_timeout: bool,
+    /// Resume the paused sandbox for a command, a copy or a forwarded port
+    #[arg(long)]
+    wake: bool,
+    /// Delete the sandbox after a pause of this length, such as 24h [default: forever]
+    #[arg(long, value_name = "DURATION", value_parser = super::lifetime)]
+    pause_retention: Option<String>,
+}
+
+impl PolicyArgs {
+    pub(super) fn apply(&self, body: &mut Value) {
+        for (field, value) in [
+            ("on_timeout", self.pause_on_timeout.then_some(json!(true))),
+            ("wake", self.wake.then_some(json!(true))),
+            (
+                "retention",
+                self.pause_retention.as_ref().map(|time| json!(time)),
+            ),
+        ] {
+            if let Some(value) = value {
+                body["pause"][field] = value;
+            }
+        }
+    }
+}
+
+pub(super) fn add_rows(table: &mut Table, sandbox: &SandboxView) {
+    for (name, value) in [
+        (
+            "on timeout",
+            sandbox.pause_on_timeout.then(|| "pause".to_owned()),
+        ),
+        (
+            "wakes",
+            sandbox.wake_on_request.then(|| "on request".to_owned()),
+        ),
+        (
+            "pause retention",
+            sandbox.pause_retention_ms.map(Millis).map(human::duration),
+        ),
+        ("paused", sandbox.paused_at.map(human::moment)),
+        ("kept until", sandbox.paused_until.map(human::moment)),
+    ] {
+        if let Some(value) = value {
+            table.row([name, &value]);
+        }
     }
 }

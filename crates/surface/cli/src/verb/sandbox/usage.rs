@@ -1,0 +1,33 @@
+//! `sandbox usage`.
+
+use prism_api::{Op, SandboxUsage};
+use prism_client::RawRequest;
+
+use super::{human, typed};
+use crate::exit::Failure;
+use crate::output::{CliOutput, Table};
+use crate::server::Server;
+
+pub(super) async fn run(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let answer = server
+        .ask(RawRequest::new(Op::SandboxUsage).at(sandbox))
+        .await?;
+    let usage: SandboxUsage = typed(&answer)?;
+    out.doc(&answer, || fields(&usage))?;
+    Ok(())
+}
+
+fn fields(usage: &SandboxUsage) -> Table {
+    let mut table = Table::fields();
+    let [memory, limit] = [usage.memory_bytes, usage.limits.memory.0].map(human::size);
+    table.row([
+        "cpu",
+        &format!("{}m of {}", usage.cpu_millis, usage.limits.cpu),
+    ]);
+    table.row(["memory", &format!("{memory} of {limit}")]);
+    if let Some(bytes) = usage.disk_bytes {
+        table.row(["disk", &human::size(bytes)]);
+    }
+    table.row(["processes", &usage.pids.to_string()]);
+    table
+}

@@ -1,0 +1,255 @@
+//! The client side of a native [file session](prism_types::file_session).
+
+use std::sync::Arc;
+
+use axum::body::{Body, BodyDataStream};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{Method, StatusCode};
+use bytes::{Buf, Bytes, BytesMut};
+use futures::StreamExt;
+use prism_api::{ChannelTaken, ChannelView};
+use prism_types::LOGIN_USER;
+use prism_types::file_session::{
+    FRAME_MAX, FileAction, FileCall, FileFailure, FileFailureKind, FileReply, PathInfo,
+    SessionKind, frame,
+};
+use serde_json::json;
+
+use crate::auth::Sandbox;
+use crate::context::{decode, request, segment};
+use crate::error::{Error, Result};
+
+const PATH_MAX: usize = 4096;
+/// Limit on the replies that one response collects. A microVM's guest can send anything.
+const COLLECTED_BYTES_MAX: usize = 32 << 20;
+
+/// A session's channel on the sandbox's node.
+#[derive(Clone)]
+pub(super) struct FileChannel {
+    sandbox: Arc<Sandbox>,
+    pub(super) id: String,
+}
+
+impl FileChannel {
+    pub(super) fn attach(sandbox: Sandbox, id: String) -> Self {
+        Self {
+            sandbox: Arc::new(sandbox),
+            id,
+        }
+    }
+
+    pub(super) async fn open(sandbox: Sandbox, kind: SessionKind) -> Result<Self> {
+        let opened = sandbox
+            .api
+            .post(&sandbox.path("/channels"), &[], &json!({"files": kind}))
+            .await;
+        match opened {
+            Ok(ChannelView { id }) => Ok(Self::attach(sandbox, id.ok_or_else(unexpected)?)),
+            Err(error) => Err(sandbox.explain(error).await),
+        }
+    }
+
+    fn path(&self) -> String {
+        self.sandbox
+            .path(&format!("/channels/{}", segment(&self.id)))
+    }
+
+    pub(super) async fn call(
+        &self,
+        user: Option<&str>,
+        path: &str,
+        action: FileAction,
+    ) -> Result<()> {
+        check_path(path)?;
+        let user = user
+            .or(self.sandbox.settings.user.as_deref())
+            .unwrap_or(LOGIN_USER);
+        let call = FileCall {
+            user: user.to_owned(),
+            path: path.to_owned(),
+            action,
+        };
+        self.send(&serde_json::to_vec(&call).map_err(Error::internal)?)
+            .await
+    }
+
+    /// Sends one frame.
+    pub(super) async fn send(&self, payload: &[u8]) -> Result<()> {
+        let mut rest = Bytes::from(frame(payload));
+        while !rest.is_empty() {
+            let head = request(Method::POST, &self.path(), &[])
+                .header(CONTENT_TYPE, "application/octet-stream")
+                .header(CONTENT_LENGTH, rest.len());
+            let taken: ChannelTaken = match self.sandbox.api.send(head, rest.clone().into()).await {
+                Ok(response) => decode(response).await?,
+                Err(error) => return Err(self.interrupted(error).await),
+            };
+            rest.advance(rest.len().min(taken.bytes as usize));
+        }
+        Ok(())
+    }
+
+    /// Dropping the reader closes the channel.
+    pub(super) async fn reader(&self) -> Result<ReplyReader> {
+        Ok(ReplyReader {
+            stream: Some(self.read(&[]).await?),
+            ..self.polling_reader()
+        })
+    }
+
+    /// Reads only on demand, and leaves the channel open for later requests.
+    pub(super) fn polling_reader(&self) -> ReplyReader {
+        ReplyReader {
+            channel: self.clone(),
+            stream: None,
+            buffer: BytesMut::new(),
+            received: 0,
+        }
+    }
+
+    async fn read(&self, query: &[(&str, &str)]) -> Result<BodyDataStream> {
+        match self
+            .sandbox
+            .api
+            .send(request(Method::GET, &self.path(), query), Body::empty())
+            .await
+        {
+            Ok(response) => Ok(response.into_body().into_data_stream()),
+            Err(error) => Err(self.interrupted(error).await),
+        }
+    }
+
+    pub(super) async fn close(&self) -> Result<()> {
+        self.sandbox.api.delete(&self.path(), &[]).await
+    }
+
+    /// The SDKs would take a channel's 404 or 409 for a missing or existing file.
+    async fn interrupted(&self, error: Error) -> Error {
+        let mut error = self.sandbox.explain(error).await;
+        if matches!(error.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT) {
+            error.status = StatusCode::INTERNAL_SERVER_ERROR;
+        }
+        error
+    }
+}
+
+pub(super) struct ReplyReader {
+    channel: FileChannel,
+    stream: Option<BodyDataStream>,
+    buffer: BytesMut,
+    received: usize,
+}
+
+impl ReplyReader {
+    /// Opens a session for one call.
+    pub(super) async fn call(
+        sandbox: Sandbox,
+        user: Option<String>,
+        path: &str,
+        action: FileAction,
+    ) -> Result<Self> {
+        let kind = match action {
+            FileAction::Move { .. } | FileAction::Write { .. } => SessionKind::Write,
+            FileAction::Watch(_) => SessionKind::Watch,
+            _ => SessionKind::Basic,
+        };
+        let reader = FileChannel::open(sandbox, kind).await?.reader().await?;
+        let channel = &reader.channel;
+        channel.call(user.as_deref(), path, action).await?;
+        Ok(reader)
+    }
+
+    pub(super) async fn frame(&mut self) -> Result<Bytes> {
+        loop {
+            if let Some(payload) = take_frame(&mut self.buffer)? {
+                return Ok(payload);
+            }
+            let before = self.buffer.len();
+            if let Some(stream) = &mut self.stream {
+                self.buffer.extend(stream.next().await.and_then(Result::ok));
+            } else {
+                let mut stream = self.channel.read(&[("once", "true")]).await?;
+                while let Some(Ok(bytes)) = stream.next().await {
+                    self.buffer.extend_from_slice(&bytes);
+                }
+            }
+            if self.buffer.len() == before {
+                let error = Error::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "the connection to the sandbox's files was closed",
+                );
+                return Err(self.channel.interrupted(error).await);
+            }
+        }
+    }
+
+    pub(super) async fn reply(&mut self) -> Result<FileReply> {
+        let frame = self.frame().await?;
+        self.received += frame.len();
+        match serde_json::from_slice(&frame).map_err(|_| unexpected())? {
+            FileReply::Error(failure) => Err(failed(failure)),
+            reply => Ok(reply),
+        }
+    }
+
+    pub(super) async fn entry(&mut self) -> Result<PathInfo> {
+        match self.collected().await? {
+            FileReply::Entry(entry) => Ok(entry),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn done(&mut self) -> Result<()> {
+        match self.reply().await? {
+            FileReply::Done => Ok(()),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Like [`Self::reply`], for callers that keep the replies in memory.
+    pub(super) async fn collected(&mut self) -> Result<FileReply> {
+        if self.received > COLLECTED_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "the response exceeds {COLLECTED_BYTES_MAX} bytes; request fewer files"
+            )));
+        }
+        self.reply().await
+    }
+}
+
+fn take_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>> {
+    match buffer
+        .first_chunk()
+        .map(|header| u32::from_be_bytes(*header) as usize)
+    {
+        Some(length) if length > FRAME_MAX => Err(unexpected()),
+        Some(length) if buffer.len() >= 4 + length => {
+            Ok(Some(buffer.split_to(4 + length).freeze().slice(4..)))
+        }
+        _ => Ok(None),
+    }
+}
+
+pub(super) fn check_path(path: &str) -> Result<()> {
+    if path.len() >= PATH_MAX || path.contains('\0') {
+        return Err(Error::invalid(format!(
+            "a path must be shorter than {PATH_MAX} bytes and contain no NUL"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn unexpected() -> Error {
+    Error::internal("the sandbox sent an unexpected reply")
+}
+
+fn failed(failure: FileFailure) -> Error {
+    let status = match failure.kind {
+        FileFailureKind::NotFound => StatusCode::NOT_FOUND,
+        FileFailureKind::Exists => StatusCode::CONFLICT,
+        FileFailureKind::UnknownUser => StatusCode::UNAUTHORIZED,
+        FileFailureKind::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
+        FileFailureKind::Invalid => StatusCode::BAD_REQUEST,
+    };
+    Error::new(status, failure.message)
+}

@@ -1,13 +1,15 @@
 //! Tests sandbox isolation, commands, files, streams, snapshots and termination.
 //!
-//! `guests::sandboxes` compiles the same modules, except `density`, for microVMs.
+//! `guests::sandboxes` compiles the same modules, except `density` and `settings`, for microVMs.
 
 mod api;
 mod commands;
 mod copies;
 mod density;
 mod kept;
+mod pauses;
 mod ports;
+mod settings;
 
 use prism_e2e::Server;
 

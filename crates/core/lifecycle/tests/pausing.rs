@@ -56,3 +56,19 @@ fn the_next_run_is_not_paused() {
     node.apply(3, DesiredState::Running);
     assert!(node.is_running() && !node.status().paused);
 }
+
+#[test]
+fn an_order_pauses_the_run_and_a_later_order_does_not_resume_it() {
+    let mut node = TestNode::running(sandbox());
+    node.step(Input::Order(prism_spec::InstanceOrder {
+        id: ID,
+        generation: 1,
+        desired: DesiredState::Running,
+        spec: Some(sandbox().into()),
+        replica: None,
+        pause: true,
+    }));
+    node.succeed();
+    node.apply(1, DesiredState::Running);
+    assert!(node.status().paused);
+}

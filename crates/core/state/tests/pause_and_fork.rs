@@ -52,12 +52,86 @@ fn a_lifetime_set_during_a_pause_counts_from_the_resume() {
 }
 
 #[test]
-fn the_files_of_a_sandbox_lost_during_a_pause_expire() {
+fn a_sandbox_lost_during_a_pause_keeps_its_files_and_lifetime() {
     let (mut w, id) = running();
     report(&mut w, id, true);
     w.report_phase(id, 1, InstancePhase::Gone);
+    w.pass(86_400_000);
+    w.ok(Command::StartSandbox { id });
     assert_eq!(w.instance(id).pause, None);
-    assert!(w.instance(id).due().is_some());
+    assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(60_000))));
+}
+
+/// A sandbox with `pause.on_timeout` whose lifetime has just expired.
+fn timed_out(can_pause: bool) -> (World, InstanceId) {
+    let mut w = World::for_workloads();
+    let mut node = registration(0, 2);
+    node.offers
+        .drivers
+        .entry("container".into())
+        .or_default()
+        .can_pause = can_pause;
+    w.ok(Command::RegisterNode(Box::new(node)));
+    let (id, mut spec) = (sandbox_id(1), sandbox_spec(None));
+    spec.pause.on_timeout = true;
+    w.ok(Command::CreateSandbox {
+        id,
+        spec: Arc::new(spec),
+    });
+    w.run_instance(id);
+    w.pass(60_000);
+    (w, id)
+}
+
+#[test]
+fn a_pause_on_timeout_renews_the_lifetime() {
+    let (mut w, id) = timed_out(true);
+    assert!(w.reloaded().instance(id).unwrap().pausing);
+    report(&mut w, id, true);
+    w.pass(86_400_000);
+    report(&mut w, id, false);
+    assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(60_000))));
+}
+
+#[test]
+fn a_sandbox_that_is_not_paused_in_time_is_stopped_with_its_files() {
+    for can_pause in [true, false] {
+        let (mut w, id) = timed_out(can_pause);
+        w.pass(300_000);
+        w.report_phase(id, 2, InstancePhase::Gone);
+        w.pass(86_400_000);
+        assert!(w.instance(id).is_kept() && w.instance(id).is_parked());
+    }
+}
+
+#[test]
+fn the_retention_counts_from_the_start_of_the_pause() {
+    let (mut w, id) = running();
+    report(&mut w, id, true);
+    w.pass(5_000);
+    w.ok(Command::UpdateSandbox {
+        id,
+        network: None,
+        pause_retention: Some(Millis(8_000)),
+    });
+    w.pass(2_000);
+    assert!(w.instance(id).is_paused());
+    w.pass(1_000);
+    assert!(w.instance(id).is_deleted());
+    assert_eq!(w.instance(id).reason, Some(Reason::Expired));
+}
+
+#[test]
+fn a_deletion_frees_the_quota_despite_a_late_pause_report() {
+    for is_paused in [true, false] {
+        let (mut w, id) = timed_out(true);
+        report(&mut w, id, is_paused);
+        w.ok(Command::DeleteSandbox { id });
+        report(&mut w, id, true);
+        assert_eq!(w.instance(id).state, InstanceState::Stopping);
+        w.report_phase(id, 2, InstancePhase::Gone);
+        assert_eq!(w.state.usage(&w.instance(id).spec.namespace).sandboxes, 0);
+    }
 }
 
 #[test]

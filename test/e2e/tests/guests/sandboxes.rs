@@ -10,6 +10,8 @@ mod commands;
 mod copies;
 #[path = "../sandboxes/kept.rs"]
 mod kept;
+#[path = "../sandboxes/pauses.rs"]
+mod pauses;
 #[path = "../sandboxes/ports.rs"]
 mod ports;
 

@@ -7,7 +7,10 @@ use super::ManagedInstance;
 
 impl ManagedInstance {
     pub(crate) fn on_order(&mut self, order: InstanceOrder) {
-        if order.desired == DesiredState::Running && self.needs_new_start(order.generation) {
+        if order.desired == DesiredState::Running
+            && !order.pause
+            && self.needs_new_start(order.generation)
+        {
             self.record.run_abandoned = self.has_run();
             self.record.phase = None;
             self.record.cause = None;

@@ -13,6 +13,7 @@ pub const CASES: &[Case] = cases![
     a_frozen_run_can_be_stopped,
     a_lease_kills_a_frozen_run,
     a_run_thaws_when_its_daemon_is_gone,
+    a_hold_outlasts_the_thaw_and_the_daemon,
 ];
 
 const LEASES: [Option<Millis>; 2] = [Some(Millis(600_000)), None];
@@ -102,5 +103,20 @@ fn a_run_thaws_when_its_daemon_is_gone() {
         node.open();
         assert_writer_continues(&node);
         assert_eq!(node.rt().thaw(&id(NAME)), Ok(false));
+    }
+}
+
+fn a_hold_outlasts_the_thaw_and_the_daemon() {
+    for mut node in LEASES.into_iter().map(frozen) {
+        let file = node.rt().root(&id(NAME)).unwrap().join("work/count");
+        let size = file.metadata().unwrap().len();
+        node.rt().hold(&id(NAME), true).unwrap();
+        node.rt().thaw(&id(NAME)).unwrap();
+        node.runtime = None;
+        node.open();
+        assert_other_work_runs(&node);
+        assert_eq!(file.metadata().unwrap().len(), size);
+        node.rt().hold(&id(NAME), false).unwrap();
+        assert_writer_continues(&node);
     }
 }

@@ -1,0 +1,26 @@
+//! Tests pausing sandboxes, by request and by policy.
+
+use super::with_box;
+
+#[test]
+fn a_time_limit_stops_during_a_pause() {
+    with_box(
+        r#"
+sb exec box --time-limit 4s -- sh -c 'echo ready; exec sleep 600' > out 2> said & soon grep ready out
+sb pause box; fails 'is paused' inside true; sleep 4; sb resume box
+sb execs box | grep -i running; ends 124 wait $!; grep 'time limit' said
+"#,
+    );
+}
+
+#[test]
+fn a_sandbox_pauses_on_timeout_and_wakes_with_its_processes() {
+    with_box(
+        r#"
+sb rm box; sb create --name box --lifetime 1h --pause-on-timeout --wake
+is_paused() { sb get box | grep PAUSED; }
+inside 'sleep 600 & echo $! > pid'; sb extend box 1ms; soon is_paused
+inside 'kill -0 $(cat pid)'; ends 1 is_paused
+"#,
+    );
+}

@@ -98,9 +98,11 @@ async fn create(call: &ToolCall, kind: WorkKind) -> Reply {
         .or(created["workload"]["id"].as_str());
     let id = id.ok_or_else(|| ToolError::new("the API response has no ID"))?;
     let state = kind.wait(call, id).await;
-    state
-        .map(reply::view)
-        .map_err(|error| error.with("id", id).with("outcome", "applied"))
+    let mut state = state.map_err(|error| error.with("id", id).with("outcome", "applied"))?;
+    if let (Some(fields), Some(warnings)) = (state.as_object_mut(), created.get("warnings")) {
+        fields.insert("warnings".to_owned(), warnings.clone());
+    }
+    Ok(reply::view(state))
 }
 
 async fn cancel(call: &ToolCall) -> Reply {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use prism_api::Route;
 use prism_client::{ByteStream, Client, ClientError, RawRequest};
 use prism_mcp::{ApiCall, ApiResponse, NativeApi, ToolError};
 use prism_types::{Fault, Name};
@@ -13,7 +14,7 @@ use crate::exit::{CliResult, Exit, Failure};
 use crate::server::Server;
 
 /// Longer than the deadline that the tools enforce themselves.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves one MCP client until it closes standard input.
 ///
@@ -39,14 +40,15 @@ struct RemoteApi {
 
 impl RemoteApi {
     fn request(&self, call: ApiCall) -> RawRequest {
-        let mut request = RawRequest::new(call.op)
-            .bytes(call.body)
-            .patient(RESPONSE_TIMEOUT);
+        let mut request = RawRequest::new(call.op).bytes(call.body);
         for part in call.path {
             request = request.at(part);
         }
         for (name, value) in call.query {
             request = request.query(name, value);
+        }
+        if request.has("wait") && !Route::of(call.op).changes() {
+            request = request.patient(LONG_POLL_TIMEOUT);
         }
         if let Some(key) = call.key {
             request = request.key(key);

@@ -59,8 +59,24 @@ fn the_python_package_runs_sandboxes_jobs_sweeps_and_functions() {
     ));
 }
 
+#[test]
+fn the_examples_run() {
+    bash(&pytest("sdk", "sdk/test_examples.py"));
+}
+
+#[test]
+fn the_python_example_runs_on_a_server_without_root() {
+    let test = pytest("sdk", "sdk/test_examples.py -k python");
+    bash(&format!("SERVER_USER=prism-test {test}"));
+}
+
 mod suites {
     use super::{bash, pytest};
+
+    #[test]
+    fn mcp_conformance_passes() {
+        bash(&pytest("sdk", "suites/test_mcp_conformance.py"));
+    }
 
     #[test]
     fn langchain_passes() {

@@ -146,6 +146,20 @@ pub trait SnapshotFacet: Send + Sync {
         let problem = "this sandbox's driver cannot save memory; create the sandbox with `isolation: microvm`";
         Err(DriverError::Unsupported(problem.to_owned()))
     }
+
+    /// Saves a run for copies on this node, with its memory where possible. The file needs to stay
+    /// valid only on this node, and is removed once the copies have started.
+    fn save_for_fork(
+        &self,
+        id: InstanceId,
+        _spec: &InstanceSpec,
+        archive: &Path,
+    ) -> DriverResult<SnapshotSize> {
+        match self.save_memory(id, archive) {
+            Err(DriverError::Unsupported(_)) => self.save(id, archive),
+            saved => saved,
+        }
+    }
 }
 
 /// Freezes runs. A paused run keeps its memory, counts as running, and stays paused across daemon

@@ -58,7 +58,7 @@ pub enum SnapshotCall {
     ListBucket(Option<Millis>),
     /// Like `Take`, with the memory. Since protocol version 10.
     TakeMemory(InstanceId, Option<Name>),
-    /// Creates an unlisted memory snapshot, which the node removes if the caller does not. Since
+    /// Creates an unlisted snapshot, which the node removes if the caller does not. Since
     /// protocol version 10.
     TakeForFork(InstanceId),
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use prism_types::{Endpoint, ImageConfig, RunId, TimeMs};
 use serde::{Deserialize, Serialize};
 
-use crate::RuntimeError;
+use crate::{LayerOp, LayerReport, RuntimeError};
 
 /// Metadata of a path inside a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,6 +163,21 @@ pub trait HostFiles: Send + Sync + 'static {
     /// # Errors
     /// `Invalid` for a corrupt or malicious archive. No partial files remain.
     fn restore(&self, archive: &Path, scratch: &Path) -> Result<(), RuntimeError>;
+
+    /// Runs an operation on shared layers. After an error, the caller discards its target.
+    ///
+    /// # Errors
+    /// `Invalid` if the files exceed a limit; `Unavailable` on a disk error.
+    fn layer(&self, _op: LayerOp) -> Result<LayerReport, RuntimeError> {
+        Err(RuntimeError::Unsupported(
+            "this node cannot share files between sandboxes".to_owned(),
+        ))
+    }
+
+    /// Whether a sandbox can rename the directories of a shared layer.
+    fn renames_lower_directories(&self) -> bool {
+        false
+    }
 
     /// Empties a finished sandbox's scratch directory and moves it to `to` for reuse. If this
     /// returns false, the caller must remove the directory.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use prism_driver::{DiskSource, DriverError, DriverResult};
 use prism_faults::point;
 use prism_runtime::Scratch;
-use prism_spec::InstanceSpec;
+use prism_spec::{ImageRef, InstanceSpec};
 use prism_types::{Bytes, InstanceId, RunId};
 
 use crate::events::instance_of;
@@ -38,12 +38,14 @@ impl NativeHost {
         }
     }
 
+    /// Returns the shared layers to mount below the disk.
     pub(crate) fn prepare_disk(
         &self,
         id: InstanceId,
         spec: &InstanceSpec,
         source: &DiskSource,
-    ) -> DriverResult<()> {
+        image: Option<&ImageRef>,
+    ) -> DriverResult<Vec<PathBuf>> {
         let dir = self.scratch_dir(id);
         if *source != DiskSource::Existing && dir.exists() {
             self.files.discard(&dir)?;
@@ -52,17 +54,18 @@ impl NativeHost {
             DiskSource::Empty => self.spares.take(&dir),
             DiskSource::Snapshot(archive) => {
                 self.require_disks()?;
-                self.files.restore(archive, &dir)?;
+                self.restore_disk(archive, &dir, spec, image)?;
             }
             DiskSource::Existing if spec.is_sandbox() => self.require_disks()?,
             // A program can restart without its files.
             DiskSource::Existing => {}
         }
-        Ok(())
+        self.lower_dirs(&dir)
     }
 
     pub(crate) fn remove_disk(&self, id: InstanceId) -> DriverResult<()> {
         let dir = self.scratch_dir(id);
+        self.release_layers(&dir);
         let had_channel = lock(&self.had_channel).contains(&id);
         if had_channel || !self.spares.recycle(&*self.files, &dir) {
             self.files.discard(&dir)?;

@@ -97,9 +97,10 @@ impl Driver for NativeDriver {
         let work = move |host: &NativeHost| -> DriverResult<Option<ImageRef>> {
             let disk = staged.disk.clone();
             let dir = (!host.config.in_memory).then(|| host.scratch_dir(id));
-            let (launch, pinned_image) = host.builder().build_launch(id, &spec, staged, dir)?;
+            let (mut launch, pinned_image) = host.builder().build_launch(id, &spec, staged, dir)?;
             if !host.router.has_run(id) {
-                host.prepare_disk(id, &spec, &disk)?;
+                let shared = host.prepare_disk(id, &spec, &disk, pinned_image.as_ref())?;
+                launch.layers.splice(..0, shared);
                 host.router.set_prepared(id, launch);
             }
             Ok(pinned_image)

@@ -160,6 +160,16 @@ impl FilesFacet for NativeHost {
 impl SnapshotFacet for NativeHost {
     fn save(&self, id: InstanceId, archive: &Path) -> DriverResult<SnapshotSize> {
         self.require_disks()?;
-        self.files.snapshot(&self.scratch_dir(id), archive)
+        self.archive_disk(&self.scratch_dir(id), archive)
+    }
+
+    fn save_for_fork(
+        &self,
+        id: InstanceId,
+        spec: &InstanceSpec,
+        archive: &Path,
+    ) -> DriverResult<SnapshotSize> {
+        self.require_disks()?;
+        self.capture_fork(id, disk_limit(spec), archive)
     }
 }

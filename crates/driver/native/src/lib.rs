@@ -11,6 +11,7 @@ mod driver;
 mod events;
 mod facets;
 mod launch;
+mod layers;
 mod options;
 mod spares;
 
@@ -26,12 +27,13 @@ pub use driver::{blocking, connected_socket};
 pub use events::{EventRouter, InstanceOwner};
 pub use facets::{exec_run, link_directory};
 pub use launch::LaunchBuilder;
+use layers::LayerStore;
 use spares::SparePool;
 
 /// Settings of a [`NativeDriver`].
 #[derive(Clone, Debug)]
 pub struct NativeConfig {
-    /// The parent of `scratch/` and `spares/`.
+    /// The parent of `scratch/`, `spares/` and `shared-layers/`.
     pub data_dir: PathBuf,
     /// Keep files in memory, because the data directory does not support overlayfs.
     pub in_memory: bool,
@@ -62,6 +64,7 @@ struct NativeHost {
     files: Arc<dyn HostFiles>,
     router: Arc<EventRouter>,
     spares: SparePool,
+    layers: Arc<LayerStore>,
     /// A channel's helper may outlive the instance, so these disks are never reused.
     had_channel: Mutex<BTreeSet<InstanceId>>,
 }
@@ -87,8 +90,9 @@ impl NativeDriver {
         router: Arc<EventRouter>,
     ) -> DriverResult<Self> {
         let dir = &config.data_dir;
-        let spares = std::fs::create_dir_all(dir.join("scratch"))
+        let (spares, layers) = std::fs::create_dir_all(dir.join("scratch"))
             .and_then(|()| SparePool::open(dir.join("spares")))
+            .and_then(|spares| Ok((spares, LayerStore::open(dir, files.clone())?)))
             .map_err(|e| DriverError::Unavailable(format!("cannot use {}: {e}", dir.display())))?;
         router.attach(&runtime);
         let host = Arc::new(NativeHost {
@@ -97,6 +101,7 @@ impl NativeDriver {
             files,
             router,
             spares,
+            layers,
             had_channel: Mutex::default(),
         });
         Ok(Self { host })

@@ -60,7 +60,7 @@ pub use reaper::reaping_supervisors;
 pub use scratch::{fresh, recycle};
 pub use slots::IDS;
 pub use supervisor::{
-    LogSegments, maybe_supervise, shared_service, still_runs, supervised_directories,
+    LogSegments, is_full_root, maybe_supervise, shared_service, still_runs, supervised_directories,
     supervisor_main, take_survivors,
 };
 pub use template::{host_dirs, skeleton as write_host_skeleton};

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use prism_image::{ImageError, ImageStore, Limits};
 use prism_runtime::{
-    Entry, HostFiles, ImageInfo, OpenedChannel, PULLED, Runtime, RuntimeError, SnapshotSize,
+    Entry, HostFiles, ImageInfo, LayerOp, LayerReport, OpenedChannel, PULLED, Runtime,
+    RuntimeError, SnapshotSize,
 };
 use prism_sandbox::{FileOp, FileOutcome, Helpers, image_error};
 use prism_types::{Bytes, Endpoint, RunId};
@@ -210,6 +211,24 @@ impl HostFiles for EngineFiles {
     fn restore(&self, archive: &Path, scratch: &Path) -> Result<(), RuntimeError> {
         let (archive, scratch) = (archive.to_owned(), scratch.to_owned());
         self.run(&FileOp::Restore { archive, scratch }).map(drop)
+    }
+
+    fn layer(&self, op: LayerOp) -> Result<LayerReport, RuntimeError> {
+        match self
+            .helpers
+            .run_as_root(self.runtime()?.users().as_deref(), &FileOp::Layer(op))?
+        {
+            FileOutcome::Layer(report) => Ok(report),
+            other => unexpected(&other),
+        }
+    }
+
+    fn renames_lower_directories(&self) -> bool {
+        // Overlayfs has no redirects in a user namespace, and older supervisors turn them off.
+        prism_sandbox::is_full_root()
+            && self
+                .runtime()
+                .is_ok_and(|runtime| runtime.supports_workloads())
     }
 
     fn image_load(&self, path: &Path, name: Option<&str>) -> Result<String, RuntimeError> {

@@ -29,7 +29,7 @@ use crate::{
 
 /// zstd level: the default; higher costs more time than the disk saves.
 const LEVEL: i32 = 3;
-const MODE_KEPT: u32 = 0o1777;
+pub(super) const MODE_KEPT: u32 = 0o1777;
 
 /// A snapshot that was taken.
 #[derive(Debug, Clone, PartialEq, Eq)]

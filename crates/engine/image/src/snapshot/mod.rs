@@ -6,11 +6,17 @@ mod capture;
 mod error;
 mod examine;
 mod format;
+mod layers;
 mod restore;
+mod stack;
+mod version;
+mod writer;
 
 pub use capture::{Snapshot, snapshot};
 pub use error::SnapshotError;
+pub use layers::{copy_layer, copy_up, flatten_layers};
 pub use restore::{RestoredSnapshot, restore};
+pub use version::layer_version;
 
 /// Ids that one sandbox owns, starting at its base.
 const ID_RANGE: u32 = 65_536;

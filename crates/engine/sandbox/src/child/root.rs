@@ -297,8 +297,9 @@ fn overlay(
     }
     // Attributes of a normal user's own overlay live where a normal user may write them. Root's has to leave out what some
     // distributions turn on: an upper layer that refers to those below is no snapshot. A task has none taken, and may rename the
-    // directories that were sent with it.
-    let more = match (ctx.user, launch.is_instance()) {
+    // directories that were sent with it. So may a disk with shared layers, which is flattened for a snapshot.
+    let is_archived = launch.is_instance() && !Path::new(prism_runtime::LAYER_LIST).exists();
+    let more = match (ctx.user, is_archived) {
         (Some(_), _) => "userxattr",
         (None, true) => "redirect_dir=off,metacopy=off",
         (None, false) => "redirect_dir=on,metacopy=off",

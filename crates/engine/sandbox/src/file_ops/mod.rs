@@ -1,6 +1,7 @@
 //! Serializable operations on sandbox and image files, run directly or by a [`helper`] process.
 
 mod helper;
+mod layers;
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use prism_image::snapshot::{self, SnapshotError};
 use prism_image::{ImageError, ImageStore, Limits};
-use prism_runtime::{Entry, EntryKind, RuntimeError, SnapshotSize};
+use prism_runtime::{Entry, EntryKind, LayerOp, LayerReport, RuntimeError, SnapshotSize};
 use prism_sys::beneath::remove_tree;
 use prism_types::{MessageMarker, TimeMs};
 use serde::{Deserialize, Serialize};
@@ -106,6 +107,8 @@ pub enum FileOp<'a> {
         /// The disk image to create.
         target: PathBuf,
     },
+    /// Works on shared layers: [`FileOutcome::Layer`]. Needs [`Helpers::run_as_root`].
+    Layer(LayerOp),
 }
 
 /// What came of it.
@@ -125,6 +128,8 @@ pub enum FileOutcome {
     Recycled(bool),
     /// What it is called.
     Name(String),
+    /// The result of a [`LayerOp`].
+    Layer(LayerReport),
 }
 
 impl FileOp<'_> {
@@ -171,15 +176,7 @@ impl FileOp<'_> {
                 removed.map(|()| FileOutcome::Yes).map_err(file_error)
             }
             Self::Snapshot { scratch, archive } => save(scratch, archive),
-            Self::Restore { archive, scratch } => {
-                std::fs::create_dir_all(scratch).map_err(|e| unavailable("create", scratch, &e))?;
-                // A launch gives them to the sandbox.
-                let base = knows_users().then_some(0);
-                let upper = scratch.join("upper");
-                snapshot::restore(archive, &upper, base, Limits::SNAPSHOT)
-                    .map(|_| FileOutcome::Yes)
-                    .map_err(snapshot_error)
-            }
+            Self::Restore { archive, scratch } => restore(archive, scratch),
             Self::Recycle { scratch: dir, to } => scratch::recycle(dir, to)
                 .map(FileOutcome::Recycled)
                 .map_err(|e| unavailable("empty", dir, &e)),
@@ -187,6 +184,7 @@ impl FileOp<'_> {
                 .map(|()| FileOutcome::Yes)
                 .map_err(|e| not_removed(dir, &e)),
             Self::RemoveImage(store, name) => remove_image(store, name).map_err(image_error),
+            Self::Layer(op) => layers::run(op),
             Self::Reclaim(dir) => reclaim(dir).map_err(|e| unavailable("read", dir, &e)),
             Self::PackLayers { layers, target } => pack_layers(layers, target),
             Self::LoadImage {
@@ -246,6 +244,15 @@ fn save(scratch: &Path, archive: &Path) -> Result<FileOutcome, RuntimeError> {
         bytes: saved.bytes,
         entries: saved.files,
     }))
+}
+
+fn restore(archive: &Path, scratch: &Path) -> Result<FileOutcome, RuntimeError> {
+    std::fs::create_dir_all(scratch).map_err(|e| unavailable("create", scratch, &e))?;
+    // A launch moves the owners to the sandbox's range.
+    let base = knows_users().then_some(0);
+    snapshot::restore(archive, &scratch.join("upper"), base, Limits::SNAPSHOT)
+        .map(|_| FileOutcome::Yes)
+        .map_err(snapshot_error)
 }
 
 fn remove_image(store: &Path, name: &str) -> Result<FileOutcome, ImageError> {

@@ -168,7 +168,7 @@ fn leave(proof: SingleThread, args: &Arguments, ready: &File) -> Result<Option<S
     crate::oom_score::become_killable();
     let (uid, gid) = slots::own_ids();
     // Root of a container with users of its own may make a mount namespace too, but has no ids for the slots.
-    let has_all = uid == 0 && subids::has_all() && rights::has_capabilities();
+    let has_all = rights::is_full_root();
     if has_all && let Err(e) = namespaces::users(proof, |_| Ok(())) {
         super::orphan_reaper::appoint(proof)?;
         return Ok(Some(hints::no_user_namespace(&e)));

@@ -56,6 +56,7 @@ mod write_blocking;
 
 pub use discovery::supervised_directories;
 pub use output::Segments as LogSegments;
+pub use rights::is_full_root;
 pub use survivors::take_survivors;
 
 pub(crate) use bootstrap::{COMMAND, instance};

@@ -10,6 +10,11 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::thread::CapabilitySet;
 
+/// Whether a supervisor started by this process stays in the host's user namespace.
+pub fn is_full_root() -> bool {
+    crate::slots::own_ids().0 == 0 && crate::subids::has_all() && has_capabilities()
+}
+
 /// Whether root has the powers to make sandboxes with the machine's own ids. With only some, as in a container that was given
 /// `SYS_ADMIN`, it gets all of them in a user namespace, as an account does.
 pub fn has_capabilities() -> bool {

@@ -82,7 +82,7 @@ pub(crate) fn snapshot_image(data_dir: &Path, id: &str) -> Option<ImageRef> {
 pub(super) enum SnapshotKind {
     Disk,
     Memory,
-    /// Includes the memory, and lasts until the copies have started.
+    /// Includes the memory if the driver can save it, and lasts until the copies have started.
     Fork,
 }
 
@@ -114,7 +114,11 @@ pub(super) fn take(
         facet.save(sandbox, &archive).map_err(rejection)?
     } else {
         running_or_paused(shared, sandbox)?;
-        facet.save_memory(sandbox, &archive).map_err(rejection)?
+        let saved = match is_fork {
+            true => facet.save_for_fork(sandbox, &instance.spec, &archive),
+            false => facet.save_memory(sandbox, &archive),
+        };
+        saved.map_err(rejection)?
     };
     let info = SnapshotInfo {
         id: id.to_string(),
@@ -129,7 +133,7 @@ pub(super) fn take(
         namespace: instance.spec.namespace.clone(),
         image: instance.image().clone(),
         isolation: instance.spec.isolation(),
-        memory: (kind != SnapshotKind::Disk).then_some(SavedMemory {
+        memory: (kind == SnapshotKind::Memory).then_some(SavedMemory {
             node: shared.config.node,
             resources: instance.spec.resources,
         }),

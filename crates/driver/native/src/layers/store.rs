@@ -1,0 +1,235 @@
+//! Names layers, tracks their users, and syncs or removes them in the background.
+//!
+//! A layer is in use while a disk's list, a pending fork's list or a [`HeldLayers`] names it. Only
+//! complete layers are listed, so the ordinary collection also cleans up after a crash.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use prism_runtime::{HostFiles, LAYER_LIST, LayerOp, make_own};
+
+use super::list::LayerList;
+use crate::lock;
+
+/// Marks a layer whose files have reached the disk.
+const SYNCED: &str = "synced";
+/// Lets a burst of starts or removals finish before the upkeep competes for the disk.
+const UPKEEP_DELAY: Duration = Duration::from_secs(2);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// How long layers without a disk are kept for another start.
+const CACHE_TIME: Duration = Duration::from_secs(600);
+
+/// Keeps its layers from being removed.
+pub(super) type HeldLayers = Arc<LayerList>;
+
+/// The layers made from one version of an archive or scratch directory.
+pub(super) struct CachedLayers {
+    pub version: String,
+    pub layers: HeldLayers,
+    pub used: Instant,
+}
+
+/// Locked while its layers are made, so that concurrent starts share the work.
+type CacheSlot = Arc<Mutex<Option<CachedLayers>>>;
+
+pub(crate) struct LayerStore {
+    dir: PathBuf,
+    /// Holds a link to the list of each pending fork. The worker removes the list itself.
+    pending: PathBuf,
+    disks: PathBuf,
+    boot_id: String,
+    files: Arc<dyn HostFiles>,
+    /// Also locked to write a list, so that a collection cannot miss a reference that moves.
+    held: Mutex<Vec<Weak<LayerList>>>,
+    cache: Mutex<BTreeMap<PathBuf, CacheSlot>>,
+    wake: SyncSender<()>,
+}
+
+fn kernel_uuid(name: &str) -> io::Result<String> {
+    Ok(
+        fs::read_to_string(Path::new("/proc/sys/kernel/random").join(name))?
+            .trim()
+            .to_owned(),
+    )
+}
+
+impl LayerStore {
+    pub(crate) fn open(data_dir: &Path, files: Arc<dyn HostFiles>) -> io::Result<Arc<Self>> {
+        let (wake, woken) = sync_channel(1);
+        let store = Arc::new(Self {
+            dir: data_dir.join("shared-layers"),
+            pending: data_dir.join("pending-forks"),
+            disks: data_dir.join("scratch"),
+            // Some containers hide this file.
+            boot_id: kernel_uuid("boot_id").unwrap_or_default(),
+            files,
+            held: Mutex::default(),
+            cache: Mutex::default(),
+            wake,
+        });
+        let weak = Arc::downgrade(&store);
+        std::thread::Builder::new().name("layer-upkeep".to_owned()).spawn(move || loop {
+            std::thread::sleep(UPKEEP_DELAY);
+            match weak.upgrade().map(|store| store.upkeep()) {
+                None => return,
+                Some(Err(error)) => tracing::warn!(%error, "could not sync or remove shared layers; trying again in a minute"),
+                Some(Ok(())) => {}
+            }
+            let _woken_or_due = woken.recv_timeout(UPKEEP_INTERVAL);
+        })?;
+        Ok(store)
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
+    pub(super) fn request_upkeep(&self) {
+        let _already_requested = self.wake.try_send(());
+    }
+
+    pub(super) fn hold(&self, list: LayerList) -> HeldLayers {
+        let layers = Arc::new(list);
+        lock(&self.held).push(Arc::downgrade(&layers));
+        layers
+    }
+
+    /// Reserves the name of one new layer.
+    pub(super) fn reserve(&self) -> io::Result<(HeldLayers, PathBuf)> {
+        make_own(&self.dir)?;
+        fs::set_permissions(&self.dir, fs::Permissions::from_mode(0o700))?;
+        let name = format!("{}-{}", self.boot_id, kernel_uuid("uuid")?);
+        let path = self.path(&name);
+        Ok((
+            self.hold(LayerList {
+                names: vec![name],
+                ..LayerList::default()
+            }),
+            path,
+        ))
+    }
+
+    pub(super) fn cache_slot(&self, source: &Path) -> CacheSlot {
+        Arc::clone(lock(&self.cache).entry(source.to_owned()).or_default())
+    }
+
+    pub(super) fn write_list(&self, list: &LayerList, path: &Path) -> io::Result<()> {
+        let _no_collection = lock(&self.held);
+        self.request_upkeep();
+        list.write(path)
+    }
+
+    fn pending_link(&self, path: &Path) -> PathBuf {
+        self.pending.join(path.file_name().unwrap_or_default())
+    }
+
+    /// Writes a list that keeps its layers until the file is removed.
+    pub(super) fn write_pending(&self, layers: &HeldLayers, path: &Path) -> io::Result<()> {
+        let _no_collection = lock(&self.held);
+        fs::create_dir_all(&self.pending)?;
+        layers.write(path)?;
+        crate::link_directory(path, &self.pending_link(path))
+    }
+
+    /// Returns `None` unless [`Self::write_pending`] wrote this file.
+    pub(super) fn read_pending(&self, path: &Path) -> io::Result<Option<HeldLayers>> {
+        let mut held = lock(&self.held);
+        let layers = LayerList::read(&self.pending_link(path))?.map(Arc::new);
+        held.extend(layers.as_ref().map(Arc::downgrade));
+        Ok(layers)
+    }
+
+    /// False if the node restarted before the layer was synced.
+    pub(super) fn is_intact(&self, name: &str) -> bool {
+        name.starts_with(&self.boot_id) || self.path(name).join(SYNCED).exists()
+    }
+
+    fn upkeep(&self) -> io::Result<()> {
+        let layers = entries(&self.dir)?;
+        if layers.is_empty() {
+            return Ok(());
+        }
+        let mut held = lock(&self.held);
+        let listed = self.listed()?;
+        self.evict(&listed);
+        held.retain(|layers| layers.strong_count() > 0);
+        let mut used = listed.clone();
+        used.extend(
+            held.iter()
+                .filter_map(Weak::upgrade)
+                .flat_map(|layers| layers.names.clone()),
+        );
+        drop(held);
+        let mut result = self.sync(&listed);
+        for path in layers {
+            if !used.contains(&*path.file_name().unwrap_or_default().to_string_lossy()) {
+                result = result.and(self.files.discard(&path).map_err(io::Error::other));
+            }
+        }
+        result
+    }
+
+    /// The layers of all disks and pending forks.
+    fn listed(&self) -> io::Result<BTreeSet<String>> {
+        let mut lists = Vec::from_iter(
+            entries(&self.disks)?
+                .iter()
+                .map(|disk| disk.join(LAYER_LIST)),
+        );
+        for link in entries(&self.pending)? {
+            match link.try_exists()? {
+                true => lists.push(link),
+                false => fs::remove_file(link)?,
+            }
+        }
+        let mut names = BTreeSet::new();
+        for path in lists {
+            match LayerList::read(&path) {
+                // That disk cannot start, and must not stop the collection for ever.
+                Err(e) if e.kind() == io::ErrorKind::InvalidData => {}
+                list => names.extend(list?.unwrap_or_default().names),
+            }
+        }
+        Ok(names)
+    }
+
+    fn evict(&self, listed: &BTreeSet<String>) {
+        let is_useful = |cached: &CachedLayers| {
+            cached.used.elapsed() < CACHE_TIME
+                || cached.layers.names.iter().all(|name| listed.contains(name))
+        };
+        lock(&self.cache).retain(|source, slot| {
+            Arc::strong_count(slot) > 1
+                || source.exists() && lock(slot).as_ref().is_some_and(is_useful)
+        });
+    }
+
+    fn sync(&self, names: &BTreeSet<String>) -> io::Result<()> {
+        let of_this_boot = names.iter().filter(|name| name.starts_with(&self.boot_id));
+        let mut unsynced = Vec::from_iter(of_this_boot.map(|name| self.path(name)));
+        unsynced.retain(|layer| layer.exists() && !layer.join(SYNCED).exists());
+        if !unsynced.is_empty() {
+            self.files
+                .layer(LayerOp::Sync(self.dir.clone()))
+                .map_err(io::Error::other)?;
+        }
+        for layer in unsynced {
+            File::create(layer.join(SYNCED))?.sync_all()?;
+            File::open(layer)?.sync_all()?;
+        }
+        Ok(())
+    }
+}
+
+fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(dir) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}

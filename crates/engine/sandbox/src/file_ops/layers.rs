@@ -1,0 +1,69 @@
+//! Carries out a [`LayerOp`].
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use prism_image::snapshot::{copy_layer, copy_up, flatten_layers, layer_version};
+use prism_runtime::{Image, LayerOp, LayerReport, RuntimeError, UPPER_DIR};
+
+use super::FileOutcome;
+
+/// A launch creates these in the upper layer, where they would hide the inherited ones.
+const LAUNCH_PATHS: &[&str] = &["etc", "etc/hosts", "tmp", "work", "run"];
+
+pub(super) fn run(op: &LayerOp) -> Result<FileOutcome, RuntimeError> {
+    carry_out(op).map(FileOutcome::Layer).map_err(|e| {
+        let message = format!("cannot copy the sandbox's files: {e}");
+        match e.raw_os_error() {
+            Some(_) => RuntimeError::Unavailable(message),
+            None => RuntimeError::Invalid(message),
+        }
+    })
+}
+
+fn carry_out(op: &LayerOp) -> io::Result<LayerReport> {
+    let mut report = LayerReport::default();
+    match op {
+        LayerOp::Scan(scratch) => report.version = Some(layer_version(&scratch.join(UPPER_DIR))?),
+        LayerOp::Copy { scratch, target } => {
+            report.bytes = copy_layer(&scratch.join(UPPER_DIR), &create(target, UPPER_DIR)?)?;
+        }
+        LayerOp::Flatten {
+            layers,
+            image,
+            target,
+            bytes_max,
+        } => {
+            let layers = Vec::from_iter(layers.iter().map(|layer| layer.join(UPPER_DIR)));
+            let image = match image {
+                Image::Layers(layers) => layers.clone(),
+                Image::Host => {
+                    // The mounted skeleton exists only in the supervisor's namespaces.
+                    let skeleton = create(target, "skeleton")?;
+                    crate::template::skeleton(&skeleton)?;
+                    vec![skeleton]
+                }
+            };
+            report.bytes =
+                flatten_layers(&layers, &image, &create(target, UPPER_DIR)?, *bytes_max)?;
+        }
+        LayerOp::Inherit { layer, scratch } => {
+            if !scratch.exists() {
+                crate::scratch::fresh(scratch)?;
+            }
+            copy_up(
+                &layer.join(UPPER_DIR),
+                &scratch.join(UPPER_DIR),
+                LAUNCH_PATHS,
+            )?;
+        }
+        LayerOp::Sync(path) => rustix::fs::syncfs(File::open(path)?)?,
+    }
+    Ok(report)
+}
+
+fn create(parent: &Path, name: &str) -> io::Result<PathBuf> {
+    let dir = parent.join(name);
+    fs::create_dir_all(&dir).map(|()| dir)
+}

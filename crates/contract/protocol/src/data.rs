@@ -6,8 +6,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes as Blob;
 use prism_blobs::{BlobAnswer, BlobCall, BlobError, BlobRequest};
 use prism_spec::{ContentRange, ImageRef, InstanceSpec};
-use prism_types::{Bytes, Id, InstanceId, JobId, Name, ResolvedImage, TaskRef};
+use prism_types::{Bytes, Id, InstanceId, JobId, Name, NodeId, ResolvedImage, TaskRef};
 use serde::{Deserialize, Serialize};
+
+use crate::SnapshotPart;
 
 /// Bytes that are redacted in logs.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +133,8 @@ pub enum DataCall {
     /// Sums the CPU time of those attempts that are running, as [`DataAnswer::CpuMicros`]. Since
     /// protocol version 10.
     TaskCpu(Vec<prism_types::TaskRef>),
+    /// Reads part of a snapshot as [`DataAnswer::Bytes`]. Since protocol version 10.
+    ReadSnapshot(String, SnapshotPart),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -167,6 +171,8 @@ pub enum DataAnswer {
     Blobs(Result<BlobAnswer, BlobError>),
     /// CPU time in microseconds. Since protocol version 10.
     CpuMicros(u64),
+    /// Part of a snapshot, and the node that has the rest. Since protocol version 10.
+    SnapshotPart(NodeId, RedactedBytes),
 }
 
 impl DataAnswer {
@@ -195,6 +201,9 @@ pub enum DataRequest {
     Image(Id),
     /// Accesses agent data in the namespace of a run on this worker. Since protocol version 10.
     Blobs(InstanceId, BlobRequest),
+    /// Reads the snapshot of an instance on this worker, from the given node or any that has it.
+    /// Since protocol version 10.
+    Snapshot(InstanceId, Option<NodeId>, SnapshotPart),
 }
 
 impl DataCall {

@@ -12,6 +12,7 @@ mod message;
 mod node;
 mod readings;
 pub mod resume;
+mod snapshot_transfer;
 mod table_keys;
 
 pub use agent_host::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
@@ -32,4 +33,5 @@ pub use node::{
     SnapshotInfo, Stream, not_found, too_old,
 };
 pub use readings::{NodeFacts, Readings};
+pub use snapshot_transfer::SnapshotPart;
 pub use table_keys::TableKeys;

@@ -2,6 +2,7 @@
 //! retention and quotas.
 
 mod copies;
+mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

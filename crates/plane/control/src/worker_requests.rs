@@ -199,6 +199,9 @@ impl Control {
                 DataRequest::Blobs(run, request) => Ok(DataAnswer::Blobs(
                     control.serve_blobs(node, run, request).await,
                 )),
+                DataRequest::Snapshot(instance, holder, part) => {
+                    control.relay_snapshot(node, instance, holder, part).await
+                }
                 DataRequest::Content(scope, image, query) => {
                     control.relay(node, scope, image, query).await
                 }

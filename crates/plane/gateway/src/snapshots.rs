@@ -8,7 +8,7 @@ use axum::http::Response;
 use prism_api::SnapshotView;
 use prism_control::{LocatedSnapshot, snapshot_namespace, snapshots_of};
 use prism_protocol::{NodeRpc, Snapshot, SnapshotCall, SnapshotOrigin};
-use prism_spec::SandboxSpec;
+use prism_spec::{ImageRef, SandboxSpec};
 use prism_state::{InstanceRecord, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
@@ -158,10 +158,27 @@ pub(crate) async fn resolve(
         let mut records = s.nodes().map(|node| node.record());
         let runs_anywhere = only_in_bucket
             && records.all(|node| node.offers.bucket.is_some() || node.state == NodeState::Offline);
-        s.nodes().nth(1).is_some() && !runs_anywhere
+        s.nodes().nth(1).is_some()
+            && !runs_anywhere
+            && (only_in_bucket || !may_leave(s, found.node.0, &spec.image))
     };
     let is_pinned = app.control.read(needs_node).await;
     Ok((is_pinned.then_some(found.node.0), size))
+}
+
+/// Whether the scheduler may choose any node, which then fetches the snapshot from `holder`.
+fn may_leave(state: &State, holder: NodeId, image: &ImageRef) -> bool {
+    let Some(holder) = state.node(holder).map(|node| node.record()) else {
+        return false;
+    };
+    // Nodes of older releases report no drivers, and cannot transfer snapshots.
+    let are_compatible = state.nodes().map(|node| node.record()).all(|node| {
+        node.state == NodeState::Offline
+            || !node.offers.drivers.is_empty() && node.facts.arch == holder.facts.arch
+    });
+    // Another node may have loaded a different image under the same name.
+    let is_loaded = *image != ImageRef::Host && image.digest().is_none();
+    are_compatible && (!is_loaded || holder.cordoned)
 }
 
 pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
@@ -271,6 +288,9 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .note_removed(&snapshot, format!("by {who}"))
             .await?;
     }
+    // A listing removes the copies on other nodes.
+    let control = app.control.clone();
+    tokio::spawn(async move { control.snapshots(None).await });
     app.control.count_snapshots().await?;
     answer::json(&found.view)
 }

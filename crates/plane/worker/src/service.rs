@@ -28,11 +28,13 @@ mod fork_snapshots;
 mod instance_calls;
 mod output;
 mod snapshot_bucket;
+mod snapshot_transfer;
 mod snapshots;
 mod workloads;
 
 pub(crate) use fork_snapshots::sweep_forks;
 pub(crate) use snapshot_bucket::SnapshotBucket;
+pub(crate) use snapshot_transfer::fetch_snapshot;
 use snapshots::SnapshotKind;
 pub(crate) use snapshots::{snapshot_image, sweep_snapshots, unpinned, use_snapshot};
 pub(crate) use workloads::ImageLookups;

@@ -6,7 +6,7 @@ use prism_driver::{DiskSource, StagedInstance};
 use prism_lifecycle::{Input, SavedInstance, StartRequest};
 use prism_spec::ImageRef;
 use prism_telemetry::trace::Span;
-use prism_types::Env;
+use prism_types::{Env, InstanceId};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,7 @@ use super::drivers::RegisteredDriver;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::operations::{OperationError, blocking};
 use super::{MAIN_LOG, agents, fetch, log_owner, log_target, members};
-use crate::service::{SnapshotBucket, snapshot_image, unpinned, use_snapshot};
+use crate::service::{fetch_snapshot, snapshot_image, unpinned, use_snapshot};
 use crate::session::WorkerShared;
 use crate::staging::secrets::{self, SecretSource};
 use crate::staging::{self, StagedInputs, mount_points, mounts, resolver, volumes};
@@ -182,12 +182,14 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
     }
 }
 
-/// Finds a snapshot on this node, or downloads it from the bucket.
-fn snapshot_disk(shared: &WorkerShared, snapshot: &str) -> Result<DiskSource, String> {
-    if let (Some(bucket), Ok(id)) = (SnapshotBucket::open(&shared.config), snapshot.parse()) {
-        bucket
-            .fetch(id)
-            .map_err(|e| format!("cannot download snapshot {snapshot} from the bucket: {e}"))?;
+/// Finds a snapshot on this node, or downloads it.
+fn snapshot_disk(
+    shared: &WorkerShared,
+    instance: InstanceId,
+    snapshot: &str,
+) -> Result<DiskSource, String> {
+    if let Ok(id) = snapshot.parse() {
+        fetch_snapshot(shared, instance, id)?;
     }
     use_snapshot(&shared.config.data_dir, snapshot)
         .map(DiskSource::Snapshot)
@@ -203,7 +205,7 @@ fn stage(
 ) -> Result<StagedInstance, String> {
     let (id, spec, data_dir) = (record.id, &*record.spec, &shared.config.data_dir);
     if let Some(snapshot) = spec.snapshot().filter(|_| base.disk == DiskSource::Empty) {
-        base.disk = snapshot_disk(shared, snapshot)?;
+        base.disk = snapshot_disk(shared, id, snapshot)?;
         // The snapshot's exact image applies unless the spec names another.
         base.image = snapshot_image(data_dir, snapshot)
             .filter(|image| unpinned(image) == unpinned(spec.image()));

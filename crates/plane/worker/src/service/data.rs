@@ -6,6 +6,7 @@ use prism_content::DigestMismatch;
 use prism_protocol::{ContentQuery, DataAnswer, DataCall, NodeError};
 use prism_types::{AgentId, FailureCause, JobId, Name, Reason, Rejection};
 
+use super::snapshot_transfer::read_part;
 use crate::outputs;
 use crate::session::WorkerShared;
 use crate::staging::{self, images, volumes};
@@ -104,6 +105,9 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
             offset,
         } => read_stream(shared, agent, &step, attempt, offset),
         DataCall::Blobs(call) => Ok(DataAnswer::Blobs(crate::blobs::serve(config, call))),
+        DataCall::ReadSnapshot(id, part) => {
+            read_part(&config.data_dir, &id, part).map(DataAnswer::bytes)
+        }
         DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
         DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
     }

@@ -156,10 +156,6 @@ impl<'a> SnapshotBucket<'a> {
         let directory = self.config.data_dir.join("snapshots");
         let archive = directory.join(format!("{id}.tar.zst"));
         let record = record_of(&archive);
-        let local = super::snapshots::snapshot_file(&self.config.data_dir, &id.to_string());
-        if local.is_some_and(|archive| record_of(&archive).exists()) {
-            return Ok(());
-        }
         // Sandboxes that start together share one download.
         let lock = File::open(&directory)?;
         lock.lock()?;

@@ -1,0 +1,91 @@
+//! Serves snapshots to other nodes, and fetches those that this node lacks. Blocking.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use prism_protocol::{DataAnswer, DataRequest, SnapshotPart};
+use prism_spec::BATCH_BYTES;
+use prism_types::{Id, InstanceId};
+
+use super::SnapshotBucket;
+use super::snapshots::{record_of, snapshot_file};
+use crate::Disk;
+use crate::session::WorkerShared;
+
+pub(super) fn read_part(data_dir: &Path, id: &str, part: SnapshotPart) -> io::Result<Vec<u8>> {
+    let removed = || io::Error::new(ErrorKind::NotFound, "the snapshot was removed");
+    let archive = snapshot_file(data_dir, id).ok_or_else(removed)?;
+    let (path, offset) = match part {
+        SnapshotPart::Record => (record_of(&archive), 0),
+        SnapshotPart::Archive(offset) => (archive, offset),
+    };
+    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(BATCH_BYTES).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Gets an instance's snapshot from the bucket or another node, unless this node has it.
+pub(crate) fn fetch_snapshot(
+    shared: &WorkerShared,
+    instance: InstanceId,
+    id: Id,
+) -> Result<(), String> {
+    let local = snapshot_file(&shared.config.data_dir, &id.to_string());
+    if local.is_some_and(|archive| record_of(&archive).exists()) {
+        return Ok(());
+    }
+    let bucket_failure = match SnapshotBucket::open(&shared.config).map(|bucket| bucket.fetch(id)) {
+        Some(Ok(())) => return Ok(()),
+        Some(Err(e)) => format!("from the bucket ({e}) or "),
+        None => String::new(),
+    };
+    fetch_from_node(shared, instance, id).map_err(|e| {
+        format!("cannot download snapshot {id} {bucket_failure}from another node: {e}")
+    })
+}
+
+fn fetch_from_node(shared: &WorkerShared, instance: InstanceId, id: Id) -> io::Result<()> {
+    let directory = shared.config.data_dir.join("snapshots");
+    let archive = directory.join(format!("{id}.tar.zst"));
+    // Sandboxes that start together share one download.
+    let lock = File::open(&directory)?;
+    lock.lock()?;
+    if record_of(&archive).exists() {
+        return Ok(());
+    }
+    // Half of the free space remains for the unpacked files.
+    let bytes_max = Disk::of(&directory).map_or(u64::MAX, |disk| disk.bytes.free / 2);
+    download(shared, instance, &archive, bytes_max).inspect_err(|_| {
+        let _else_removed_at_the_next_start = fs::remove_file(&archive);
+    })
+}
+
+/// Writes the record last, because an archive without one counts as incomplete.
+fn download(
+    shared: &WorkerShared,
+    instance: InstanceId,
+    archive: &Path,
+    bytes_max: u64,
+) -> io::Result<()> {
+    let ask = |holder, part| match shared
+        .wants
+        .ask(DataRequest::Snapshot(instance, holder, part))?
+    {
+        DataAnswer::SnapshotPart(holder, bytes) => Ok((holder, bytes.0)),
+        _ => Err(io::Error::from(ErrorKind::InvalidData)),
+    };
+    let (holder, record) = ask(None, SnapshotPart::Record)?;
+    let (mut file, mut offset) = (File::create(archive)?, 0);
+    while offset <= bytes_max {
+        let (_, bytes) = ask(Some(holder), SnapshotPart::Archive(offset))?;
+        if bytes.is_empty() {
+            file.sync_all()?;
+            return prism_content::replace(&record_of(archive), &record);
+        }
+        file.write_all(&bytes)?;
+        offset += bytes.len() as u64;
+    }
+    Err(ErrorKind::StorageFull.into())
+}

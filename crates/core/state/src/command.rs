@@ -256,6 +256,8 @@ pub enum Command {
         snapshot: String,
         /// Distinct IDs for the copies.
         copies: Vec<InstanceId>,
+        /// Replaces the original's initial lifetime. Zero means no limit.
+        timeout: Option<Millis>,
     },
     /// Ends a sandbox and keeps its files.
     StopSandbox {

@@ -26,6 +26,7 @@ fn fork(id: InstanceId, count: u64) -> Command {
         id,
         snapshot: "base".to_owned(),
         copies: (2..2 + count).map(sandbox_id).collect(),
+        timeout: None,
     }
 }
 

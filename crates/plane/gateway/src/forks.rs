@@ -1,4 +1,4 @@
-//! Forks a sandbox: takes a temporary memory snapshot, and creates the copies from it.
+//! Forks a sandbox: takes a temporary snapshot, and creates the copies from it.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use axum::http::Response;
 use prism_api::{FORK_MAX, Op, SandboxForks};
 use prism_protocol::{NodeRpc, SnapshotCall};
 use prism_state::{Command, Reply, State};
-use prism_types::{InstanceId, InstanceState, Outcome, Reason};
+use prism_types::{InstanceId, InstanceState, Outcome, Reason, parse_duration};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
@@ -75,6 +75,10 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
         id: source.id,
         snapshot: snapshot.clone(),
         copies: copies.clone(),
+        timeout: request
+            .query
+            .text("timeout")
+            .and_then(|text| parse_duration(text).ok()),
     };
     let reply = app.propose(request, command).await;
     // After an unknown outcome, the next leader may still start the copies.

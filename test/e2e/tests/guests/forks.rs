@@ -76,8 +76,8 @@ fn virtiofs_prevents_memory_snapshots() {
     with_busybox(
         r#"mkdir data; create_box --volume data:/data; sb create --name on-host
 for sandbox in box on-host; do
-    fails virtiofs sb snapshot $sandbox --memory --name base; fails virtiofs sb fork $sandbox
-    guest $sandbox true
+    fails virtiofs sb snapshot $sandbox --memory --name base
+    guest $sandbox 'echo kept > f'; copy=$(sb fork $sandbox); guest $copy 'grep kept f'; sb rm $copy
 done
 lacks base sb snapshot --ls; same "$(sb ls | grep -c RUNNING)" 2"#,
     );

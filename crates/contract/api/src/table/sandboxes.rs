@@ -26,6 +26,11 @@ const MEMORY: Param = param(
     ParamKind::Flag,
     "Include the memory, so that new sandboxes continue the running processes",
 );
+const LIFETIME: Param = param(
+    "timeout",
+    ParamKind::Duration(u32::MAX as u64),
+    "Lifetime of the copies, or 0 for no limit. Default: the original's initial lifetime",
+);
 const COPIES: Param = param(
     "count",
     ParamKind::Integer(FORK_MAX as u64),
@@ -312,10 +317,10 @@ pub(super) const ROUTES: &[Route] = &[
         Op::SandboxFork,
         "/api/v1/sandboxes/{id}/fork",
         Noun::Sandboxes,
-        "Copy a sandbox with its processes, and wait up to 10 seconds for the copies to start",
+        "Copy a sandbox's files, or a microVM with its processes, and wait up to 10 seconds for the copies to start",
     )
     .verb(Verb::Create)
-    .query(&[WITHIN, COPIES])
+    .query(&[WITHIN, COPIES, LIFETIME])
     .created()
     .answers(json::<SandboxForks>()),
     get(

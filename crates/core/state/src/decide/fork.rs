@@ -1,6 +1,6 @@
 //! Creates all copies of a forked sandbox, or none.
 
-use prism_types::{InstanceId, Reason, Rejection};
+use prism_types::{InstanceId, Millis, Reason, Rejection};
 
 use super::draft::ChangeBuilder;
 use super::sandbox::{check_count_quota, check_record_limit, create, known, wrong_state};
@@ -11,6 +11,7 @@ pub(super) fn fork(
     id: InstanceId,
     snapshot: &str,
     copies: &[InstanceId],
+    timeout: Option<Millis>,
 ) -> Result<Reply, Rejection> {
     let source = known(d, id)?;
     let (Some(mut spec), Some(node)) = (source.spec.to_sandbox(), source.node) else {
@@ -37,6 +38,7 @@ pub(super) fn fork(
     spec.name = None;
     spec.snapshot = Some(snapshot.to_owned());
     spec.cold_boot = false;
+    spec.timeout = timeout.or(spec.timeout).filter(|time| time.0 > 0);
     let mut reply = Reply::Ok;
     for (number, copy) in (1..).zip(copies) {
         reply = create(d, *copy, &spec, Some(node)).map_err(|e| Rejection {

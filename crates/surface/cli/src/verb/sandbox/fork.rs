@@ -1,4 +1,4 @@
-//! `sandbox fork`: copy a sandbox with its processes.
+//! `sandbox fork`: copy a sandbox.
 
 use clap::Args;
 use prism_api::{FORK_MAX, Op};
@@ -10,7 +10,7 @@ use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::server::{Server, typed};
 
-/// Copy a sandbox with its running processes.
+/// Copy a sandbox's files, or a microVM with its processes.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:

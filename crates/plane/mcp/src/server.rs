@@ -25,7 +25,12 @@ pub(crate) struct ToolServer(pub Arc<dyn NativeApi>);
 
 impl ServerHandler for ToolServer {
     fn get_info(&self) -> ServerConfig {
-        ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
+        // Prompts and resources are empty lists: the conformance suite treats a refused list as an error.
+        let capabilities = ServerCapabilities::builder()
+            .enable_prompts()
+            .enable_resources()
+            .enable_tools();
+        ServerConfig::new(capabilities.build())
             .with_server_info(Implementation::new("prism", env!("CARGO_PKG_VERSION")))
             .with_instructions(INSTRUCTIONS)
     }

@@ -76,7 +76,7 @@ async def test_code_processes_a_file(transport, mode, box):
         await call(client, "run_code", sandbox=box, code=code, cwd="a b")
         assert (await call(client, "read_file", sandbox=box, path="a b/out"))["text"] == "42\n"
         listing = await call(client, "list_files", sandbox=box, path="a b")
-        assert [entry["name"] for entry in listing["items"]] == ["in&", "out"]
+        assert [entry["name"] for entry in listing["entries"]] == ["in&", "out"]
 
 
 async def test_a_long_command_returns_an_id(client, box):

@@ -75,6 +75,7 @@ impl Agent {
                     identity::apply(self.root()?, &identity).map_err(invalid)?;
                 }
             }
+            Request::Pid(id) => return Ok(Some(Reply::Pid(self.processes.pid(&id)))),
             Request::Signal { id, signal } => self.processes.find(&id)?.signal(signal)?,
             Request::Resize { id, rows, columns } => {
                 self.processes.find(&id)?.resize(rows, columns)?

@@ -35,6 +35,13 @@ impl ExecFacet for MicroVmHost {
         self.jails.runtime().input(&exec_run(id, exec)?, bytes, eof)
     }
 
+    fn pid(&self, id: InstanceId, exec: &str) -> Option<u32> {
+        match self.control(id).call(&Request::Pid(exec.to_owned())) {
+            Ok(Reply::Pid(pid)) => pid,
+            _ => None,
+        }
+    }
+
     fn signal(&self, id: InstanceId, exec: &str, signal: i32) -> DriverResult<()> {
         match self.control(id).call(&Request::Signal {
             id: exec.to_owned(),

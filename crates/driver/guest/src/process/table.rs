@@ -41,7 +41,9 @@ impl Process {
         let foreground = self
             .terminal
             .as_ref()
-            .and_then(|it| rustix::termios::tcgetpgrp(it).ok());
+            .and_then(|it| rustix::termios::tcgetpgrp(it).ok())
+            // A login command does not lead its process group.
+            .or_else(|| rustix::process::getpgid(rustix::process::Pid::from_raw(pid)).ok());
         let foreground = foreground.map_or(pid, |group| group.as_raw_nonzero().get());
         match signal {
             SIGTERM | SIGKILL | SIGSTOP | SIGCONT if !self.is_main => {
@@ -77,7 +79,8 @@ impl Process {
 #[derive(Default)]
 pub struct ProcessTable {
     active: Mutex<BTreeMap<String, Arc<Process>>>,
-    finished: Mutex<VecDeque<String>>,
+    /// Newest first, with the PIDs of those that started.
+    finished: Mutex<VecDeque<(String, Option<u32>)>>,
     stopping: AtomicBool,
 }
 
@@ -91,7 +94,7 @@ impl ProcessTable {
         // After a restore, a newer program may have the same ID.
         lock(&self.active).retain(|_, other| process.is_none_or(|it| !Arc::ptr_eq(it, other)));
         let mut finished = lock(&self.finished);
-        finished.push_front(id.to_owned());
+        finished.push_front((id.to_owned(), process.map(|it| it.child.pid)));
         finished.truncate(FINISHED_KEPT);
     }
 
@@ -99,9 +102,16 @@ impl ProcessTable {
         let mut found = None;
         wait_until(START_TIMEOUT, || {
             found = lock(&self.active).get(id).cloned();
-            found.is_some() || lock(&self.finished).iter().any(|it| it == id)
+            found.is_some() || lock(&self.finished).iter().any(|it| it.0 == id)
         });
         found.ok_or_else(|| RuntimeError::NotFound(format!("command {id} is not running")))
+    }
+
+    pub fn pid(&self, id: &str) -> Option<u32> {
+        match self.find(id) {
+            Ok(process) => Some(process.child.pid),
+            Err(_) => lock(&self.finished).iter().find(|it| it.0 == id)?.1,
+        }
     }
 
     pub fn is_stopping(&self) -> bool {

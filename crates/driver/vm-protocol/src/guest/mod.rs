@@ -80,6 +80,8 @@ pub enum Request {
     /// Kills all processes and flushes the disks. The host may kill the monitor after the reply.
     /// The guest powers off when the stream closes.
     PowerOff,
+    /// Returns [`Reply::Pid`] for the running or recently finished program with this ID.
+    Pid(String),
 }
 
 /// The operations of [`prism_runtime::HostFiles`] on a path in the guest.
@@ -130,6 +132,8 @@ pub enum Reply {
         /// Whether a process outlasted the grace period.
         killed: bool,
     },
+    /// A process ID, or `None` if the program did not start.
+    Pid(Option<u32>),
 }
 
 /// The guest's answer to a [`Request`].

@@ -1,0 +1,58 @@
+//! Translates a native exit status into an end event or an error.
+
+use prism_api::ExitView;
+use prism_types::{Reason, RunNote, signal_text};
+use serde_json::{Value, json};
+
+use crate::connect::{Code, ConnectError, ConnectResult};
+
+/// A time limit or a stopped sandbox is an error, so that no client takes it for an exit code.
+pub(super) fn end_event(exit: &ExitView) -> ConnectResult<Value> {
+    let detail = exit
+        .message
+        .as_deref()
+        .map_or_else(String::new, |text| format!(": {text}"));
+    let failure = |code, text| Err(ConnectError::new(code, format!("{text}{detail}")));
+    let notes = exit.notes.unwrap_or_default();
+    let (code, status) = match (exit.reason, exit.code, exit.signal) {
+        (Some(Reason::StartFailed), ..) if notes.has(RunNote::UserNotFound) => {
+            return failure(Code::Unauthenticated, "invalid username");
+        }
+        // Clients match these words.
+        (Some(Reason::StartFailed), ..) if notes.has(RunNote::DirectoryNotFound) => {
+            return failure(Code::InvalidArgument, "cwd does not exist");
+        }
+        (Some(Reason::StartFailed), ..) => {
+            return failure(Code::InvalidArgument, "cannot start the command");
+        }
+        (Some(Reason::Timeout), ..) => {
+            return failure(Code::DeadlineExceeded, "the command timed out");
+        }
+        (Some(Reason::Cancelled | Reason::Lost), ..) | (_, None, None) => {
+            return failure(Code::Unavailable, "the command was interrupted");
+        }
+        (_, Some(code), _) => (code, format!("exit status {code}")),
+        // A shell reports the same code if it did not replace itself with the command.
+        (_, None, Some(signal)) => (
+            signal.saturating_add(128),
+            format!("killed by {}", signal_text(signal)),
+        ),
+    };
+    let mut end = json!({"exitCode": code, "exited": exit.code.is_some(), "status": status});
+    if exit.reason.is_some() || !detail.is_empty() {
+        end["error"] = format!("{status}{detail}").into();
+    }
+    Ok(json!({"end": end}))
+}
+
+/// The SDKs' exceptions show only standard error, so an exceeded limit is also reported there.
+pub(super) fn limit_notice(exit: &ExitView) -> Option<String> {
+    let is_limit = matches!(
+        exit.reason,
+        Some(Reason::OutOfMemory | Reason::DiskExceeded)
+    );
+    exit.message
+        .as_ref()
+        .filter(|_| is_limit)
+        .map(|message| format!("prism: {message}\n"))
+}

@@ -1,0 +1,107 @@
+//! Starts the interpreter in a sandbox and sends it its own source.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{Method, StatusCode};
+use futures::TryStreamExt;
+use prism_api::{ExecBody, ExecEvent};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt};
+use tokio_util::io::StreamReader;
+
+use super::{PORT, TAG};
+use crate::auth::Sandbox;
+use crate::context::request;
+use crate::error::{Error, Result};
+
+const START_TIMEOUT: Duration = Duration::from_secs(50);
+const OUTPUT_BYTES_MAX: u64 = 64 << 10;
+const BOOTSTRAP: &str = include_str!("prism_interpreter/bootstrap.py");
+
+macro_rules! sources {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_str!(concat!("prism_interpreter/", $name)))),*]
+    };
+}
+
+const SOURCES: &[(&str, &str)] = sources![
+    "__init__.py",
+    "bash_kernel.sh",
+    "context.py",
+    "ipython_runner.py",
+    "kernel.py",
+    "languages.py",
+    "node_kernel.cjs",
+    "plain_runner.py",
+    "protocol.py",
+    "python_kernel.py",
+    "registry.py",
+    "results.py",
+    "server.py",
+    "stream.py",
+];
+
+/// Returns once the port is open. Of concurrent starts, all but the one that binds it exit.
+pub(super) async fn start(sandbox: &Sandbox) -> Result<()> {
+    let sandbox = sandbox.clone();
+    // A client that disconnects must not leave the program waiting for its source.
+    let started =
+        tokio::spawn(async move { tokio::time::timeout(START_TIMEOUT, run(&sandbox)).await });
+    started.await.map_err(Error::internal)?.map_err(|_| {
+        let message = format!("the interpreter did not start within {START_TIMEOUT:?}");
+        Error::new(StatusCode::GATEWAY_TIMEOUT, message)
+    })?
+}
+
+async fn run(sandbox: &Sandbox) -> Result<()> {
+    let argv = ["python3", "-I", "-c", BOOTSTRAP, &PORT.to_string()].map(str::to_owned);
+    let exec = ExecBody {
+        login: Some(true),
+        stdin: Some(true),
+        tag: Some(TAG.to_owned()),
+        ..ExecBody::new(argv.into())
+    };
+    let head = request(Method::POST, &sandbox.path("/exec"), &[("stream", "true")]);
+    let events = sandbox
+        .api
+        .send_json(head, &exec)
+        .await?
+        .into_body()
+        .into_data_stream();
+    let mut lines = StreamReader::new(events.map_err(std::io::Error::other))
+        .take(OUTPUT_BYTES_MAX)
+        .lines();
+    let mut cause = String::new();
+    while let Some(line) = lines.next_line().await.map_err(Error::internal)? {
+        // Heartbeats are not events.
+        let Ok(event) = serde_json::from_str::<ExecEvent>(&line) else {
+            continue;
+        };
+        if event.stream == Some(prism_api::Stream::Stdout) {
+            return Ok(());
+        }
+        // If the program has exited, the remaining events give a better cause than this error.
+        if let Some(id) = &event.exec
+            && let Err(error) = send_source(sandbox, id).await
+            && !matches!(error.status, StatusCode::CONFLICT | StatusCode::NOT_FOUND)
+        {
+            return Err(error);
+        }
+        cause.extend(event.text);
+        cause.extend(event.exit.and_then(|exit| exit.message));
+        cause.extend(event.error.map(|error| error.message));
+    }
+    Err(Error::conflict(format!(
+        "cannot start the interpreter, which needs Python 3.8 or later in the template: {cause}"
+    )))
+}
+
+async fn send_source(sandbox: &Sandbox, exec: &str) -> Result<()> {
+    let source = serde_json::to_vec(SOURCES).map_err(Error::internal)?;
+    let path = sandbox.path(&format!("/execs/{exec}/input"));
+    let head = request(Method::POST, &path, &[("eof", "true")])
+        .header(CONTENT_TYPE, "application/octet-stream")
+        .header(CONTENT_LENGTH, source.len());
+    sandbox.api.send(head, Body::from(source)).await.map(drop)
+}

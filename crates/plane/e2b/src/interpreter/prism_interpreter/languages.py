@@ -1,0 +1,67 @@
+"""How to start each language's kernel and send it a cell."""
+
+from __future__ import annotations
+
+import os
+import pkgutil
+import shutil
+import sys
+
+from .protocol import Cell, RequestError, json_line
+
+PROGRAMS = {"python": sys.executable, "javascript": "node", "typescript": "node", "bash": "bash"}
+ALIASES = {"js": "javascript", "ts": "typescript"}
+
+# The working directory leaves the path until the kernel is loaded, as its files could shadow modules.
+START_PYTHON = """import sys
+sys.path = [sys.argv.pop(1), *filter(None, sys.path)]
+from prism_interpreter.python_kernel import main
+main()"""
+
+
+def is_installed(language: str) -> bool:
+    return shutil.which(PROGRAMS[language]) is not None
+
+
+def resolve(name: str | None) -> str:
+    """Returns the canonical name of a language that this sandbox can run."""
+    language = (name or "python").strip().lower()
+    language = ALIASES.get(language, language)
+    if language not in PROGRAMS:
+        raise RequestError(400, f"language {name!r} is not supported; use {', '.join(PROGRAMS)}")
+    if not is_installed(language):
+        raise RequestError(400, f"{language} needs {PROGRAMS[language]}; add it to the template")
+    return language
+
+
+def command(language: str) -> list[str]:
+    """Returns the kernel's command line, to which the caller appends the two pipes."""
+    program = PROGRAMS[language]
+    if language == "python":
+        return [program, "-c", START_PYTHON, os.path.dirname(os.path.dirname(__file__))]
+    if language == "bash":
+        return [program, "-c", source("bash_kernel.sh"), "bash"]
+    # The block keeps the kernel's declarations out of the cells' global scope.
+    return [program, "-e", "'use strict';{" + source("node_kernel.cjs") + "}", language]
+
+
+def source(name: str) -> str:
+    return (pkgutil.get_data("prism_interpreter", name) or b"").decode()
+
+
+def validate(language: str, cell: Cell) -> None:
+    if language != "bash":
+        return
+    if "\0" in cell.code:
+        raise RequestError(400, "bash code cannot contain a NUL character")
+    for name in cell.env:
+        if not (name.isascii() and name.isidentifier()):
+            raise RequestError(400, f"{name!r} is not a valid variable name in bash")
+
+
+def encode(language: str, cell: Cell) -> bytes:
+    if language != "bash":
+        return json_line(cell._asdict())
+    seed = str(int.from_bytes(os.urandom(4), "big")) if cell.reseed else ""
+    fields = [cell.code, seed, *(f"{name}={value}" for name, value in cell.env.items()), ""]
+    return "".join(field + "\0" for field in fields).encode(errors="replace")

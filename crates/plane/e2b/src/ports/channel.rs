@@ -1,0 +1,111 @@
+//! A TCP connection to a sandbox's port, carried by a native channel.
+
+use std::io;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Method;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use bytes::{Buf, Bytes};
+use futures::{StreamExt, TryStreamExt};
+use prism_api::{ChannelTaken, ChannelView};
+use prism_types::Reason;
+use serde_json::json;
+use tokio::io::{DuplexStream, Join};
+use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::sync::CancellationToken;
+
+use crate::auth::Sandbox;
+use crate::context::{Api, decode, request};
+use crate::error::{Error, Result};
+
+const BUFFER_BYTES: usize = 64 << 10;
+/// Time to deliver buffered data after the connection is dropped.
+const LINGER: Duration = Duration::from_secs(5);
+
+type Reader = StreamReader<futures::stream::BoxStream<'static, io::Result<Bytes>>, Bytes>;
+
+/// Returns `None` if nothing listens on the port. Holds `permit` until the channel is closed.
+pub(super) async fn connect(
+    sandbox: &Sandbox,
+    port: u16,
+    permit: impl Send + 'static,
+) -> Result<Option<Join<Reader, DuplexStream>>> {
+    let (api, channels) = (sandbox.api.clone(), sandbox.path("/channels"));
+    let opened: ChannelView = match api.post(&channels, &[], &json!({"connect": port})).await {
+        Err(error) if error.reason() == Some(Reason::Invalid) => return Ok(None),
+        opened => opened?,
+    };
+    let id = opened
+        .id
+        .ok_or_else(|| Error::internal("the channel has no ID"))?;
+    let path = format!("{channels}/{id}");
+    let read = request(Method::GET, &path, &[]);
+    let (writer, outgoing) = tokio::io::duplex(BUFFER_BYTES);
+    let dropped = CancellationToken::new();
+    let guard = dropped.clone().drop_guard();
+    tokio::spawn(async move {
+        Channel { api, path }.run(outgoing, dropped).await;
+        drop(permit);
+    });
+    let incoming = sandbox.api.send(read, Body::empty()).await?.into_body();
+    let incoming = incoming.into_data_stream().map_err(move |error| {
+        let _dropped_with_the_reader = &guard;
+        io::Error::other(error)
+    });
+    Ok(Some(tokio::io::join(
+        StreamReader::new(incoming.fuse().boxed()),
+        writer,
+    )))
+}
+
+struct Channel {
+    api: Api,
+    path: String,
+}
+
+impl Channel {
+    async fn run(&self, outgoing: DuplexStream, dropped: CancellationToken) {
+        let send = async {
+            if let Err(error) = self.send(outgoing).await {
+                tracing::debug!(%error, "cannot write to a sandbox's port");
+            }
+            // The reader stays open even after a failed write, as a server may respond early.
+            if !dropped.is_cancelled() {
+                let _reported_by_the_reader = self.write(Bytes::new(), &[("eof", "true")]).await;
+            }
+            dropped.cancelled().await;
+        };
+        let linger = async {
+            dropped.cancelled().await;
+            tokio::time::sleep(LINGER).await;
+        };
+        tokio::select! {
+            () = send => {}
+            () = linger => {}
+        }
+        let _already_closed = self.api.delete(&self.path, &[]).await;
+    }
+
+    async fn send(&self, outgoing: DuplexStream) -> Result<()> {
+        let mut chunks = ReaderStream::with_capacity(outgoing, BUFFER_BYTES);
+        while let Some(mut chunk) = chunks.try_next().await.map_err(Error::internal)? {
+            while !chunk.is_empty() {
+                let taken = self.write(chunk.clone(), &[]).await?.bytes;
+                chunk.advance(
+                    chunk
+                        .len()
+                        .min(usize::try_from(taken).unwrap_or(usize::MAX)),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&self, data: Bytes, query: &[(&str, &str)]) -> Result<ChannelTaken> {
+        let head = request(Method::POST, &self.path, query)
+            .header(CONTENT_TYPE, "application/octet-stream")
+            .header(CONTENT_LENGTH, data.len());
+        decode(self.api.send(head, data.into()).await?).await
+    }
+}

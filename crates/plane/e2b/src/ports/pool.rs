@@ -1,0 +1,133 @@
+//! Limits and reuses HTTP connections to sandboxes. Opening one costs a process and an audit event.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+
+use super::channel;
+use crate::auth::Sandbox;
+use crate::error::{Error, Result};
+
+/// Leaves some of the node's 256 channels for the sandbox's file transfers.
+const CONNECTIONS_MAX: usize = 100;
+/// Below the keep-alive time of common servers, so that they don't close a connection as it is reused.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+const BUFFER_BYTES_MAX: usize = 128 << 10;
+
+/// Connections by sandbox ID.
+#[derive(Clone, Default)]
+pub(crate) struct Pool(Arc<Mutex<HashMap<String, Weak<SandboxPool>>>>);
+
+struct SandboxPool {
+    permits: Arc<tokio::sync::Semaphore>,
+    idle: Mutex<Vec<IdleConnection>>,
+}
+
+struct IdleConnection {
+    port: u16,
+    since: Instant,
+    sender: SendRequest<Body>,
+}
+
+/// A connection that is ready for one request.
+pub(crate) struct Connection {
+    pool: Arc<SandboxPool>,
+    port: u16,
+    sender: SendRequest<Body>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Pool {
+    /// Returns `None` if nothing listens on the port.
+    pub(crate) async fn connect(&self, sandbox: &Sandbox, port: u16) -> Result<Option<Connection>> {
+        let pool = self.of(&sandbox.id);
+        if let Some(sender) = pool.take_idle(port) {
+            return Ok(Some(Connection { pool, port, sender }));
+        }
+        // Idle connections to other ports release their permits within this time.
+        let permit = tokio::time::timeout(IDLE_MAX * 2, pool.permits.clone().acquire_owned());
+        let Ok(Ok(permit)) = permit.await else {
+            let message =
+                format!("the sandbox has reached its limit of {CONNECTIONS_MAX} connections");
+            return Err(Error::new(StatusCode::TOO_MANY_REQUESTS, message));
+        };
+        let Some(stream) = channel::connect(sandbox, port, (permit, pool.clone())).await? else {
+            return Ok(None);
+        };
+        let (sender, driver) = http1::Builder::new()
+            .max_buf_size(BUFFER_BYTES_MAX)
+            .title_case_headers(true)
+            .handshake(TokioIo::new(stream))
+            .await
+            .map_err(Error::internal)?;
+        tokio::spawn(driver.with_upgrades());
+        Ok(Some(Connection { pool, port, sender }))
+    }
+
+    fn of(&self, sandbox: &str) -> Arc<SandboxPool> {
+        let mut pools = lock(&self.0);
+        if let Some(pool) = pools.get(sandbox).and_then(Weak::upgrade) {
+            return pool;
+        }
+        pools.retain(|_, pool| pool.strong_count() > 0);
+        let pool = Arc::new(SandboxPool {
+            permits: Arc::new(tokio::sync::Semaphore::new(CONNECTIONS_MAX)),
+            idle: Mutex::default(),
+        });
+        pools.insert(sandbox.to_owned(), Arc::downgrade(&pool));
+        pool
+    }
+}
+
+impl SandboxPool {
+    fn take_idle(&self, port: u16) -> Option<SendRequest<Body>> {
+        let mut idle = lock(&self.idle);
+        let newest = idle
+            .iter()
+            .rposition(|idle| idle.port == port && idle.sender.is_ready())?;
+        Some(idle.remove(newest).sender)
+    }
+}
+
+impl Connection {
+    /// Sends a request. Dropping the response before its end closes the connection.
+    pub(crate) async fn send(mut self, request: Request) -> Result<Response> {
+        let response = self.sender.send_request(request).await.map_err(|error| {
+            let message = format!(
+                "port {} of the sandbox sent no HTTP response: {error}",
+                self.port
+            );
+            Error::new(StatusCode::BAD_GATEWAY, message)
+        })?;
+        tokio::spawn(self.recycle());
+        Ok(response.map(Body::new))
+    }
+
+    async fn recycle(self) {
+        let Self {
+            pool,
+            port,
+            mut sender,
+        } = self;
+        if sender.ready().await.is_ok() {
+            let since = Instant::now();
+            lock(&pool.idle).push(IdleConnection {
+                port,
+                since,
+                sender,
+            });
+            tokio::time::sleep(IDLE_MAX).await;
+            lock(&pool.idle).retain(|idle| idle.since > since);
+        }
+    }
+}

@@ -19,7 +19,11 @@ pub const MYPY: &str = "/opt/prism-test/clients/bin/mypy";
 pub const AGENT_PYTHON: &str = "/opt/prism-test/agents/bin/python";
 
 /// The directories whose Python files have complete type annotations.
-const TYPED_PYTHON: &[&str] = &["examples/stack/app", "test/e2e/tests/services"];
+const TYPED_PYTHON: &[&str] = &[
+    "crates/plane/e2b/src/interpreter/prism_interpreter",
+    "examples/stack/app",
+    "test/e2e/tests/services",
+];
 
 /// Runs the tree checks, rustfmt and clippy.
 pub fn lints(session: &Session<'_>) -> Result<Outcome> {

@@ -6,6 +6,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 
 use prism_runtime::RuntimeError;
 use prism_types::Endpoint;
+use prism_types::file_session::{SessionKind, frame};
 use prism_vm_protocol::guest::{FileRequest, GuestSetup, Reply, Request, Response};
 
 use super::fixture::Guest;
@@ -16,6 +17,7 @@ fn files_and_channels_behave_as_in_a_sandbox() {
     a_written_file_is_read_back(&guest);
     an_archive_is_packed_and_unpacked(&guest);
     a_failed_transfer_reports_its_error(&guest);
+    a_file_session_writes_and_moves_a_file(&guest);
     ports_are_forwarded_with_half_closes(&guest);
     writes_keep_to_the_disk_size(&guest);
     a_request_too_large_for_the_memory_is_refused(&guest);
@@ -52,6 +54,22 @@ fn an_archive_is_packed_and_unpacked(guest: &Guest) {
     drop(to);
     assert_eq!(((pack.outcome)(), (unpack.outcome)()), (Ok(()), Ok(())));
     guest.sh("cmp busybox /bin/busybox && rm busybox");
+}
+
+fn a_file_session_writes_and_moves_a_file(guest: &Guest) {
+    let session = guest.channel(Endpoint::Files(SessionKind::Write)).unwrap();
+    let mut socket = UnixStream::from(session.socket);
+    for payload in [
+        r#"{"user": "root", "path": "/work/old", "action": {"write": {"attributes": {}}}}"#,
+        "contents",
+        "",
+        r#"{"user": "root", "path": "/work/old", "action": {"move": {"to": "/work/new"}}}"#,
+    ] {
+        socket.write_all(&frame(payload.as_bytes())).unwrap();
+    }
+    socket.shutdown(Shutdown::Write).unwrap();
+    assert_eq!((session.outcome)(), Ok(()));
+    guest.sh("grep -qx contents new && rm new");
 }
 
 fn a_failed_transfer_reports_its_error(guest: &Guest) {

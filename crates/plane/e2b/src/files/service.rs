@@ -1,6 +1,6 @@
 //! The unary methods of the filesystem service.
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use prism_types::file_session::{FileAction, FileReply};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::entry;
 use super::session::{ReplyReader, check_path, unexpected};
 use crate::auth::Sandbox;
-use crate::connect::{self, Code, ConnectError, ConnectResult, Unary};
+use crate::connect::{self, ConnectResult, Unary};
 use crate::error::Error;
 
 #[derive(Default, Deserialize)]
@@ -110,12 +110,8 @@ async fn entry_of(
     action: FileAction,
 ) -> ConnectResult<Unary<Value>> {
     let mut reader = ReplyReader::call(sandbox, connect::user(headers)?, path, action).await?;
-    match reader.entry().await {
-        Err(error) if error.status == StatusCode::CONFLICT => {
-            Err(ConnectError::new(Code::AlreadyExists, error.message))
-        }
-        info => Ok(Unary(json!({"entry": entry::to_json(&info?)}))),
-    }
+    let info = reader.entry().await?;
+    Ok(Unary(json!({"entry": entry::to_json(&info)})))
 }
 
 /// An empty path means the home directory, which a missing field must not move or remove.

@@ -6,7 +6,7 @@ use axum::body::{Body, BodyDataStream};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
 use bytes::{Buf, Bytes, BytesMut};
-use futures::StreamExt;
+use futures::stream::{Fuse, StreamExt};
 use prism_api::{ChannelTaken, ChannelView};
 use prism_types::LOGIN_USER;
 use prism_types::file_session::{
@@ -107,14 +107,14 @@ impl FileChannel {
         }
     }
 
-    async fn read(&self, query: &[(&str, &str)]) -> Result<BodyDataStream> {
+    async fn read(&self, query: &[(&str, &str)]) -> Result<Fuse<BodyDataStream>> {
         match self
             .sandbox
             .api
             .send(request(Method::GET, &self.path(), query), Body::empty())
             .await
         {
-            Ok(response) => Ok(response.into_body().into_data_stream()),
+            Ok(response) => Ok(response.into_body().into_data_stream().fuse()),
             Err(error) => Err(self.interrupted(error).await),
         }
     }
@@ -135,7 +135,7 @@ impl FileChannel {
 
 pub(super) struct ReplyReader {
     channel: FileChannel,
-    stream: Option<BodyDataStream>,
+    stream: Option<Fuse<BodyDataStream>>,
     buffer: BytesMut,
     received: usize,
 }

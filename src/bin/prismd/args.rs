@@ -124,6 +124,8 @@ pub(crate) struct Args {
     #[arg(long, global = true, env = "PRISM_PUBLIC_URL", value_name = "URL")]
     #[arg(help_heading = help::API)]
     pub(crate) public_url: Option<String>,
+    #[command(flatten)]
+    pub(crate) e2b: crate::e2b::E2bArgs,
     /// Allow unsandboxed tasks (`isolation: none`) and host directory mounts (`volumes`) for tokens with that permission
     #[arg(long, global = true, env = "PRISM_ALLOW_PLAIN")]
     #[arg(help_heading = help::TASKS)]

@@ -10,6 +10,7 @@ mod args;
 mod caveats;
 mod container_init;
 mod drivers;
+mod e2b;
 mod end;
 mod etcd;
 mod guests;
@@ -247,6 +248,7 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.tls = settings.tls.clone();
     config.grpc = settings.grpc;
     config.drivers = settings.drivers.clone();
+    config.e2b = settings.e2b.clone();
     config.guests = settings.guests.clone();
     config.services = settings.services.clone();
     config.history = settings.history.clone();

@@ -14,6 +14,7 @@ mod changes;
 mod cluster;
 mod counted_page;
 mod data;
+mod e2b_key;
 mod error;
 mod exec;
 mod files;
@@ -56,6 +57,7 @@ pub use data::{
     ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
     VaultSecretBody, VolumeCreate, VolumeView,
 };
+pub use e2b_key::E2bKey;
 pub use error::{ErrorBody, retry_after, status_of};
 pub use exec::{BULK_LINES, ExecBody, ExecEvent, ExecView, ExitView, SignalBody, TtySize};
 pub use files::{

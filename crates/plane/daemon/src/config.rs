@@ -60,6 +60,8 @@ pub struct NodeConfig {
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// The dashboard's address behind a proxy.
     pub public_url: Option<crate::PublicUrl>,
+    /// Settings of the E2B-compatible API.
+    pub e2b: crate::E2bConfig,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::OfferConfig,
     /// Settings of the built-in drivers.
@@ -128,6 +130,7 @@ impl NodeConfig {
             allow_plain: false,
             cors_origins: Vec::new(),
             public_url: None,
+            e2b: crate::E2bConfig::default(),
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
             guests: crate::GuestSettings::default(),

@@ -67,6 +67,7 @@ pub use prism_acme::AcmeSettings;
 pub use prism_control::ControlError;
 pub use prism_dashboard::PublicUrl;
 pub use prism_driver_docker::DockerConfig;
+pub use prism_e2b::{Config as E2bConfig, parse_domain as parse_e2b_domain};
 pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
 pub use prism_gateway::CorsOrigin;
 pub use prism_history::HistorySettings;

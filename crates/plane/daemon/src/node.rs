@@ -285,7 +285,12 @@ fn gateway_config(
     let _usually_missing = fs::remove_dir_all(&gateway.checkout_dir);
     gateway.cors_origins = config.cors_origins.clone();
     if !config.is_brief {
-        gateway.frontend = Some(prism_dashboard::frontend(config.public_url.clone()));
+        gateway
+            .frontends
+            .push(prism_e2b::frontend(config.e2b.clone()));
+        gateway
+            .frontends
+            .push(prism_dashboard::frontend(config.public_url.clone()));
     }
     gateway.secret_reader = crate::vault_secrets::reader(config)?;
     gateway.tls = config.api_tls;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, HttpBody, to_bytes};
 use axum::extract::FromRequestParts;
-use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use axum::http::request::{Builder, Parts};
-use axum::http::{HeaderValue, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use prism_gateway::ApiConnection;
@@ -67,6 +67,15 @@ impl Api {
         if let Some(value) = &self.authorization {
             head = head.header(AUTHORIZATION, value);
         }
+        // A follower decides by these headers whether to buffer a body before forwarding it.
+        if head.headers_ref().is_some_and(|headers| {
+            !headers.contains_key(CONTENT_LENGTH) && !headers.contains_key(TRANSFER_ENCODING)
+        }) {
+            head = match body.size_hint().exact() {
+                Some(length) => head.header(CONTENT_LENGTH, length),
+                None => head.header(TRANSFER_ENCODING, "chunked"),
+            };
+        }
         let request = head
             .body(body)
             .map_err(|error| Error::invalid(format!("invalid request: {error}")))?;
@@ -95,9 +104,7 @@ impl Api {
         if json == b"null" {
             return self.send(head, Body::empty()).await;
         }
-        let head = head
-            .header(CONTENT_TYPE, "application/json")
-            .header(CONTENT_LENGTH, json.len());
+        let head = head.header(CONTENT_TYPE, "application/json");
         self.send(head, json.into()).await
     }
 
@@ -185,4 +192,25 @@ pub(crate) fn rfc3339(time: TimeMs) -> String {
         "{:.3}",
         jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX)
     )
+}
+
+pub(crate) fn parse_param<T: std::str::FromStr>(uri: &Uri, name: &str) -> Result<Option<T>> {
+    let value = query_param(uri, name).map(|text| text.parse()).transpose();
+    value.map_err(|_| Error::invalid(format!("query parameter {name} is invalid")))
+}
+
+/// The value of a header, unless it is empty or not ASCII.
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers
+        .get(name)?
+        .to_str()
+        .ok()
+        .filter(|value| !value.is_empty())
+}
+
+pub(crate) fn with_idempotency_key(head: Builder, key: Option<&str>) -> Builder {
+    match key {
+        Some(key) => head.header("idempotency-key", key),
+        None => head,
+    }
 }

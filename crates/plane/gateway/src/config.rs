@@ -137,8 +137,8 @@ pub struct GatewayConfig {
     pub idle_timeout: Duration,
     /// Pages of these origins may ask.
     pub cors_origins: Vec<crate::CorsOrigin>,
-    /// The dashboard, if this server has one.
-    pub frontend: Option<Arc<dyn crate::Frontend>>,
+    /// Other services on the API port, such as the dashboard. The first match serves a request.
+    pub frontends: Vec<Arc<dyn crate::Frontend>>,
     /// Bytes of disk that request bodies may take in all while they come in.
     pub spool_max: usize,
     /// Longest silence within a request body.
@@ -202,7 +202,7 @@ impl GatewayConfig {
             header_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(620),
             cors_origins: Vec::new(),
-            frontend: None,
+            frontends: Vec::new(),
             spool_max: 1 << 30,
             body_timeout: Duration::from_secs(60),
             write_timeout: Duration::from_secs(60),

@@ -28,6 +28,7 @@ use crate::leader_router::RouteTarget;
 use crate::logins::LoginSecret;
 use crate::query::Query;
 use crate::request_span;
+use crate::sandbox_credential::SandboxCredential;
 use crate::server::Peer;
 use crate::{answer, auth, body, connections, health, idempotency, leader_router, list, watch};
 
@@ -58,6 +59,7 @@ pub(crate) async fn run(
     let is_handed_on = entry.handed_on;
     if is_handed_on {
         LoginSecret::read_header(&mut request);
+        SandboxCredential::read_header(&mut request);
     }
     // Signs of life are for the server to give that the client has asked.
     let heartbeat = Heartbeat::of(
@@ -273,7 +275,7 @@ fn log_change(route: &Route, caller: &auth::Caller, parts: &request::Parts, requ
 async fn serve(
     app: &Arc<App>,
     route: Option<&'static Route>,
-    params: Params,
+    mut params: Params,
     mut request: Request<Body>,
     (request_id, from): (&str, &str),
 ) -> ApiResult<Response<Body>> {
@@ -287,7 +289,7 @@ async fn serve(
     let query = Query::parse(route, parts.uri.query());
     refuse_token_in_url(route, &parts)?;
     let in_url = Query::token(route, parts.uri.query());
-    let caller = caller(app, route, (&parts, in_url), client.as_ref()).await?;
+    let caller = caller(app, route, (&parts, in_url), client.as_ref(), &mut params).await?;
     let params = params.map_err(|why| ApiError::not_found(format!("invalid path: {why}")))?;
     let query = query?;
     let (body, room) = body::read(app, route, &parts.headers, body).await?;
@@ -361,9 +363,17 @@ async fn caller(
     route: &Route,
     (parts, in_url): (&request::Parts, Option<String>),
     client: Option<&Client>,
+    params: &mut Params,
 ) -> ApiResult<Option<auth::Caller>> {
     if matches!(route.access, Access::Open) {
         return Ok(None);
+    }
+    if let Some(credential) = parts.extensions.get::<SandboxCredential>() {
+        let (sandbox, caller) = credential.check(&app.control, route).await?;
+        for (_, id) in params.iter_mut().flatten().filter(|(name, _)| name == "id") {
+            *id = sandbox.to_string();
+        }
+        return Ok(Some(caller));
     }
     if let Some(login) = parts.extensions.get::<LoginSecret>() {
         return login.check(&app.control, route).await.map(Some);

@@ -228,7 +228,18 @@ impl AcceptedClient {
             answered(response, taken.clone(), patience.clone(), version)
         });
         let http = http(&self.gateway.router.common.config);
-        let connection = watcher.watch(http.serve_connection(stream, service));
+        let connection = async {
+            // hyper-util cannot watch a connection with upgrades, but shutdown waits for the watcher's drop.
+            let _watcher = watcher;
+            let mut connection =
+                std::pin::pin!(http.serve_connection(stream, service).with_upgrades());
+            tokio::select! {
+                ended = connection.as_mut() => return ended,
+                () = self.gateway.shutdown.cancelled() => {}
+            }
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        };
         let is_mute = async {
             tokio::time::sleep(self.gateway.router.common.config.header_timeout).await;
             !asked.load(Ordering::Relaxed)

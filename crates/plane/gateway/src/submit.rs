@@ -227,6 +227,12 @@ async fn create_sandbox(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply
         &request.body
     };
     let mut spec = parse_sandbox_wire(body)?;
+    if !spec.annotations.is_empty()
+        && app.control.read(State::data_format).await == prism_state::DataFormat::Legacy
+    {
+        let message = "older servers cannot store annotations; upgrade all servers first";
+        return Err(ApiError::new(Reason::WrongState, message).retryable());
+    }
     let visibility = request.visibility();
     put_into(&visibility, &mut spec.namespace)?;
     let quota = |s: &State| {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Builder;
-use axum::http::{HeaderValue, Method, Request};
+use axum::http::{HeaderValue, Method};
 use prism_gateway::ApiConnection;
 use serde::de::DeserializeOwned;
 use tonic::Status;
@@ -93,13 +93,7 @@ impl ApiCaller {
 
 /// Omits empty parameters, which is how Protobuf represents unset strings.
 pub(crate) fn request(method: Method, path: &str, query: &[(&str, &str)]) -> Builder {
-    let query = url::form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(query.iter().filter(|(_, value)| !value.is_empty()))
-        .finish();
-    let separator = if query.is_empty() { "" } else { "?" };
-    Request::builder()
-        .method(method)
-        .uri(format!("{}{path}{separator}{query}", prism_api::PREFIX))
+    ApiConnection::request(method, path, query)
 }
 
 fn parse_timeout(text: &str) -> Option<Duration> {

@@ -47,6 +47,8 @@ pub(super) struct File {
     #[serde(flatten)]
     pub(super) drivers: crate::drivers::DriverArgs,
     #[serde(flatten)]
+    pub(super) e2b: crate::e2b::E2bArgs,
+    #[serde(flatten)]
     pub(super) guests: crate::guests::GuestArgs,
     #[serde(flatten)]
     pub(super) services: crate::services::ServiceArgs,
@@ -103,6 +105,7 @@ pub(super) fn known_keys() -> impl Iterator<Item = &'static str> {
         .chain(crate::services::FILE_KEYS)
         .chain(crate::history::FILE_KEYS)
         .chain(crate::guests::FILE_KEYS)
+        .chain(crate::e2b::FILE_KEYS)
 }
 
 /// The parser quotes the faulty line. A line with a URL is only numbered, because it may contain a password.

@@ -34,9 +34,9 @@ pub(crate) async fn create_link(app: &App, request: &ApiRequest) -> ApiResult<Re
     let path = format!("{LOGIN_PATH}?code={secret}");
     let public_url = app
         .config
-        .frontend
-        .as_ref()
-        .and_then(|frontend| frontend.public_url());
+        .frontends
+        .iter()
+        .find_map(|frontend| frontend.public_url());
     let url = public_url.map(|base| format!("{base}{path}"));
     answer::json(&LoginLink { path, url, expires })
 }

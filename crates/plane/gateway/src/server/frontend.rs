@@ -1,11 +1,11 @@
-//! Divides the API port between the API, its JSON index and a web frontend.
+//! Divides the API port between the API, its JSON index and the frontends.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::header::{ACCEPT, VARY};
+use axum::http::header::{ACCEPT, HOST, VARY};
 use axum::http::{HeaderValue, Method, Request, Response};
 use prism_api::{PREFIX, ROUTES};
 use prism_pki::VerifiedClient;
@@ -15,13 +15,20 @@ use serde_json::json;
 use super::api_connection::ApiConnection;
 use crate::{GatewayConfig, accept, answer, body};
 
-/// A web interface that is served on the API port.
+/// A service that shares the API port and is itself a client of the API.
 pub trait Frontend: std::fmt::Debug + Send + Sync {
     /// Whether a path belongs to the frontend instead of the API.
     fn handles(&self, path: &str) -> bool;
 
+    /// Whether all paths of a `Host` belong to the frontend.
+    fn handles_host(&self, _host: &str) -> bool {
+        false
+    }
+
     /// The configured address for browsers, without a trailing slash.
-    fn public_url(&self) -> Option<String>;
+    fn public_url(&self) -> Option<String> {
+        None
+    }
 
     /// Responds to a request. `api` has no credentials, and `tls` describes the listener.
     fn serve(
@@ -40,12 +47,25 @@ pub(super) fn route(
     request: Request<Body>,
 ) -> BoxFuture<'static, Response<Body>> {
     let path = request.uri().path();
-    let frontend = config
-        .frontend
-        .as_ref()
-        .filter(|frontend| frontend.handles(path));
+    let host = request
+        .headers()
+        .get(HOST)
+        .and_then(|host| host.to_str().ok());
+    let by_host = host.and_then(|host| {
+        config
+            .frontends
+            .iter()
+            .find(|frontend| frontend.handles_host(host))
+    });
+    let frontend = by_host.or_else(|| {
+        config
+            .frontends
+            .iter()
+            .find(|frontend| frontend.handles(path))
+    });
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
-    if path == "/" && is_read && (frontend.is_none() || prefers_json(&request)) {
+    if path == "/" && is_read && by_host.is_none() && (frontend.is_none() || prefers_json(&request))
+    {
         return Box::pin(std::future::ready(index(&config.version)));
     }
     let Some(frontend) = frontend.cloned() else {

@@ -13,6 +13,7 @@ mod full_disk;
 pub mod node_storage;
 mod pause;
 mod screen;
+mod sdk_env;
 mod snapshot;
 mod terminal;
 mod update;
@@ -149,6 +150,8 @@ pub enum SandboxCommand {
         #[arg(short, long)]
         follow: bool,
     },
+    /// Print the variables that point the E2B SDKs at this server, including your token
+    Env,
     /// Stop sandboxes and delete their files
     Rm {
         /// Full sandbox IDs or names
@@ -172,7 +175,7 @@ impl SandboxCommand {
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Create(_) => (None, true),
-            Self::Ls { .. } | Self::Cp(_) => (None, false),
+            Self::Ls { .. } | Self::Cp(_) | Self::Env => (None, false),
             Self::Usage { sandbox }
             | Self::Get { sandbox }
             | Self::Execs { sandbox, .. }
@@ -219,6 +222,7 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
             print_view(RawRequest::new(Op::SandboxGet).at(sandbox), server, out).await?
         }
         SandboxCommand::Exec(args) => return exec::run(args, server, out).await,
+        SandboxCommand::Env => sdk_env::run(server, out).await?,
         SandboxCommand::Cp(args) => cp::run(&args, server, out).await?,
         SandboxCommand::Snapshot(args) => snapshot::run(args, server, out).await?,
         SandboxCommand::Forward(args) => forward::run(&args, server, out).await?,

@@ -1,0 +1,54 @@
+//! Spells a token as an API key for the E2B SDKs, some of which accept only `e2b_` and hex digits.
+
+use prism_types::Name;
+
+/// A token, and the namespace to use it in.
+#[derive(Clone, PartialEq, Eq)]
+pub struct E2bKey {
+    /// The token's text.
+    pub token: String,
+    /// The namespace of new sandboxes and of lists.
+    pub namespace: Option<Name>,
+}
+
+impl std::fmt::Debug for E2bKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("E2bKey")
+    }
+}
+
+impl E2bKey {
+    /// Returns `e2b_` followed by `TOKEN[@NAMESPACE]` in hexadecimal.
+    pub fn encode(&self) -> String {
+        let suffix = self
+            .namespace
+            .as_ref()
+            .map_or_else(String::new, |name| format!("@{name}"));
+        let digits: String = self
+            .token
+            .bytes()
+            .chain(suffix.bytes())
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        format!("e2b_{digits}")
+    }
+
+    /// Reads an encoded key or a plain token. The token itself is not validated.
+    pub fn decode(key: &str) -> Option<Self> {
+        let Some(digits) = key.strip_prefix("e2b_") else {
+            return Some(Self {
+                token: key.to_owned(),
+                namespace: None,
+            });
+        };
+        let bytes = (0..digits.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
+        let text = String::from_utf8(bytes.collect::<Option<_>>()?).ok()?;
+        let mut parts = text.splitn(2, '@');
+        Some(Self {
+            token: parts.next()?.to_owned(),
+            namespace: parts.next().map(str::parse).transpose().ok()?,
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Snapshots and forks.
+
+use axum::body::Body;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::Response;
+use futures::future::join_all;
+use prism_api::{SandboxForks, SnapshotView};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::create::await_running;
+use super::lookup::ActiveSandbox;
+use super::seconds::Seconds;
+use super::{Settings, view};
+use crate::context::{header, json_response, read_json, request, with_idempotency_key};
+use crate::error::Result;
+use crate::templates::{self, Template};
+
+#[derive(Debug, Deserialize)]
+struct ForkRequest {
+    timeout: Option<Seconds>,
+    count: Option<u32>,
+}
+
+#[derive(Debug, Deserialize)]
+struct SnapshotRequest {
+    name: Option<String>,
+    memory: Option<bool>,
+}
+
+pub(super) async fn fork(
+    source: ActiveSandbox,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let ForkRequest { timeout, count } = read_json(body).await?;
+    let (timeout, count) = (
+        timeout.unwrap_or_default().native(),
+        count.unwrap_or(1).to_string(),
+    );
+    let head = request(
+        Method::POST,
+        &source.path("/fork"),
+        &[("count", &count), ("timeout", &timeout)],
+    );
+    let head = with_idempotency_key(head, header(&headers, "idempotency-key"));
+    let account = &source.account;
+    let forks: SandboxForks = account.api.call(head, &()).await?;
+    let copies = join_all(
+        forks
+            .items
+            .into_iter()
+            .map(|copy| await_running(account, copy)),
+    )
+    .await;
+    let results = copies.into_iter().map(|copy| match copy {
+        Ok(copy) => json!({"sandbox": view::connection(account, &copy)}),
+        Err(error) => json!({"error": {"code": error.status.as_u16(), "message": error.message}}),
+    });
+    Ok(json_response(StatusCode::CREATED, &Vec::from_iter(results)))
+}
+
+pub(super) async fn snapshot(
+    source: ActiveSandbox,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let SnapshotRequest { name, memory } = read_json(body).await?;
+    let (account, mut template) = (&source.account, source_template(&source).await?);
+    let memory = memory.unwrap_or(source.view.guest.is_some()).to_string();
+    let head = request(
+        Method::POST,
+        &source.path("/snapshots"),
+        &[("memory", &memory)],
+    );
+    let head = with_idempotency_key(head, header(&headers, "idempotency-key"));
+    let snapshot: SnapshotView = account.api.call(head, &()).await?;
+    template.snapshot = Some(snapshot.id);
+    let info = templates::register_snapshot(
+        account,
+        name.as_deref(),
+        &source.view.id.to_string(),
+        template,
+    )
+    .await?;
+    Ok(json_response(StatusCode::CREATED, &info))
+}
+
+/// The settings for sandboxes that start from a snapshot of `source`.
+async fn source_template(source: &ActiveSandbox) -> Result<Template> {
+    let settings = Settings::of(&source.view).unwrap_or_default();
+    // The native API does not reveal a sandbox's environment, which often holds secrets.
+    let original = match templates::resolve(&source.account, &settings.template).await {
+        Err(error) if error.status.is_client_error() => Template::default(),
+        other => other?,
+    };
+    let (cpus, memory) = view::size(&source.view);
+    Ok(Template {
+        cpu_count: u32::try_from(cpus).ok(),
+        memory_mb: Some(memory),
+        env: original.env,
+        user: settings.user,
+        workdir: settings.workdir,
+        ..Template::default()
+    })
+}

@@ -1,0 +1,168 @@
+//! Creates sandboxes.
+
+use axum::body::Body;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::Response;
+use prism_api::SandboxView;
+use prism_types::{InstanceState, Labels};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::network::{NetworkConfig, refuse_set};
+use super::seconds::Seconds;
+use super::{Settings, end_cause, view};
+use crate::auth::Account;
+use crate::context::{header, json_response, read_json, request, with_idempotency_key};
+use crate::error::{Error, Result};
+use crate::templates::{self, Template};
+
+const DEFAULT_CPUS: u32 = 1;
+const DEFAULT_MEMORY_MIB: u64 = 512;
+/// With the native API's own 10 seconds, this stays below the SDKs' request timeout.
+const START_WAIT: &str = "40s";
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NewSandbox {
+    #[serde(rename = "templateID")]
+    template_id: String,
+    timeout: Option<Seconds>,
+    cpu_count: Option<u32>,
+    #[serde(rename = "memoryMB")]
+    memory_mb: Option<u64>,
+    auto_pause: Option<bool>,
+    auto_pause_memory: Option<bool>,
+    auto_resume: Option<AutoResume>,
+    paused_retention_seconds: Option<Seconds>,
+    #[serde(rename = "allow_internet_access")]
+    allow_internet_access: Option<bool>,
+    network: Option<NetworkConfig>,
+    metadata: Option<Labels>,
+    env_vars: Option<Labels>,
+    #[serde(flatten)]
+    other: Value,
+}
+
+#[derive(Debug, Deserialize)]
+struct AutoResume {
+    enabled: bool,
+}
+
+impl NewSandbox {
+    fn into_spec(self, account: &Account, mut template: Template) -> Result<Value> {
+        template.cpu_count = self.cpu_count.or(template.cpu_count);
+        template.memory_mb = self.memory_mb.or(template.memory_mb);
+        template.env.extend(self.env_vars.unwrap_or_default());
+        let network = self.network.unwrap_or_default();
+        let mut spec = native_spec(account, &template);
+        spec["timeout"] = self.timeout.unwrap_or_default().native().into();
+        spec["network"] = network.egress_rules(self.allow_internet_access)?.into();
+        spec["pause"] = json!({
+            "on_timeout": self.auto_pause.unwrap_or(false),
+            "wake": self.auto_resume.is_some_and(|resume| resume.enabled),
+            "retention": self.paused_retention_seconds.map(Seconds::native),
+        });
+        let settings = Settings {
+            template: template.id,
+            alias: template.alias,
+            metadata: self.metadata.unwrap_or_default(),
+            user: template.user,
+            workdir: template.workdir,
+            public_ports: network.allow_public_traffic.unwrap_or(true),
+            mask_request_host: network.mask_request_host,
+        };
+        spec["annotations"] = settings.annotations();
+        Ok(spec)
+    }
+}
+
+pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> Result<Response> {
+    let new: NewSandbox = read_json(body).await?;
+    refuse_set(&new.other, &["mcp", "iam", "volumeMounts"])?;
+    super::lifecycle::require_memory(new.auto_pause_memory)?;
+    let template = templates::resolve(&account, &new.template_id).await?;
+    let spec = new.into_spec(&account, template.clone())?;
+    let sandbox = launch(&account, &spec, header(&headers, "idempotency-key")).await?;
+    if let Err(error) = templates::start(&account, &template, sandbox.id).await {
+        discard(&account, &sandbox).await;
+        return Err(error);
+    }
+    Ok(json_response(
+        StatusCode::CREATED,
+        &view::connection(&account, &sandbox),
+    ))
+}
+
+/// The native request for a sandbox of `template`, with this API's defaults.
+pub(crate) fn native_spec(account: &Account, template: &Template) -> Value {
+    json!({
+        "namespace": account.namespace,
+        "image": template.image,
+        "snapshot": template.snapshot,
+        "isolation": account.config.microvm.then_some("microvm"),
+        "user": template.user,
+        "workdir": template.workdir,
+        "env": template.env,
+        "network": ["internet"],
+        "resources": {
+            "cpu": template.cpu_count.unwrap_or(DEFAULT_CPUS),
+            "memory": format!("{}Mi", template.memory_mb.unwrap_or(DEFAULT_MEMORY_MIB)),
+        },
+    })
+}
+
+/// Creates a native sandbox and waits until it runs.
+pub(crate) async fn launch(
+    account: &Account,
+    spec: &Value,
+    key: Option<&str>,
+) -> Result<SandboxView> {
+    let head = with_idempotency_key(request(Method::POST, "/sandboxes", &[]), key);
+    await_running(account, account.api.call(head, spec).await?).await
+}
+
+/// Removes a sandbox that does not start, because the client never learns its ID.
+pub(super) async fn await_running(
+    account: &Account,
+    mut sandbox: SandboxView,
+) -> Result<SandboxView> {
+    if matches!(
+        sandbox.status,
+        InstanceState::Pending | InstanceState::Starting
+    ) {
+        sandbox = account
+            .api
+            .get(
+                &format!("/sandboxes/{}", sandbox.id),
+                &[("wait", START_WAIT)],
+            )
+            .await?;
+    }
+    if sandbox.status == InstanceState::Running {
+        return Ok(sandbox);
+    }
+    discard(account, &sandbox).await;
+    if let Some(cause) = end_cause(&sandbox) {
+        return Err(Error::internal(format!(
+            "the sandbox did not start: {cause}"
+        )));
+    }
+    let cause = sandbox
+        .message
+        .as_deref()
+        .unwrap_or("its node is still preparing it");
+    Err(Error::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!("the sandbox did not start in time: {cause}"),
+    ))
+}
+
+async fn discard(account: &Account, sandbox: &SandboxView) {
+    if let Err(error) = account
+        .api
+        .delete(&format!("/sandboxes/{}", sandbox.id), &[])
+        .await
+    {
+        tracing::debug!(sandbox = %sandbox.id, %error, "cannot remove a sandbox that did not start");
+    }
+}

@@ -1,0 +1,138 @@
+//! Connects to, pauses, resumes and kills sandboxes, and changes their lifetimes.
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use prism_types::TimeMs;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::lookup::ActiveSandbox;
+use super::seconds::Seconds;
+use super::view;
+use crate::context::{json_response, read_json};
+use crate::error::{Error, Result};
+
+/// The fields of all requests in this module.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct LifecycleRequest {
+    #[serde(alias = "duration")]
+    timeout: Option<Seconds>,
+    memory: Option<bool>,
+    cpu_count: Option<u64>,
+    #[serde(rename = "memoryMB")]
+    memory_mb: Option<u64>,
+    paused_retention_seconds: Option<Seconds>,
+}
+
+pub(super) fn require_memory(memory: Option<bool>) -> Result<()> {
+    match memory {
+        Some(false) => Err(Error::unsupported(
+            "a pause that discards memory; take a snapshot and create a sandbox from it",
+        )),
+        _ => Ok(()),
+    }
+}
+
+pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Response> {
+    let request: LifecycleRequest = read_json(body).await?;
+    let (cpus, memory) = view::size(&sandbox.view);
+    if (
+        request.cpu_count.unwrap_or(cpus),
+        request.memory_mb.unwrap_or(memory),
+    ) != (cpus, memory)
+    {
+        return Err(Error::unsupported(
+            "resizing a sandbox; take a snapshot and create a sandbox from it",
+        ));
+    }
+    let lifetime = request.timeout.unwrap_or_default();
+    let status = if sandbox.view.paused {
+        require_memory(request.memory)?;
+        // In this order, the rest of the old lifetime cannot run out between the two requests.
+        set_lifetime(&sandbox, lifetime).await?;
+        sandbox.post("/resume", Value::Null).await?;
+        StatusCode::CREATED
+    } else {
+        extend_lifetime(&sandbox, lifetime).await?;
+        StatusCode::OK
+    };
+    Ok(json_response(
+        status,
+        &view::connection(&sandbox.account, &sandbox.view),
+    ))
+}
+
+pub(super) async fn resume(sandbox: ActiveSandbox, body: Body) -> Result<Response> {
+    if !sandbox.view.paused {
+        return Err(Error::conflict(format!(
+            "sandbox {} is already running",
+            sandbox.view.id
+        )));
+    }
+    connect(sandbox, body).await
+}
+
+pub(super) async fn pause(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
+    require_memory(read_json::<LifecycleRequest>(body).await?.memory)?;
+    if sandbox.view.paused {
+        return Err(Error::conflict(format!(
+            "sandbox {} is already paused",
+            sandbox.view.id
+        )));
+    }
+    match sandbox.post("/pause", Value::Null).await {
+        // The SDKs take every 409 to mean "already paused".
+        Err(error) if error.status == StatusCode::CONFLICT => Err(Error::invalid(error.message)),
+        other => other.map(|_| StatusCode::NO_CONTENT),
+    }
+}
+
+pub(super) async fn kill(sandbox: ActiveSandbox) -> Result<StatusCode> {
+    sandbox.account.api.delete(&sandbox.path(""), &[]).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn timeout(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
+    let request: LifecycleRequest = read_json(body).await?;
+    let lifetime = request
+        .timeout
+        .ok_or_else(|| Error::invalid("the field `timeout` is missing"))?;
+    set_lifetime(&sandbox, lifetime).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn refresh(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
+    let request: LifecycleRequest = read_json(body).await?;
+    extend_lifetime(&sandbox, request.timeout.unwrap_or_default()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn retention(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
+    let request: LifecycleRequest = read_json(body).await?;
+    let retention = request
+        .paused_retention_seconds
+        .map_or_else(|| "0".to_owned(), Seconds::native);
+    sandbox.patch(json!({"pause_retention": retention})).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn set_lifetime(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<()> {
+    sandbox
+        .post("/timeout", json!({"timeout": lifetime.native()}))
+        .await
+        .map(drop)
+}
+
+async fn extend_lifetime(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<()> {
+    let now = TimeMs(jiff::Timestamp::now().as_millisecond().unsigned_abs());
+    if sandbox
+        .view
+        .expires
+        .is_some_and(|end| end < now.after(lifetime.0))
+    {
+        set_lifetime(sandbox, lifetime).await?;
+    }
+    Ok(())
+}

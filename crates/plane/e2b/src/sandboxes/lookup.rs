@@ -1,0 +1,74 @@
+//! Finds the sandbox in a request's path.
+
+use axum::extract::{FromRequestParts, Path};
+use axum::http::Method;
+use axum::http::request::Parts;
+use prism_api::SandboxView;
+use prism_types::{InstanceId, InstanceState};
+use serde_json::Value;
+
+use crate::auth::Account;
+use crate::context::{request, rfc3339};
+use crate::error::{Error, Result};
+
+/// A running or paused sandbox that the API key can see.
+#[derive(Debug)]
+pub(super) struct ActiveSandbox {
+    pub(super) account: Account,
+    pub(super) view: SandboxView,
+}
+
+impl ActiveSandbox {
+    pub(super) fn path(&self, rest: &str) -> String {
+        format!("/sandboxes/{}{rest}", self.view.id)
+    }
+
+    pub(super) async fn post(&self, action: &str, body: Value) -> Result<SandboxView> {
+        self.account.api.post(&self.path(action), &[], &body).await
+    }
+
+    pub(super) async fn patch(&self, body: Value) -> Result<SandboxView> {
+        self.account
+            .api
+            .call(request(Method::PATCH, &self.path(""), &[]), &body)
+            .await
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ActiveSandbox {
+    type Rejection = Error;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self> {
+        let account = Account::from_request_parts(parts, state).await?;
+        let Path(text) = Path::<String>::from_request_parts(parts, state)
+            .await
+            .map_err(|error| Error::invalid(error.body_text()))?;
+        // The native API would also match a name or part of an ID.
+        let id: InstanceId = text
+            .parse()
+            .map_err(|_| Error::not_found(format!("sandbox {text:.80} was not found")))?;
+        let view = account.api.get(&format!("/sandboxes/{id}"), &[]).await?;
+        match end_cause(&view) {
+            Some(cause) => Err(Error::not_found(format!(
+                "sandbox {id} was not found: {cause}"
+            ))),
+            None => Ok(Self { account, view }),
+        }
+    }
+}
+
+/// Why and when a sandbox ended, or `None` if it is active.
+pub(crate) fn end_cause(view: &SandboxView) -> Option<String> {
+    if !view.status.is_final() && view.status != InstanceState::Stopping {
+        return None;
+    }
+    let when = view.finished.map_or_else(
+        || "just now".to_owned(),
+        |time| format!("at {}", rfc3339(time)),
+    );
+    let why = view
+        .message
+        .as_deref()
+        .or(view.reason.map(|reason| reason.as_str()));
+    Some(format!("it ended {when} ({})", why.unwrap_or("stopped")))
+}

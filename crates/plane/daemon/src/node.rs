@@ -291,6 +291,11 @@ fn gateway_config(
         gateway
             .frontends
             .push(prism_dashboard::frontend(config.public_url.clone()));
+        let public_url = config.public_url.as_ref().map(ToString::to_string);
+        let names = [Some(name.clone()), config.advertise.clone(), public_url];
+        gateway
+            .frontends
+            .push(prism_mcp::frontend(names.into_iter().flatten()));
     }
     gateway.secret_reader = crate::vault_secrets::reader(config)?;
     gateway.tls = config.api_tls;

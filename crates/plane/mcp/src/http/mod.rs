@@ -40,10 +40,6 @@ impl Frontend for McpFrontend {
         matches!(path, "/mcp" | "/mcp/")
     }
 
-    fn public_url(&self) -> Option<String> {
-        None
-    }
-
     fn serve(
         &self,
         request: Request<Body>,

@@ -9,6 +9,7 @@ mod beside_parallel;
 mod beside_xargs;
 mod burst;
 mod dashboard;
+mod e2b_start;
 mod exhaustion;
 mod failover;
 mod fleet;
@@ -91,6 +92,11 @@ const BENCHES: &[Bench] = &[
         name: "dashboard",
         about: "page times and sizes with 5,000 nodes and 100,000 tasks; CPU cost of 20 change streams",
         run: dashboard::run,
+    },
+    Bench {
+        name: "e2b-start",
+        about: "create plus a first command through the E2B SDK, compared with `docker run`; 100 forks compared with 100 empty sandboxes",
+        run: e2b_start::run,
     },
     Bench {
         name: "exhaustion",

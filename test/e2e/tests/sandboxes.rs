@@ -1,11 +1,12 @@
 //! Tests sandbox isolation, commands, files, streams, snapshots and termination.
 //!
-//! `guests::sandboxes` compiles the same modules, except `density` and `settings`, for microVMs.
+//! `guests::sandboxes` compiles the same modules, except `density`, `forks` and `settings`, for microVMs.
 
 mod api;
 mod commands;
 mod copies;
 mod density;
+mod forks;
 mod kept;
 mod pauses;
 mod ports;

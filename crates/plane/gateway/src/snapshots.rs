@@ -171,10 +171,11 @@ fn may_leave(state: &State, holder: NodeId, image: &ImageRef) -> bool {
     let Some(holder) = state.node(holder).map(|node| node.record()) else {
         return false;
     };
-    // Nodes of older releases report no drivers, and cannot transfer snapshots.
+    // Nodes of older releases cannot transfer snapshots.
     let are_compatible = state.nodes().map(|node| node.record()).all(|node| {
         node.state == NodeState::Offline
-            || !node.offers.drivers.is_empty() && node.facts.arch == holder.facts.arch
+            || node.facts.data_format >= prism_types::DATA_FORMAT
+                && node.facts.arch == holder.facts.arch
     });
     // Another node may have loaded a different image under the same name.
     let is_loaded = *image != ImageRef::Host && image.digest().is_none();

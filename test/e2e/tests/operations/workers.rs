@@ -172,3 +172,13 @@ halt w1; start w1; works s1; same "$(cat w1/data/worker/unknown/*/upper/work/not
 touch -h -d '8 days ago' w1/data/worker/unknown/*; soon lacks '^s\.' ls w1/data/worker/scratch"#,
     );
 }
+
+#[test]
+fn a_snapshot_is_copied_to_the_node_that_needs_it_and_removed_from_both() {
+    run(r#"first; on s1 sandbox create --name box
+on s1 sandbox exec box -- sh -c 'head -c 5M /dev/urandom > f; sha256sum f > sum'; on s1 sandbox snapshot box --name base
+worker s1 w1; on s1 node cordon s1
+on s1 sandbox create --snapshot base --name twin; on s1 sandbox exec twin -- sha256sum -c sum
+says zst ls w1/data/worker/snapshots
+on s1 sandbox snapshot rm base; soon lacks zst ls {s1,w1}/data/worker/snapshots"#);
+}

@@ -4,8 +4,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use prism_image::ArchiveViolation;
 use prism_image::snapshot::{copy_layer, copy_up, flatten_layers, layer_version};
 use prism_runtime::{Image, LayerOp, LayerReport, RuntimeError, UPPER_DIR};
+use prism_types::Bytes;
 
 use super::FileOutcome;
 
@@ -15,9 +17,10 @@ const LAUNCH_PATHS: &[&str] = &["etc", "etc/hosts", "tmp", "work", "run"];
 pub(super) fn run(op: &LayerOp) -> Result<FileOutcome, RuntimeError> {
     carry_out(op).map(FileOutcome::Layer).map_err(|e| {
         let message = format!("cannot copy the sandbox's files: {e}");
-        match e.raw_os_error() {
-            Some(_) => RuntimeError::Unavailable(message),
-            None => RuntimeError::Invalid(message),
+match e.get_ref().and_then(|cause| cause.downcast_ref::<ArchiveViolation>()) {
+Some(ArchiveViolation::TooManyBytes { max }) => RuntimeError::Invalid(format!("the sandbox's own and inherited files exceed its disk limit of {}; delete some files", Bytes(*max))),
+None | Some(ArchiveViolation::DiskFull { .. }) => RuntimeError::Unavailable(message),
+Some(_) => RuntimeError::Invalid(message),
         }
     })
 }

@@ -119,7 +119,7 @@ pub enum SandboxCommand {
     Pause(pause::PauseArgs),
     /// Resume paused sandboxes
     Resume(pause::PauseArgs),
-    /// Copy a microVM sandbox with its running processes
+    /// Copy a sandbox's files, or a microVM with its processes
     Fork(fork::ForkArgs),
     /// Change a sandbox's network rules or pause retention
     Update(update::UpdateArgs),

@@ -69,7 +69,7 @@ def test_variables_apply_to_one_cell(sandbox, language, code):
     [
         ("python", "kept = 7; print(0)\nwhile True: pass", "print(kept)"),
         ("js", "let kept = 7; console.log(0); for (;;);", "console.log(kept)"),
-        ("bash", "declare kept=7; echo; while :; do sleep 1; done", "echo $kept"),
+        ("bash", "declare kept=7; f() { echo; sleep 99; }; f; kept=8", "echo $kept"),
     ],
 )
 def test_a_disconnect_interrupts_the_cell_and_keeps_variables(sandbox, language, endless, read):
@@ -85,6 +85,10 @@ def test_javascript_imports_and_awaits(sandbox):
     code = "import { basename as base } from 'path'\nconst text = `\nimport 'x'`;\n[await base('/a/b'), text]"
     for _ in range(2):
         assert sandbox.run_code(code, language="js").results[0].json == ["b", "\nimport 'x'"]
+
+
+def test_javascript_imports_dynamically(sandbox):
+    assert sandbox.run_code("(await import('path')).sep + ' import(x)'", language="js").text == "/ import(x)"
 
 
 def test_a_context_can_be_restarted_and_removed(sandbox):

@@ -3,6 +3,8 @@
 eval "exec 1000<&$1- 1001>&$2-"
 set --
 shopt -s expand_aliases
+# After an interrupt, this runs before each command and leaves one function after another.
+_prism_unwind='[[ -z ${BASH_SOURCE-} ]] || return 130'
 trap : INT
 
 while printf '{"type":"idle"}\n' >&1001 && IFS= read -r -d '' -u 1000 _prism_code; do
@@ -15,10 +17,10 @@ while printf '{"type":"idle"}\n' >&1001 && IFS= read -r -d '' -u 1000 _prism_cod
     done
 
     # Sourcing keeps declarations global and lets the trap leave the cell. The loop contains a stray `break`.
-    trap 'return 130 2>/dev/null' INT
+    trap 'trap "$_prism_unwind" DEBUG; eval "$_prism_unwind"' INT
     for _ in once; do source /dev/fd/1002 1002<<<"$_prism_code"; done
-    _prism_status=$?
-    set +exv
+    { _prism_status=$?; set +exv; } 2>/dev/null
+    trap - DEBUG
     trap : INT
 
     eval "$_prism_restore"

@@ -61,6 +61,8 @@ class Kernel:
         self.idle.clear()
         if self.exit_cause:
             self.idle.set()
+            return
+        self.last_stderr = ""
         # A busy kernel may not read, and the caller must stay free to interrupt it.
         threading.Thread(target=self._write, args=(cell,), daemon=True).start()
 

@@ -10,7 +10,7 @@ const vm = require("vm");
 
 const [language, cells, events] = process.argv.splice(1);
 const session = new inspector.Session();
-const bridge = { import: (name) => import(name) };
+const bridge = { import: (name, options) => import(name, options) };
 const staticImport = /^[ \t]*import\s*(?:([\w$\s,{}*]+?)\s*from\s*)?("[^"\n]+"|'[^'\n]+')/gm;
 let interrupt = () => {};
 
@@ -58,7 +58,16 @@ function rewriteImports(code) {
     done = before + declarations.map((pattern) => `const ${pattern} = ${load};`).join("");
     position = match.index + match[0].length;
   }
-  return done + code.slice(position);
+  return rewriteDynamicImports(done + code.slice(position));
+}
+
+// Code that the inspector evaluates has no module loader of its own.
+function rewriteDynamicImports(code) {
+  return code.replace(/(?<![\w$.])import(?=\s*\()/g, (keyword, index) => {
+    const accepts = (text) => parses(code.slice(0, index) + text + code.slice(index + keyword.length));
+    // Only strings and comments accept the invalid token.
+    return accepts("__prism.import") && !accepts("@") ? "__prism.import" : keyword;
+  });
 }
 
 // Converts the inspector's description of a value to the value itself.

@@ -10,12 +10,11 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use axum::routing::{delete, get, post};
 
+use crate::address::INTERPRETER_PORT as PORT;
 use crate::auth::Sandbox;
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::ports::{self, Pool};
-
-const PORT: u16 = 49999;
 
 /// Marks the interpreter's exec, which the list of commands omits.
 pub(crate) const TAG: &str = "prism-interpreter";

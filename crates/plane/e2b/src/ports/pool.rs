@@ -51,7 +51,10 @@ impl Pool {
     /// Returns `None` if nothing listens on the port.
     pub(crate) async fn connect(&self, sandbox: &Sandbox, port: u16) -> Result<Option<Connection>> {
         let pool = self.of(&sandbox.id);
-        if let Some(sender) = pool.take_idle(port) {
+        // Only a new connection wakes a paused sandbox.
+        if sandbox.view.paused_at.is_none()
+            && let Some(sender) = pool.take_idle(port)
+        {
             return Ok(Some(Connection { pool, port, sender }));
         }
         // Idle connections to other ports release their permits within this time.

@@ -125,6 +125,19 @@ impl Api {
         self.call(request(Method::POST, path, query), body).await
     }
 
+    /// Writes all of `data` to the channel at `path`.
+    pub(crate) async fn write_channel(&self, path: &str, mut data: bytes::Bytes) -> Result<()> {
+        while !data.is_empty() {
+            let head = request(Method::POST, path, &[])
+                .header(CONTENT_TYPE, "application/octet-stream")
+                .header(CONTENT_LENGTH, data.len());
+            let taken: prism_api::ChannelTaken =
+                decode(self.send(head, data.clone().into()).await?).await?;
+            data = data.slice(data.len().min(taken.bytes as usize)..);
+        }
+        Ok(())
+    }
+
     pub(crate) async fn delete(&self, path: &str, query: &[(&str, &str)]) -> Result<()> {
         self.send(request(Method::DELETE, path, query), Body::empty())
             .await

@@ -10,6 +10,8 @@ mod upload;
 mod upload_body;
 mod watch;
 
+pub(crate) use upload_body::UploadBody;
+
 use axum::Router;
 use axum::routing::{get, post};
 

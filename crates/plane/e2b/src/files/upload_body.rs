@@ -17,7 +17,7 @@ pub(super) const CHUNK_BYTES: usize = 256 << 10;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) struct UploadBody {
+pub(crate) struct UploadBody {
     stream: futures::stream::Fuse<BodyDataStream>,
     pending: Bytes,
     gzip: Option<MultiGzDecoder<Vec<u8>>>,
@@ -37,8 +37,19 @@ impl UploadBody {
         })
     }
 
+    /// For clients that compress without a `Content-Encoding`. Text never starts with gzip's first byte.
+    pub(crate) async fn detect_gzip(body: Body) -> Result<Self> {
+        let mut upload = Self::new(&HeaderMap::new(), body)?;
+        let first = upload.chunk().await?.unwrap_or_default();
+        upload.gzip = first
+            .starts_with(&[0x1f])
+            .then(|| MultiGzDecoder::new(Vec::new()));
+        upload.pending = [first, std::mem::take(&mut upload.pending)].concat().into();
+        Ok(upload)
+    }
+
     /// A chunk can be empty.
-    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>> {
+    pub(crate) async fn chunk(&mut self) -> Result<Option<Bytes>> {
         while self.pending.is_empty() {
             let next = timeout(IDLE_TIMEOUT, self.stream.next())
                 .await
@@ -71,7 +82,7 @@ impl UploadBody {
     }
 
     /// Many clients read the response only after they have sent the whole body.
-    pub(super) async fn discard(mut self) {
+    pub(crate) async fn discard(mut self) {
         let rest = async { while let Some(Ok(_)) = self.stream.next().await {} };
         let _still_sending = timeout(DISCARD_TIMEOUT, rest).await;
     }

@@ -16,8 +16,8 @@ use crate::context::{header, json_response, read_json, request, with_idempotency
 use crate::error::{Error, Result};
 use crate::templates::{self, Template};
 
-const DEFAULT_CPUS: u32 = 1;
-const DEFAULT_MEMORY_MIB: u64 = 512;
+pub(crate) const DEFAULT_CPUS: u32 = 1;
+pub(crate) const DEFAULT_MEMORY_MIB: u64 = 512;
 /// With the native API's own 10 seconds, this stays below the SDKs' request timeout.
 const START_WAIT: &str = "40s";
 
@@ -122,7 +122,7 @@ pub(crate) async fn launch(
 }
 
 /// Removes a sandbox that does not start, because the client never learns its ID.
-pub(super) async fn await_running(
+pub(crate) async fn await_running(
     account: &Account,
     mut sandbox: SandboxView,
 ) -> Result<SandboxView> {

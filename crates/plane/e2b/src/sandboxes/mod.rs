@@ -13,9 +13,10 @@ mod view;
 use axum::Router;
 use axum::routing::{get, post, put};
 
-pub(crate) use create::{launch, native_spec};
+pub(crate) use create::{DEFAULT_CPUS, DEFAULT_MEMORY_MIB, await_running, launch, native_spec};
 pub(crate) use lookup::end_cause;
 pub(crate) use settings::Settings;
+pub(crate) use view::ENVD_VERSION;
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -14,7 +14,7 @@ use crate::context::{json_response, parse_param, rfc3339};
 use crate::error::Result;
 
 /// The SDKs enable features by this version of E2B's guest daemon.
-const ENVD_VERSION: &str = "0.6.13";
+pub(crate) const ENVD_VERSION: &str = "0.6.13";
 /// The disk limit of a sandbox that sets none.
 const DEFAULT_DISK_BYTES: u64 = 10 << 30;
 /// Clients compute the `end` of a metrics query before the reading is taken.

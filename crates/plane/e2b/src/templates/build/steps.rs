@@ -1,0 +1,171 @@
+//! Applies build steps to a sandbox.
+
+use prism_api::ExecBody;
+
+use super::log::BuildLog;
+use super::plan::{CopyStep, Step};
+use crate::error::{Error, Result};
+use crate::templates::shell::{self, ShellCommand};
+use crate::templates::store::TemplateStore;
+use crate::templates::{Template, uploads};
+
+const HELPERS: &str = include_str!("steps.sh");
+/// Holds an upload in the build's sandbox until it is copied to its destination.
+const SCRATCH: &str = "/tmp/.prism-template-copy";
+const ENV_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(super) struct StepRunner<'a> {
+    pub(super) store: &'a TemplateStore,
+    pub(super) log: &'a BuildLog,
+    pub(super) sandbox: &'a str,
+    /// The settings after the steps so far.
+    pub(super) template: Template,
+}
+
+impl StepRunner<'_> {
+    pub(super) async fn apply(&mut self, step: &Step) -> Result<()> {
+        match step {
+            Step::Run { command, user } => {
+                let running = self.spawn(shell::command(command), user.as_deref()).await?;
+                running.wait(&|bytes| self.log.output(bytes)).await?;
+            }
+            Step::Copy(copy) => self.copy(copy).await?,
+            Step::Env(pairs) => self.set_env(pairs).await?,
+            Step::Workdir(path) => {
+                let (path, owner) = (
+                    self.absolute(path).await?,
+                    self.helper(None, &["identity"]).await?,
+                );
+                self.template.workdir = Some(
+                    self.helper(Some("root"), &["workdir", &path, &owner])
+                        .await?,
+                );
+            }
+            Step::User(name) => {
+                let name = self.expand(name).await?;
+                if self.helper(Some(&name), &["identity"]).await.is_err() {
+                    self.helper(Some("root"), &["add_user", &name]).await?;
+                }
+                self.template.user = Some(name);
+            }
+        }
+        Ok(())
+    }
+
+    /// As in a Dockerfile, all values of one step see the variables from before the step.
+    async fn set_env(&mut self, pairs: &[[String; 2]]) -> Result<()> {
+        let (mut env, mut bytes) = (self.template.env.clone(), 0);
+        for [name, value] in pairs {
+            let value = self.expand(value).await?;
+            bytes += name.len() + value.len() + 1;
+            if bytes > ENV_BYTES_MAX {
+                return Err(Error::invalid(format!(
+                    "the variables exceed {ENV_BYTES_MAX} bytes"
+                )));
+            }
+            env.insert(name.clone(), value);
+        }
+        self.template.env = env;
+        // Reports invalid variables at this step instead of the next.
+        self.helper(None, &[":"]).await.map(drop)
+    }
+
+    async fn copy(&self, copy: &CopyStep) -> Result<()> {
+        let destination = self.absolute(&copy.destination).await?;
+        let user = match &copy.owner {
+            Some(name) => Some(self.expand(name).await?),
+            None => None,
+        };
+        let owner = self.helper(user.as_deref(), &["identity"]).await?;
+        uploads::deliver(self.store, &copy.hash, self.sandbox, SCRATCH).await?;
+        let (source, mode) = (
+            normalize(&copy.source),
+            copy.mode.as_deref().unwrap_or_default(),
+        );
+        self.helper(
+            Some("root"),
+            &["copy", SCRATCH, &source, &destination, &owner, mode],
+        )
+        .await
+        .map(drop)
+    }
+
+    async fn absolute(&self, path: &str) -> Result<String> {
+        match self.expand(path).await? {
+            path if path.starts_with('/') => Ok(path),
+            path => self.helper(None, &["absolute", &path]).await,
+        }
+    }
+
+    /// Expands variables in the sandbox, where the image's are set too.
+    async fn expand(&self, text: &str) -> Result<String> {
+        if !text.contains('$') {
+            return Ok(text.to_owned());
+        }
+        let body = shell::script(&format!("printf %s {}", double_quote(text)), &[]);
+        self.spawn(body, None).await?.wait(&|_| ()).await
+    }
+
+    /// Calls a function of `steps.sh` and returns its output.
+    async fn helper(&self, user: Option<&str>, args: &[&str]) -> Result<String> {
+        let mut body = shell::script(HELPERS, args);
+        // An earlier step may have removed the working directory.
+        body.cwd = (args.first() != Some(&"absolute")).then(|| "/".to_owned());
+        self.spawn(body, user).await?.wait(&|_| ()).await
+    }
+
+    async fn spawn(&self, mut body: ExecBody, user: Option<&str>) -> Result<ShellCommand<'_>> {
+        body.user = user.or(self.template.user.as_deref()).map(str::to_owned);
+        body.cwd = body.cwd.or_else(|| self.template.workdir.clone());
+        body.env = Some(self.template.env.clone());
+        ShellCommand::spawn(&self.store.account.api, self.sandbox, &body).await
+    }
+}
+
+/// Quotes `text` so that a shell expands its variables but runs no commands.
+fn double_quote(text: &str) -> String {
+    let mut quoted = String::from('"');
+    let mut chars = text.chars().peekable();
+    while let Some(current) = chars.next() {
+        let starts_name = chars
+            .peek()
+            .is_some_and(|next| next.is_ascii_alphabetic() || "_{".contains(*next));
+        if "\\\"`".contains(current) || (current == '$' && !starts_name) {
+            quoted.push('\\');
+        }
+        quoted.push(current);
+    }
+    quoted + "\""
+}
+
+/// Resolves `.` and `..` in a source path, as the SDKs do for the names in their archives.
+fn normalize(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            _ => parts.push(part),
+        }
+    }
+    parts.join("/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_variables_are_left_for_the_shell() {
+        assert_eq!(
+            double_quote(r#"$A ${B:-x} $(c) `d` "$$ \"#),
+            r#""$A ${B:-x} \$(c) \`d\` \"\$\$ \\""#
+        );
+    }
+
+    #[test]
+    fn a_source_stays_inside_its_upload() {
+        assert_eq!(normalize("./a/../../b/"), "b");
+    }
+}

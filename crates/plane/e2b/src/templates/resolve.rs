@@ -1,0 +1,70 @@
+//! Turns a template reference into the settings of a new sandbox.
+
+use std::collections::BTreeMap;
+
+use prism_types::Id;
+use serde::{Deserialize, Serialize};
+
+use super::reference::DEFAULT_TAG;
+use super::store::{TemplateStore, optional};
+use crate::auth::Account;
+use crate::error::Result;
+
+/// These use the host's `/usr` unless the operator maps them to images.
+const DEFAULT_TEMPLATES: [&str; 2] = ["base", "code-interpreter-v1"];
+
+/// The settings that a sandbox takes from its template.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Template {
+    #[serde(skip)]
+    pub(crate) id: String,
+    #[serde(skip)]
+    pub(crate) alias: Option<String>,
+    /// Without an image or snapshot, the sandbox uses the host's `/usr`.
+    pub(crate) image: Option<String>,
+    pub(crate) snapshot: Option<String>,
+    pub(crate) cpu_count: Option<u32>,
+    pub(crate) memory_mb: Option<u64>,
+    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) user: Option<String>,
+    pub(crate) workdir: Option<String>,
+    pub(crate) start_command: Option<String>,
+    pub(crate) ready_command: Option<String>,
+}
+
+/// Returns a template that the server defines for every namespace.
+pub(super) fn builtin(account: &Account, reference: &str) -> Option<Template> {
+    let name = match reference.split_once(':') {
+        Some((name, DEFAULT_TAG)) => name,
+        _ => reference,
+    };
+    let image = account.config.templates.get(name).cloned();
+    (image.is_some() || DEFAULT_TEMPLATES.contains(&name)).then(|| Template {
+        id: name.to_owned(),
+        alias: Some(name.to_owned()),
+        image,
+        ..Template::default()
+    })
+}
+
+/// Looks for a server-defined template, then a built one, then a native snapshot ID.
+pub(crate) async fn resolve(account: &Account, reference: &str) -> Result<Template> {
+    if let Some(template) = builtin(account, reference) {
+        return Ok(template);
+    }
+    let store = TemplateStore::new(account, reference)?;
+    match optional(store.load().await)? {
+        Some(document) => Ok(Template {
+            id: store.reference.id(),
+            alias: Some(document.name.clone()),
+            ..document.ready(store.reference.tag())?.template.clone()
+        }),
+        None if reference.parse::<Id>().is_ok() => Ok(Template {
+            id: reference.to_owned(),
+            snapshot: Some(reference.to_owned()),
+            ..Template::default()
+        }),
+        None => Err(store.not_found()),
+    }
+}

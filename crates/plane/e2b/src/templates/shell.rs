@@ -1,0 +1,94 @@
+//! Runs a template's commands in a sandbox.
+
+use axum::body::Body;
+use axum::http::Method;
+use futures::StreamExt;
+use prism_api::{ExecBody, ExecView};
+
+use crate::context::{Api, request};
+use crate::error::{Error, Result};
+
+/// E2B runs commands in a Bash login shell. Images without Bash get `sh`.
+const LOGIN_SHELL: &str =
+    r#"command -v bash >/dev/null && exec bash -l -c "$1"; exec /bin/sh -c "$1""#;
+const OUTPUT_MAX: usize = 64 << 10;
+const ERROR_OUTPUT_MAX: usize = 1500;
+
+/// Runs `text` with `sh`, passing `args` as positional parameters. Errors go to standard output.
+pub(super) fn script(text: &str, args: &[&str]) -> ExecBody {
+    let text = format!("exec 2>&1\n{text}");
+    let argv = ["/bin/sh", "-c", &text, "sh"]
+        .iter()
+        .chain(args)
+        .map(|arg| (*arg).to_owned())
+        .collect();
+    ExecBody {
+        login: Some(true),
+        ..ExecBody::new(argv)
+    }
+}
+
+/// Runs a client's command line.
+pub(super) fn command(line: &str) -> ExecBody {
+    script(LOGIN_SHELL, &[line])
+}
+
+/// A command that has been started.
+#[derive(Debug)]
+pub(super) struct ShellCommand<'a> {
+    api: &'a Api,
+    path: String,
+}
+
+impl<'a> ShellCommand<'a> {
+    pub(super) async fn spawn(api: &'a Api, sandbox: &str, body: &ExecBody) -> Result<Self> {
+        let exec: ExecView = api
+            .post(&format!("/sandboxes/{sandbox}/exec"), &[], body)
+            .await?;
+        Ok(Self {
+            api,
+            path: format!("/sandboxes/{sandbox}/execs/{}", exec.id),
+        })
+    }
+
+    /// Returns the end of the output, or an error that quotes it if the command fails.
+    pub(super) async fn wait(&self, on_output: &(dyn Fn(&[u8]) + Sync)) -> Result<String> {
+        let head = request(
+            Method::GET,
+            &format!("{}/output", self.path),
+            &[("follow", "true")],
+        );
+        let mut chunks = self
+            .api
+            .send(head, Body::empty())
+            .await?
+            .into_body()
+            .into_data_stream();
+        let mut output = Vec::new();
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(Error::internal)?;
+            on_output(&chunk);
+            output.extend_from_slice(&chunk);
+            output.drain(..output.len().saturating_sub(OUTPUT_MAX));
+        }
+        let exec: ExecView = self.api.get(&self.path, &[("wait", "30s")]).await?;
+        let exit = exec
+            .exit
+            .ok_or_else(|| Error::internal("the command's output was interrupted"))?;
+        let Some(reason) = exit.reason else {
+            return Ok(String::from_utf8_lossy(&output).into_owned());
+        };
+        let cause = exit.message.unwrap_or_else(|| reason.to_string());
+        let tail =
+            String::from_utf8_lossy(&output[output.len().saturating_sub(ERROR_OUTPUT_MAX)..]);
+        Err(Error::invalid(format!("{cause}\n{tail}").trim_end()))
+    }
+}
+
+/// Adds the failed action to an error's message.
+pub(super) fn failed(action: &str, error: Error) -> Error {
+    Error {
+        message: format!("{action:.200} failed: {error}"),
+        ..error
+    }
+}

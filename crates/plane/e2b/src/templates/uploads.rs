@@ -1,0 +1,196 @@
+//! Files for `COPY` steps.
+//!
+//! The SDKs upload them before they name the base image, so they wait in a staging sandbox. This
+//! applies the namespace's quota to them and makes them available to every server.
+
+use axum::body::Body;
+use axum::extract::Path;
+use axum::http::header::CONTENT_LENGTH;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::response::Response;
+use prism_api::{ChannelView, SandboxView};
+use prism_gateway::TokenPurpose;
+use prism_types::InstanceState;
+use serde_json::json;
+
+use super::Template;
+use super::document::{Build, Document};
+use super::reference::{is_hex, random_uuid};
+use super::store::{TemplateStore, optional};
+use crate::address::ENVD_PORT;
+use crate::auth::{Account, Sandbox};
+use crate::context::{Api, Context, Target, json_response, query_param, request, segment};
+use crate::error::{Error, Result};
+use crate::files::UploadBody;
+use crate::sandboxes::{launch, native_spec};
+
+/// An hour for the uploads, and one for the build.
+const STAGING_LIFETIME: &str = "2h";
+const STAGING_MEMORY_MIB: u64 = 128;
+
+pub(super) fn check_hash(hash: &str) -> Result<&str> {
+    is_hex(hash, 64)
+        .then_some(hash)
+        .ok_or_else(|| Error::invalid("a files hash must have 64 hexadecimal digits"))
+}
+
+pub(super) async fn link(
+    context: Context,
+    account: Account,
+    Path((template, hash)): Path<(String, String)>,
+) -> Result<Response> {
+    check_hash(&hash)?;
+    let sandbox = staging(&TemplateStore::new(&account, &template)?).await?;
+    let present = locate(&account.api, &sandbox.id.to_string(), &hash)
+        .await?
+        .is_some();
+    let token = account.issuer.issue(sandbox.id, TokenPurpose::Access);
+    // Older SDKs send no headers with an upload.
+    let url = format!(
+        "{}/template-uploads/{}/{hash}?token={}",
+        context.base_url,
+        sandbox.id,
+        segment(&token)
+    );
+    Ok(json_response(
+        StatusCode::CREATED,
+        &json!({"present": present, "url": url}),
+    ))
+}
+
+/// Returns the template's staging sandbox, and creates it if necessary.
+async fn staging(store: &TemplateStore) -> Result<SandboxView> {
+    let (account, document) = (&store.account, store.load().await?);
+    if !document.builds.iter().any(Build::is_active) {
+        return Err(Error::conflict(
+            "request a build before uploading its files",
+        ));
+    }
+    let known = document.staging;
+    if let Some(id) = &known
+        && let Some(view) =
+            optional::<SandboxView>(account.api.get(&sandbox_path(id, ""), &[]).await)?
+        && view.status == InstanceState::Running
+    {
+        return renew(&account.api, id).await;
+    }
+    let mut spec = native_spec(
+        account,
+        &Template {
+            memory_mb: Some(STAGING_MEMORY_MIB),
+            ..Template::default()
+        },
+    );
+    spec["network"] = "none".into();
+    spec["timeout"] = STAGING_LIFETIME.into();
+    spec["name"] = format!("template-uploads-{}", random_uuid()?).into();
+    let own = launch(account, &spec, None).await?.id.to_string();
+    // A concurrent build may have registered its own sandbox first.
+    let register = |document: &mut Document| {
+        document.staging.take_if(|id| Some(&*id) == known.as_ref());
+        Ok(document.staging.get_or_insert_with(|| own.clone()).clone())
+    };
+    let registered = store.update(register).await;
+    if registered.as_ref().ok() != Some(&own) {
+        store.discard("sandboxes", &own).await;
+    }
+    renew(&account.api, &registered?).await
+}
+
+async fn renew(api: &Api, sandbox: &str) -> Result<SandboxView> {
+    api.post(
+        &sandbox_path(sandbox, "/timeout"),
+        &[],
+        &json!({"timeout": STAGING_LIFETIME}),
+    )
+    .await
+}
+
+fn sandbox_path(sandbox: &str, rest: &str) -> String {
+    format!("/sandboxes/{}{rest}", segment(sandbox))
+}
+
+/// Each upload gets its own directory. Once it is complete, a file named after its hash points there.
+async fn locate(api: &Api, staging: &str, hash: &str) -> Result<Option<String>> {
+    optional(
+        api.get(&sandbox_path(staging, "/files"), &[("path", hash)])
+            .await,
+    )
+}
+
+pub(super) async fn receive(
+    mut context: Context,
+    Path((sandbox, hash)): Path<(String, String)>,
+    uri: Uri,
+    body: Body,
+) -> Result<StatusCode> {
+    check_hash(&hash)?;
+    let token = query_param(&uri, "token").and_then(|token| HeaderValue::try_from(token).ok());
+    let mut headers = HeaderMap::new();
+    headers.insert(
+        "x-access-token",
+        token.ok_or_else(|| Error::unauthenticated("the upload URL has no token"))?,
+    );
+    context.target = Some(Target {
+        sandbox,
+        port: ENVD_PORT,
+    });
+    let staging = Sandbox::from_token(&context, &headers).await?;
+    let directory = random_uuid()?;
+    unpack(&staging.api, &staging.id, &directory, body).await?;
+    let pointer = json!(directory).to_string();
+    let head = request(Method::PUT, &staging.path("/files"), &[("path", &hash)])
+        .header(CONTENT_LENGTH, pointer.len());
+    staging.api.send(head, pointer.into()).await?;
+    Ok(StatusCode::OK)
+}
+
+/// Copies an upload into `directory` of a build's sandbox.
+pub(super) async fn deliver(
+    store: &TemplateStore,
+    hash: &str,
+    sandbox: &str,
+    directory: &str,
+) -> Result<()> {
+    let api = &store.account.api;
+    let missing = || Error::invalid("its files were not uploaded");
+    let staging = store.load().await?.staging.ok_or_else(missing)?;
+    let source = locate(api, &staging, hash).await?.ok_or_else(missing)?;
+    let head = request(
+        Method::GET,
+        &sandbox_path(&staging, "/archive"),
+        &[("path", &format!("{source}/."))],
+    );
+    let archive = api.send(head, Body::empty()).await?.into_body();
+    unpack(api, sandbox, directory, archive).await
+}
+
+/// Streams a tar archive, which may be compressed, into a new directory.
+async fn unpack(api: &Api, sandbox: &str, directory: &str, archive: Body) -> Result<()> {
+    let mkdir = request(
+        Method::PUT,
+        &sandbox_path(sandbox, "/files"),
+        &[("path", directory), ("mkdir", "true")],
+    );
+    api.send(mkdir, Body::empty()).await?;
+    let mut archive = UploadBody::detect_gzip(archive).await?;
+    let channels = sandbox_path(sandbox, "/channels");
+    let opened: ChannelView = api
+        .post(&channels, &[], &json!({"unpack": directory}))
+        .await?;
+    let channel = format!("{channels}/{}", opened.id.unwrap_or_default());
+    let read = loop {
+        match archive.chunk().await {
+            // A write also fails after the archive's end marker. Closing reports real failures.
+            Ok(Some(chunk)) => {
+                if api.write_channel(&channel, chunk).await.is_err() {
+                    break Ok(());
+                }
+            }
+            end => break end.map(drop),
+        }
+    };
+    let closed = api.delete(&channel, &[]).await;
+    archive.discard().await;
+    read.and(closed)
+}

@@ -90,7 +90,12 @@ pub(super) async fn snapshot(
 async fn source_template(source: &ActiveSandbox) -> Result<Template> {
     let settings = Settings::of(&source.view).unwrap_or_default();
     // The native API does not reveal a sandbox's environment, which often holds secrets.
-    let original = match templates::resolve(&source.account, &settings.template).await {
+    let original = match templates::resolve(
+        &source.account,
+        settings.build.as_ref().unwrap_or(&settings.template),
+    )
+    .await
+    {
         Err(error) if error.status.is_client_error() => Template::default(),
         other => other?,
     };

@@ -64,6 +64,7 @@ impl NewSandbox {
         });
         let settings = Settings {
             template: template.id,
+            build: template.build,
             alias: template.alias,
             metadata: self.metadata.unwrap_or_default(),
             user: template.user,

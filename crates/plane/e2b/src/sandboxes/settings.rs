@@ -12,6 +12,7 @@ const ANNOTATION: &str = "e2b";
 #[serde(default)]
 pub(crate) struct Settings {
     pub(crate) template: String,
+    pub(crate) build: Option<String>,
     pub(crate) alias: Option<String>,
     pub(crate) metadata: Labels,
     /// The template's default user.

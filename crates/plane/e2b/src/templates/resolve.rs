@@ -21,6 +21,9 @@ pub(crate) struct Template {
     pub(crate) id: String,
     #[serde(skip)]
     pub(crate) alias: Option<String>,
+    /// A reference to this exact build, which is unaffected by moving tags.
+    #[serde(skip)]
+    pub(crate) build: Option<String>,
     /// Without an image or snapshot, the sandbox uses the host's `/usr`.
     pub(crate) image: Option<String>,
     pub(crate) snapshot: Option<String>,
@@ -55,11 +58,15 @@ pub(crate) async fn resolve(account: &Account, reference: &str) -> Result<Templa
     }
     let store = TemplateStore::new(account, reference)?;
     match optional(store.load().await)? {
-        Some(document) => Ok(Template {
-            id: store.reference.id(),
-            alias: Some(document.name.clone()),
-            ..document.ready(store.reference.tag())?.template.clone()
-        }),
+        Some(document) => {
+            let build = document.ready(store.reference.tag())?;
+            Ok(Template {
+                build: Some(format!("{}:{}", document.name, build.id)),
+                id: store.reference.id(),
+                alias: Some(document.name.clone()),
+                ..build.template.clone()
+            })
+        }
         None if reference.parse::<Id>().is_ok() => Ok(Template {
             id: reference.to_owned(),
             snapshot: Some(reference.to_owned()),

@@ -44,7 +44,7 @@ pub(super) async fn link(
     let present = locate(&account.api, &sandbox.id.to_string(), &hash)
         .await?
         .is_some();
-    let token = account.issuer.issue(sandbox.id, TokenPurpose::Access);
+    let token = account.issuer.issue(TokenPurpose::Access, sandbox.id);
     // Older SDKs send no headers with an upload.
     let url = format!(
         "{}/template-uploads/{}/{hash}?token={}",

@@ -71,7 +71,7 @@ pub use join::{
     CaAllow, CaDeny, CaIssue, CaIssued, CaRotate, CaView, DeniedView, JoinTokenCreate,
     JoinTokenCreated, JoinTokenView, JoinedView, MemberRole, RotationView,
 };
-pub use login::{CallerView, LOGIN_PATH, LoginLink, SessionCreated};
+pub use login::{CallerView, LOGIN_PATH, LoginLink, SandboxKey, SessionCreated};
 pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionView, UsageView};
 pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;

@@ -43,6 +43,14 @@ wire! {
         /// Lifetime in seconds, unless the token ends sooner.
         pub max_age: u64,
     }
+
+    /// The key for one API token's sandbox tokens.
+    pub struct SandboxKey {
+        /// ID of the API token.
+        pub token: TokenId,
+        /// Secret that gives access to commands and files in every sandbox that the token can use.
+        pub key: String,
+    }
 }
 
 impl CallerView {

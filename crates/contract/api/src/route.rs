@@ -478,6 +478,8 @@ NodeLabel,
     TokenRevoke,
     /// `GET /caller`
     CallerGet,
+    /// Get the key for the caller's sandbox tokens.
+    SandboxKeyGet,
     /// `POST /login-links`
     LoginLinkCreate,
     /// `POST /sessions`

@@ -174,8 +174,11 @@ impl Control {
             .ok_or_else(|| missing_key(name, sealed))
     }
 
-    /// Returns `None` if every server lacks the key, and an error if one could not be asked.
-    pub(crate) async fn try_unseal(
+    /// Returns `None` if every server lacks the key.
+    ///
+    /// # Errors
+    /// When a server could not be asked.
+    pub async fn try_unseal(
         &self,
         namespace: &Name,
         name: &str,

@@ -57,6 +57,7 @@ pub(crate) struct GatewayShared {
     pub(crate) followers: Arc<tokio::sync::Semaphore>,
     /// Held while one thing is looked at and then changed.
     pub(crate) locks: crate::locks::Locks,
+    pub(crate) sandbox_key: crate::sandbox_credential::keys::KeyCache,
     /// Room on disk for bodies that come in.
     pub(crate) spooled: MemoryBudget,
     /// The backup that comes in.
@@ -125,6 +126,7 @@ impl GatewayShared {
             answers: MemoryBudget::new("answers", config.answers_max, config.room_wait),
             streams: StreamCounter::default(),
             locks: crate::locks::Locks::default(),
+            sandbox_key: crate::sandbox_credential::keys::KeyCache::default(),
             spooled: MemoryBudget::new("uploads", config.spool_max, config.room_wait),
             followers: Arc::new(tokio::sync::Semaphore::new(
                 config.connections_max - config.connections_max / 8,
@@ -459,6 +461,9 @@ pub(crate) async fn dispatch(
         Op::TokenCreate => boxed(|| tokens::create(app, request)).await,
         Op::TokenList => boxed(|| tokens::list(app, &request)).await,
         Op::TokenRevoke => boxed(|| tokens::revoke(app, request)).await,
+        Op::SandboxKeyGet => {
+            boxed(|| crate::sandbox_credential::keys::get_key(app, &request)).await
+        }
         Op::CallerGet => crate::logins::get_caller(&request),
         Op::LoginLinkCreate => boxed(|| crate::logins::create_link(app, &request)).await,
         Op::SessionCreate => boxed(|| crate::logins::create_session(app, &request)).await,

@@ -101,7 +101,8 @@ pub use gossip_keys::{Gossip, GossipHint, GossipStats, HintState, KeyChange, Key
 pub use join_tokens::JoinEndpoint;
 pub use leader_router::{GatewayDeps, ServerDialer, ServerStream};
 pub use query::check_query;
-pub use sandbox_credential::{SandboxCredential, SandboxProof, SandboxTokenIssuer, TokenPurpose};
+pub use sandbox_credential::keys::{SandboxTokenIssuer, TokenPurpose};
+pub use sandbox_credential::{SandboxCredential, SandboxProof};
 pub use server::api_connection::ApiConnection;
 pub use server::frontend::Frontend;
 pub use server::http2::serve_http2;

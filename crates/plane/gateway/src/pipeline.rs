@@ -369,7 +369,7 @@ async fn caller(
         return Ok(None);
     }
     if let Some(credential) = parts.extensions.get::<SandboxCredential>() {
-        let (sandbox, caller) = credential.check(&app.control, route).await?;
+        let (sandbox, caller) = credential.check(app, route).await?;
         for (_, id) in params.iter_mut().flatten().filter(|(name, _)| name == "id") {
             *id = sandbox.to_string();
         }

@@ -1,87 +1,34 @@
 //! Credentials that are limited to the commands, files and ports of one sandbox.
 //!
-//! A sandbox token is an HMAC of the sandbox's ID, keyed by the hash of an API token. It needs no
-//! storage, has at most that token's current rights, and is revoked with it. Like a login, a
-//! credential comes only from the frontend of this or another server.
+//! A credential has at most the current rights of the API token that it derives from. Like a login,
+//! it comes only from the frontend of this or another server.
 
-use aws_lc_rs::{constant_time, hmac};
+pub(crate) mod keys;
+mod signature;
+
+use aws_lc_rs::constant_time;
 use axum::body::Body;
 use axum::http::{HeaderValue, Request};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use prism_api::{Op, Route};
-use prism_control::Control;
-use prism_state::{DataFormat, State, TokenRecord};
-use prism_types::{InstanceId, InstanceState, Reason, TokenId};
+use prism_types::{InstanceId, Reason, TokenId};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
 
 use crate::api_error::{ApiError, ApiResult};
+use crate::app::App;
 use crate::auth::{self, Caller};
+use keys::{ClusterKey, TokenPurpose};
 
 /// Carries the credential of a forwarded request to the leader.
 const HEADER: &str = "x-prism-sandbox";
 /// The path segments after a sandbox's ID that a credential can use.
 const RESOURCES: [&str; 6] = ["exec", "execs", "files", "entries", "archive", "channels"];
-/// The most pairs of sandbox and API token that one signature is tried against.
-const CANDIDATES_MAX: usize = 20_000;
-/// Anyone can send a signature, so searches across sandboxes share one thread.
-static SEARCHES: Semaphore = Semaphore::const_new(1);
-
-/// Keeps the token for a sandbox's ports from being accepted for its commands.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum TokenPurpose {
-    /// Commands and files.
-    Access,
-    /// Ports.
-    Traffic,
-}
-
-/// Derives sandbox tokens from an API token.
-#[derive(Clone)]
-pub struct SandboxTokenIssuer {
-    token: TokenId,
-    hash: [u8; 32],
-}
-
-impl std::fmt::Debug for SandboxTokenIssuer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SandboxTokenIssuer({})", self.token)
-    }
-}
-
-impl SandboxTokenIssuer {
-    /// Returns `None` if the text is not an API token.
-    pub fn new(token: &str) -> Option<Self> {
-        auth::read_token(token).map(|(token, hash)| Self { token, hash })
-    }
-
-    fn of(record: &TokenRecord) -> Option<Self> {
-        Some(Self {
-            token: record.id,
-            hash: record.hash,
-        })
-    }
-
-    /// Returns the token for a sandbox, which is always the same.
-    pub fn issue(&self, purpose: TokenPurpose, sandbox: InstanceId) -> String {
-        let message = match purpose {
-            TokenPurpose::Access => format!("access {sandbox}"),
-            TokenPurpose::Traffic => format!("traffic {sandbox}"),
-        };
-        let tag = hmac::sign(
-            &hmac::Key::new(hmac::HMAC_SHA256, &self.hash),
-            message.as_bytes(),
-        );
-        format!("{}_{}", self.token, BASE64_URL_SAFE_NO_PAD.encode(tag))
-    }
-}
 
 /// The evidence that a client may use a sandbox.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum SandboxProof {
-    /// A token from [`SandboxTokenIssuer`].
+    /// A token from [`crate::SandboxTokenIssuer`].
     Token(TokenPurpose, String),
     /// A digest of a text that contains an access token.
     Signature {
@@ -138,43 +85,34 @@ impl SandboxCredential {
     }
 
     /// Authorises a request, and returns the sandbox that it applies to.
-    pub(crate) async fn check(
-        &self,
-        control: &Control,
-        route: &Route,
-    ) -> ApiResult<(InstanceId, Caller)> {
+    pub(crate) async fn check(&self, app: &App, route: &Route) -> ApiResult<(InstanceId, Caller)> {
         if !covers(route) {
             return Err(ApiError::new(
                 Reason::Forbidden,
                 "a sandbox token allows only commands, files and ports",
             ));
         }
-        // An older server would forward a client's own header.
-        if control.read(State::data_format).await == DataFormat::Legacy {
-            return Err(ApiError::new(
-                Reason::WrongState,
-                "older servers do not support sandbox tokens; upgrade all servers first",
-            ));
-        }
-        let found = match (&self.proof, self.sandbox) {
-            (SandboxProof::Token(purpose, text), Some(id)) => {
-                let issuer = |s: &State| {
-                    SandboxTokenIssuer::of(s.token(text.split_once('_')?.0.parse().ok()?)?)
-                };
-                let issuer = control.read(issuer).await;
-                issuer
-                    .filter(|issuer| equal(issuer.issue(*purpose, id).as_bytes(), text.as_bytes()))
-                    .map(|issuer| (id, issuer.token))
+        let control = &app.control;
+        let found = match (&self.proof, self.sandbox, ClusterKey::load(app).await?) {
+            (SandboxProof::Token(purpose, text), Some(id), Some(key)) => {
+                let token = text
+                    .split_once('_')
+                    .and_then(|(token, _)| token.parse::<TokenId>().ok());
+                token
+                    .filter(|token| {
+                        equal(
+                            key.issuer(*token).issue(*purpose, id).as_bytes(),
+                            text.as_bytes(),
+                        )
+                    })
+                    .map(|token| (id, token))
             }
-            (SandboxProof::Owner, Some(id)) => {
+            (SandboxProof::Owner, Some(id), _) => {
                 let owner = control
                     .read(|s| s.owner(id.0).map(|owner| owner.token))
                     .await;
-                Some((
-                    id,
-                    owner
-                        .ok_or_else(|| ApiError::not_found(format!("there is no sandbox {id}")))?,
-                ))
+                let missing = || ApiError::not_found(format!("there is no sandbox {id}"));
+                Some((id, owner.ok_or_else(missing)?))
             }
             (
                 SandboxProof::Signature {
@@ -183,22 +121,14 @@ impl SandboxCredential {
                     digest,
                 },
                 only,
-            ) => {
-                find_signer(
-                    control,
-                    only,
-                    Sha256::new_with_prefix(before),
-                    after.clone(),
-                    *digest,
-                )
-                .await
-            }
-            (_, None) => None,
+                Some(key),
+            ) => signature::find_signer(control, key, only, (before, after), *digest).await,
+            _ => None,
         };
         let (id, token) = found.ok_or_else(|| {
             ApiError::new(
                 Reason::Unauthenticated,
-                "the token does not match this sandbox, or its API key was revoked",
+                "the token does not match this sandbox",
             )
         })?;
         Ok((id, auth::recall(control, token, None, route).await?))
@@ -215,55 +145,6 @@ fn covers(route: &Route) -> bool {
 
 fn equal(a: &[u8], b: &[u8]) -> bool {
     constant_time::verify_slices_are_equal(a, b).is_ok()
-}
-
-async fn find_signer(
-    control: &Control,
-    only: Option<InstanceId>,
-    before: Sha256,
-    after: String,
-    digest: [u8; 32],
-) -> Option<(InstanceId, TokenId)> {
-    let permit = match only {
-        Some(_) => None,
-        None => SEARCHES.acquire().await.ok(),
-    };
-    let candidates = control.read(|state| candidates(state, only)).await;
-    let search = move || {
-        let _permit = permit;
-        candidates.into_iter().find_map(|(id, issuer)| {
-            let hash = before
-                .clone()
-                .chain_update(issuer.issue(TokenPurpose::Access, id))
-                .chain_update(&after);
-            equal(&hash.finalize(), &digest).then_some((id, issuer.token))
-        })
-    };
-    tokio::task::spawn_blocking(search).await.ok()?
-}
-
-/// Each sandbox with its creator's token, and then with the other tokens.
-fn candidates(state: &State, only: Option<InstanceId>) -> Vec<(InstanceId, SandboxTokenIssuer)> {
-    let ids = match only {
-        Some(id) => vec![id],
-        None => state
-            .sandboxes()
-            .rev()
-            .filter(|sandbox| sandbox.state == InstanceState::Running)
-            .map(|sandbox| sandbox.id)
-            .collect(),
-    };
-    let creators = ids
-        .iter()
-        .filter_map(|id| Some((*id, state.token(state.owner(id.0)?.token)?)));
-    let others = ids
-        .iter()
-        .flat_map(|id| state.tokens().map(move |token| (*id, token)));
-    creators
-        .chain(others)
-        .take(CANDIDATES_MAX)
-        .filter_map(|(id, token)| Some((id, SandboxTokenIssuer::of(token)?)))
-        .collect()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use prism_types::Noun;
 
 use crate::route::{Method, Op, Route, json};
 use crate::row::{get, post, row};
-use crate::{CallerView, LoginLink, SessionCreated};
+use crate::{CallerView, LoginLink, SandboxKey, SessionCreated};
 
 pub(super) const ROUTES: &[Route] = &[
     get(
@@ -15,6 +15,14 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .for_any_token()
     .answers(json::<CallerView>()),
+    get(
+        Op::SandboxKeyGet,
+        "/api/v1/caller/sandbox-key",
+        Noun::Tokens,
+        "Get the key from which the E2B API derives the caller's sandbox tokens",
+    )
+    .for_any_token()
+    .answers(json::<SandboxKey>()),
     post(
         Op::LoginLinkCreate,
         "/api/v1/login-links",

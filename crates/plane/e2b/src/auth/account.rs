@@ -38,8 +38,11 @@ impl<S: Sync> FromRequestParts<S> for Account {
         };
         let text = header(&parts.headers, "x-api-key")
             .or_else(|| header(&parts.headers, "authorization")?.strip_prefix("Bearer "));
-        let key = text.and_then(E2bKey::decode).ok_or_else(invalid)?;
-        let issuer = SandboxTokenIssuer::new(&key.token).ok_or_else(invalid)?;
+        let key = text
+            .and_then(E2bKey::decode)
+            .filter(|key| prism_gateway::read_token(&key.token).is_some())
+            .ok_or_else(invalid)?;
+
         let mut bearer =
             HeaderValue::try_from(format!("Bearer {}", key.token)).map_err(|_| invalid())?;
         bearer.set_sensitive(true);
@@ -47,7 +50,11 @@ impl<S: Sync> FromRequestParts<S> for Account {
             connection,
             authorization: Some(bearer),
         };
-        let caller: CallerView = api.get("/caller", &[]).await?;
+        let (caller, sandbox_key) = futures::future::try_join(
+            api.get::<CallerView>("/caller", &[]),
+            api.get("/caller/sandbox-key", &[]),
+        )
+        .await?;
         let others = caller
             .namespaces
             .filter(|all| all.iter().all(|name| name.as_str() != "default"));
@@ -58,7 +65,7 @@ impl<S: Sync> FromRequestParts<S> for Account {
             namespace: namespace.map_or_else(|| "default".to_owned(), |name| name.to_string()),
             domain: address::public_domain(config.domain.as_deref(), host),
             config,
-            issuer,
+            issuer: SandboxTokenIssuer::new(&sandbox_key),
         })
     }
 }

@@ -32,6 +32,14 @@ impl Sandbox {
             .require_running()
     }
 
+    /// Requires the access token or the traffic token, even if the ports are public.
+    pub(crate) async fn from_any_token(context: &Context, headers: &HeaderMap) -> Result<Self> {
+        match header(headers, "e2b-traffic-access-token") {
+            Some(_) => Self::from_traffic(context, headers).await,
+            None => Self::from_token(context, headers).await,
+        }
+    }
+
     /// Admits a request to a port. A public port needs no token, so the result must never be used
     /// to run a client's code.
     pub(crate) async fn from_traffic(context: &Context, headers: &HeaderMap) -> Result<Self> {

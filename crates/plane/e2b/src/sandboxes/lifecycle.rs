@@ -114,7 +114,9 @@ pub(super) async fn retention(sandbox: ActiveSandbox, body: Body) -> Result<Stat
     let retention = request
         .paused_retention_seconds
         .map_or_else(|| "0".to_owned(), Seconds::native);
-    sandbox.patch(json!({"pause_retention": retention})).await?;
+    sandbox
+        .post("/settings", json!({"pause_retention": retention}))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,14 +1,13 @@
 //! Finds the sandbox in a request's path.
 
 use axum::extract::{FromRequestParts, Path};
-use axum::http::Method;
 use axum::http::request::Parts;
 use prism_api::SandboxView;
 use prism_types::{InstanceId, InstanceState};
 use serde_json::Value;
 
 use crate::auth::Account;
-use crate::context::{request, rfc3339};
+use crate::context::rfc3339;
 use crate::error::{Error, Result};
 
 /// A running or paused sandbox that the API key can see.
@@ -25,13 +24,6 @@ impl ActiveSandbox {
 
     pub(super) async fn post(&self, action: &str, body: Value) -> Result<SandboxView> {
         self.account.api.post(&self.path(action), &[], &body).await
-    }
-
-    pub(super) async fn patch(&self, body: Value) -> Result<SandboxView> {
-        self.account
-            .api
-            .call(request(Method::PATCH, &self.path(""), &[]), &body)
-            .await
     }
 }
 

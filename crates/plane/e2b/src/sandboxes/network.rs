@@ -86,7 +86,7 @@ pub(super) fn egress(view: &SandboxView) -> (bool, Vec<&str>) {
 pub(super) async fn update(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
     let config: NetworkConfig = read_json(body).await?;
     let rules = config.egress_rules(config.allow_internet_access)?;
-    sandbox.patch(json!({"network": rules})).await?;
+    sandbox.post("/settings", json!({"network": rules})).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -23,7 +23,7 @@ const METRICS_SLACK_SECONDS: u64 = 5;
 /// Whole CPUs, and memory in MiB.
 pub(super) fn size(view: &SandboxView) -> (u64, u64) {
     (
-        view.resources.cpu.0.div_ceil(1000),
+        u64::from(view.resources.cpu.0.div_ceil(1000)),
         view.resources.memory.0 >> 20,
     )
 }
@@ -52,7 +52,7 @@ pub(super) fn listed(view: &SandboxView, settings: &Settings) -> Value {
         "cpuCount": cpus,
         "memoryMB": memory,
         "diskSizeMB": disk_bytes(view) >> 20,
-        "pausedRetentionSeconds": view.pause_retention.map(|time| time.0 / 1000),
+        "pausedRetentionSeconds": view.pause_retention_ms.map(|millis| millis / 1000),
         "expiresAt": view.paused_until.map(rfc3339),
         "volumeMounts": [],
     });
@@ -70,8 +70,8 @@ pub(super) fn connection(account: &Account, view: &SandboxView) -> Value {
     let mut fields = listed(view, &settings);
     fields["domain"] = json!(account.domain);
     fields["envdAccessToken"] = json!(token(TokenPurpose::Access));
-    fields["trafficAccessToken"] =
-        json!((!settings.public_ports).then(|| token(TokenPurpose::Traffic)));
+    // Also with public ports, because the SDKs send no other credential to the interpreter's contexts.
+    fields["trafficAccessToken"] = json!(token(TokenPurpose::Traffic));
     fields["allowInternetAccess"] = json!(has_internet);
     fields["lifecycle"] = json!({
         "autoResume": view.wake_on_request,

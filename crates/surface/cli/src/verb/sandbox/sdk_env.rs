@@ -7,7 +7,8 @@ use prism_client::RawRequest;
 use serde_json::json;
 
 use crate::exit::Failure;
-use crate::output::{CliOutput, Format, Table, quoted};
+use crate::output::text::quoted;
+use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 
 pub(super) async fn run(server: &Server, out: &CliOutput) -> Result<(), Failure> {

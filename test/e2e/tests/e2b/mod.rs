@@ -21,6 +21,11 @@ fn sandboxes_are_created_paused_forked_and_killed() {
 }
 
 #[test]
+fn the_sdk_version_that_frameworks_pin_works() {
+    bash(&pytest("pinned", "sdk/test_pinned.py"));
+}
+
+#[test]
 fn commands_and_terminals_run() {
     bash(&pytest("sdk", "sdk/test_commands.py"));
 }

@@ -1,4 +1,5 @@
 //! Integration tests of `prism-bench`, linked into one program.
 
+mod e2b;
 mod guests;
 mod quick;

@@ -67,7 +67,7 @@ impl TestRun {
             ("prism-e2e", "docker") => Suite::Docker,
             ("prism-driver-docker", _) if self.is_integration() => Suite::Docker,
             ("prism-e2e", "agents") => Suite::Agents,
-            ("prism-e2e", "e2b") => Suite::E2b,
+            ("prism-e2e" | "prism-bench", "e2b") => Suite::E2b,
             ("prism-e2e", "grpc") => Suite::Grpc,
             ("prism-e2e", "observability") => Suite::Observability,
             ("prism-e2e", "services") => Suite::Services,

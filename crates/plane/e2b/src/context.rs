@@ -138,6 +138,26 @@ impl Api {
         Ok(())
     }
 
+    /// Writes all of `data` to the channel at `path`.
+    pub(crate) async fn write_channel(
+        &self,
+        path: &str,
+        mut data: bytes::Bytes,
+        query: &[(&str, &str)],
+    ) -> Result<()> {
+        loop {
+            let head = request(Method::POST, path, query)
+                .header(CONTENT_TYPE, "application/octet-stream")
+                .header(CONTENT_LENGTH, data.len());
+            let taken: prism_api::ChannelTaken =
+                decode(self.send(head, data.clone().into()).await?).await?;
+            match usize::try_from(taken.bytes) {
+                Ok(taken) if taken < data.len() => data = data.slice(taken..),
+                _ => return Ok(()),
+            }
+        }
+    }
+
     pub(crate) async fn delete(&self, path: &str, query: &[(&str, &str)]) -> Result<()> {
         self.send(request(Method::DELETE, path, query), Body::empty())
             .await

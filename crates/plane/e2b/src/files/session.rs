@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use axum::body::{Body, BodyDataStream};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures::stream::{Fuse, StreamExt};
-use prism_api::{ChannelTaken, ChannelView};
+use prism_api::ChannelView;
 use prism_types::LOGIN_USER;
 use prism_types::file_session::{
     FRAME_MAX, FileAction, FileCall, FileFailure, FileFailureKind, FileReply, PathInfo,
@@ -16,7 +15,7 @@ use prism_types::file_session::{
 use serde_json::json;
 
 use crate::auth::Sandbox;
-use crate::context::{decode, request, segment};
+use crate::context::{request, segment};
 use crate::error::{Error, Result};
 
 const PATH_MAX: usize = 4096;
@@ -75,18 +74,15 @@ impl FileChannel {
 
     /// Sends one frame.
     pub(super) async fn send(&self, payload: &[u8]) -> Result<()> {
-        let mut rest = Bytes::from(frame(payload));
-        while !rest.is_empty() {
-            let head = request(Method::POST, &self.path(), &[])
-                .header(CONTENT_TYPE, "application/octet-stream")
-                .header(CONTENT_LENGTH, rest.len());
-            let taken: ChannelTaken = match self.sandbox.api.send(head, rest.clone().into()).await {
-                Ok(response) => decode(response).await?,
-                Err(error) => return Err(self.interrupted(error).await),
-            };
-            rest.advance(rest.len().min(taken.bytes as usize));
+        match self
+            .sandbox
+            .api
+            .write_channel(&self.path(), frame(payload).into(), &[])
+            .await
+        {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.interrupted(error).await),
         }
-        Ok(())
     }
 
     /// Dropping the reader closes the channel.

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Method;
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use prism_api::{ChannelTaken, ChannelView};
+use prism_api::ChannelView;
 use prism_types::Reason;
 use serde_json::json;
 use tokio::io::{DuplexStream, Join};
@@ -16,7 +15,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::Sandbox;
-use crate::context::{Api, decode, request};
+use crate::context::{Api, request};
 use crate::error::{Error, Result};
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -72,7 +71,10 @@ impl Channel {
             }
             // The reader stays open even after a failed write, as a server may respond early.
             if !dropped.is_cancelled() {
-                let _reported_by_the_reader = self.write(Bytes::new(), &[("eof", "true")]).await;
+                let _reported_by_the_reader = self
+                    .api
+                    .write_channel(&self.path, Bytes::new(), &[("eof", "true")])
+                    .await;
             }
             dropped.cancelled().await;
         };
@@ -89,23 +91,9 @@ impl Channel {
 
     async fn send(&self, outgoing: DuplexStream) -> Result<()> {
         let mut chunks = ReaderStream::with_capacity(outgoing, BUFFER_BYTES);
-        while let Some(mut chunk) = chunks.try_next().await.map_err(Error::internal)? {
-            while !chunk.is_empty() {
-                let taken = self.write(chunk.clone(), &[]).await?.bytes;
-                chunk.advance(
-                    chunk
-                        .len()
-                        .min(usize::try_from(taken).unwrap_or(usize::MAX)),
-                );
-            }
+        while let Some(chunk) = chunks.try_next().await.map_err(Error::internal)? {
+            self.api.write_channel(&self.path, chunk, &[]).await?;
         }
         Ok(())
-    }
-
-    async fn write(&self, data: Bytes, query: &[(&str, &str)]) -> Result<ChannelTaken> {
-        let head = request(Method::POST, &self.path, query)
-            .header(CONTENT_TYPE, "application/octet-stream")
-            .header(CONTENT_LENGTH, data.len());
-        decode(self.api.send(head, data.into()).await?).await
     }
 }

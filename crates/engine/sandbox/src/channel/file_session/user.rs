@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Component, Path, PathBuf};
 
 use crate::child::login;
+use crate::child::user::table;
 
 pub(super) struct FileUser {
     pub(super) uid: u32,
@@ -16,8 +17,26 @@ pub(super) struct FileUser {
 }
 
 impl FileUser {
-    pub(super) fn find(name: &str) -> Option<Self> {
-        let account = login::account(name)?;
+    /// Accepts `USER[:GROUP]` like commands do. Numeric IDs need no account.
+    pub(super) fn find(who: &str) -> Option<Self> {
+        let (name, group) = who.split_once(':').unwrap_or((who, ""));
+        let number = |text: &str| text.parse::<u16>().ok().map(u32::from);
+        let mut account = login::account(name).or_else(|| {
+            number(name).map(|uid| login::Account {
+                uid,
+                gid: uid,
+                home: "/tmp".to_owned(),
+            })
+        })?;
+        if !group.is_empty() {
+            let groups = table("/etc/group", 4);
+            account.gid = number(
+                groups
+                    .iter()
+                    .find(|row| row[0] == group)
+                    .map_or(group, |row| &row[2]),
+            )?;
+        }
         Some(Self {
             uid: account.uid,
             gid: account.gid,

@@ -43,9 +43,19 @@ def measure_start(image: str) -> None:
         assert sandbox.commands.run(COMMAND).stdout == "hello\n"
     remove([sandbox])
     for name, network in [("docker_ms", "bridge"), ("docker_no_network_ms", "none")]:
-        run = ["docker", "run", "--name=timed", "--pull=never", f"--network={network}", image]
+        run = [
+            "docker",
+            "run",
+            "--name=timed",
+            "--pull=never",
+            f"--network={network}",
+            image,
+        ]
         with timed(name):
-            assert subprocess.check_output([*run, "/bin/bash", "-l", "-c", COMMAND]) == b"hello\n"
+            assert (
+                subprocess.check_output([*run, "/bin/bash", "-l", "-c", COMMAND])
+                == b"hello\n"
+            )
         subprocess.check_output(["docker", "rm", "timed"])
 
 
@@ -60,7 +70,9 @@ def measure_forks(count: int, mib: int) -> None:
     """Uses a new source, so that the time includes capturing its files."""
     source = Sandbox.create()
     files, size = mib * FILES_PER_MIB, 2**20 // FILES_PER_MIB
-    source.commands.run(f"for n in {{1..{files}}}; do head -c {size} /dev/urandom > $n; done")
+    source.commands.run(
+        f"for n in {{1..{files}}}; do head -c {size} /dev/urandom > $n; done"
+    )
     os.sync()
     forks: list[Sandbox] = []
     with timed("forks_ms"):
@@ -69,7 +81,10 @@ def measure_forks(count: int, mib: int) -> None:
                 if isinstance(fork, Exception):
                     raise fork
                 forks.append(fork)
-    assert forks[-1].commands.run("cksum *").stdout == source.commands.run("cksum *").stdout
+    assert (
+        forks[-1].commands.run("cksum *").stdout
+        == source.commands.run("cksum *").stdout
+    )
     remove([source, *forks])
 
 

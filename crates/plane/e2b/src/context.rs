@@ -126,19 +126,6 @@ impl Api {
     }
 
     /// Writes all of `data` to the channel at `path`.
-    pub(crate) async fn write_channel(&self, path: &str, mut data: bytes::Bytes) -> Result<()> {
-        while !data.is_empty() {
-            let head = request(Method::POST, path, &[])
-                .header(CONTENT_TYPE, "application/octet-stream")
-                .header(CONTENT_LENGTH, data.len());
-            let taken: prism_api::ChannelTaken =
-                decode(self.send(head, data.clone().into()).await?).await?;
-            data = data.slice(data.len().min(taken.bytes as usize)..);
-        }
-        Ok(())
-    }
-
-    /// Writes all of `data` to the channel at `path`.
     pub(crate) async fn write_channel(
         &self,
         path: &str,

@@ -183,7 +183,7 @@ async fn unpack(api: &Api, sandbox: &str, directory: &str, archive: Body) -> Res
         match archive.chunk().await {
             // A write also fails after the archive's end marker. Closing reports real failures.
             Ok(Some(chunk)) => {
-                if api.write_channel(&channel, chunk).await.is_err() {
+                if api.write_channel(&channel, chunk, &[]).await.is_err() {
                     break Ok(());
                 }
             }

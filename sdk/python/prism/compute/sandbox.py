@@ -116,7 +116,7 @@ class Sandbox:
             try:
                 process.write(input or b"", close=True)
             except ApiError as error:
-                if error.status != 409:  # A command need not read all of its input.
+                if error.status not in (400, 409):  # The command closed its input, or exited.
                     input_errors.append(error)
                     with suppress(ApiError):
                         process.kill()

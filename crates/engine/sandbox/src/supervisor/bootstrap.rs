@@ -15,7 +15,7 @@ use prism_sys::process::{self, Fork, SingleThread};
 use prism_sys::{creds, mounts, namespaces, stdio};
 
 use super::{holder, rights};
-use crate::subids::{self, Mapper};
+use crate::subids::Mapper;
 use crate::{child, hints, launcher, slots};
 
 /// The word on the command line.

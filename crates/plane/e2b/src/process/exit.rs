@@ -8,10 +8,7 @@ use crate::connect::{Code, ConnectError, ConnectResult};
 
 /// A time limit or a stopped sandbox is an error, so that no client takes it for an exit code.
 pub(super) fn end_event(exit: &ExitView) -> ConnectResult<Value> {
-    let detail = exit
-        .message
-        .as_deref()
-        .map_or_else(String::new, |text| format!(": {text}"));
+    let detail = detail(exit);
     let failure = |code, text| Err(ConnectError::new(code, format!("{text}{detail}")));
     let notes = exit.notes.unwrap_or_default();
     let (code, status) = match (exit.reason, exit.code, exit.signal) {
@@ -40,19 +37,28 @@ pub(super) fn end_event(exit: &ExitView) -> ConnectResult<Value> {
     };
     let mut end = json!({"exitCode": code, "exited": exit.code.is_some(), "status": status});
     if exit.reason.is_some() || !detail.is_empty() {
-        end["error"] = format!("{status}{detail}").into();
+        let cause = exceeded_limit(exit).unwrap_or(&status);
+        end["error"] = format!("{cause}{detail}").into();
     }
     Ok(json!({"end": end}))
 }
 
 /// The SDKs' exceptions show only standard error, so an exceeded limit is also reported there.
 pub(super) fn limit_notice(exit: &ExitView) -> Option<String> {
-    let is_limit = matches!(
-        exit.reason,
-        Some(Reason::OutOfMemory | Reason::DiskExceeded)
-    );
+    let limit = exceeded_limit(exit)?;
+    Some(format!("prism: {limit}{}\n", detail(exit)))
+}
+
+fn exceeded_limit(exit: &ExitView) -> Option<&'static str> {
+    match exit.reason? {
+        Reason::OutOfMemory => Some("out of memory"),
+        Reason::DiskExceeded => Some("out of disk space"),
+        _ => None,
+    }
+}
+
+fn detail(exit: &ExitView) -> String {
     exit.message
-        .as_ref()
-        .filter(|_| is_limit)
-        .map(|message| format!("prism: {message}\n"))
+        .as_deref()
+        .map_or_else(String::new, |text| format!(": {text}"))
 }

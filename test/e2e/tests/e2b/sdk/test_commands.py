@@ -123,7 +123,7 @@ def test_a_terminal_is_resized_and_delivers_all_output(sandbox):
 
 def test_running_out_of_memory_names_the_limit():
     with Sandbox.create(memory_mb=128) as sandbox:
-        assert "128Mi" in str(failure(sandbox, "tail /dev/zero"))
+        assert "out of memory: limit 128 MiB" in str(failure(sandbox, "tail /dev/zero"))
         assert output(sandbox, "echo alive") == "alive"
 
 
@@ -171,8 +171,9 @@ def test_an_image_without_bash_or_accounts_keeps_its_env_and_workdir(tmp_path):
         "config": {"Env": ["PATH=/venv/bin:/bin", "A=b"], "WorkingDir": "/app"},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
     }
-    manifest = [{"Config": "config.json", "RepoTags": ["small:1"], "Layers": ["layer.tar"]}]
-    documents = {"config.json": config, "manifest.json": manifest}
+    digest = hashlib.sha256(json.dumps(config).encode()).hexdigest()
+    manifest = [{"Config": digest, "RepoTags": ["small:1"], "Layers": ["layer.tar"]}]
+    documents = {digest: config, "manifest.json": manifest}
     files = {name: json.dumps(value).encode() for name, value in documents.items()}
     (tmp_path / "image.tar").write_bytes(archive({**files, "layer.tar": layer}))
     subprocess.run(["prismctl", "image", "load", tmp_path / "image.tar"], check=True)

@@ -66,7 +66,7 @@ def test_a_list_is_filtered_and_paged(sandbox):
 
 
 def test_a_native_sandbox_is_unlisted_and_its_ports_are_private():
-    native = json.loads(prismctl("sandbox create --lifetime forever --output json"))["id"]
+    native = json.loads(prismctl("sandbox create --lifetime 0 --output json"))["id"]
     with Sandbox.connect(native) as box:
         assert native not in listed()
         assert box.get_info().end_at.year == 9999
@@ -199,5 +199,5 @@ def test_an_access_token_has_the_current_rights_of_its_key(sandbox):
         Sandbox.connect(sandbox.sandbox_id, timeout=1, api_key=key).commands.run("true")
     token = api("GET", f"/sandboxes/{sandbox.sandbox_id}", key=key).json()["envdAccessToken"]
     assert health(sandbox, token).status_code == 204
-    prismctl("token revoke reader")
+    prismctl("token revoke " + token.partition("_")[0])
     assert health(sandbox, token).status_code == 401

@@ -78,7 +78,12 @@ impl<'a> ShellCommand<'a> {
         let Some(reason) = exit.reason else {
             return Ok(String::from_utf8_lossy(&output).into_owned());
         };
-        let cause = exit.message.unwrap_or_else(|| reason.to_string());
+        let cause = match (exit.message, exit.code, exit.signal) {
+            (Some(message), ..) => message,
+            (None, Some(code @ 1..), _) => format!("exit status {code}"),
+            (None, _, Some(signal)) => format!("signal {signal} ({reason})"),
+            _ => reason.to_string(),
+        };
         let tail =
             String::from_utf8_lossy(&output[output.len().saturating_sub(ERROR_OUTPUT_MAX)..]);
         Err(Error::invalid(format!("{cause}\n{tail}").trim_end()))

@@ -17,14 +17,14 @@ def test_settings_and_files_reach_derived_templates() -> None:
     parent = (
         Template()
         .from_base_image()
-        .set_envs({"APP": "/srv/app", "PATH": "/srv/bin:$PATH", "TEXT": '"$(id)"'})
+        .set_envs({"APP": "/srv/app", "PATH": "$PATH:/srv/bin", "TEXT": '"$(id)"'})
         .set_workdir("$APP")
         .run_cmd("whoami > builder")
         .set_user("root")
     )
     Template.build(parent, "parent", memory_mb=300)
     Template.build(Template().from_template("parent").run_cmd("whoami >> builder"), "child")
-    lines = output("child", 'cat builder; pwd; whoami; echo "${PATH%%:*}" "$TEXT"')
+    lines = output("child", 'cat builder; pwd; whoami; echo "${PATH##*:}" "$TEXT"')
     assert lines == ["user", "root", "/srv/app", "root", '/srv/bin "$(id)"']
     assert Template.list_builds("child").next_items()[0].memory_mb == 300
 

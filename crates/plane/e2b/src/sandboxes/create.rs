@@ -79,6 +79,9 @@ impl NewSandbox {
 
 pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> Result<Response> {
     let new: NewSandbox = read_json(body).await?;
+    if new.timeout.is_some_and(|timeout| timeout.0.0 == 0) {
+        return Err(Error::invalid("`timeout` must be greater than zero"));
+    }
     refuse_set(&new.other, &["mcp", "iam", "volumeMounts"])?;
     super::lifecycle::require_memory(new.auto_pause_memory)?;
     let template = templates::resolve(&account, &new.template_id).await?;
@@ -118,7 +121,7 @@ pub(crate) async fn launch(
     spec: &Value,
     key: Option<&str>,
 ) -> Result<SandboxView> {
-    let head = with_idempotency_key(request(Method::POST, "/sandboxes", &[]), key);
+    let head = with_idempotency_key(request(Method::POST, "/sandboxes", &[("fit", "true")]), key);
     await_running(account, account.api.call(head, spec).await?).await
 }
 

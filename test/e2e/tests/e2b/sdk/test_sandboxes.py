@@ -163,6 +163,8 @@ def test_an_idempotency_key_creates_one_sandbox():
     [
         ({"templateID": "missing"}, 404),
         ({"timeout": -1}, 400),
+        ({"timeout": 0}, 400),
+        ({"memoryMB": 10_000_000}, 400),
         ({"metadata": {"a": "x" * 20_000}}, 400),
         ({"volumeMounts": [{"name": "a", "path": "/a"}]}, 501),
     ],

@@ -19,7 +19,7 @@ server.listen(3000, "127.0.0.1", () => console.log("listening"));
 
 def serve(sandbox):
     """Starts the server and returns a client that addresses it by host name."""
-    command = sandbox.commands.run('node -e "$SERVER"', envs={"SERVER": SERVER}, background=True)
+    command = sandbox.commands.run('node -e "$SERVER"', envs={"SERVER": SERVER}, background=True, timeout=0)
     assert next(iter(command))[0] == "listening\n"
     return httpx.Client(base_url=os.environ["PRISM_URL"], headers={"Host": sandbox.get_host(3000)}, timeout=60)
 

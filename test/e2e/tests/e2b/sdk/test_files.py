@@ -71,7 +71,7 @@ def test_errors_name_their_cause(sandbox):
             sandbox.files.read(path)
         with pytest.raises(InvalidArgumentException, match=cause):
             sandbox.files.write(path, bytes(2 << 20))
-    assert sandbox.files.read("locked", user="root") == "x\n"
+    assert sandbox.files.read("/home/user/locked", user="root") == "x\n"
 
 
 def test_paths_stay_in_the_sandbox(sandbox, tmp_path):

@@ -26,6 +26,7 @@ use crate::sandboxes::{launch, native_spec};
 
 /// An hour for the uploads, and one for the build.
 const STAGING_LIFETIME: &str = "2h";
+const BATCH_BYTES: usize = 256 << 10;
 const STAGING_MEMORY_MIB: u64 = 128;
 
 pub(super) fn check_hash(hash: &str) -> Result<&str> {
@@ -180,7 +181,7 @@ async fn unpack(api: &Api, sandbox: &str, directory: &str, archive: Body) -> Res
         .await?;
     let channel = format!("{channels}/{}", opened.id.unwrap_or_default());
     let read = loop {
-        match archive.chunk().await {
+        match next_batch(&mut archive).await {
             // A write also fails after the archive's end marker. Closing reports real failures.
             Ok(Some(chunk)) => {
                 if api.write_channel(&channel, chunk, &[]).await.is_err() {
@@ -193,4 +194,15 @@ async fn unpack(api: &Api, sandbox: &str, directory: &str, archive: Body) -> Res
     let closed = api.delete(&channel, &[]).await;
     archive.discard().await;
     read.and(closed)
+}
+
+/// Decompression yields small chunks, and each write is a round trip to the node.
+async fn next_batch(archive: &mut UploadBody) -> Result<Option<bytes::Bytes>> {
+    let mut batch = Vec::new();
+    while batch.len() < BATCH_BYTES
+        && let Some(chunk) = archive.chunk().await?
+    {
+        batch.extend_from_slice(&chunk);
+    }
+    Ok((!batch.is_empty()).then(|| batch.into()))
 }

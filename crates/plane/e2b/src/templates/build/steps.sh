@@ -43,8 +43,11 @@ workdir() {
 add_user() {
     if command -v useradd >/dev/null; then
         useradd -m -- "$1"
-    else
+    elif command -v adduser >/dev/null; then
         adduser -D -- "$1"
+    else
+        echo "the image has no user $1, and neither useradd nor adduser; use a numeric ID"
+        exit 1
     fi
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         pausable: state.can_pause(record),
         paused_at: record
             .pause
-            .filter(|_| record.is_paused())
+            .filter(|_| record.is_paused() || record.is_kept())
             .map(|pause| pause.since),
         paused_until: record.paused_until().filter(|_| record.is_paused()),
         pause_on_timeout: spec.pause.on_timeout,

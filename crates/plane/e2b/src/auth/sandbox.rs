@@ -5,7 +5,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use prism_api::SandboxView;
 use prism_gateway::{SandboxCredential, SandboxProof, TokenPurpose};
-use prism_types::{InstanceId, Reason};
+use prism_types::{InstanceId, Reason, TokenId};
 
 use crate::context::{Api, Context, header, rfc3339};
 use crate::error::{Error, Result};
@@ -20,6 +20,8 @@ pub(crate) struct Sandbox {
     pub(crate) id: String,
     pub(crate) view: SandboxView,
     pub(crate) settings: Settings,
+    /// The API token whose rights apply. Unknown for a signed URL.
+    pub(crate) caller: Option<TokenId>,
 }
 
 impl Sandbox {
@@ -123,7 +125,15 @@ impl Sandbox {
             }
             other => other?,
         };
+        let caller = match &proof {
+            SandboxProof::Token(_, text) => {
+                text.split_once('_').and_then(|(id, _)| id.parse().ok())
+            }
+            SandboxProof::Owner => view.owner_token,
+            SandboxProof::Signature { .. } => None,
+        };
         Ok(Self {
+            caller,
             api: api(Some(view.id)),
             id: view.id.to_string(),
             settings: Settings::of(&view).unwrap_or_default(),
@@ -137,13 +147,13 @@ impl Sandbox {
 }
 
 fn unavailable(view: &SandboxView) -> Option<Error> {
-    let paused_at = view.paused_at.filter(|_| !view.wake_on_request);
-    let cause = end_cause(view).or_else(|| {
-        Some(format!(
-            "it was paused at {}; connect to resume it",
-            rfc3339(paused_at?)
-        ))
-    })?;
+    let cause = match (end_cause(view), view.paused_at) {
+        (Some(cause), Some(_)) => format!("{cause} during a pause; connect to restart it"),
+        (None, Some(time)) if !view.wake_on_request => {
+            format!("it was paused at {}; connect to resume it", rfc3339(time))
+        }
+        (cause, _) => cause?,
+    };
     Some(Error::gone(&view.id.to_string(), &cause))
 }
 

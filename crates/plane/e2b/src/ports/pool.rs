@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use prism_types::TokenId;
 
 use super::channel;
 use crate::auth::Sandbox;
@@ -30,8 +31,15 @@ struct SandboxPool {
     idle: Mutex<Vec<IdleConnection>>,
 }
 
-struct IdleConnection {
+/// A connection has the rights of the token that opened it, so no other token may reuse it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ConnectionKey {
     port: u16,
+    caller: Option<TokenId>,
+}
+
+struct IdleConnection {
+    key: ConnectionKey,
     since: Instant,
     sender: SendRequest<Body>,
 }
@@ -39,7 +47,7 @@ struct IdleConnection {
 /// A connection that is ready for one request.
 pub(crate) struct Connection {
     pool: Arc<SandboxPool>,
-    port: u16,
+    key: ConnectionKey,
     sender: SendRequest<Body>,
 }
 
@@ -51,11 +59,15 @@ impl Pool {
     /// Returns `None` if nothing listens on the port.
     pub(crate) async fn connect(&self, sandbox: &Sandbox, port: u16) -> Result<Option<Connection>> {
         let pool = self.of(&sandbox.id);
+        let key = ConnectionKey {
+            port,
+            caller: sandbox.caller,
+        };
         // Only a new connection wakes a paused sandbox.
         if sandbox.view.paused_at.is_none()
-            && let Some(sender) = pool.take_idle(port)
+            && let Some(sender) = pool.take_idle(key)
         {
-            return Ok(Some(Connection { pool, port, sender }));
+            return Ok(Some(Connection { pool, key, sender }));
         }
         // Idle connections to other ports release their permits within this time.
         let permit = tokio::time::timeout(IDLE_MAX * 2, pool.permits.clone().acquire_owned());
@@ -74,7 +86,7 @@ impl Pool {
             .await
             .map_err(Error::internal)?;
         tokio::spawn(driver.with_upgrades());
-        Ok(Some(Connection { pool, port, sender }))
+        Ok(Some(Connection { pool, key, sender }))
     }
 
     fn of(&self, sandbox: &str) -> Arc<SandboxPool> {
@@ -93,11 +105,11 @@ impl Pool {
 }
 
 impl SandboxPool {
-    fn take_idle(&self, port: u16) -> Option<SendRequest<Body>> {
+    fn take_idle(&self, key: ConnectionKey) -> Option<SendRequest<Body>> {
         let mut idle = lock(&self.idle);
         let newest = idle
             .iter()
-            .rposition(|idle| idle.port == port && idle.sender.is_ready())?;
+            .rposition(|idle| idle.key == key && idle.sender.is_ready())?;
         Some(idle.remove(newest).sender)
     }
 }
@@ -108,7 +120,7 @@ impl Connection {
         let response = self.sender.send_request(request).await.map_err(|error| {
             let message = format!(
                 "port {} of the sandbox sent no HTTP response: {error}",
-                self.port
+                self.key.port
             );
             Error::new(StatusCode::BAD_GATEWAY, message)
         })?;
@@ -119,16 +131,12 @@ impl Connection {
     async fn recycle(self) {
         let Self {
             pool,
-            port,
+            key,
             mut sender,
         } = self;
         if sender.ready().await.is_ok() {
             let since = Instant::now();
-            lock(&pool.idle).push(IdleConnection {
-                port,
-                since,
-                sender,
-            });
+            lock(&pool.idle).push(IdleConnection { key, since, sender });
             tokio::time::sleep(IDLE_MAX).await;
             lock(&pool.idle).retain(|idle| idle.since > since);
         }

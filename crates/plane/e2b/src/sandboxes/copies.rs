@@ -90,15 +90,7 @@ pub(super) async fn snapshot(
 async fn source_template(source: &ActiveSandbox) -> Result<Template> {
     let settings = Settings::of(&source.view).unwrap_or_default();
     // The native API does not reveal a sandbox's environment, which often holds secrets.
-    let original = match templates::resolve(
-        &source.account,
-        settings.build.as_ref().unwrap_or(&settings.template),
-    )
-    .await
-    {
-        Err(error) if error.status.is_client_error() => Template::default(),
-        other => other?,
-    };
+    let original = settings.original_template(&source.account).await?;
     let (cpus, memory) = view::size(&source.view);
     Ok(Template {
         cpu_count: u32::try_from(cpus).ok(),

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 
 use super::lookup::ActiveSandbox;
 use super::seconds::Seconds;
-use super::view;
+use super::{Settings, view};
 use crate::context::{json_response, read_json};
 use crate::error::{Error, Result};
+use crate::templates;
 
 /// The fields of all requests in this module.
 #[derive(Debug, Deserialize)]
@@ -54,6 +55,9 @@ pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Respon
         set_lifetime(&sandbox, lifetime).await?;
         sandbox.post("/resume", Value::Null).await?;
         StatusCode::CREATED
+    } else if sandbox.view.paused_at.is_some() {
+        restart(&sandbox, lifetime).await?;
+        StatusCode::CREATED
     } else {
         extend_lifetime(&sandbox, lifetime).await?;
         StatusCode::OK
@@ -64,8 +68,22 @@ pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Respon
     ))
 }
 
+/// Starts a sandbox that failed during a pause, with its files but without its processes.
+async fn restart(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<()> {
+    let settings = Settings::of(&sandbox.view).unwrap_or_default();
+    let template = settings.original_template(&sandbox.account).await?;
+    let started = sandbox.post("/start", Value::Null).await?;
+    if let Some(cause) = super::end_cause(&started) {
+        return Err(Error::internal(format!(
+            "the sandbox did not restart: {cause}"
+        )));
+    }
+    set_lifetime(sandbox, lifetime).await?;
+    templates::start(&sandbox.account, &template, started.id).await
+}
+
 pub(super) async fn resume(sandbox: ActiveSandbox, body: Body) -> Result<Response> {
-    if !sandbox.view.paused {
+    if sandbox.view.paused_at.is_none() {
         return Err(Error::conflict(format!(
             "sandbox {} is already running",
             sandbox.view.id
@@ -76,7 +94,7 @@ pub(super) async fn resume(sandbox: ActiveSandbox, body: Body) -> Result<Respons
 
 pub(super) async fn pause(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
     require_memory(read_json::<LifecycleRequest>(body).await?.memory)?;
-    if sandbox.view.paused {
+    if sandbox.view.paused_at.is_some() {
         return Err(Error::conflict(format!(
             "sandbox {} is already paused",
             sandbox.view.id

@@ -58,11 +58,12 @@ impl Filter {
     }
 
     fn matches(&self, sandbox: &SandboxView, settings: &Settings) -> bool {
-        (self.states.is_empty()
-            || self
-                .states
-                .iter()
-                .any(|state| state == view::state(sandbox)))
+        (!sandbox.status.is_final() || sandbox.paused_at.is_some())
+            && (self.states.is_empty()
+                || self
+                    .states
+                    .iter()
+                    .any(|state| state == view::state(sandbox)))
             && self
                 .metadata
                 .iter()
@@ -96,7 +97,7 @@ impl Filter {
         loop {
             let query = [
                 ("namespace", account.namespace.as_str()),
-                ("state", "RUNNING"),
+                ("state", "RUNNING,FAILED"),
                 ("order", &self.order),
                 ("cursor", &cursor),
                 ("limit", "200"),

@@ -10,7 +10,8 @@ use crate::auth::Account;
 use crate::context::rfc3339;
 use crate::error::{Error, Result};
 
-/// A running or paused sandbox that the API key can see.
+/// A running or paused sandbox that the API key can see. One that failed during a pause, as in a
+/// reboot, still counts as paused.
 #[derive(Debug)]
 pub(super) struct ActiveSandbox {
     pub(super) account: Account,
@@ -40,7 +41,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ActiveSandbox {
             .parse()
             .map_err(|_| Error::not_found(format!("sandbox {text:.80} was not found")))?;
         let view = account.api.get(&format!("/sandboxes/{id}"), &[]).await?;
-        match end_cause(&view) {
+        match end_cause(&view).filter(|_| view.paused_at.is_none()) {
             Some(cause) => Err(Error::not_found(format!(
                 "sandbox {id} was not found: {cause}"
             ))),

@@ -35,7 +35,11 @@ fn disk_bytes(view: &SandboxView) -> u64 {
 }
 
 pub(super) fn state(view: &SandboxView) -> &'static str {
-    if view.paused { "paused" } else { "running" }
+    if view.paused_at.is_some() {
+        "paused"
+    } else {
+        "running"
+    }
 }
 
 pub(super) fn listed(view: &SandboxView, settings: &Settings) -> Value {
@@ -53,7 +57,7 @@ pub(super) fn listed(view: &SandboxView, settings: &Settings) -> Value {
         "memoryMB": memory,
         "diskSizeMB": disk_bytes(view) >> 20,
         "pausedRetentionSeconds": view.pause_retention_ms.map(|millis| millis / 1000),
-        "expiresAt": view.paused_until.map(rfc3339),
+        "expiresAt": view.paused_until.or(view.kept_until).map(rfc3339),
         "volumeMounts": [],
     });
     if let Some(alias) = &settings.alias {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use prism_api::SandboxView;
 use prism_types::InstanceId;
 
 use super::Template;
@@ -27,8 +28,9 @@ pub(crate) async fn start(
         return ready.await;
     };
     let mut body = shell::command(line);
-    // A fixed ID keeps a repeated create request from running the command twice.
-    body.id = Some("template-start".to_owned());
+    // With this ID, the command runs again after a restart, but not for a repeated request.
+    let view: SandboxView = api.get(&format!("/sandboxes/{sandbox}"), &[]).await?;
+    body.id = Some(format!("start-{}", view.started.map_or(0, |time| time.0)));
     let started = ShellCommand::spawn(api, &sandbox, &body).await?;
     tokio::select! {
         result = ready => result,

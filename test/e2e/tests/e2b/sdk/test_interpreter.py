@@ -1,5 +1,6 @@
 import base64
 import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
@@ -136,3 +137,11 @@ def test_the_interpreter_is_not_a_public_port(sandbox):
 def test_the_interpreter_is_not_listed_as_a_command(sandbox):
     sandbox.run_code("1")
     assert sandbox.commands.list() == []
+
+
+def test_a_viewer_cannot_run_code_over_the_owners_idle_connection(sandbox):
+    key = subprocess.check_output(["prismctl", "token", "create", "reader", "--role", "viewer"], text=True).strip()
+    viewer = Sandbox.connect(sandbox.sandbox_id, timeout=1, api_key=key)
+    sandbox.run_code("1")
+    with pytest.raises(SandboxException, match="viewer"):
+        viewer.run_code("1")

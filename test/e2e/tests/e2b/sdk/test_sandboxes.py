@@ -1,12 +1,24 @@
 import json
 import os
+import re
+import signal
 import subprocess
 import time
+from contextlib import suppress
 from datetime import datetime, timezone
+from pathlib import Path
 
 import httpx
 import pytest
-from e2b import AuthenticationException, NotFoundException, Sandbox, SandboxException, SandboxQuery, SandboxState
+from e2b import (
+    AuthenticationException,
+    NotFoundException,
+    Sandbox,
+    SandboxException,
+    SandboxQuery,
+    SandboxState,
+    Template,
+)
 
 URL = os.environ["E2B_API_URL"]
 http = httpx.Client(base_url=URL, timeout=60)
@@ -106,6 +118,38 @@ def test_a_pause_keeps_processes(sandbox):
     sandbox.connect(timeout=1000)
     sandbox.commands.run(f"kill -0 {pid}")
     assert seconds_left(sandbox) > 800
+
+
+def pause_and_crash(sandbox):
+    """Pauses the sandbox and kills its processes, as a reboot would."""
+    namespace = sandbox.commands.run("readlink /proc/self/ns/pid").stdout.strip()
+    assert namespace != os.readlink("/proc/self/ns/pid")
+    sandbox.pause()
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if os.readlink(process / "ns/pid") == namespace:
+                freezer = re.search(r":freezer:(.*)", (process / "cgroup").read_text())
+                os.kill(int(process.name), signal.SIGKILL)
+    # With cgroup v1, a frozen process does not exit.
+    if freezer:
+        Path(f"/sys/fs/cgroup/freezer{freezer[1]}/freezer.state").write_text("THAWED")
+    until(lambda: "connect to restart it" in health(sandbox, access_token(sandbox)).text)
+
+
+def test_connect_restarts_a_sandbox_that_failed_during_a_pause():
+    Template.build(Template().from_base_image().set_start_cmd("echo up >> log", "test -s log"), "logger")
+    with Sandbox.create("logger") as box:
+        pause_and_crash(box)
+        assert listed(state=[SandboxState.PAUSED]) == [box.sandbox_id]
+        box.connect(timeout=1000)
+        until(lambda: box.files.read("log") == "up\nup\n")
+        assert seconds_left(box) > 800
+
+
+def test_a_sandbox_that_failed_during_a_pause_can_be_killed(sandbox):
+    pause_and_crash(sandbox)
+    assert sandbox.kill()
+    assert listed() == []
 
 
 def test_a_sandbox_pauses_on_timeout_and_wakes_on_request():

@@ -34,13 +34,15 @@ pub(super) fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn is_opaque(directory: &OwnedFd) -> bool {
-    ["trusted.overlay.opaque", "user.overlay.opaque"]
-        .iter()
-        .any(|name| {
-            let mut value = [0; 4];
-            rustix::fs::fgetxattr(directory, *name, &mut value)
-                .is_ok_and(|length| value.get(..length) == Some(b"y".as_slice()))
-        })
+    let is_set = |name: &str| {
+        let mut value = [0_u8; 4];
+        rustix::fs::fgetxattr(directory, name, &mut value)
+            .is_ok_and(|length| value.get(..length) == Some(b"y".as_slice()))
+    };
+    // Root's overlay copies the `user` marker up from a lower layer like any other attribute.
+    let is_copied_up =
+        || rustix::fs::fgetxattr(directory, "trusted.overlay.origin", &mut [0_u8; 0]).is_ok();
+    is_set("trusted.overlay.opaque") || is_set("user.overlay.opaque") && !is_copied_up()
 }
 
 /// PAX records: key and value.

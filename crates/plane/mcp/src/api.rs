@@ -14,6 +14,11 @@ use crate::excerpt::Excerpt;
 
 /// Sends API requests with the credentials of the MCP client.
 pub trait NativeApi: Send + Sync {
+    /// The namespace that the user selected for calls that name none.
+    fn namespace(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns a successful response. Any other status is an error.
     fn send(&self, call: ApiCall) -> BoxFuture<'_, Result<ApiResponse, ToolError>>;
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prism_api::Route;
+use prism_api::{Op, Route};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
@@ -60,6 +60,25 @@ impl ToolCall {
         self.arguments[name].as_u64()
     }
 
+    fn namespace(&self) -> Option<&str> {
+        let in_spec = self.arguments["spec"]["namespace"].as_str();
+        self.optional("namespace")
+            .or(in_spec)
+            .or(self.api.namespace())
+    }
+
+    /// Returns the token's only namespace, unless the call selects one.
+    pub(crate) async fn implied_namespace(&self) -> ToolResult<Option<String>> {
+        if self.namespace().is_some() {
+            return Ok(None);
+        }
+        let caller = self.json(ApiCall::new(Op::CallerGet, &[])).await?;
+        Ok(match caller["namespaces"].as_array().map(Vec::as_slice) {
+            Some([Value::String(only)]) => Some(only.clone()),
+            _ => None,
+        })
+    }
+
     /// Returns the unused part of `wait_seconds`, as a `wait` query parameter.
     pub(crate) fn remaining_wait(&self) -> Option<String> {
         let seconds = self.count("wait_seconds").unwrap_or(WAIT_SECONDS_DEFAULT);
@@ -90,9 +109,11 @@ impl ToolCall {
         offset: Option<u64>,
         limit: usize,
     ) -> ToolResult<Excerpt> {
-        let namespace = self
-            .optional("namespace")
-            .or(self.arguments["spec"]["namespace"].as_str());
+        let is_scoped = Route::of(request.op)
+            .query
+            .iter()
+            .any(|param| param.name == "namespace");
+        let namespace = self.namespace().filter(|_| is_scoped);
         let mut request = request
             .maybe("namespace", namespace)
             .maybe("offset", offset);
@@ -112,7 +133,6 @@ impl ToolCall {
 #[cfg(test)]
 mod tests {
     use futures::future::BoxFuture;
-    use prism_api::Op;
     use serde_json::json;
 
     use super::*;

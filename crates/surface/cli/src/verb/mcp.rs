@@ -38,32 +38,30 @@ struct RemoteApi {
     namespace: Option<Name>,
 }
 
-impl RemoteApi {
-    fn request(&self, call: ApiCall) -> RawRequest {
-        let mut request = RawRequest::new(call.op).bytes(call.body);
-        for part in call.path {
-            request = request.at(part);
-        }
-        for (name, value) in call.query {
-            request = request.query(name, value);
-        }
-        if request.has("wait") && !Route::of(call.op).changes() {
-            request = request.patient(LONG_POLL_TIMEOUT);
-        }
-        if let Some(key) = call.key {
-            request = request.key(key);
-        }
-        let namespace = self
-            .namespace
-            .as_ref()
-            .filter(|_| !request.has("namespace"));
-        request.maybe("namespace", namespace)
+fn raw_request(call: ApiCall) -> RawRequest {
+    let mut request = RawRequest::new(call.op).bytes(call.body);
+    for part in call.path {
+        request = request.at(part);
     }
+    for (name, value) in call.query {
+        request = request.query(name, value);
+    }
+    if request.has("wait") && !Route::of(call.op).changes() {
+        request = request.patient(LONG_POLL_TIMEOUT);
+    }
+    if let Some(key) = call.key {
+        request = request.key(key);
+    }
+    request
 }
 
 impl NativeApi for RemoteApi {
+    fn namespace(&self) -> Option<&str> {
+        self.namespace.as_ref().map(Name::as_str)
+    }
+
     fn send(&self, call: ApiCall) -> BoxFuture<'_, Result<ApiResponse, ToolError>> {
-        let request = self.request(call);
+        let request = raw_request(call);
         Box::pin(async move {
             let body = self.client.download(request, 0).await.map_err(tool_error)?;
             Ok(ApiResponse {

@@ -155,13 +155,14 @@ async def test_a_viewer_cannot_run_commands(transport, box):
         assert error["reason"] == "forbidden"
 
 
-async def test_another_tenant_cannot_read_files(transport, box):
+async def test_a_tenant_works_only_in_its_namespace(transport, box):
     prismctl(f"namespace create {transport}")
     token = prismctl(f"token create {transport} --role submitter --namespace {transport}")
     async with connect(transport, token) as tenant:
         error = await call(tenant, "read_file", fails=True, sandbox=box, path="/etc/passwd")
         assert error["reason"] == "not_found"
         assert (await submit_example(tenant, "submit_job"))["namespace"] == transport
+        assert (await call(tenant, "get_status", kind="job", id="hello"))["namespace"] == transport
 
 
 async def test_stdio_uses_the_selected_namespace():

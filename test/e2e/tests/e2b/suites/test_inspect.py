@@ -1,7 +1,7 @@
 """Runs Inspect's sandbox checks through inspect-sandboxes. Needs --asyncio-mode=auto."""
 
 import pytest
-from e2b import SandboxException
+from e2b import AuthenticationException, SandboxException
 from inspect_ai.util._sandbox.self_check import *  # noqa: F403
 from inspect_sandboxes.e2b._e2b import E2BSandboxEnvironment
 
@@ -16,6 +16,10 @@ EXPECTED_FAILURES = {
     "test_exec_permission_error": (
         AssertionError,
         "the adapter returns the shell's status 126 and never raises PermissionError",
+    ),
+    "test_exec_as_nonexistent_user": (
+        AuthenticationException,
+        "E2B's protocol reports an unknown user as unauthenticated, which the adapter does not catch",
     ),
     "test_exec_large_command": (
         SandboxException,

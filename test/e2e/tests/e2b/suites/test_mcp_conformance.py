@@ -12,7 +12,14 @@ import pytest
 
 CONFORMANCE = "/opt/prism-test/e2b/node/node_modules/.bin/conformance"
 # These checks call a diagnostic tool that only the suite's reference server has.
-NEED_TEST_TOOL = {"server-stateless": set()}
+NEED_TEST_TOOL = {
+    "server-stateless": {
+        "sep-2575-http-server-no-independent-requests-on-stream",
+        "sep-2575-missing-capability-http-400",
+        "sep-2575-server-no-log-without-loglevel",
+        "sep-2575-server-rejects-undeclared-capability",
+    }
+}
 
 
 class TokenProxy(BaseHTTPRequestHandler):

@@ -177,7 +177,7 @@ def test_an_image_without_bash_or_accounts_keeps_its_env_and_workdir(tmp_path):
     files = {name: json.dumps(value).encode() for name, value in documents.items()}
     (tmp_path / "image.tar").write_bytes(archive({**files, "layer.tar": layer}))
     subprocess.run(["prismctl", "image", "load", tmp_path / "image.tar"], check=True)
-    create = ["prismctl", "sandbox", "create", "--image", "small:1", "--json"]
+    create = ["prismctl", "sandbox", "create", "--image", "small:1", "-o", "json"]
     with Sandbox.connect(json.loads(subprocess.check_output(create))["id"]) as sandbox:
         found = output(sandbox, ": >~/file && echo $USER $PWD $A $PATH")
         assert found == "user /app b /run/prism/bin:/venv/bin:/bin"

@@ -85,7 +85,10 @@ mod suites {
 
     #[test]
     fn langchain_passes() {
-        bash(&pytest("langchain", "suites/test_langchain.py"));
+        bash(&pytest(
+            "langchain",
+            "suites/test_langchain.py --asyncio-mode=auto",
+        ));
     }
 
     #[test]

@@ -59,16 +59,21 @@ def measure_start(image: str) -> None:
         subprocess.check_output(["docker", "rm", "timed"])
 
 
+def create_small() -> Sandbox:
+    """A hundred sandboxes of the default size would reserve 50 GiB."""
+    return Sandbox.create(memory_mb=128)
+
+
 def measure_empty(count: int) -> None:
     for name, threads in [("empty_ms", BATCH), ("empty_sequential_ms", 1)]:
         with timed(name), ThreadPoolExecutor(threads) as pool:
-            sandboxes = list(pool.map(lambda _: Sandbox.create(), range(count)))
+            sandboxes = list(pool.map(lambda _: create_small(), range(count)))
         remove(sandboxes)
 
 
 def measure_forks(count: int, mib: int) -> None:
     """Uses a new source, so that the time includes capturing its files."""
-    source = Sandbox.create()
+    source = create_small()
     files, size = mib * FILES_PER_MIB, 2**20 // FILES_PER_MIB
     source.commands.run(
         f"for n in {{1..{files}}}; do head -c {size} /dev/urandom > $n; done"

@@ -1,7 +1,7 @@
 //! `e2b-start`: times sandboxes through the unchanged E2B Python SDK. Compares create plus a first command with `docker run` of
 //! the same image, and forks of a large sandbox with empty sandboxes.
 //!
-//! Needs root, because everything runs in network namespaces that have only loopback.
+//! Needs root, because everything runs in network namespaces that have only loopback, and 13 GiB of memory.
 
 use anyhow::{Context, Result};
 use prism_driver_kit::docker::DockerEngine;

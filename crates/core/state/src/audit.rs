@@ -232,6 +232,27 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         Command::DeleteStack { namespace: of, .. } => namespace(of),
         Command::ApplySchedule(new) => about_schedule(state, &new.job),
         Command::ChangeSchedule { id, .. } => with_namespace(state, Subject::Schedule(*id)),
+        Command::PutNamespace { name, .. }
+        | Command::SetRetention { name, .. }
+        | Command::RemoveSecret(name, _)
+        | Command::RemoveTemplate(name, ..)
+        | Command::RemoveWebhook(name, _)
+        | Command::EmptyNamespace { name }
+        | Command::RemoveNamespace { name } => namespace(name),
+        Command::SetSecret(new) => namespace(&new.namespace),
+        Command::SetTemplate(new) => namespace(&new.namespace),
+        Command::SetWebhook(new) => namespace(&new.namespace),
+        Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
+            DenyTarget::Node(id) => (Subject::Node(*id), None),
+            DenyTarget::Certificate(_) => (Subject::Cluster, None),
+        },
+        Command::Note { subject, .. } => with_namespace(state, subject.clone()),
+        _ => about_node_or_token(state, command),
+    }
+}
+
+fn about_node_or_token(state: &State, command: &Command) -> (Subject, Option<Name>) {
+    match command {
         Command::Cordon { id, .. }
         | Command::Drain { id, .. }
         | Command::LabelNode { id, .. }
@@ -249,21 +270,6 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         }
         Command::RevokeJoinToken { id } => (Subject::Token(*id), None),
         Command::CreateJoinToken(new) => (Subject::Token(new.id), None),
-        Command::PutNamespace { name, .. }
-        | Command::SetRetention { name, .. }
-        | Command::RemoveSecret(name, _)
-        | Command::RemoveTemplate(name, ..)
-        | Command::RemoveWebhook(name, _)
-        | Command::EmptyNamespace { name }
-        | Command::RemoveNamespace { name } => namespace(name),
-        Command::SetSecret(new) => namespace(&new.namespace),
-        Command::SetTemplate(new) => namespace(&new.namespace),
-        Command::SetWebhook(new) => namespace(&new.namespace),
-        Command::Deny { whom, .. } | Command::Allow { whom } => match whom {
-            DenyTarget::Node(id) => (Subject::Node(*id), None),
-            DenyTarget::Certificate(_) => (Subject::Cluster, None),
-        },
-        Command::Note { subject, .. } => with_namespace(state, subject.clone()),
         _ => about_agent(state, command),
     }
 }

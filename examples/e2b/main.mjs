@@ -5,7 +5,7 @@ import { Sandbox } from "@e2b/code-interpreter";
 
 const output = async (box, command) => (await box.commands.run(command)).stdout.trim();
 
-const sandbox = await Sandbox.create();
+const sandbox = await Sandbox.create({ allowInternetAccess: false });
 try {
   await sandbox.files.write("rain.csv", "month,mm\nJan,78\nFeb,52\nMar,61\n");
   console.log("lines:", await output(sandbox, "wc -l < rain.csv"));

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from e2b_code_interpreter import Sandbox
 
-with Sandbox.create() as sandbox:
+with Sandbox.create(allow_internet_access=False) as sandbox:
     sandbox.files.write("rain.csv", "month,mm\nJan,78\nFeb,52\nMar,61\n")
     print("lines:", sandbox.commands.run("wc -l < rain.csv").stdout.strip())
 

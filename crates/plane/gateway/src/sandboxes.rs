@@ -258,8 +258,8 @@ pub(crate) struct LocatedInstance {
     pub(crate) subject: Subject,
 }
 
-/// Finds the sandbox of the request and its node. One that is being started is waited for; with `over`, one that has ended
-/// (its output and snapshots may still be there) is found as well. Without `over`, a paused one is woken or refused.
+/// Finds the request's sandbox and its node, waiting if the sandbox is starting.
+/// With `over`, also finds a finished or paused sandbox. Otherwise a paused one is resumed or refused.
 pub(crate) async fn place(
     app: &App,
     request: &ApiRequest,

@@ -1,0 +1,249 @@
+//! Streams an exec's output and exit as lines of JSON.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Response;
+use base64::Engine as _;
+use base64::engine::{Simd, general_purpose::PAD};
+use bytes::Bytes;
+use prism_api::{ErrorBody, ExecEvent, Stream};
+use prism_protocol::{LogOf, NodeError, NodeRpc};
+use prism_types::InstanceId;
+
+use super::add_stop_reason;
+use crate::api_request::ApiRequest;
+use crate::app::App;
+use crate::log_source::LogSource;
+use crate::sandboxes::LocatedInstance;
+use crate::stream::{self, ReaderGone, Sink};
+use crate::{answer, output};
+
+/// Bytes of output in one event: escaped they stay below 64 KiB, the longest line of Go's scanner.
+pub(crate) const CHUNK: usize = 10 << 10;
+/// How long a node waits for output before it responds without any.
+const WAIT: Duration = Duration::from_secs(20);
+/// The smallest output buffer that programs use.
+const BLOCK: usize = 256;
+/// How long to wait for the rest of a character after a write shorter than `BLOCK`.
+const REST: Duration = Duration::from_millis(50);
+
+pub(super) fn streamed(
+    app: &Arc<App>,
+    place: LocatedInstance,
+    info: prism_protocol::ExecInfo,
+    api_request: ApiRequest,
+) -> Response<Body> {
+    let streamer = Streamer {
+        app: app.clone(),
+        node: place.node,
+        instance: place.id,
+        exec: info.id,
+        pid: info.pid,
+        tail_bytes: api_request.query.number("tail_bytes"),
+        bulk: api_request
+            .header("accept")
+            .is_some_and(|types| types.contains(prism_api::BULK_LINES)),
+        stdout_offset: api_request.query.number("stdout_offset").unwrap_or(0),
+        stderr_offset: api_request.query.number("stderr_offset").unwrap_or(0),
+        request_id: api_request.request_id,
+    };
+    let stop = app.stop.clone();
+    stream::answer(app, "application/x-ndjson", move |sink| async move {
+        tokio::select! {
+            () = stop.cancelled() => sink.break_off("the server is shutting down").await,
+            () = sink.gone() => {}
+            () = streamer.run(&sink) => {}
+        }
+    })
+}
+
+struct Streamer {
+    app: Arc<App>,
+    node: Arc<dyn NodeRpc>,
+    instance: InstanceId,
+    exec: String,
+    /// See [`prism_api::BULK_LINES`].
+    bulk: bool,
+    stdout_offset: u64,
+    stderr_offset: u64,
+    tail_bytes: Option<u64>,
+    pid: Option<u32>,
+    request_id: String,
+}
+
+/// Why a stream ended early.
+enum ExecStreamEnd {
+    Gone,
+    Node(NodeError),
+}
+
+impl From<ReaderGone> for ExecStreamEnd {
+    fn from(_: ReaderGone) -> Self {
+        Self::Gone
+    }
+}
+
+impl From<NodeError> for ExecStreamEnd {
+    fn from(error: NodeError) -> Self {
+        Self::Node(error)
+    }
+}
+
+impl Streamer {
+    async fn run(&self, sink: &Sink) {
+        match self.all(sink).await {
+            Ok(()) | Err(ExecStreamEnd::Gone) => {}
+            Err(ExecStreamEnd::Node(error)) => {
+                let body = ErrorBody::new(&error, &self.request_id);
+                let event = ExecEvent {
+                    error: Some(body),
+                    ..ExecEvent::empty()
+                };
+                // The client may have disconnected.
+                let _sent = sink.send(answer::line(&event)).await;
+            }
+        }
+    }
+
+    async fn all(&self, sink: &Sink) -> Result<(), ExecStreamEnd> {
+        // Before the first event, so that the client gets all output that it causes afterwards.
+        let stdout_offset = self
+            .first_offset(Stream::Stdout, self.stdout_offset)
+            .await?;
+        let stderr_offset = self
+            .first_offset(Stream::Stderr, self.stderr_offset)
+            .await?;
+        let first = ExecEvent {
+            exec: Some(self.exec.clone()),
+            pid: self.pid,
+            ..ExecEvent::empty()
+        };
+        sink.send(answer::line(&first)).await?;
+        let (out, err) = futures::join!(
+            self.copy(Stream::Stdout, stdout_offset, sink),
+            self.copy(Stream::Stderr, stderr_offset, sink)
+        );
+        out?;
+        err?;
+        loop {
+            let info = self
+                .node
+                .exec_info(self.instance, self.exec.clone(), Some(WAIT));
+            if let Some(mut report) = info.await?.report {
+                add_stop_reason(&self.app, self.instance, &mut report).await;
+                let last = ExecEvent {
+                    exit: Some(output::exit(&report)),
+                    ..ExecEvent::empty()
+                };
+                sink.send(answer::line(&last)).await?;
+                return Ok(());
+            }
+        }
+    }
+
+    fn log_source(&self, stream: Stream) -> LogSource {
+        LogSource {
+            node: self.node.clone(),
+            of: LogOf::Exec(self.instance, self.exec.clone()),
+            stream: output::link_stream(stream),
+        }
+    }
+
+    async fn first_offset(&self, stream: Stream, offset: u64) -> Result<u64, NodeError> {
+        match self.tail_bytes {
+            Some(bytes) => self.log_source(stream).tail_offset(offset, bytes).await,
+            None => Ok(offset),
+        }
+    }
+
+    /// Sends one output stream until it closes or the exec finishes.
+    async fn copy(&self, stream: Stream, offset: u64, sink: &Sink) -> Result<(), ExecStreamEnd> {
+        let log_source = self.log_source(stream);
+        // What is read from there on follows what is held: the beginning of a character.
+        let `held` is an incomplete character that ends at the offset `next`.
+        let mut patience = WAIT;
+        loop {
+            let most = if self.bulk {
+                sink.piece()
+            } else {
+                CHUNK.min(sink.piece())
+            };
+            let chunk = log_source.read(next, most, Some(patience)).await?;
+            let dropped = chunk.offset > next;
+            let (mut data, mut begin) = (chunk.data.clone(), chunk.offset);
+            if !held.is_empty() && dropped {
+                let line = line(stream, next - held.len() as u64, &held, false);
+                log_source.send(sink, line, next).await?;
+            } else if !held.is_empty() {
+                begin = next - held.len() as u64;
+                data = [&held[..], &data[..]].concat().into();
+            }
+            next = chunk.offset + chunk.data.len() as u64;
+            let whole = if chunk.end {
+                data.len()
+            } else {
+                whole_characters(&data)
+            };
+            held = data.split_off(whole);
+            // Programs cut text where their buffer is full. A short piece may be bytes to which an answer is awaited.
+            patience = if held.is_empty() || whole >= BLOCK {
+                WAIT
+            } else {
+                REST
+            };
+            if dropped || !data.is_empty() {
+                let line = line(stream, begin, &data, self.bulk && data.len() >= CHUNK);
+                log_source.send(sink, line, next).await?;
+            }
+            if chunk.end {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// The length of `data` without a trailing incomplete UTF-8 character. Binary data is kept whole.
+fn whole_characters(data: &[u8]) -> usize {
+    match std::str::from_utf8(data) {
+        Err(e) if e.error_len().is_none() && e.valid_up_to() > 0 => e.valid_up_to(),
+        _ => data.len(),
+    }
+}
+
+/// Encodes a chunk of output as one event line.
+pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> Bytes {
+    let text = Some(data)
+        .filter(|_| !as_bytes)
+        .and_then(|data| str::from_utf8(data).ok());
+    let line = answer::line(&ExecEvent {
+        stream: Some(stream),
+        offset: Some(offset),
+        text: text.map(str::to_owned),
+        ..ExecEvent::empty()
+    });
+    if text.is_some() {
+        return line;
+    }
+    // Base 64 has nothing to escape, and looking for it takes longer than all else here.
+    let (fields, end) = line.split_at(line.len() - "}\n".len());
+    let coded = Simd::standard(PAD).encode(data);
+    [fields, b",\"base64\":\"", coded.as_bytes(), b"\"", end]
+        .concat()
+        .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_character_is_not_cut_in_two() {
+        let text = "a\u{20ac}".as_bytes();
+        assert_eq!(whole_characters(text), 4);
+        assert_eq!(whole_characters(&text[..3]), 1);
+        assert_eq!(whole_characters(&text[1..3]), 2);
+        assert_eq!(whole_characters(&[0xff, b'a']), 2);
+    }
+}

@@ -133,9 +133,8 @@ impl Api {
         query: &[(&str, &str)],
     ) -> Result<()> {
         loop {
-            let head = request(Method::POST, path, query)
-                .header(CONTENT_TYPE, "application/octet-stream")
-                .header(CONTENT_LENGTH, data.len());
+            let head =
+                request(Method::POST, path, query).header(CONTENT_TYPE, "application/octet-stream");
             let taken: prism_api::ChannelTaken =
                 decode(self.send(head, data.clone().into()).await?).await?;
             match usize::try_from(taken.bytes) {

@@ -10,6 +10,7 @@ mod context;
 mod error;
 mod files;
 mod interpreter;
+mod paging;
 mod ports;
 mod process;
 mod router;

@@ -3,20 +3,18 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode};
-use futures::TryStreamExt;
-use prism_api::{ExecBody, ExecEvent};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt};
-use tokio_util::io::StreamReader;
+use prism_api::ExecBody;
 
 use super::{PORT, TAG};
 use crate::auth::Sandbox;
 use crate::context::request;
 use crate::error::{Error, Result};
+use crate::process::ExecEvents;
 
 const START_TIMEOUT: Duration = Duration::from_secs(50);
-const OUTPUT_BYTES_MAX: u64 = 64 << 10;
+const OUTPUT_BYTES_MAX: usize = 64 << 10;
 const BOOTSTRAP: &str = include_str!("prism_interpreter/bootstrap.py");
 
 macro_rules! sources {
@@ -63,21 +61,10 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
         ..ExecBody::new(argv.into())
     };
     let head = request(Method::POST, &sandbox.path("/exec"), &[("stream", "true")]);
-    let events = sandbox
-        .api
-        .send_json(head, &exec)
-        .await?
-        .into_body()
-        .into_data_stream();
-    let mut lines = StreamReader::new(events.map_err(std::io::Error::other))
-        .take(OUTPUT_BYTES_MAX)
-        .lines();
+    let mut events = ExecEvents::new(sandbox.api.send_json(head, &exec).await?);
     let mut cause = String::new();
-    while let Some(line) = lines.next_line().await.map_err(Error::internal)? {
-        // Heartbeats are not events.
-        let Ok(event) = serde_json::from_str::<ExecEvent>(&line) else {
-            continue;
-        };
+    while cause.len() < OUTPUT_BYTES_MAX {
+        let event = events.next().await?;
         if event.stream == Some(prism_api::Stream::Stdout) {
             return Ok(());
         }
@@ -89,8 +76,10 @@ async fn run(sandbox: &Sandbox) -> Result<()> {
             return Err(error);
         }
         cause.extend(event.text);
-        cause.extend(event.exit.and_then(|exit| exit.message));
-        cause.extend(event.error.map(|error| error.message));
+        if let Some(exit) = event.exit {
+            cause.extend(exit.message);
+            break;
+        }
     }
     Err(Error::conflict(format!(
         "cannot start the interpreter, which needs Python 3.8 or later in the template: {cause}"
@@ -101,7 +90,6 @@ async fn send_source(sandbox: &Sandbox, exec: &str) -> Result<()> {
     let source = serde_json::to_vec(SOURCES).map_err(Error::internal)?;
     let path = sandbox.path(&format!("/execs/{exec}/input"));
     let head = request(Method::POST, &path, &[("eof", "true")])
-        .header(CONTENT_TYPE, "application/octet-stream")
-        .header(CONTENT_LENGTH, source.len());
+        .header(CONTENT_TYPE, "application/octet-stream");
     sandbox.api.send(head, Body::from(source)).await.map(drop)
 }

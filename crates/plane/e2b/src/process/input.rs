@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use base64::Engine as _;
@@ -65,7 +64,7 @@ async fn write(sandbox: &Sandbox, exec: &ExecView, base64: &[u8]) -> ConnectResu
         })?;
         let (data, since) = (Bytes::from(data), Instant::now());
         loop {
-            let head = request(Method::POST, &path, &[]).header(CONTENT_LENGTH, data.len());
+            let head = request(Method::POST, &path, &[]);
             match sandbox.api.send(head, data.clone().into()).await {
                 Ok(_) => break,
                 Err(error) if is_busy(&error) && since.elapsed() < STALL_TIMEOUT => {

@@ -1,12 +1,13 @@
 //! Lists commands, and finds one by its PID or tag.
 
-use prism_api::{ExecView, Page};
+use prism_api::ExecView;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::auth::Sandbox;
 use crate::connect::{Code, ConnectError, ConnectResult, Unary};
+use crate::paging::PageReader;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -65,14 +66,11 @@ pub(super) fn exec_path(sandbox: &Sandbox, exec: &ExecView, suffix: &str) -> Str
 }
 
 async fn commands(sandbox: &Sandbox, filter: (&str, &str)) -> ConnectResult<Vec<ExecView>> {
-    let (mut all, mut cursor) = (Vec::new(), Some(String::new()));
-    while let Some(after) = cursor {
-        let page: Page<ExecView> = sandbox
-            .api
-            .get(&sandbox.path("/execs"), &[filter, ("cursor", &after)])
-            .await?;
-        all.extend(page.items);
-        cursor = page.next;
+    let path = sandbox.path("/execs");
+    let mut pages = PageReader::new(&sandbox.api, &path, &[filter]);
+    let mut all: Vec<ExecView> = Vec::new();
+    while let Some(execs) = pages.next_page::<ExecView>().await? {
+        all.extend(execs);
     }
     all.retain(|exec| exec.pid.is_some() && exec.tag.as_deref() != Some(crate::interpreter::TAG));
     Ok(all)

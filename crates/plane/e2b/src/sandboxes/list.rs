@@ -11,8 +11,8 @@ use super::{Settings, view};
 use crate::auth::Account;
 use crate::context::{json_response, parse_param, query_param};
 use crate::error::{Error, Result};
+use crate::paging;
 
-const PAGE_MAX: usize = 100;
 /// Version 1 has no pages.
 const UNPAGED_MAX: usize = 1000;
 
@@ -121,17 +121,14 @@ impl Filter {
 }
 
 pub(super) async fn paged(account: Account, uri: Uri) -> Result<Response> {
-    let limit = parse_param(&uri, "limit")?
-        .unwrap_or(PAGE_MAX)
-        .clamp(1, PAGE_MAX);
-    let token = query_param(&uri, "nextToken").filter(|token| !token.is_empty());
-    let from = token
+    let limit = paging::limit(&uri)?;
+    let from = paging::token(&uri)
         .map(|token| {
             position(&token).ok_or_else(|| Error::invalid("query parameter nextToken is invalid"))
         })
         .transpose()?;
     let (items, next) = Filter::parse(&uri)?.collect(&account, from, limit).await?;
-    let header = next.map(|(cursor, id)| [("x-next-token", format!("{id}_{cursor}"))]);
+    let header = next.map(|(cursor, id)| [(paging::NEXT_TOKEN_HEADER, format!("{id}_{cursor}"))]);
     Ok((header, json_response(StatusCode::OK, &items)).into_response())
 }
 

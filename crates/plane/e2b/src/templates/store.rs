@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
-use prism_api::{Page, SnapshotView, TemplateBody, TemplateView};
+use prism_api::{SnapshotView, TemplateBody, TemplateView};
 use prism_types::{Reason, TimeMs};
 
 use super::document::Document;
@@ -12,6 +12,7 @@ use super::resolve::builtin;
 use crate::auth::Account;
 use crate::context::{request, segment};
 use crate::error::{Error, Result};
+use crate::paging::PageReader;
 
 const WRITE_ATTEMPTS: u64 = 100;
 /// Keeps a page of the largest documents within the response size limit.
@@ -42,22 +43,20 @@ fn parse(view: &TemplateView) -> Result<Document> {
 
 /// Returns the namespace's templates without their logs, skipping the records of other builders.
 pub(super) async fn all(account: &Account) -> Result<Vec<Document>> {
-    let (mut documents, mut cursor) = (Vec::new(), Some(String::new()));
-    while let Some(after) = cursor {
-        let query = [
-            ("namespace", account.namespace.as_str()),
-            ("limit", PAGE_SIZE),
-            ("cursor", &after),
-        ];
-        let page: Page<TemplateView> = account.api.get("/templates", &query).await?;
-        for mut document in page.items.iter().flat_map(parse) {
+    let query = [
+        ("namespace", account.namespace.as_str()),
+        ("limit", PAGE_SIZE),
+    ];
+    let mut pages = PageReader::new(&account.api, "/templates", &query);
+    let mut documents = Vec::new();
+    while let Some(views) = pages.next_page::<TemplateView>().await? {
+        for mut document in views.iter().flat_map(parse) {
             document
                 .builds
                 .iter_mut()
                 .for_each(|build| build.log = Vec::new());
             documents.push(document);
         }
-        cursor = page.next;
     }
     Ok(documents)
 }
@@ -180,14 +179,12 @@ impl TemplateStore {
     }
 
     pub(super) async fn has_snapshot(&self, id: &str) -> Result<bool> {
-        let mut cursor = Some(String::new());
-        while let Some(after) = cursor {
-            let query = [self.scope()[0], ("limit", "1000"), ("cursor", &after)];
-            let page: Page<SnapshotView> = self.account.api.get("/snapshots", &query).await?;
-            if page.items.iter().any(|snapshot| snapshot.id == id) {
+        let query = [self.scope()[0], ("limit", "1000")];
+        let mut pages = PageReader::new(&self.account.api, "/snapshots", &query);
+        while let Some(snapshots) = pages.next_page::<SnapshotView>().await? {
+            if snapshots.iter().any(|snapshot| snapshot.id == id) {
                 return Ok(true);
             }
-            cursor = page.next;
         }
         Ok(false)
     }

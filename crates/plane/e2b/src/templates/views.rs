@@ -7,11 +7,10 @@ use serde_json::{Value, json};
 
 use super::document::{Build, Document};
 use super::reference::{DEFAULT_TAG, id_of};
-use crate::context::{json_response, query_param, rfc3339};
-use crate::error::{Error, Result};
+use crate::context::{json_response, rfc3339};
+use crate::error::Result;
+use crate::paging;
 use crate::sandboxes::{DEFAULT_CPUS, DEFAULT_MEMORY_MIB, ENVD_VERSION};
-
-const PAGE_MAX: usize = 100;
 
 pub(super) fn build(document: &Document, build: &Build) -> Value {
     let mut view = json!({
@@ -61,15 +60,6 @@ pub(super) fn template(document: &Document) -> Value {
     view
 }
 
-pub(super) fn number(uri: &Uri, name: &str) -> Result<Option<usize>> {
-    let parsed = query_param(uri, name).map(|text| text.parse()).transpose();
-    parsed.map_err(|_| Error::invalid(format!("{name} must be a non-negative integer")))
-}
-
-pub(super) fn limit(uri: &Uri) -> Result<usize> {
-    Ok(number(uri, "limit")?.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX))
-}
-
 /// A page token that stays valid when items are added or removed.
 pub(super) fn cursor(created: TimeMs, id: &str) -> String {
     format!("{:016}.{id}", created.0)
@@ -77,12 +67,13 @@ pub(super) fn cursor(created: TimeMs, id: &str) -> String {
 
 /// Responds with one page of items, newest first. Each item comes with its [`cursor`].
 pub(super) fn page(uri: &Uri, mut items: Vec<(String, Value)>) -> Result<Response> {
-    if let Some(token) = query_param(uri, "nextToken").filter(|token| !token.is_empty()) {
+    if let Some(token) = paging::token(uri) {
         items.retain(|(cursor, _)| *cursor < token);
     }
     items.sort_by(|a, b| b.0.cmp(&a.0));
-    let limit = limit(uri)?;
-    let next = (items.len() > limit).then(|| ("x-next-token", items[limit - 1].0.clone()));
+    let limit = paging::limit(uri)?;
+    let next =
+        (items.len() > limit).then(|| (paging::NEXT_TOKEN_HEADER, items[limit - 1].0.clone()));
     let views = Value::from_iter(items.into_iter().take(limit).map(|(_, view)| view));
     Ok((AppendHeaders(next), json_response(StatusCode::OK, &views)).into_response())
 }

@@ -15,13 +15,14 @@ use serde_json::{Value, json};
 
 use self::plan::BuildPlan;
 use self::runner::BuildRunner;
+use super::Template;
 use super::document::{Build, Document, Failure, LogLine, Status};
 use super::reference::{parse_tags, random_uuid};
 use super::store::{TemplateStore, now};
-use super::{Template, views};
 use crate::auth::Account;
-use crate::context::{json_response, read_json, rfc3339};
+use crate::context::{json_response, parse_param, read_json, rfc3339};
 use crate::error::{Error, Result};
+use crate::paging;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -137,8 +138,8 @@ pub(super) async fn status(
     let lines = build
         .log
         .iter()
-        .skip(views::number(&uri, "logsOffset")?.unwrap_or(0))
-        .take(views::limit(&uri)?);
+        .skip(parse_param::<usize>(&uri, "logsOffset")?.unwrap_or(0))
+        .take(paging::limit(&uri)?);
     let entry = |LogLine(time, text): &LogLine| json!({"timestamp": rfc3339(*time), "level": "info", "message": text});
     let mut view = json!({
         "templateID": store.reference.id(),

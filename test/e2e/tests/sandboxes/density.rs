@@ -21,7 +21,9 @@ fails 'less than the snapshot' sb create --snapshot base --disk 20Mi
 for n in $(seq 12); do sb create --name b$n --snapshot base --memory 32Mi || true & done
 for n in 3 6 9 12; do soon sb rm b$n; done; wait
 for n in 1 2 4 5 7 8 10 11; do sb exec b$n -- sha1sum -c sum; sb rm b$n; done
-soon bash -c '[ $(find .. -path "*/upper/work/sum" | wc -l) = 1 ]'
+# The unpacked layer is cached while its snapshot exists.
+sb snapshot --rm base; sb rm box
+soon bash -c '[ $(find .. -path "*/upper/work/sum" | wc -l) = 0 ]'
 "#,
     );
 }

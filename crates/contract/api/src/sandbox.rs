@@ -77,6 +77,9 @@ wire! {
         /// Free-form data of clients, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub annotations: Option<Labels>,
+        /// The variables of the spec, if requested with `env=true`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub env: Option<Labels>,
         /// Submission time.
         pub created: TimeMs,
         /// Start time.

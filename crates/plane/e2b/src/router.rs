@@ -6,7 +6,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::future::BoxFuture;
@@ -34,7 +34,7 @@ pub(crate) struct E2bFrontend {
 impl E2bFrontend {
     pub(crate) fn new(config: Config) -> Self {
         let files = files::routes();
-        let health = get(|_: Sandbox| async { StatusCode::NO_CONTENT });
+        let health = get(Sandbox::health);
         let finish = |routes: Router| {
             routes
                 .fallback(unknown)

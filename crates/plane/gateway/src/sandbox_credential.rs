@@ -12,6 +12,7 @@ use axum::http::{HeaderValue, Request};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use prism_api::{Op, Route};
+use prism_state::State;
 use prism_types::{InstanceId, Reason, TokenId};
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +87,7 @@ impl SandboxCredential {
 
     /// Authorises a request, and returns the sandbox that it applies to.
     pub(crate) async fn check(&self, app: &App, route: &Route) -> ApiResult<(InstanceId, Caller)> {
-        if !covers(route) {
+        if !covers(route) && !self.covers_restart(app, route).await {
             return Err(ApiError::new(
                 Reason::Forbidden,
                 "a sandbox token allows only commands, files and ports",
@@ -132,6 +133,19 @@ impl SandboxCredential {
             )
         })?;
         Ok((id, auth::recall(control, token, None, route).await?))
+    }
+
+    /// Waking a sandbox that failed during a pause needs a restart and its template's start command.
+    async fn covers_restart(&self, app: &App, route: &Route) -> bool {
+        let may_wake = |state: &State| {
+            let record = self.sandbox.and_then(|id| state.sandbox(id));
+            record.is_some_and(|record| {
+                // A concurrent request may have restarted it already.
+                let is_resumable = record.pause.is_some() || !record.state.is_final();
+                record.spec.pause.wake && is_resumable && !record.is_parked()
+            })
+        };
+        matches!(route.op, Op::SandboxStart | Op::TemplateGet) && app.control.read(may_wake).await
     }
 }
 

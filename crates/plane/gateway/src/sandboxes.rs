@@ -57,6 +57,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
             .and_then(|id| Some(state.node(id)?.record().name.to_string())),
         labels: spec.labels.clone(),
         annotations: (!spec.annotations.is_empty()).then(|| spec.annotations.clone()),
+        env: None,
         created: record.created,
         started: record.started,
         finished: record.finished.filter(|_| record.state.is_final()),
@@ -198,6 +199,11 @@ async fn await_stopped(
 
 pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let id = id_of(app, request).await?;
+    let with_env = request.query.flag("env");
+    if with_env && !request.may_call(prism_api::Op::ExecStart) {
+        let message = "reading a sandbox's variables needs a token that can run commands in it";
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
     if let Some(limit) = request.query.duration("wait") {
         let is_settled = |s: &State| {
             s.sandbox(id)
@@ -205,15 +211,21 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         };
         crate::watch::until(app, request, (id.0, limit), is_settled).await?;
     }
-    by_id(app, id).await
+    respond(app, id, with_env).await
 }
 
 pub(crate) async fn by_id(app: &Arc<App>, id: InstanceId) -> ApiResult<Response<Body>> {
-    match app
-        .control
-        .read(|s| s.sandbox(id).map(|b| view(s, b)))
-        .await
-    {
+    respond(app, id, false).await
+}
+
+async fn respond(app: &Arc<App>, id: InstanceId, with_env: bool) -> ApiResult<Response<Body>> {
+    let describe = |s: &State| {
+        s.sandbox(id).map(|record| SandboxView {
+            env: with_env.then(|| record.spec.env.clone()),
+            ..view(s, record)
+        })
+    };
+    match app.control.read(describe).await {
         Some(mut view) => {
             if view.status == InstanceState::Pending
                 && let Ok(why) = app.control.explain(&id.to_string()).await

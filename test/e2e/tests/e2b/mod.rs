@@ -75,6 +75,15 @@ fn the_python_example_runs_on_a_server_without_root() {
     bash(&format!("SERVER_USER=prism-test {test}"));
 }
 
+#[test]
+fn a_node_without_the_tun_device_reports_the_cause() {
+    let test = pytest("sdk", "sdk/test_without_tun.py");
+    let deny = r#"mount -t tmpfs -o mode=700 none /dev/net && exec "$@""#;
+    bash(&format!(
+        "SERVER_USER=prism-test unshare --mount sh -c '{deny}' sh {test}"
+    ));
+}
+
 mod suites {
     use super::{bash, pytest};
 

@@ -97,6 +97,11 @@ pub(super) const ROUTES: &[Route] = &[
             ParamKind::Duration(600),
             "Wait up to this long for the sandbox to start or finish, then return its current state",
         ),
+        param(
+            "env",
+            ParamKind::Flag,
+            "Include the environment variables. Requires the right to run commands",
+        ),
     ])
     .answers(json::<SandboxView>()),
     row(

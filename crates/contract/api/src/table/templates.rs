@@ -1,6 +1,7 @@
-//! Routes for sandbox templates. Viewers have no access because a template holds environment variables.
+//! Routes for sandbox templates. A record can hold a sandbox's environment variables, so reading
+//! one needs the same rights as running a command.
 
-use prism_types::Noun;
+use prism_types::{Noun, Verb};
 
 use crate::route::{Method, Op, ParamKind, Route, json};
 use crate::row::{CURSOR, LIMIT, WITHIN, get, param, row};
@@ -16,6 +17,7 @@ pub(super) const ROUTES: &[Route] = &[
         "List a namespace's template records, sorted by name",
     )
     .role(Role::Submitter)
+    .verb(Verb::Change)
     .query(&[WITHIN, LIMIT, CURSOR])
     .answers(json::<Page<TemplateView>>()),
     get(
@@ -25,6 +27,7 @@ pub(super) const ROUTES: &[Route] = &[
         "Get a template's record",
     )
     .role(Role::Submitter)
+    .verb(Verb::Change)
     .answers(json::<TemplateView>()),
     row(
         Method::Put,

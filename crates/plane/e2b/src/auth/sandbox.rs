@@ -9,7 +9,7 @@ use prism_types::{InstanceId, Reason, TokenId};
 
 use crate::context::{Api, Context, header, rfc3339};
 use crate::error::{Error, Result};
-use crate::sandboxes::{Settings, end_cause};
+use crate::sandboxes::{Settings, end_cause, restart, restarts_on_request};
 
 const UNKNOWN: &str = "the ID is unknown, or the sandbox ended more than an hour ago";
 
@@ -26,12 +26,26 @@ pub(crate) struct Sandbox {
 
 impl Sandbox {
     pub(crate) async fn from_token(context: &Context, headers: &HeaderMap) -> Result<Self> {
+        Self::open_with_token(context, headers)
+            .await?
+            .require_running()
+            .await
+    }
+
+    /// Succeeds if the sandbox would serve a request, but does not wake it.
+    pub(crate) async fn health(context: Context, headers: HeaderMap) -> Result<StatusCode> {
+        let view = Self::open_with_token(&context, &headers).await?.view;
+        match unavailable(&view) {
+            Some(error) if !restarts_on_request(&view) => Err(error),
+            _ => Ok(StatusCode::NO_CONTENT),
+        }
+    }
+
+    async fn open_with_token(context: &Context, headers: &HeaderMap) -> Result<Self> {
         let token = header(headers, "x-access-token")
             .ok_or_else(|| Error::unauthenticated("the X-Access-Token header is missing"))?;
         let proof = SandboxProof::Token(TokenPurpose::Access, token.to_owned());
-        Self::open(context, Some(target_id(context)?), proof)
-            .await?
-            .require_running()
+        Self::open(context, Some(target_id(context)?), proof).await
     }
 
     /// Requires the access token or the traffic token, even if the ports are public.
@@ -56,7 +70,7 @@ impl Sandbox {
         });
         match Self::open(context, Some(id), proof).await {
             Ok(sandbox) if token.is_some() || sandbox.settings.public_ports => {
-                sandbox.require_running()
+                sandbox.require_running().await
             }
             Ok(_) => Err(forbidden(
                 "the sandbox's ports are private; send the e2b-traffic-access-token header",
@@ -89,7 +103,7 @@ impl Sandbox {
             Err(error) if error.reason() == Some(Reason::Unauthenticated) => {
                 Err(Error::unauthenticated("invalid signature"))
             }
-            other => other?.require_running(),
+            other => other?.require_running().await,
         }
     }
 
@@ -141,7 +155,10 @@ impl Sandbox {
         })
     }
 
-    fn require_running(self) -> Result<Self> {
+    async fn require_running(mut self) -> Result<Self> {
+        if restarts_on_request(&self.view) {
+            self.view = restart(&self.api, &self.view, None).await?;
+        }
         unavailable(&self.view).map_or(Ok(self), Err)
     }
 }

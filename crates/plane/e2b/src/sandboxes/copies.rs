@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use futures::future::join_all;
-use prism_api::{SandboxForks, SnapshotView};
+use prism_api::{SandboxForks, SandboxView, SnapshotView};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -89,13 +89,13 @@ pub(super) async fn snapshot(
 /// The settings for sandboxes that start from a snapshot of `source`.
 async fn source_template(source: &ActiveSandbox) -> Result<Template> {
     let settings = Settings::of(&source.view).unwrap_or_default();
-    // The native API does not reveal a sandbox's environment, which often holds secrets.
-    let original = settings.original_template(&source.account).await?;
+    let path = source.path("");
+    let detailed: SandboxView = source.account.api.get(&path, &[("env", "true")]).await?;
     let (cpus, memory) = view::size(&source.view);
     Ok(Template {
         cpu_count: u32::try_from(cpus).ok(),
         memory_mb: Some(memory),
-        env: original.env,
+        env: detailed.env.unwrap_or_default(),
         user: settings.user,
         workdir: settings.workdir,
         ..Template::default()

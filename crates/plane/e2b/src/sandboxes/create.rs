@@ -87,7 +87,7 @@ pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> 
     let template = templates::resolve(&account, &new.template_id).await?;
     let spec = new.into_spec(&account, template.clone())?;
     let sandbox = launch(&account, &spec, header(&headers, "idempotency-key")).await?;
-    if let Err(error) = templates::start(&account, &template, sandbox.id).await {
+    if let Err(error) = templates::start(&account.api, &template, sandbox.id).await {
         discard(&account, &sandbox).await;
         return Err(error);
     }

@@ -9,10 +9,9 @@ use serde_json::{Value, json};
 
 use super::lookup::ActiveSandbox;
 use super::seconds::Seconds;
-use super::{Settings, view};
+use super::{restart, view};
 use crate::context::{json_response, read_json};
 use crate::error::{Error, Result};
-use crate::templates;
 
 /// The fields of all requests in this module.
 #[derive(Debug, Deserialize)]
@@ -56,7 +55,7 @@ pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Respon
         sandbox.post("/resume", Value::Null).await?;
         StatusCode::CREATED
     } else if sandbox.view.paused_at.is_some() {
-        restart(&sandbox, lifetime).await?;
+        restart(&sandbox.account.api, &sandbox.view, Some(lifetime.native())).await?;
         StatusCode::CREATED
     } else {
         extend_lifetime(&sandbox, lifetime).await?;
@@ -66,20 +65,6 @@ pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Respon
         status,
         &view::connection(&sandbox.account, &sandbox.view),
     ))
-}
-
-/// Starts a sandbox that failed during a pause, with its files but without its processes.
-async fn restart(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<()> {
-    let settings = Settings::of(&sandbox.view).unwrap_or_default();
-    let template = settings.original_template(&sandbox.account).await?;
-    let started = sandbox.post("/start", Value::Null).await?;
-    if let Some(cause) = super::end_cause(&started) {
-        return Err(Error::internal(format!(
-            "the sandbox did not restart: {cause}"
-        )));
-    }
-    set_lifetime(sandbox, lifetime).await?;
-    templates::start(&sandbox.account, &template, started.id).await
 }
 
 pub(super) async fn resume(sandbox: ActiveSandbox, body: Body) -> Result<Response> {

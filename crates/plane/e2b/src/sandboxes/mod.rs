@@ -6,6 +6,7 @@ mod lifecycle;
 mod list;
 mod lookup;
 mod network;
+mod recovery;
 mod seconds;
 mod settings;
 mod view;
@@ -15,6 +16,7 @@ use axum::routing::{get, post, put};
 
 pub(crate) use create::{DEFAULT_CPUS, DEFAULT_MEMORY_MIB, await_running, launch, native_spec};
 pub(crate) use lookup::end_cause;
+pub(crate) use recovery::{restart, restarts_on_request};
 pub(crate) use settings::Settings;
 pub(crate) use view::ENVD_VERSION;
 

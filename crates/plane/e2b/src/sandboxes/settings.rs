@@ -5,10 +5,6 @@ use prism_types::Labels;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::auth::Account;
-use crate::error::Result;
-use crate::templates::{self, Template};
-
 const ANNOTATION: &str = "e2b";
 
 /// The default applies to a sandbox that was created through the native API.
@@ -32,14 +28,6 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn of(view: &SandboxView) -> Option<Self> {
         serde_json::from_str(view.annotations.as_ref()?.get(ANNOTATION)?).ok()
-    }
-
-    /// Returns the defaults if the template no longer exists.
-    pub(super) async fn original_template(&self, account: &Account) -> Result<Template> {
-        match templates::resolve(account, self.build.as_ref().unwrap_or(&self.template)).await {
-            Err(error) if error.status.is_client_error() => Ok(Template::default()),
-            other => other,
-        }
     }
 
     pub(super) fn annotations(&self) -> Value {

@@ -20,7 +20,7 @@ mod views;
 
 use axum::Router;
 use axum::routing::{get, post, put};
-pub(crate) use resolve::{Template, resolve};
+pub(crate) use resolve::{Template, find_build, resolve};
 pub(crate) use snapshots::register_snapshot;
 pub(crate) use start::start;
 

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use prism_api::TemplateView;
 use prism_types::Id;
 use serde::{Deserialize, Serialize};
 
-use super::reference::DEFAULT_TAG;
-use super::store::{TemplateStore, optional};
+use super::reference::{DEFAULT_TAG, Reference};
+use super::store::{TemplateStore, optional, parse};
 use crate::auth::Account;
+use crate::context::Api;
 use crate::error::Result;
 
 /// These use the host's `/usr` unless the operator maps them to images.
@@ -74,4 +76,19 @@ pub(crate) async fn resolve(account: &Account, reference: &str) -> Result<Templa
         }),
         None => Err(store.not_found()),
     }
+}
+
+/// Returns the settings of the build that a sandbox started from, unless it was deleted.
+pub(crate) async fn find_build(
+    api: &Api,
+    namespace: &str,
+    build: &str,
+) -> Result<Option<Template>> {
+    let reference = Reference::parse(build, namespace)?;
+    let path = format!("/templates/{}", reference.id());
+    let view: Option<TemplateView> = optional(api.get(&path, &[("namespace", namespace)]).await)?;
+    let Some(view) = view else { return Ok(None) };
+    let document = parse(&view)?;
+    let found = optional(document.ready(reference.tag()))?;
+    Ok(found.map(|build| build.template.clone()))
 }

@@ -7,7 +7,6 @@ use prism_types::InstanceId;
 
 use super::Template;
 use super::shell::{self, ShellCommand, failed};
-use crate::auth::Account;
 use crate::context::Api;
 use crate::error::{Error, Result};
 
@@ -17,12 +16,8 @@ const FIRST_RETRY: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// Runs the template's start command, and waits until its ready command succeeds.
-pub(crate) async fn start(
-    account: &Account,
-    template: &Template,
-    sandbox: InstanceId,
-) -> Result<()> {
-    let (api, sandbox) = (&account.api, sandbox.to_string());
+pub(crate) async fn start(api: &Api, template: &Template, sandbox: InstanceId) -> Result<()> {
+    let sandbox = sandbox.to_string();
     let ready = wait_until_ready(api, &sandbox, template.ready_command.as_deref());
     let Some(line) = &template.start_command else {
         return ready.await;

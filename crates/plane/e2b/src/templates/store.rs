@@ -30,7 +30,7 @@ pub(super) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn parse(view: &TemplateView) -> Result<Document> {
+pub(super) fn parse(view: &TemplateView) -> Result<Document> {
     let mut document: Document = serde_json::from_str(&view.document).map_err(|error| {
         Error::internal(format!(
             "cannot read the record of template {}: {error}",

@@ -4,6 +4,7 @@ import re
 import signal
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime, timezone
 from pathlib import Path
@@ -35,6 +36,14 @@ def new_key(token_args):
 
 def api(method, path, body=None, key=os.environ["E2B_API_KEY"]):
     return http.request(method, path, json=body, headers={"X-API-Key": key})
+
+
+def native(path, token=os.environ["PRISM_TOKEN"]):
+    return http.get(f"{os.environ['PRISM_URL']}/api/v1{path}", headers={"Authorization": f"Bearer {token}"})
+
+
+def has_ended(sandbox):
+    return bool(native(f"/sandboxes/{sandbox.sandbox_id}").json()["finished"])
 
 
 def access_token(sandbox):
@@ -133,17 +142,58 @@ def pause_and_crash(sandbox):
     # With cgroup v1, a frozen process does not exit.
     if freezer:
         Path(f"/sys/fs/cgroup/freezer{freezer[1]}/freezer.state").write_text("THAWED")
-    until(lambda: "connect to restart it" in health(sandbox, access_token(sandbox)).text)
+    until(lambda: has_ended(sandbox))
 
 
 def test_connect_restarts_a_sandbox_that_failed_during_a_pause():
     Template.build(Template().from_base_image().set_start_cmd("echo up >> log", "test -s log"), "logger")
     with Sandbox.create("logger") as box:
         pause_and_crash(box)
+        assert "connect to restart it" in health(box, access_token(box)).text
         assert listed(state=[SandboxState.PAUSED]) == [box.sandbox_id]
         box.connect(timeout=1000)
         until(lambda: box.files.read("log") == "up\nup\n")
         assert seconds_left(box) > 800
+
+
+def test_concurrent_requests_restart_a_failed_auto_resume_sandbox_once():
+    Template.build(Template().from_base_image().set_start_cmd("echo up >> log", "test -s log"), "logger")
+    with Sandbox.create("logger", lifecycle={"on_timeout": "pause", "auto_resume": True}) as box:
+        pause_and_crash(box)
+        assert box.is_running() and has_ended(box)
+        with ThreadPoolExecutor() as pool:
+            assert all(pool.map(box.files.exists, ["log"] * 4))
+        until(lambda: not box.commands.list())
+        assert box.files.read("log") == "up\nup\n"
+
+
+def test_auto_resume_does_not_undo_a_stop():
+    box = Sandbox.create(lifecycle={"on_timeout": "pause", "auto_resume": True})
+    box.pause()
+    prismctl(f"sandbox stop {box.sandbox_id}")
+    with pytest.raises(SandboxException):
+        box.commands.run("true")
+    assert has_ended(box)
+    prismctl(f"sandbox rm {box.sandbox_id}")
+
+
+def test_settings_survive_a_resume():
+    with Sandbox.create(envs={"A": "kept"}, metadata={"b": "c"}, lifecycle={"on_timeout": "pause"}) as box:
+        box.pause()
+        box.connect()
+        assert box.commands.run("echo $A").stdout == "kept\n"
+        assert box.get_info().metadata == {"b": "c"}
+        box.set_timeout(0)
+        until(lambda: box.get_info().state == SandboxState.PAUSED)
+
+
+def test_a_failed_sandbox_frees_its_quota():
+    prismctl("namespace create single --sandboxes 1")
+    key = new_key("single --role submitter --namespace single")
+    with Sandbox.create(api_key=key) as box:
+        assert "quota" in api("POST", "/sandboxes", {"templateID": "base"}, key).text
+        pause_and_crash(box)
+        assert Sandbox.create(api_key=key).kill()
 
 
 def test_a_sandbox_that_failed_during_a_pause_can_be_killed(sandbox):
@@ -183,6 +233,21 @@ def test_a_snapshot_outlives_its_source(sandbox):
     with Sandbox.create(snapshot) as copy:
         assert copy.files.read("a") == "saved"
     assert Sandbox.delete_snapshot(snapshot)
+
+
+def test_a_snapshot_keeps_variables_unless_they_are_overridden():
+    with Sandbox.create(envs={"A": "{saved} $B", "B": "old"}) as box:
+        snapshot = box.create_snapshot().snapshot_id
+    with Sandbox.create(snapshot, envs={"B": "new"}) as copy:
+        assert copy.commands.run("echo $A $B").stdout == "{saved} $B new\n"
+
+
+@pytest.mark.parametrize("token_args", ["env-viewer --role viewer", "env-reader --role submitter --verb read"])
+def test_reading_variables_needs_the_right_to_run_commands(sandbox, token_args):
+    token, path = prismctl(f"token create {token_args}"), f"/sandboxes/{sandbox.sandbox_id}"
+    assert "env" not in native(path, token).raise_for_status().json()
+    for private in (f"{path}?env=true", "/templates", "/templates/any"):
+        assert native(private, token).status_code == 403
 
 
 def test_metrics_report_the_memory(sandbox):

@@ -115,3 +115,9 @@ def test_an_upload_needs_its_token_and_an_archive() -> None:
         assert httpx.put(url, content=b"not an archive").status_code == 400
         assert not api.get(link).json()["present"]
     assert Template.delete("upload")
+
+
+def test_a_disk_reservation_is_refused() -> None:
+    with pytest.raises(BuildException, match="omit `minFreeDiskMb`"):
+        Template.build(Template().from_base_image(), "roomy", min_free_disk_mb=1024)
+    assert not Template.exists("roomy")

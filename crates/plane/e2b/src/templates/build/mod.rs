@@ -36,10 +36,30 @@ struct BuildRequest {
     memory_mb: Option<u32>,
     #[serde(rename = "maxMemoryMB")]
     max_memory_mb: Option<u32>,
+    min_free_disk_mb: Option<u64>,
+    #[serde(rename = "teamID")]
+    team_id: Option<String>,
+}
+
+impl BuildRequest {
+    fn check_supported(&self) -> Result<()> {
+        if self.min_free_disk_mb.is_some_and(|size| size > 0) {
+            return Err(Error::unsupported(
+                "reserving disk space for a template; omit `minFreeDiskMb` to use the default disk limit",
+            ));
+        }
+        if self.team_id.as_ref().is_some_and(|id| !id.is_empty()) {
+            return Err(Error::unsupported(
+                "teams; omit `teamID` to build in the API key's namespace",
+            ));
+        }
+        Ok(())
+    }
 }
 
 pub(super) async fn request(account: Account, body: Body) -> Result<Response> {
     let request: BuildRequest = read_json(body).await?;
+    request.check_supported()?;
     let store = TemplateStore::new(
         &account,
         &request.name.or(request.alias).unwrap_or_default(),

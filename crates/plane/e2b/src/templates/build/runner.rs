@@ -170,7 +170,12 @@ impl BuildRunner {
         self.store.discard("sandboxes", sandbox).await;
         self.log.note("Starting a sandbox from the snapshot");
         let [_, name] = self.sandbox_names();
-        start(account, &template, self.launch(&name, &template).await?).await?;
+        start(
+            &account.api,
+            &template,
+            self.launch(&name, &template).await?,
+        )
+        .await?;
         Ok(template)
     }
 

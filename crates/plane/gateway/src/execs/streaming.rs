@@ -161,8 +161,8 @@ impl Streamer {
     /// Sends one output stream until it closes or the exec finishes.
     async fn copy(&self, stream: Stream, offset: u64, sink: &Sink) -> Result<(), ExecStreamEnd> {
         let log_source = self.log_source(stream);
-        // What is read from there on follows what is held: the beginning of a character.
-        let `held` is an incomplete character that ends at the offset `next`.
+        // `held` is an incomplete character that ends at the offset `next`.
+        let (mut next, mut held) = (offset, Bytes::new());
         let mut patience = WAIT;
         loop {
             let most = if self.bulk {

@@ -1,12 +1,15 @@
-//! The relay process. Standard input is a listening socket on which the sandbox's init sends its
-//! namespace and pidfd. The relay replies with an empty line or an error, and exits with init.
+//! The relay process. On standard input, the supervisor sends a listening socket and then its path,
+//! `DIRECTORY/RUN`. The sandbox's init connects to it and sends its namespace and pidfd. The relay
+//! replies with an empty line or an error, and exits with init.
 
 use std::cell::RefCell;
-use std::io::{self, Write};
+use std::ffi::OsString;
+use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -29,6 +32,7 @@ const ARRIVAL: Duration = Duration::from_secs(60);
 /// How long what a run has sent last may take to leave.
 const LINGER: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
+const PATH_BYTES_MAX: u64 = 8192;
 
 pub(crate) struct Relay {
     pub device: Device,
@@ -42,21 +46,30 @@ pub(crate) struct Relay {
     pub tcp: RefCell<tcp::Flows>,
 }
 
-/// Is a relay if the command line asks for it: `<program> relay <folder> <run>`. Call it first thing in `main`.
+/// Runs as a relay if the command line is `<program> network-relay`. Call it first thing in `main`.
 pub fn maybe_relay() {
-    let words: Vec<_> = std::env::args_os().skip(1).take(4).collect();
-    if let [word, dir, run] = &words[..]
+    let words: Vec<_> = std::env::args_os().skip(1).take(2).collect();
+    if let [word] = &words[..]
         && word == prism_runtime::RELAY
     {
-        std::process::exit(i32::from(
-            live(Path::new(dir), &run.to_string_lossy()).is_err(),
-        ));
+        std::process::exit(i32::from(serve().is_err()));
     }
 }
 
-fn live(dir: &Path, run: &str) -> BoxedResult<()> {
-    let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
-    set_socket_timeout(&listener, Timeout::Recv, Some(ARRIVAL))?;
+/// Waits until the supervisor assigns a run, and then serves it.
+fn serve() -> BoxedResult<()> {
+    let supervisor = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let listener = UnixListener::from(receive(&supervisor)?);
+    let mut path = Vec::new();
+    supervisor.take(PATH_BYTES_MAX).read_to_end(&mut path)?;
+    let path = PathBuf::from(OsString::from_vec(path));
+    let parts = path.parent().zip(path.file_name());
+    let (dir, run) = parts.ok_or_else(|| io::Error::other("the supervisor sent no run"))?;
+    live(&listener, dir, &run.to_string_lossy())
+}
+
+fn live(listener: &UnixListener, dir: &Path, run: &str) -> BoxedResult<()> {
+    set_socket_timeout(listener, Timeout::Recv, Some(ARRIVAL))?;
     let (mut first, _) = listener.accept()?;
     let _goes_with_its_folder = std::fs::remove_file(dir.join(run));
     let (namespace, process) = (receive(&first)?, receive(&first)?);

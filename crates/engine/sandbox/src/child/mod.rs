@@ -376,12 +376,15 @@ fn enter(
     launch: &Launch,
 ) -> SetupResult<user_files::UserFiles> {
     let sources = root::open(ctx, place, launch)?;
-    let address = network::enter(ctx, place, launch)?;
+    let (address, relay) = network::enter(ctx, place, launch)?;
     let template = ctx.template.namespace.as_fd();
     process::join(ctx.proof, template, libc::CLONE_NEWNS)
         .step("join the template mount namespace")?;
     unshare(ctx, UNSHARED)?;
     let user_files = root::build(ctx, place, launch, &sources, address)?;
+    if let Some(relay) = relay {
+        relay.wait().step("network")?;
+    }
     mounts::set_hostname(&launch.hostname).step("set the host name")?;
     if let Some(domain) = launch.container().and_then(|it| it.domainname.as_ref()) {
         rustix::system::setdomainname(domain.as_bytes())

@@ -13,6 +13,7 @@ use prism_runtime::{RELAY_RUN_ADDRESS, RELAY_TRANSLATED_ADDRESS, ServiceLink, gu
 use prism_sys::{mounts, process};
 
 use super::{Context, SetupResult, SlotHandles, StepContext};
+use crate::relay::PendingRelay;
 
 const JOIN_RETRIES: u32 = 30;
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
@@ -42,12 +43,13 @@ pub fn allow_low_ports(proc: &Path) {
     let _read_only = fs::write(proc.join("sys/net/ipv4/ip_unprivileged_port_start"), "0");
 }
 
-/// Enters it, while the host's `/proc` is still seen. Returns its service network address.
+/// Enters it, while the host's `/proc` is still seen. Returns its service network address, and the
+/// relay that the caller must wait for.
 pub fn enter(
     ctx: &Context<'_>,
     place: &SlotHandles<'_>,
     launch: &prism_runtime::Launch,
-) -> SetupResult<Option<Ipv4Addr>> {
+) -> SetupResult<(Option<Ipv4Addr>, Option<PendingRelay>)> {
     let net = place.net.ok_or("no network namespace")?;
     process::join(ctx.proof, net, libc::CLONE_NEWNET).step("join the network namespace")?;
     let gets_tap = launch.monitor.is_some_and(|monitor| monitor.tap);
@@ -67,10 +69,14 @@ pub fn enter(
         .map(join_services)
         .transpose()
         .step("join the service network")?;
-    if let Some(dir) = &launch.network {
-        crate::relay::join(dir, &launch.id).step("network")?;
-    }
+    let mut relay = match &launch.network {
+        Some(dir) => Some(crate::relay::join(dir, &launch.id).step("network")?),
+        None => None,
+    };
     if gets_tap {
+        if let Some(relay) = relay.take() {
+            relay.wait().step("network")?;
+        }
         let link = GuestLink {
             tap: guest_net::TAP,
             owner: place.base,
@@ -82,7 +88,7 @@ pub fn enter(
         };
         link.create().step("connect the guest")?;
     }
-    Ok(address)
+    Ok((address, relay))
 }
 
 /// Waits briefly for a proxy that is restarting.

@@ -85,7 +85,7 @@ fn began(pid: u32) -> Option<u64> {
     after.split(' ').nth(19)?.parse().ok()
 }
 
-/// Whether a supervisor has no children but its makers, which are copies of it beside it, and its launcher. Then it ends by itself.
+/// Whether a supervisor has no children but its spawners, which are copies of it, its launcher and relays. Then it ends by itself.
 fn is_idle(supervisor: u32) -> bool {
     // Both can be read by everybody, and a sandbox's first process has a number more.
     let kind = |pid: &str| {
@@ -103,7 +103,11 @@ fn is_idle(supervisor: u32) -> bool {
         |children| {
             // One that is over has no kind any more.
             let mut kinds = children.split_whitespace().filter_map(kind);
-            kinds.all(|kind| kind == own || crate::launcher::is_command_line(&kind.0))
+            kinds.all(|kind| {
+                kind == own
+                    || crate::launcher::is_command_line(&kind.0)
+                    || crate::relay::is_command_line(&kind.0)
+            })
         },
     )
 }

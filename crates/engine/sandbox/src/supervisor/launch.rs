@@ -275,7 +275,7 @@ impl Supervisor {
             }
         }
         if let Some(dir) = launch.network.as_deref().filter(|_| sandboxed) {
-            crate::relay::start(dir, &launch.id)?;
+            self.relays.start(dir, &launch.id)?;
         }
         let mut apart = None;
         let side = if let Some(sandbox) = reusable {

@@ -213,6 +213,7 @@ impl Supervisor {
             self.leases.arm();
             self.reap_all(Instant::now());
             self.retire_spawners(Instant::now());
+            self.relays.refill(Instant::now());
             self.retire_idle(Instant::now());
             self.slots
                 .remove_surplus(self.driver.as_deref(), Instant::now());
@@ -248,6 +249,9 @@ impl Supervisor {
             sooner(since + self.idle);
         }
         if let Some(due) = self.slots.surplus_due() {
+            sooner(due);
+        }
+        if let Some(due) = self.relays.due() {
             sooner(due);
         }
         if let Some(due) = self.accounts.due() {

@@ -34,6 +34,7 @@ use super::waiting::LaunchQueue;
 use crate::cgroup::{self, Driver};
 use crate::etc::HostFingerprint;
 use crate::launcher::Launcher;
+use crate::relay::Relays;
 use crate::slots::Slots;
 use crate::template::{self, Template};
 
@@ -103,6 +104,7 @@ pub struct Supervisor {
     /// What the first process of a sandbox without a program becomes, and that of one with a program.
     pub(super) programs: Option<[OwnedFd; 2]>,
     pub(super) spawners: SpawnerPool,
+    pub(super) relays: Relays,
     pub(super) reusable: super::reuse::Pool,
     /// Starts plain programs where this process is in a user namespace of its own.
     pub(super) launcher: Option<Launcher>,
@@ -269,8 +271,7 @@ impl Supervisor {
         let kind = (no_namespaces.is_none(), args.user.is_some());
         let (slots, template) = parts(proof, &home, kind, seed)?;
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC);
-        let (launcher, table) =
-            records(launcher).map_err(|e| err("map the process status table", e))?;
+        let (launcher, table) = records(launcher).map_err(|e| err("map the status table", e))?;
         let mut this = Self {
             proof,
             idle: args.idle,
@@ -307,6 +308,7 @@ impl Supervisor {
             landlock: prism_sys::landlock::abi(),
             programs: first_programs(),
             spawners: SpawnerPool::default(),
+            relays: Relays::default(),
             reusable: super::reuse::Pool::default(),
             news: news().map_err(|e| err("create a pipe", e))?,
             user: args.user,

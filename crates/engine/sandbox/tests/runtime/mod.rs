@@ -20,7 +20,7 @@ pub fn maybe_run_helper() {
     match args.next().as_deref() {
         Some("daemon") => lives::daemon(&args.next().unwrap()),
         Some("probe") => scarce::probe(&args.next().unwrap()),
-        Some(prism_runtime::RELAY) => workloads::mock_relay(&args.next().unwrap()),
+        Some(prism_runtime::RELAY) => workloads::mock_relay(),
         _ => {}
     }
 }

@@ -153,11 +153,16 @@ fn a_relaunch_does_not_inherit_timers() {
 }
 
 /// Replaces the network relay: records that a run has joined, and reports success to it.
-pub fn mock_relay(dir: &str) -> ! {
-    let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned().unwrap());
-    let (mut run, _) = listener.accept().unwrap();
+pub fn mock_relay() -> ! {
+    let stdin = io::stdin();
+    rustix::net::recv(&stdin, &mut [0], rustix::net::RecvFlags::PEEK).unwrap();
+    let Some(listener) = prism_sys::stdio::receive_fd(stdin.as_fd()).unwrap() else {
+        std::process::exit(0)
+    };
+    let path = io::read_to_string(stdin).unwrap();
+    let (mut run, _) = UnixListener::from(listener).accept().unwrap();
     let marker = format!("joined.{}", std::process::id());
-    fs::write(Path::new(dir).join(marker), "").unwrap();
+    fs::write(Path::new(&path).with_file_name(marker), "").unwrap();
     run.write_all(b"\n").unwrap();
     io::copy(&mut run, &mut io::sink()).unwrap();
     std::process::exit(0)

@@ -3,6 +3,7 @@
 import { writeFile } from "node:fs/promises";
 import { Sandbox } from "@e2b/code-interpreter";
 
+/** @type {(box: Sandbox, command: string) => Promise<string>} */
 const output = async (box, command) => (await box.commands.run(command)).stdout.trim();
 
 const sandbox = await Sandbox.create({ allowInternetAccess: false });
@@ -15,7 +16,9 @@ try {
   console.log("total:", (await sandbox.runCode("int(rain.mm.sum())")).text);
 
   const plot = await sandbox.runCode("rain.plot.bar(x='month')");
-  await writeFile("rain.png", plot.results.find((result) => result.png).png, "base64");
+  const png = plot.results.find((result) => result.png)?.png;
+  if (!png) throw new Error(plot.error?.traceback ?? "the cell returned no chart");
+  await writeFile("rain.png", png, "base64");
   console.log("chart: rain.png");
 
   // The interpreter and its variables survive a pause.

@@ -19,5 +19,5 @@ export default [
     },
   },
   { files: ["crates/contract/charts/**/*.js"], languageOptions: { globals: { uPlot: "readonly" } } },
-  { files: ["**/*.cjs", "test/**/*.js"], languageOptions: { globals: globals.node } },
+  { files: ["**/*.{cjs,mjs}", "test/**/*.js"], languageOptions: { globals: globals.node } },
 ];

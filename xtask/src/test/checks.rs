@@ -18,6 +18,9 @@ pub const MYPY: &str = "/opt/prism-test/clients/bin/mypy";
 /// The Python with LangGraph and Pydantic AI that `scripts/setup-test-host` installs.
 pub const AGENT_PYTHON: &str = "/opt/prism-test/agents/bin/python";
 
+/// The Python with the E2B SDKs that `scripts/setup-test-host` installs.
+pub const E2B_PYTHON: &str = "/opt/prism-test/e2b/sdk/bin/python";
+
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &[
     "crates/plane/e2b/src/interpreter/prism_interpreter",
@@ -76,7 +79,26 @@ pub fn python(session: &Session<'_>) -> Result<Outcome> {
         .args(["--strict", "--cache-dir=/dev/null"])
         .args(TYPED_PYTHON);
     let outcome = session.check(&mut command)?.and(session.check(&mut mypy)?);
-    Ok(outcome.and(python_sdk(session)?))
+    Ok(outcome
+        .and(python_sdk(session)?)
+        .and(e2b_programs(session)?))
+}
+
+/// Checks the types of the programs that use the E2B SDKs. Reading the SDKs is slow, so only the long tier does.
+fn e2b_programs(session: &Session<'_>) -> Result<Outcome> {
+    let mut mypy = Command::new(MYPY);
+    mypy.current_dir(&session.repo.root)
+        .args(["--strict", "--cache-dir=/dev/null"]);
+    if session.options.long {
+        mypy.args([
+            "--follow-untyped-imports",
+            "--python-executable",
+            E2B_PYTHON,
+        ]);
+    } else {
+        mypy.arg("--ignore-missing-imports");
+    }
+    session.check(mypy.args(["bench/src/e2b_start", "examples/e2b"]))
 }
 
 /// Checks the SDK by its own stricter rules, and runs its unit tests.

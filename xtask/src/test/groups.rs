@@ -64,7 +64,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "javascript",
-        about: "eslint, tsc and unit tests on the dashboard's scripts",
+        about: "eslint, tsc and unit tests on the JavaScript code",
         phase: GroupPhase::Lint,
         long_only: false,
         skip_reason: host::javascript,

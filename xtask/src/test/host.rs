@@ -129,12 +129,7 @@ pub fn agents(session: &Session<'_>) -> Option<String> {
 /// Requires the E2B and MCP clients, and network namespaces to run them in.
 pub fn e2b(session: &Session<'_>) -> Option<String> {
     networks(session)
-        .or_else(|| {
-            missing(&[
-                "/opt/prism-test/e2b/sdk/bin/python",
-                super::checks::AGENT_PYTHON,
-            ])
-        })
+        .or_else(|| missing(&[super::checks::E2B_PYTHON, super::checks::AGENT_PYTHON]))
         .or_else(|| user_sandboxes(session))
 }
 

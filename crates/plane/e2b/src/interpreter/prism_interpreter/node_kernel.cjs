@@ -10,17 +10,21 @@ const vm = require("vm");
 
 const [language, cells, events] = process.argv.splice(1);
 const session = new inspector.Session();
+/** @type {{import: (name: string, options?: ImportCallOptions) => Promise<unknown>, value?: unknown, start?: () => void}} */
 const bridge = { import: (name, options) => import(name, options) };
 const staticImport = /^[ \t]*import\s*(?:([\w$\s,{}*]+?)\s*from\s*)?("[^"\n]+"|'[^'\n]+')/gm;
 let interrupt = () => {};
 
+/** @param {object} event */
 function emit(event) {
   fs.writeFileSync(Number(events), JSON.stringify(event) + "\n");
 }
 
+/** @param {string} code */
 function stripTypes(code) {
   let compiler;
   try {
+    // @ts-expect-error: Only the sandbox may have this package.
     compiler = require("typescript");
   } catch (cause) {
     if (modules.stripTypeScriptTypes) return modules.stripTypeScriptTypes(code);
@@ -33,6 +37,7 @@ function stripTypes(code) {
   return outputText.replace(/^export \{\};\s*$(?![^])/m, "");
 }
 
+/** @param {string} code */
 function parses(code) {
   try {
     new vm.Script(`async () => {${code}\n}`);
@@ -43,6 +48,7 @@ function parses(code) {
 }
 
 // Cells are scripts, so import declarations become dynamic imports.
+/** @param {string} code */
 function rewriteImports(code) {
   let done = "";
   let position = 0;
@@ -62,8 +68,10 @@ function rewriteImports(code) {
 }
 
 // Code that the inspector evaluates has no module loader of its own.
+/** @param {string} code */
 function rewriteDynamicImports(code) {
   return code.replace(/(?<![\w$.])import(?=\s*\()/g, (keyword, index) => {
+    /** @param {string} text */
     const accepts = (text) => parses(code.slice(0, index) + text + code.slice(index + keyword.length));
     // Only strings and comments accept the invalid token.
     return accepts("__prism.import") && !accepts("@") ? "__prism.import" : keyword;
@@ -71,25 +79,30 @@ function rewriteDynamicImports(code) {
 }
 
 // Converts the inspector's description of a value to the value itself.
+/** @param {inspector.Runtime.RemoteObject} description */
 function dereference({ objectId, value, unserializableValue }) {
   if (!objectId) return unserializableValue ? vm.runInThisContext(unserializableValue) : value;
   session.post("Runtime.callFunctionOn", { objectId, functionDeclaration: "function () { 'use strict'; __prism.value = this; }" });
   return bridge.value;
 }
 
+/** @param {string} expression */
 function evaluate(expression) {
   return new Promise((resolve, reject) => {
     interrupt = () => reject(new Error("the cell was interrupted"));
+    /** @type {(error: Error | null, reply: inspector.Runtime.EvaluateReturnType) => void} */
     const settle = (error, reply) => {
       if (error) reject(error);
       else if (reply.exceptionDetails) reject(dereference(reply.exceptionDetails.exception ?? reply.result));
       else Promise.resolve(dereference(reply.result)).then(resolve, reject);
     };
+    // @ts-expect-error: Node.js does not declare `replMode`.
     bridge.start = () => session.post("Runtime.evaluate", { expression, replMode: true, objectGroup: "cell" }, settle);
     vm.runInThisContext("__prism.start()", { breakOnSigint: true });
   });
 }
 
+/** @param {unknown} value */
 function asJson(value) {
   try {
     return Array.isArray(value) || value?.constructor === Object ? JSON.parse(JSON.stringify(value)) : undefined;
@@ -113,7 +126,9 @@ function reseed() {
   };
 }
 
+/** @param {{code: string, env: Record<string, string>, reseed?: boolean}} cell */
 async function run(cell) {
+  /** @type {[string, string | undefined][]} */
   const previous = Object.keys(cell.env).map((name) => [name, process.env[name]]);
   Object.assign(process.env, cell.env);
   try {
@@ -137,6 +152,7 @@ async function run(cell) {
 Object.defineProperty(globalThis, "__prism", { value: bridge });
 session.connect();
 // Output must be in its pipe before the end of the cell is reported.
+// @ts-expect-error: Node.js does not declare `_handle`.
 for (const stream of [process.stdout, process.stderr]) stream._handle.setBlocking(true);
 process.on("SIGINT", () => interrupt());
 process.on("uncaughtException", (error) => console.error(error));

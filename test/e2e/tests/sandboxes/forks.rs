@@ -123,3 +123,13 @@ sb snapshot $copy --name rescued; at $(sb create --snapshot rescued) 'grep work 
         server.place.data().display()
     ));
 }
+
+#[test]
+fn hard_links_from_a_snapshot_stay_linked_after_a_write() {
+    with_box(
+        r#"
+inside 'touch a; ln a b'; sb snapshot box --name base
+at $(sb create --snapshot base) 'echo linked >> a; grep linked b'
+"#,
+    );
+}

@@ -18,6 +18,25 @@ use list::LayerList;
 pub(crate) use store::LayerStore;
 use store::{CachedLayers, HeldLayers};
 
+/// Marks an unpacked snapshot that cannot be shared: a copy-up would split its hard links.
+const HAS_HARD_LINKS: &str = "has-hard-links";
+
+fn has_hard_links(root: PathBuf) -> io::Result<bool> {
+    let mut directories = vec![root];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(directory)? {
+            let entry = entry?;
+            let metadata = entry.metadata()?;
+            if metadata.is_dir() {
+                directories.push(entry.path());
+            } else if metadata.is_file() && metadata.nlink() > 1 {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 fn store_error(e: io::Error) -> DriverError {
     DriverError::Unavailable(format!("cannot access the sandbox's shared layers: {e}"))
 }
@@ -40,7 +59,16 @@ impl NativeHost {
         let layers = match self.layers.read_pending(archive).map_err(store_error)? {
             Some(layers) => layers,
             None if spec.is_sandbox() && self.files.renames_lower_directories() => {
-                self.unpack_once(archive)?
+                let layers = self.unpack_once(archive)?;
+                if self
+                    .layers
+                    .path(&layers.names[0])
+                    .join(HAS_HARD_LINKS)
+                    .exists()
+                {
+                    return self.files.restore(archive, scratch);
+                }
+                layers
             }
             // Programs must stay able to rename a snapshot's directories.
             None => return self.files.restore(archive, scratch),
@@ -73,6 +101,9 @@ impl NativeHost {
             Some(cached) => cached.layers,
             None => self.add_layer(LayerList::default(), |target| {
                 self.files.restore(archive, &target)?;
+                if has_hard_links(target.join(UPPER_DIR)).unwrap_or(true) {
+                    std::fs::write(target.join(HAS_HARD_LINKS), "").map_err(store_error)?;
+                }
                 self.files.taken(&target)
             })?,
         };

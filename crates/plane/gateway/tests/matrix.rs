@@ -372,7 +372,8 @@ async fn lists_and_events_leave_other_namespaces_out() {
     let mut seen = BTreeSet::new();
     for route in ROUTES {
         let lists = route.method == Method::Get && route.path_params().next().is_none();
-        if route.access == Access::Open || !lists || route.op == Op::EventVerify {
+        let has_no_resources = matches!(route.op, Op::EventVerify | Op::SandboxKeyGet);
+        if route.access == Access::Open || !lists || has_no_resources {
             continue;
         }
         for good in Good::EACH {

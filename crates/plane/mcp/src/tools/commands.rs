@@ -99,16 +99,19 @@ pub(super) const TOOLS: &[ToolSpec] = &[
 
 fn interpreter(language: Option<&str>) -> &'static [&'static str] {
     match language {
-        Some("javascript") => &["node", "-e"],
+        Some("javascript") => &["node", "--eval="],
         Some("bash") => &["bash", "-c", "--"],
         _ => &["python3", "-u", "-c"],
     }
 }
 
-/// Runs `program` with the argument named `source` as its last word.
+/// Runs `program` with the argument named `source` as its last word, or as the value of a final `--option=`.
 async fn start(call: &ToolCall, program: &'static [&'static str], source: &'static str) -> Reply {
-    let mut argv: Vec<&str> = program.to_vec();
-    argv.push(call.text(source));
+    let mut argv = Vec::from_iter(program.iter().copied().map(String::from));
+    match argv.last_mut() {
+        Some(option) if option.ends_with('=') => option.push_str(call.text(source)),
+        _ => argv.push(call.text(source).to_owned()),
+    }
     let body = json!({
         "argv": argv,
         "cwd": call.arguments["cwd"],

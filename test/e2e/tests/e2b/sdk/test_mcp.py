@@ -79,6 +79,14 @@ async def test_code_processes_a_file(transport, mode, box):
         assert [entry["name"] for entry in listing["entries"]] == ["in&", "out"]
 
 
+@pytest.mark.parametrize(
+    ("language", "code"), [("python", "-1; print(7)"), ("javascript", "-1; console.log(7)"), ("bash", "-x; echo 7")]
+)
+async def test_code_is_never_read_as_an_option(client, box, language, code):
+    result = await call(client, "run_code", sandbox=box, language=language, code=code)
+    assert result["stdout"]["text"] == "7\n"
+
+
 async def test_a_long_command_returns_an_id(client, box):
     started = await call(client, "run_command", sandbox=box, command="sleep 600", wait_seconds=0)
     assert started["running"]

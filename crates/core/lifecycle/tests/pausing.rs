@@ -64,7 +64,7 @@ fn an_order_pauses_the_run_and_a_later_order_does_not_resume_it() {
         id: ID,
         generation: 1,
         desired: DesiredState::Running,
-        spec: Some(sandbox().into()),
+        spec: Some(sandbox()),
         replica: None,
         pause: true,
     }));

@@ -65,6 +65,22 @@ def copy():
     run("echo some text > note.txt && prismctl sandbox cp note.txt box:note.txt && prismctl sandbox cp box:/work/note.txt back.txt && cmp note.txt back.txt")
 
 
+@check("a paused sandbox writes nothing, can be forked, and continues after a resume")
+def pause():
+    run("prismctl sandbox create --cpu 500m --memory 64Mi --name counter")
+    inside("echo > ticks; while sleep 0.2; do echo >> ticks; done &", "counter")
+    run("prismctl sandbox pause counter")
+    counts = []
+    for _ in range(2):
+        fork = run("prismctl sandbox fork counter 2> /dev/null").strip()
+        counts.append(int(inside("sleep 1; wc -l < ticks", fork)))
+        run(f"prismctl sandbox rm {fork}")
+    same(counts[1], counts[0], "ticks during the pause")
+    run("prismctl sandbox resume counter")
+    until(lambda: int(inside("wc -l < ticks", "counter")) > counts[0], "another tick")
+    run("prismctl sandbox pause counter && prismctl sandbox rm counter")
+
+
 @check("an archive is unpacked with its modes, links and owners")
 def unpack():
     with tarfile.open("all.tar", "w") as archive:

@@ -84,6 +84,42 @@ fn a_node_without_the_tun_device_reports_the_cause() {
     ));
 }
 
+mod deployments {
+    use super::{CLIENTS, bash, pytest};
+
+    /// Runs a deployment's test file against the nodes that `with-nodes` starts for it.
+    fn with_nodes(deployment: &str, environment: &str) {
+        bash(&format!(
+            r#""$here/deployments/with-nodes" {deployment} {CLIENTS}/{environment}/bin/python -m pytest "$here/deployments/test_{deployment}.py""#
+        ));
+    }
+
+    #[test]
+    fn a_workers_sandbox_is_used_through_a_follower() {
+        with_nodes("cluster", "sdk");
+    }
+
+    #[test]
+    fn the_pinned_interpreter_runs_code_in_tls_domain_mode() {
+        with_nodes("domain", "pinned");
+    }
+
+    #[test]
+    fn microvm_forks_keep_variables_and_draw_different_numbers() {
+        let flags = [
+            "--e2b-isolation=microvm",
+            "--e2b-template=code-interpreter-v1=python",
+            "--allow-emulation",
+            "--microvm-kernel=/opt/prism-test/guests/kernel",
+            "--microvm-modules=/opt/prism-test/guests/modules",
+            "--pressure-threshold=1",
+        ]
+        .join(" ");
+        let test = pytest("sdk", "deployments/test_microvm.py");
+        bash(&format!("SERVER_FLAGS='{flags}' {test}"));
+    }
+}
+
 mod suites {
     use super::{bash, pytest};
 

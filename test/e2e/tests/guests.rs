@@ -1,5 +1,6 @@
 //! Tests VMs and microVMs, emulated where KVM is missing. Needs root and the guests of `test/guests/build.sh`.
 
+mod e2b;
 mod forks;
 mod jobs;
 mod pauses;

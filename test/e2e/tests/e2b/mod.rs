@@ -5,13 +5,13 @@ use prism_e2e::Place;
 const CLIENTS: &str = "/opt/prism-test/e2b";
 
 /// Runs shell lines in which `$here` is this directory.
-fn bash(lines: &str) {
+pub(crate) fn bash(lines: &str) {
     let here = Place::repo("test/e2e/tests/e2b");
     Place::new().bash(&format!("here='{here}'\n{lines}"));
 }
 
 /// Returns the command that runs a test file in one of the environments of `requirements/`.
-fn pytest(environment: &str, file: &str) -> String {
+pub(crate) fn pytest(environment: &str, file: &str) -> String {
     format!(r#""$here/with-server" {CLIENTS}/{environment}/bin/python -m pytest "$here"/{file}"#)
 }
 
@@ -85,7 +85,7 @@ fn a_node_without_the_tun_device_reports_the_cause() {
 }
 
 mod deployments {
-    use super::{CLIENTS, bash, pytest};
+    use super::{CLIENTS, bash};
 
     /// Runs a deployment's test file against the nodes that `with-nodes` starts for it.
     fn with_nodes(deployment: &str, environment: &str) {
@@ -102,21 +102,6 @@ mod deployments {
     #[test]
     fn the_pinned_interpreter_runs_code_in_tls_domain_mode() {
         with_nodes("domain", "pinned");
-    }
-
-    #[test]
-    fn microvm_forks_keep_variables_and_draw_different_numbers() {
-        let flags = [
-            "--e2b-isolation=microvm",
-            "--e2b-template=code-interpreter-v1=python",
-            "--allow-emulation",
-            "--microvm-kernel=/opt/prism-test/guests/kernel",
-            "--microvm-modules=/opt/prism-test/guests/modules",
-            "--pressure-threshold=1",
-        ]
-        .join(" ");
-        let test = pytest("sdk", "deployments/test_microvm.py");
-        bash(&format!("SERVER_FLAGS='{flags}' {test}"));
     }
 }
 

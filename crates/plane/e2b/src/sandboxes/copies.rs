@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use futures::future::join_all;
 use prism_api::{SandboxForks, SandboxView, SnapshotView};
+use prism_types::Reason;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -67,14 +68,15 @@ pub(super) async fn snapshot(
 ) -> Result<Response> {
     let SnapshotRequest { name, memory } = read_json(body).await?;
     let (account, mut template) = (&source.account, source_template(&source).await?);
-    let memory = memory.unwrap_or(source.view.guest.is_some()).to_string();
-    let head = request(
-        Method::POST,
-        &source.path("/snapshots"),
-        &[("memory", &memory)],
-    );
-    let head = with_idempotency_key(head, header(&headers, "idempotency-key"));
-    let snapshot: SnapshotView = account.api.call(head, &()).await?;
+    let has_guest = source.view.guest.is_some();
+    let mut saved = save(&source, &headers, memory.unwrap_or(has_guest)).await;
+    let is_unsupported =
+        matches!(&saved, Err(error) if error.reason() == Some(Reason::Unsupported));
+    // As for a fork, the default is memory only where the driver can save it.
+    if is_unsupported && has_guest && memory.is_none() {
+        saved = save(&source, &headers, false).await;
+    }
+    let snapshot = saved?;
     template.snapshot = Some(snapshot.id);
     let info = templates::register_snapshot(
         account,
@@ -84,6 +86,17 @@ pub(super) async fn snapshot(
     )
     .await?;
     Ok(json_response(StatusCode::CREATED, &info))
+}
+
+async fn save(source: &ActiveSandbox, headers: &HeaderMap, memory: bool) -> Result<SnapshotView> {
+    let memory = memory.to_string();
+    let head = request(
+        Method::POST,
+        &source.path("/snapshots"),
+        &[("memory", &memory)],
+    );
+    let head = with_idempotency_key(head, header(headers, "idempotency-key"));
+    source.account.api.call(head, &()).await
 }
 
 /// The settings for sandboxes that start from a snapshot of `source`.

@@ -25,3 +25,11 @@ def test_forks_keep_variables_and_draw_different_numbers(tmp_path):
             sandboxes = (source, first, second)
             assert [evaluate(box, "x") for box in sandboxes] == ["42"] * 3
             assert len({float(evaluate(box, "random.random()")) for box in sandboxes}) == 3
+
+
+def test_a_snapshot_without_an_image_keeps_files():
+    with Sandbox.create("base", timeout=SECONDS, request_timeout=SECONDS) as source:
+        source.files.write("note", "kept")
+        snapshot = source.create_snapshot(request_timeout=SECONDS)
+    with Sandbox.create(snapshot.snapshot_id, timeout=SECONDS, request_timeout=SECONDS) as copy:
+        assert copy.files.read("note") == "kept"

@@ -5,6 +5,7 @@ mod devices;
 mod dns;
 mod egress_proxy;
 mod network;
+mod rule_changes;
 mod workloads;
 
 use prism_e2e::{Place, SHELL_WORDS};

@@ -10,7 +10,7 @@ mod forks;
 mod kept;
 mod pauses;
 mod ports;
-mod settings;
+mod usage;
 
 use prism_e2e::Server;
 

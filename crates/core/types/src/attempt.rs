@@ -29,6 +29,10 @@ states! {
         NotStarted = "not_started",
         /// The task was active in a backup that was restored.
         Restored = "restored",
+        /// The attempt succeeded, and the job's `verify` setting requires a second run.
+        FirstRun = "first_run",
+        /// The borrowed node left the cluster.
+        NodeLeft = "node_left",
     }
 }
 
@@ -47,6 +51,8 @@ impl AttemptCause {
             Self::CapacityReduced => "the node's capacity was reduced",
             Self::NotStarted => "the node returned it without starting it",
             Self::Restored => "the cluster was restored from a backup",
+            Self::FirstRun => "it succeeded as the first of two runs",
+            Self::NodeLeft => "the borrowed node left the cluster",
         }
     }
 }

@@ -38,6 +38,8 @@ pub enum FailureCause {
     DigestMismatch,
     /// The image is still being pulled; repeat the request.
     ImagePulling,
+    /// Another cluster, on which the job runs, does not answer.
+    ClusterUnreachable,
     /// A cause added by a later version.
     #[serde(other)]
     Unknown,
@@ -61,6 +63,7 @@ impl FailureCause {
         Self::ImageUnreadable,
         Self::DigestMismatch,
         Self::ImagePulling,
+        Self::ClusterUnreachable,
     ];
 
     /// Whether the node cannot run the work until someone changes the node or the work.

@@ -80,6 +80,8 @@ pub enum Reason {
     TooLarge,
     /// An agent's program reported an error.
     StepFailed,
+    /// The two runs of a task with `verify: 2` differ, or cannot be compared.
+    VerificationFailed,
 }
 
 impl Reason {
@@ -119,6 +121,7 @@ impl Reason {
         (Self::LimitReached, "PRISM-G007"),
         (Self::TooLarge, "PRISM-G008"),
         (Self::StepFailed, "PRISM-G009"),
+        (Self::VerificationFailed, "PRISM-T013"),
         (Self::Internal, "PRISM-I001"),
     ];
 
@@ -167,6 +170,7 @@ impl Reason {
             Self::LimitReached => "limit_reached",
             Self::TooLarge => "too_large",
             Self::StepFailed => "step_failed",
+            Self::VerificationFailed => "verification_failed",
             Self::Internal => "internal",
         }
     }

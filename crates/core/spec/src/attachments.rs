@@ -39,6 +39,12 @@ pub struct Attachments {
     /// Objects that a job reads from the bucket.
     #[serde(skip_serializing_if = "is_default")]
     pub inputs: Vec<BucketInput>,
+    /// The pools and other clusters that a job may use.
+    #[serde(skip_serializing_if = "is_default")]
+    pub offload: Box<crate::OffloadRules>,
+    /// Whether each task of a job runs on two nodes, whose results must agree.
+    #[serde(skip_serializing_if = "is_default")]
+    pub verify: bool,
 }
 
 impl Attachments {
@@ -55,6 +61,8 @@ impl Attachments {
             services,
             start,
             inputs,
+            offload: _,
+            verify: _,
         } = self;
         !(network.is_empty()
             && publish.is_empty()
@@ -69,7 +77,17 @@ impl Attachments {
 
     /// Whether it has placement rules, service grants or start settings, which older nodes cannot read.
     pub fn needs_current_node(&self) -> bool {
-        !is_default(&self.placement) || !self.services.is_empty() || !is_default(&self.start)
+        self.has_placement_rules() || !self.services.is_empty() || !is_default(&self.start)
+    }
+
+    /// Whether it sets any rule for where its work runs.
+    pub fn has_placement_rules(&self) -> bool {
+        !is_default(&self.placement) || !is_default(&self.offload) || self.verify
+    }
+
+    /// Whether it uses secrets that must stay on the cluster's own nodes.
+    pub fn has_local_secrets(&self) -> bool {
+        !self.secrets.is_empty() && !self.offload.export_secrets
     }
 
     /// Whether it needs the relay. The service network does not use the relay.

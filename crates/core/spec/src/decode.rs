@@ -9,11 +9,14 @@ mod health;
 mod inputs;
 mod job;
 mod kind;
+mod offload;
 mod options;
 mod placement;
 mod policy;
+mod pool;
 mod program;
 mod project;
+mod provider;
 mod sandbox;
 mod schedule;
 mod search;
@@ -33,6 +36,7 @@ use crate::error::{SpecError, quoted};
 use crate::sandbox::SandboxSpec;
 
 pub(crate) use agent::agent;
+pub(crate) use pool::pool;
 pub(crate) use service::host_name;
 pub(crate) use volumes::container_path;
 pub(crate) use workload::workload;
@@ -55,6 +59,9 @@ pub(crate) fn document(top: &Cursor<'_>) -> Result<DecodedSpec, SpecError> {
     }
     if has("agent") {
         return Err(top.error("this is an agent file; start it with `prismctl agent run`"));
+    }
+    if has("pool") && !NOUNS.into_iter().any(has) {
+        return Err(top.error("this is a pool file; apply it with `prismctl pool apply`"));
     }
     match NOUNS.map(has) {
         [true, false, false] => job::job(top).map(DecodedSpec::Job),

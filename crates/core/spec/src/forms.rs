@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use prism_types::{is_default, without_last};
+use prism_types::without_last;
 use serde::Deserializer;
 
 use crate::beam::ARGS;
@@ -14,7 +14,7 @@ impl JobSpec {
 
     /// The earliest form that says all of it.
     pub fn form(&self) -> u8 {
-        if self.needs_staging() || !is_default(&self.attached.placement) {
+        if self.needs_staging() || self.attached.has_placement_rules() {
             11
         } else if self.checkpoints.is_some() || self.sweep().is_some_and(needs_ninth) {
             9

@@ -23,12 +23,14 @@ mod job;
 pub mod limits;
 mod lines;
 mod no_break_space;
+mod offload;
 mod output;
 mod paths;
 mod pieces;
 mod placeholder;
 mod placement;
 mod points;
+mod pool;
 mod project;
 mod random;
 mod relimit;
@@ -75,6 +77,7 @@ pub use instance::{
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;
+pub use offload::{NameFilter, OffloadRules, OverflowRule};
 pub use output::{
     METRIC_LINE_MAX, MetricPoint, MetricScanner, Object, TrailingObject, is_json, last_beside_text,
     last_in_words, last_object, last_object_for, last_with, nearest_metric, number,
@@ -84,6 +87,10 @@ pub use pieces::{BATCH_BYTES, BATCH_PIECES, ContentRange};
 pub use placeholder::names as placeholders;
 pub use placement::{Constraint, PlacementRules};
 pub use points::Point;
+pub use pool::{
+    Ec2Spec, PoolSpec, PoolWorkerSpec, ProviderCommandSpec, ProviderSpec, SlurmSpec,
+    parse_pool_file, parse_pool_request,
+};
 pub use project::{
     LocalInputs, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project, TreeSpec,
     is_beneath, is_digest,

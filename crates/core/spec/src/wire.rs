@@ -2,6 +2,7 @@
 
 mod agent;
 pub(crate) mod instance;
+pub(crate) mod pool;
 mod search;
 pub(crate) mod service;
 pub(crate) mod vm;
@@ -242,6 +243,30 @@ fn common(spec: &JobSpec, body: &mut Map<String, Value>) {
         body.extend(fields.into_iter().filter(|(_, v)| !v.is_null()));
     }
     attachments(&spec.attached, &spec.volumes, body);
+    offload(&spec.attached, body);
+}
+
+fn offload(attached: &crate::Attachments, body: &mut Map<String, Value>) {
+    let rules = &attached.offload;
+    let overflow = rules.overflow.as_ref();
+    body.extend(instance::without_nulls(json!({
+        "pools": said(&rules.pools),
+        "cluster": rules.cluster,
+        "overflow": overflow.map(|rule| json!({"clusters": rule.clusters, "after": duration(rule.after)})),
+        "rerun_after": rules.rerun_after.map(duration),
+        "export_secrets": said(&rules.export_secrets),
+        "verify": attached.verify.then_some(2),
+    })));
+}
+
+/// A duration in the largest unit that states it exactly.
+fn duration(value: prism_types::Millis) -> Value {
+    match value.0 {
+        ms if ms.is_multiple_of(3_600_000) => json!(format!("{}h", ms / 3_600_000)),
+        ms if ms.is_multiple_of(60_000) => json!(format!("{}m", ms / 60_000)),
+        ms if ms.is_multiple_of(1_000) => json!(format!("{}s", ms / 1_000)),
+        ms => json!(format!("{ms}ms")),
+    }
 }
 
 fn said<T: Default + PartialEq>(value: &T) -> Option<&T> {

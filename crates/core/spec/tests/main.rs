@@ -9,6 +9,7 @@ mod instances;
 mod large;
 mod microvms;
 mod placement;
+mod pools;
 mod properties;
 mod requests;
 mod revisions;

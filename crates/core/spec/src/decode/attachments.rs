@@ -51,7 +51,7 @@ pub(super) fn attachments(
         paths,
         placement: super::placement::rules(top)?,
         start: super::program::start_settings(top, kind.is_some())?,
-        inputs: Vec::new(),
+        ..Attachments::default()
     };
     attached.inputs = super::inputs::inputs(top, &attached)?;
     let mut headers = std::collections::BTreeSet::new();

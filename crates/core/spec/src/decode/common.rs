@@ -14,6 +14,11 @@ pub(super) fn base(top: &Cursor<'_>, noun: &str) -> Result<JobSpec, SpecError> {
     let (retries, backoff) = retries(top)?;
     let isolation = isolation(top)?;
     let mut attached = super::attachments::attachments(top, isolation, None)?;
+    attached.offload = Box::new(super::offload::rules(top)?);
+    attached.verify = super::offload::verify(top)?;
+    attached
+        .check_offload()
+        .map_err(|(field, why)| top.error_below(field, why))?;
     if isolation == IsolationSpec::MicroVm {
         check_guest(top, &resources(top)?, &attached)?;
     }
@@ -227,10 +232,17 @@ pub(super) fn resources(top: &Cursor<'_>) -> Result<Resources, SpecError> {
 
 /// Those of a table; what it does not say is as in `usual`.
 pub(super) fn resources_or(top: &Cursor<'_>, usual: Resources) -> Result<Resources, SpecError> {
-    let mut resources = usual;
-    let Some(table) = top.get("resources") else {
-        return Ok(resources);
-    };
+    match top.get("resources") {
+        Some(table) => resource_table(&table, usual),
+        None => Ok(usual),
+    }
+}
+
+/// Replaces the fields of `resources` that `table` sets.
+pub(super) fn resource_table(
+    table: &Cursor<'_>,
+    mut resources: Resources,
+) -> Result<Resources, SpecError> {
     table.only(
         "a table of cpu, memory, disk and gpu",
         &["cpu", "memory", "disk", "gpu"],

@@ -59,6 +59,11 @@ const FIELDS: &[&str] = &[
     "priority",
     "constraints",
     "preempt",
+    "pools",
+    "cluster",
+    "overflow",
+    "rerun_after",
+    "export_secrets",
     "schedule",
     "max_failures",
     "after",
@@ -66,6 +71,10 @@ const FIELDS: &[&str] = &[
 ];
 
 pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
+    top.refuse(
+        &["verify"],
+        "applies only to jobs; verify the best trial by running it as a job",
+    )?;
     top.only("a table with a top-level sweep: key", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
     let schedule = top.optional("schedule", super::schedule::schedule)?;

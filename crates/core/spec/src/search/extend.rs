@@ -138,6 +138,12 @@ impl JobSpec {
             ),
             (
                 Other,
+                "pools, cluster, overflow, rerun_after, export_secrets or verify",
+                self.attached.offload == file.attached.offload
+                    && self.attached.verify == file.attached.verify,
+            ),
+            (
+                Other,
                 "image settings, inputs, network, services, secrets, devices or named volumes",
                 self.attached.as_written() == file.attached.as_written(),
             ),

@@ -1,0 +1,194 @@
+//! The spec of a pool: machines that Prism requests from a provider while work is waiting.
+
+use std::collections::BTreeMap;
+
+use prism_types::{Labels, Millis, Name, Resources};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::error::SpecError;
+use crate::{decode, document, wire};
+
+/// A pool file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PoolSpec {
+    /// Name, unique in the cluster.
+    pub name: Name,
+    /// The source of the machines.
+    pub provider: ProviderSpec,
+    /// The capacity that each machine offers. The disk is not set.
+    pub machine: Resources,
+    /// Labels of each machine's node.
+    pub labels: Labels,
+    /// Maximum number of machines, including those being started or removed.
+    pub max: u32,
+    /// A machine without work for this long is removed.
+    pub idle_timeout: Millis,
+    /// A machine leaves this long after its worker started.
+    pub max_lifetime: Millis,
+    /// A machine that has not joined this long after its request is removed.
+    pub join_timeout: Millis,
+    /// How long a new machine can be missing from the provider's listings.
+    pub listing_delay: Millis,
+    /// The namespaces that may use the pool. Empty: all.
+    pub namespaces: Vec<Name>,
+    /// How a machine starts its worker.
+    pub worker: PoolWorkerSpec,
+}
+
+/// The `worker` section.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PoolWorkerSpec {
+    /// The path or name of `prismd` on the machine.
+    pub program: String,
+    /// Server addresses as the machine reaches them. Empty: the advertised ones.
+    pub join: Vec<String>,
+    /// More arguments for `prismd`.
+    pub args: Vec<String>,
+    /// Shell commands that run before the worker.
+    pub setup: Option<String>,
+    /// The worker leaves after this long without contact to the cluster.
+    pub disconnect_timeout: Millis,
+    /// The parent of the worker's data directory.
+    pub directory: Option<String>,
+    /// Shell commands that run after the worker. `None`: the provider's default.
+    pub shutdown: Option<String>,
+}
+
+/// A provider and its settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProviderSpec {
+    /// Slurm jobs.
+    Slurm(SlurmSpec),
+    /// EC2 instances.
+    Ec2(Box<Ec2Spec>),
+    /// The operator's own program.
+    Command(ProviderCommandSpec),
+}
+
+/// The `slurm` section.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SlurmSpec {
+    /// `sbatch --partition`.
+    pub partition: Option<String>,
+    /// `sbatch --account`.
+    pub account: Option<String>,
+    /// More arguments for `sbatch`.
+    pub args: Vec<String>,
+}
+
+/// The `ec2` section. Secrets are named, and belong to the namespace `default`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ec2Spec {
+    /// The region, such as `eu-central-1`.
+    pub region: String,
+    /// The instance type, such as `m7i.large`.
+    pub instance_type: String,
+    /// The AMI id.
+    pub image: String,
+    /// Whether to request spot instances.
+    pub spot: bool,
+    /// The highest spot price, in US dollars per hour.
+    pub max_price: Option<String>,
+    /// The subnet id.
+    pub subnet: Option<String>,
+    /// Security group ids.
+    pub security_groups: Vec<String>,
+    /// The name of an SSH key pair.
+    pub key_name: Option<String>,
+    /// The name of an IAM instance profile.
+    pub instance_profile: Option<String>,
+    /// The URL of the API. `None`: the region's.
+    pub endpoint: Option<String>,
+    /// The URL that spot workers poll for notices. `None`: EC2's.
+    pub spot_notice_url: Option<String>,
+    /// The secret with the access key id. `None`: the server's `AWS_*` variables.
+    pub access_key_secret: Option<String>,
+    /// The secret with the secret access key.
+    pub secret_key_secret: Option<String>,
+    /// The secret with the session token.
+    pub session_token_secret: Option<String>,
+}
+
+/// The `command` section.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProviderCommandSpec {
+    /// The program and its first arguments.
+    pub run: Vec<String>,
+    /// Environment variables.
+    pub env: BTreeMap<String, String>,
+    /// Environment variables, each with the name of the secret that holds its value.
+    pub secrets: BTreeMap<String, String>,
+}
+
+impl ProviderSpec {
+    /// The value of `provider`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Slurm(_) => "slurm",
+            Self::Ec2(_) => "ec2",
+            Self::Command(_) => "command",
+        }
+    }
+
+    /// Whether the provider runs unsandboxed programs on the leader.
+    pub fn runs_programs(&self) -> bool {
+        !matches!(self, Self::Ec2(_))
+    }
+
+    /// The secrets of the namespace `default` that the provider reads.
+    pub fn secrets(&self) -> Vec<&str> {
+        match self {
+            Self::Slurm(_) => Vec::new(),
+            Self::Ec2(ec2) => [
+                &ec2.access_key_secret,
+                &ec2.secret_key_secret,
+                &ec2.session_token_secret,
+            ]
+            .into_iter()
+            .filter_map(Option::as_deref)
+            .collect(),
+            Self::Command(command) => command.secrets.values().map(String::as_str).collect(),
+        }
+    }
+
+    /// Whether `other` looks for machines in the same place, as far as the settings show.
+    pub fn lists_same_machines(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Ec2(a), Self::Ec2(b)) => a.region == b.region && a.endpoint == b.endpoint,
+            _ => self.name() == other.name(),
+        }
+    }
+}
+
+impl PoolSpec {
+    /// The highest value of [`Self::max`].
+    pub const MACHINES_MAX: u32 = 5_000;
+
+    /// The body of `PUT /pools/{name}`, which [`parse_pool_request`] reads back.
+    pub fn to_wire(&self) -> Value {
+        wire::pool::to_wire(self)
+    }
+}
+
+/// Parses a pool file in YAML, JSON or TOML.
+///
+/// # Errors
+/// Returns the position and field of the first problem.
+pub fn parse_pool_file(name: &str, bytes: &[u8]) -> Result<PoolSpec, SpecError> {
+    document::with_file(name, bytes, decode::pool)
+}
+
+/// Parses the body of `PUT /pools/{name}`.
+///
+/// # Errors
+/// Returns the position and field of the first problem.
+pub fn parse_pool_request(bytes: &[u8]) -> Result<PoolSpec, SpecError> {
+    wire::with_body(bytes, decode::pool)
+}

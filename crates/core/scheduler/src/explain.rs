@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prism_state::{Job, Node, NodeMisfit, State, Usage};
+use prism_state::{Job, Node, NodeMisfit, State, UNVERIFIED_MAX, Usage};
 use prism_types::{
     FailureCause, JobId, LEASE_KILL, LEASE_WAIT, Name, NodeId, Resources, TaskState,
 };
@@ -175,10 +175,12 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
             counts.placed()
         );
     }
-    let waiting = match job.ready_len() {
-        1 => "1 task is waiting".to_owned(),
-        n => format!("{n} tasks are waiting"),
-    };
+    let waiting = waiting_tasks(job);
+    if job.startable_len() == 0 {
+        return format!(
+            "{waiting} because {UNVERIFIED_MAX} tasks are being verified, the limit for a job"
+        );
+    }
     if job.lanes_left() == 0 {
         let limit = job.spec().concurrency.unwrap_or_default();
         return format!("{waiting} because the job has reached its concurrency limit of {limit}");
@@ -210,6 +212,20 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
     }
     let wait = wait_sentence(job.each(), nodes);
     format!("{waiting}; each {wait}")
+}
+
+/// Such as `3 tasks are waiting (2 for a second run)`.
+fn waiting_tasks(job: &Job) -> String {
+    let all = job.ready_len();
+    let waiting = match all {
+        1 => "1 task is waiting".to_owned(),
+        n => format!("{n} tasks are waiting"),
+    };
+    match job.second_runs().count() {
+        0 => waiting,
+        n if n == all as usize => format!("{waiting} for a second run"),
+        n => format!("{waiting} ({n} for a second run)"),
+    }
 }
 
 /// Such as `quota of namespace team: cpu 4 of 4 in use`, if that is what something waits for.

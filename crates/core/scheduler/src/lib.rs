@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod borrowed;
 mod claims;
 mod colocation;
 mod config;

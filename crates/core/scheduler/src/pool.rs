@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use prism_spec::InstanceSpec;
 use prism_state::{
-    DrainStage, Job, Node, NodeMisfit, PoolDemand, Preemption, State, WorkloadSlot,
-    infeasible_reason, instance_misfit,
+    DrainStage, FirstRun, Job, Node, NodeMisfit, NodeRecord, PoolDemand, Preemption, State,
+    WorkloadSlot, infeasible_reason, instance_misfit,
 };
 use prism_types::{FailureCause, JobId, Name, NodeId, NodeNo, PublishedPort, Resources, TimeMs};
 
 use crate::claims::Claimant;
-use crate::{Config, NodeView, Score, Weights};
+use crate::{Config, NodeView, Score, Weights, borrowed};
 
 /// A node in the round.
 pub(crate) struct CandidateNode<'a> {
@@ -44,6 +44,11 @@ impl CandidateNode<'_> {
         } else {
             &self.spare
         }
+    }
+
+    /// Whether it is a machine of a pool.
+    pub fn is_borrowed(&self) -> bool {
+        self.node.record().pool.is_some()
     }
 
     /// Whether no other work has a claim here.
@@ -106,6 +111,10 @@ pub(crate) struct PlacementNeeds<'a> {
     pub instance: Option<&'a InstanceSpec>,
     /// The time now, if nodes that fail its tasks are left out: only while it has another open node.
     pub avoids_failing_nodes: Option<TimeMs>,
+    /// Set if all of a verified job's startable tasks had their first run on this run's node.
+    pub excluded: Option<&'a FirstRun>,
+    /// The time now, for a job, to compare its `timeout` with a node's remaining life.
+    pub starts: Option<TimeMs>,
 }
 
 impl<'a> PlacementNeeds<'a> {
@@ -116,7 +125,7 @@ impl<'a> PlacementNeeds<'a> {
             ports,
             port_owners: (!ports.is_empty()).then_some(state),
             avoids_failing_nodes: Some(state.time()),
-            ..Self::of_line(job)
+            ..Self::of_second_runs(state, job)
         };
         let serves = |node: &Node| {
             closed(node, Some(&NodeView::default())).is_none() && need.fits_empty(node, None)
@@ -125,8 +134,16 @@ impl<'a> PlacementNeeds<'a> {
         need
     }
 
+    /// [`Self::of_line`] without the node that a verified job cannot use now.
+    pub(crate) fn of_second_runs(state: &State, job: &'a Job) -> Self {
+        Self {
+            excluded: job.excluded_node(),
+            ..Self::of_line(state, job)
+        }
+    }
+
     /// What it has in common with the jobs of its line: the nodes that it leaves out may serve those.
-    pub(crate) fn of_line(job: &'a Job) -> Self {
+    pub(crate) fn of_line(state: &State, job: &'a Job) -> Self {
         let spec = job.spec();
         Self {
             job: Some(job),
@@ -142,6 +159,8 @@ impl<'a> PlacementNeeds<'a> {
             workload_slot: None,
             single: spec.single_instance,
             is_staged: spec.needs_staging(),
+            excluded: None,
+            starts: Some(state.time()),
             avoids_failing_nodes: None,
         }
     }
@@ -166,6 +185,8 @@ impl<'a> PlacementNeeds<'a> {
             disk_owners: spec.has_pool_disks().then_some(state),
             workload_slot: None,
             is_staged: spec.needs_staging(),
+            excluded: None,
+            starts: None,
             avoids_failing_nodes: None,
         }
     }
@@ -195,6 +216,13 @@ impl<'a> PlacementNeeds<'a> {
         if self.is_staged && view.is_some_and(|view| !view.stages) {
             return Some(NodeMisfit::other(
                 "runs an older version that does not support every field of this spec",
+            ));
+        }
+        if view.is_some_and(|view| !view.current)
+            && self.job.is_some_and(|job| job.spec().attached.verify)
+        {
+            return Some(NodeMisfit::other(
+                "runs an older version that does not support `verify`",
             ));
         }
         if self.has_rules && view.is_some_and(|view| !view.current) {
@@ -236,8 +264,26 @@ impl<'a> PlacementNeeds<'a> {
             return Some(NodeMisfit::other(format!("is excluded: {why}")));
         }
         match self.job {
-            Some(job) => infeasible_reason(record, job.spec()),
+            Some(job) => self.job_misfit(record, job),
             None => instance_misfit(record, self.instance?),
+        }
+    }
+
+    fn job_misfit(&self, node: &NodeRecord, job: &Job) -> Option<NodeMisfit> {
+        if self.excluded.is_some_and(|first| first.ran_on(node)) {
+            return Some(NodeMisfit::other(
+                "did the first run, and `verify: 2` needs a different node for the second",
+            ));
+        }
+        infeasible_reason(node, job.spec())
+            .or_else(|| borrowed::lifetime_misfit(node, job.spec(), self.starts?))
+    }
+
+    /// The most of its waiting tasks that could use `node`.
+    pub(crate) fn most_on(&self, node: &Node) -> u32 {
+        match self.job.filter(|job| job.has_first_runs()) {
+            Some(job) => job.startable_len() - job.awaiting_second_run(node.record()),
+            None => u32::MAX,
         }
     }
 }
@@ -257,6 +303,8 @@ pub(crate) struct Pool<'a> {
     by_no: BTreeMap<NodeNo, usize>,
     /// Slots by free processor time at the start of the round, least first.
     by_cpu: Vec<(u32, usize)>,
+    /// The slots that are machines of pools.
+    borrowed: Vec<usize>,
     sample: usize,
     weights: Weights,
     /// Grows with every look, so that samples differ.
@@ -319,6 +367,7 @@ impl<'a> Pool<'a> {
             views,
             by_no: BTreeMap::new(),
             by_cpu: Vec::new(),
+            borrowed: Vec::new(),
             sample: config.sample.max(1),
             weights: config.weights,
             turn: 0,
@@ -353,6 +402,9 @@ impl<'a> Pool<'a> {
             .entry(node.record().no)
             .or_insert(self.slots.len());
         if slot == self.slots.len() {
+            if node.record().pool.is_some() {
+                self.borrowed.push(slot);
+            }
             self.slots.push(CandidateNode {
                 node,
                 view: *view,
@@ -379,7 +431,8 @@ impl<'a> Pool<'a> {
         self.by_no.get(&no).copied()
     }
 
-    /// Slots that have room for at least one of it and can run it, best first; a sample of them if there are many.
+    /// Slots that have room for at least one of it and can run it, best first: a sample of the cluster's own nodes,
+    /// then the machines of pools.
     pub fn candidates(&mut self, need: &PlacementNeeds<'_>) -> Vec<usize> {
         let from = self
             .by_cpu
@@ -394,12 +447,28 @@ impl<'a> Pool<'a> {
         let around = (start..all).chain(0..start);
         let mut found: Vec<(f64, usize)> = around
             .map(|i| self.by_cpu[from + i].1)
-            .filter(|slot| self.takes(*slot, need))
+            .filter(|slot| !self.slots[*slot].is_borrowed() && self.takes(*slot, need))
             .take(self.sample)
             .map(|slot| (self.score(slot, need.resources).total(), slot))
             .collect();
         found.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
-        found.into_iter().map(|(_, slot)| slot).collect()
+        let mut found: Vec<usize> = found.into_iter().map(|(_, slot)| slot).collect();
+        // A full sample may have left out own nodes, which the next round finds.
+        if found.len() < self.sample {
+            found.extend(self.borrowed_candidates(need));
+        }
+        found
+    }
+
+    fn borrowed_candidates(&self, need: &PlacementNeeds<'_>) -> Vec<usize> {
+        let uses_pools = |job: &Job| !job.spec().attached.offload.pools.is_empty();
+        if !need.job.is_some_and(uses_pools) {
+            return Vec::new();
+        }
+        let mut found = self.borrowed.clone();
+        found.retain(|slot| self.takes(*slot, need));
+        found.sort_unstable_by(|a, b| borrowed::fullest_first(&self.slots[*a], &self.slots[*b]));
+        found
     }
 
     /// Whether a slot can run the work now.

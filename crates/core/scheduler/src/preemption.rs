@@ -83,7 +83,7 @@ pub(crate) fn preempt(
     {
         nodes[n].accept(&victims, need.resources);
         freed += 1;
-        if need.ports.is_empty() {
+        if need.ports.is_empty() && nodes[n].freed < need.most_on(pool.slots[nodes[n].slot].node) {
             offers.extend(offer(n, &nodes[n]));
         }
     }

@@ -47,12 +47,14 @@ impl<'a> ShapeQueues<'a> {
             .next()
             .is_none_or(|first| teams.all(|team| team == first));
         // Those that are passed over here are among the running.
-        let first = |jobs| of(jobs).find(|job| is_alone || !is_throttled(job));
+        let is_planned =
+            |job: &&Job| (is_alone || !is_throttled(job)) && !lacks_second_node(pool, job);
+        let first = |jobs| of(jobs).find(is_planned);
         let firsts = state
             .queued_alike()
             .filter_map(|jobs| Some((jobs, first(jobs)?)));
         let firsts: Vec<_> = firsts
-            .filter(|(_, first)| pool.could_run(&PlacementNeeds::of_line(first)))
+            .filter(|(_, first)| pool.could_run(&PlacementNeeds::of_line(state, first)))
             .collect();
         for (_, first) in &firsts {
             let namespace = state.namespace(&first.spec().namespace);
@@ -120,17 +122,20 @@ impl<'a> ShapeQueues<'a> {
             let Some(job) = self.state.job(id).filter(|_| !class.contains(&id)) else {
                 continue;
             };
-            if quotas.holds_back(self.state, job) {
+            if lacks_second_node(pool, job) || quotas.holds_back(self.state, job) {
                 continue;
             }
             let has_room = *line
                 .has_room
-                .get_or_insert_with(|| pool.has_room(&PlacementNeeds::of_line(job)));
-            if has_room {
+                .get_or_insert_with(|| pool.has_room(&PlacementNeeds::of_line(self.state, job)));
+            if has_room && !waits_for_second_node(pool, job) {
                 *places -= 1;
                 taken[line.namespace] += 1;
             } else if line.waiting == WAITING_MAX {
-                line.leave(priority);
+                // The jobs behind a verified one may use the node that it cannot.
+                if !has_room {
+                    line.leave(priority);
+                }
                 continue;
             } else {
                 line.waiting += 1;
@@ -145,6 +150,22 @@ impl<'a> ShapeQueues<'a> {
         }
         Some(class.iter().filter_map(|id| self.state.job(*id)).collect())
     }
+}
+
+/// Whether a verified job has only second runs left, and no node could run them. It must not hold up other jobs.
+fn lacks_second_node(pool: &Pool<'_>, job: &Job) -> bool {
+    second_run_needs(pool, job).is_some_and(|need| !pool.could_run(&need))
+}
+
+/// Whether a verified job has only second runs left, and no node has capacity for them.
+fn waits_for_second_node(pool: &Pool<'_>, job: &Job) -> bool {
+    second_run_needs(pool, job).is_some_and(|need| !pool.has_room(&need))
+}
+
+fn second_run_needs<'a>(pool: &Pool<'_>, job: &'a Job) -> Option<PlacementNeeds<'a>> {
+    job.has_first_runs()
+        .then(|| PlacementNeeds::of_second_runs(pool.state, job))
+        .filter(|need| need.excluded.is_some())
 }
 
 impl ShapeQueue<'_> {

@@ -13,7 +13,7 @@ pub(crate) struct JobAllocation<'a> {
     need: PlacementNeeds<'a>,
     quotas: &'a Quotas<'a>,
     ready: Box<dyn Iterator<Item = u32> + 'a>,
-    /// Tasks that failed where there was room for them: other nodes come first.
+    /// Tasks that were passed over on a node because they failed or had their first run there.
     aside: Vec<u32>,
     /// Whether those may go there again.
     again: bool,
@@ -35,10 +35,10 @@ impl<'a> JobAllocation<'a> {
             job,
             need: PlacementNeeds::of(state, job),
             quotas,
-            ready: Box::new(job.ready().flatten()),
+            ready: startable(job),
             aside: Vec::new(),
             again: false,
-            left: job.ready_len(),
+            left: job.startable_len(),
             stranded,
             reserved: 0,
             lanes: job.lanes_total(),
@@ -138,14 +138,15 @@ impl<'a> JobAllocation<'a> {
         let lanes = self.lanes_on(pool, slot);
         let (_, tasks) = self.given.entry(slot).or_insert((lanes, Vec::new()));
         let before = tasks.len();
-        let no = pool.slots[slot].node.record().no;
-        let (seen, again) = (self.job.seen(), self.again);
-        let failed_here = |index: &u32| !again && seen.failed_on(*index, no);
-        let elsewhere = self.aside.extract_if(.., |index| !failed_here(index));
+        let (job, node, again) = (self.job, pool.slots[slot].node.record(), self.again);
+        let avoids = |index: &u32| {
+            !again && job.seen().failed_on(*index, node.no) || job.first_ran_on(*index, node)
+        };
+        let elsewhere = self.aside.extract_if(.., |index| !avoids(index));
         tasks.extend(elsewhere.take(most as usize));
         while tasks.len() - before < most as usize {
             match self.ready.next() {
-                Some(index) if failed_here(&index) => self.aside.push(index),
+                Some(index) if avoids(&index) => self.aside.push(index),
                 Some(index) => tasks.push(index),
                 None => break,
             }
@@ -190,4 +191,15 @@ impl<'a> JobAllocation<'a> {
             .filter(|(p, widened)| *widened || !p.tasks.is_empty())
             .map(|(p, _)| p)
     }
+}
+
+/// The tasks to place, in order. A verified job finishes the tasks that it has begun before it begins others.
+fn startable(job: &Job) -> Box<dyn Iterator<Item = u32> + '_> {
+    let ready = job.ready().flatten();
+    if !job.spec().attached.verify {
+        return Box::new(ready);
+    }
+    let first = ready.filter(|index| job.first_run(*index).is_none());
+    let second = job.second_runs().map(|(index, _)| index);
+    Box::new(second.chain(first.take(job.first_runs_startable() as usize)))
 }

@@ -99,7 +99,9 @@ fn plan_class<'a>(
         widen(pool, share, u32::MAX, left);
         // A point that is chosen ahead learns nothing from those that end meanwhile.
         let learns = share.job.spec().sweep().is_some_and(|sweep| sweep.learns());
-        if !quotas.gives_way(share.job) && !learns {
+        // A prefetched second run would be recalled again and again for capacity on the node that it cannot use.
+        let verifies = share.job.spec().attached.verify;
+        if !quotas.gives_way(share.job) && !learns && !verifies {
             send_ahead(pool, share, left);
         }
     }

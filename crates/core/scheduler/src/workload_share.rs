@@ -101,7 +101,7 @@ impl<'a> Competition<'a> {
             .iter()
             .filter(|job| pool.urgency.of(job) >= urgency)
         {
-            let task = PlacementNeeds::of_line(job);
+            let task = PlacementNeeds::of_second_runs(pool.state, job);
             if usable
                 .iter()
                 .any(|(slot, room)| task.resources.fits(room) && slot.suits(&task))

@@ -8,6 +8,7 @@ mod rounds;
 mod workloads;
 
 mod agents;
+mod borrowed;
 mod colocation;
 mod instances;
 mod node_choice;
@@ -17,3 +18,4 @@ mod preview;
 mod promises;
 mod sharing;
 mod storage_pools;
+mod verification;

@@ -423,3 +423,26 @@ fn what_an_old_backup_has_gets_its_whole_age_from_the_restore_on() {
     w.expire();
     assert!(w.state.job(id).is_none());
 }
+
+#[test]
+fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
+    let run_on = |w: &mut World, node, json| {
+        assert_eq!(w.place(job_id(1), node, [0]), 1);
+        let results = vec![TaskResult {
+            digests: Some(OutputDigests::default()),
+            ..result(w.task_ref(job_id(1), 0), success(), Some(json))
+        }];
+        let node = node_id(node);
+        w.ok(Command::Finished { node, results });
+    };
+    let (mut old, mut own) = (World::new(1, 1), new());
+    old.ok(Command::UpgradeFormat);
+    own.ok(Command::UpgradeFormat);
+    let mut spec = array(1);
+    spec.attached.verify = true;
+    let job = old.submit(1, spec);
+    run_on(&mut old, 0, r#"{"x":1}"#);
+    let (mut w, _) = restored(&old, &own);
+    run_on(&mut w, 40, r#"{"x":2}"#);
+    assert_eq!(w.task(job, 0).reason, Some(Reason::VerificationFailed));
+}

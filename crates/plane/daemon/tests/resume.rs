@@ -270,6 +270,7 @@ impl Site {
             stderr_tail: "".into(),
             error_summary: String::new(),
             output: None,
+            digests: None,
         };
         let results = tasks.iter().map(lost).collect();
         let command = Command::Finished {

@@ -1,6 +1,7 @@
 //! Builds a task's outcome from its run report and saved output.
 
 mod beam;
+mod digests;
 mod errors;
 
 use std::cell::Cell;
@@ -14,6 +15,8 @@ use prism_types::{MessageMarker, RunNote, RunNotes, RunReport, StopCause, TaskRe
 
 use crate::logs;
 use crate::metrics::ExpectedMetrics;
+
+pub(crate) use digests::add_digests;
 
 /// Longest result.
 const RESULT_MAX: usize = 64 << 10;
@@ -94,6 +97,7 @@ pub(crate) fn collect(
         report,
         result,
         tail,
+        digests: None,
     }
 }
 

@@ -130,6 +130,7 @@ fn of_worker() -> Vec<Vec<u8>> {
         report: RunReport::not_started(TimeMs(5), "no such program"),
         result: None,
         tail: String::new(),
+        digests: None,
     }]);
     let messages = [beat, started, resume, held, finished];
     let mut all = message_parts(&messages, 10);

@@ -58,6 +58,7 @@ fn finish(c: &mut TestCluster, index: u32, report: RunReport) {
         stderr_tail: "".into(),
         error_summary: String::new(),
         output: None,
+        digests: None,
     };
     c.run(Command::Finished {
         node: node(1),

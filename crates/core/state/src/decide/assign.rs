@@ -87,7 +87,8 @@ fn place(d: &mut ChangeBuilder<'_>, p: &Placement, added: &mut BTreeMap<NodeId, 
             continue;
         };
         let room = node.tasks + *on_node < NODE_TASKS_MAX;
-        if cell.state == TaskState::Queued && job.in_turn(*index) && room {
+        let is_ready = cell.state == TaskState::Queued && job.in_turn(*index) && room;
+        if is_ready && !job.job.first_ran_on(*index, &node.record) {
             let cell = cell.assigned(no);
             job.set(*index, cell);
             tasks.push((*index, cell.attempt));

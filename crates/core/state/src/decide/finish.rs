@@ -36,6 +36,11 @@ fn record(d: &mut ChangeBuilder<'_>, no: NodeNo, cell: Cell, r: &TaskResult) {
     let stop = d.job(id).and_then(|job| job.stop_reason(index));
     let kept = to_record(d, no, r);
     match (r.report.failure(), stop) {
+        (None, _) if d.job(id).is_some_and(|job| job.job.spec.attached.verify) => {
+            if super::verify::succeeded(d, cell, r, kept) {
+                note_doubt(d, r);
+            }
+        }
         (None, _) => {
             task::end(d, id, cell, kept, TaskState::Completed, None);
             note_doubt(d, r);

@@ -8,7 +8,7 @@ use crate::job::{beams_over, in_turn, locate};
 use crate::sweep::rung_at;
 use crate::{
     ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord, BLOCK, BeamRecord, Block, Cell, Change,
-    Counts, Job, JobRecord, ResultRecord, SweepRecord,
+    Counts, FirstRun, Job, JobRecord, ResultRecord, SweepRecord,
 };
 
 struct BlockDraft {
@@ -25,6 +25,8 @@ pub(crate) struct JobDraft<'a> {
     attempts: BTreeMap<u32, Vec<AttemptRecord>>,
     /// Number of tasks with a history, including those in `attempts`.
     histories: usize,
+    /// First runs that this decision writes or deletes.
+    first_runs: BTreeMap<u32, Option<FirstRun>>,
     pub counts: Counts,
     /// Placed tasks on the nodes that this decision touches.
     placed: BTreeMap<NodeNo, u32>,
@@ -45,6 +47,7 @@ impl<'a> JobDraft<'a> {
             blocks: BTreeMap::new(),
             attempts: BTreeMap::new(),
             histories: job.attempts.len(),
+            first_runs: BTreeMap::new(),
             counts: job.counts,
             placed: BTreeMap::new(),
             lanes: BTreeMap::new(),
@@ -90,6 +93,12 @@ impl<'a> JobDraft<'a> {
         };
         let old = std::mem::replace(cell, new);
         self.counts.moved(old.state, new.state);
+        // However a task finishes, `job retry` then repeats both runs, and no record outlives its job.
+        if new.state.is_final()
+            && (self.job.first_run(index).is_some() || self.first_runs.contains_key(&index))
+        {
+            self.first_runs.insert(index, None);
+        }
         let (from, to) = (old.placed_on(), new.placed_on());
         if from != to {
             if let Some(no) = from {
@@ -110,6 +119,11 @@ impl<'a> JobDraft<'a> {
     pub fn push_result(&mut self, record: ResultRecord) {
         let (number, _) = locate(record.index);
         self.block(number).records.push(record);
+    }
+
+    /// Stores the first successful run of a verified task.
+    pub fn put_first_run(&mut self, index: u32, run: FirstRun) {
+        self.first_runs.insert(index, Some(run));
     }
 
     /// Adds to a task's history, within the limits for the task and the job.
@@ -241,7 +255,7 @@ impl<'a> JobDraft<'a> {
     /// Whether tasks may be placed at all.
     pub fn is_open(&self) -> bool {
         let r = self.record();
-        !r.state.is_final() && !r.paused && r.cancel.is_none() && r.waiting_for.is_empty()
+        r.is_runnable() && r.remote.is_none()
     }
 
     /// The numbers of all tasks in one of these states.
@@ -293,6 +307,9 @@ impl<'a> JobDraft<'a> {
         }
         for (index, attempts) in self.attempts {
             out.push(Change::Attempts(id, index, attempts));
+        }
+        for (index, run) in self.first_runs {
+            out.push(Change::Verification(id, index, run));
         }
         for (node, lanes) in self.lanes {
             if self.job.lanes_on(node) != lanes {

@@ -189,6 +189,10 @@ pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId, reason: Reason, messa
     let record = job.record_mut();
     record.cancel = Some(reason);
     record.set_message(message);
+    if record.remote.as_ref().is_some_and(|run| run.job.is_some()) {
+        // The job ends when the cluster that runs it reports the cancellation.
+        return;
+    }
     for index in job.tasks_in(&[TaskState::Queued, TaskState::Retrying]) {
         if let Some(cell) = job.cell(index) {
             job.set(index, cell.ended(TaskState::Cancelled, Some(reason)));

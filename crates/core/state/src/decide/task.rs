@@ -24,6 +24,8 @@ pub(super) enum GiveBack {
     Lost(AttemptCause),
     /// It has to go from its node, which does not know yet.
     Evicted,
+    /// Its borrowed node is leaving the cluster, and ends its runs.
+    NodeLeft,
 }
 
 /// The cell of the attempt `t` if that attempt is on node `no` now.
@@ -102,7 +104,7 @@ pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: G
             );
         }
         (Some(reason), _) => job.set(index, cell.ended(TaskState::Cancelled, Some(reason))),
-        (None, GiveBack::Evicted) if job.job.spec.single_instance => {
+        (None, GiveBack::Evicted | GiveBack::NodeLeft) if job.job.spec.single_instance => {
             let due = now.after(single::hold(job, LossEvidence::Nothing));
             job.set(index, cell.retrying(Reason::Lost, due));
         }
@@ -110,7 +112,10 @@ pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: G
         (None, GiveBack::Recalled) if !job.job.spec.single_instance => {
             job.set(index, cell.returned());
         }
-        (None, GiveBack::Returned | GiveBack::Recalled | GiveBack::Evicted) => {
+        (
+            None,
+            GiveBack::Returned | GiveBack::Recalled | GiveBack::Evicted | GiveBack::NodeLeft,
+        ) => {
             job.set(index, cell.queued());
         }
         (None, GiveBack::Lost(cause)) => {
@@ -121,6 +126,7 @@ pub(super) fn give_back(d: &mut ChangeBuilder<'_>, id: JobId, index: u32, why: G
     let cause = match why {
         GiveBack::Returned | GiveBack::Recalled => AttemptCause::NotStarted,
         GiveBack::Evicted => AttemptCause::CapacityReduced,
+        GiveBack::NodeLeft => AttemptCause::NodeLeft,
         GiveBack::Lost(cause) => cause,
     };
     let task = TaskRef {
@@ -279,7 +285,7 @@ pub(super) fn stopped_early(
     end(d, id, cell, record, state, Some(reason));
 }
 
-fn failure_event(
+pub(super) fn failure_event(
     d: &mut ChangeBuilder<'_>,
     id: JobId,
     index: u32,
@@ -296,6 +302,7 @@ fn failure_event(
     let failure = format!("attempt {}: {detail}", cell.attempt);
     let (kind, message) = match retry_in {
         Some(wait) => ("task.retrying", format!("{failure}; will retry in {wait}")),
+        None if reason == Reason::VerificationFailed => ("task.failed", failure.clone()),
         None => ("task.failed", format!("{failure}; no retries left")),
     };
     d.event(kind, Subject::Task(id, index), Some(reason), message);

@@ -412,6 +412,7 @@ pub fn result(task: TaskRef, report: RunReport, json: Option<&str>) -> TaskResul
         stderr_tail: "".into(),
         error_summary: String::new(),
         output: None,
+        digests: None,
     }
 }
 

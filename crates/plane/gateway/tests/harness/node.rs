@@ -50,6 +50,7 @@ fn outcome(task: TaskRef) -> TaskOutcome {
         } else {
             String::new()
         },
+        digests: None,
     }
 }
 

@@ -49,6 +49,7 @@ pub fn outcome(report: RunReport) -> TaskOutcome {
         report,
         result: Some("{}".into()),
         tail: "t".into(),
+        digests: None,
     }
 }
 

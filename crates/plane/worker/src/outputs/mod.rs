@@ -59,7 +59,7 @@ fn rule(config: &Config, job: JobId) -> Option<OutputRule> {
     serde_json::from_slice(&fs::read(kept(config, job.0).join("rule.json")).ok()?).ok()
 }
 
-fn manifest_name(task: TaskRef) -> String {
+pub(crate) fn manifest_name(task: TaskRef) -> String {
     format!("{}.{}.json", task.index, task.attempt)
 }
 
@@ -166,7 +166,7 @@ fn collect(
     replace(&path, &manifest.to_bytes()).map(|()| manifest)
 }
 
-fn unsent(config: &Config, job: JobId, name: &str) -> PathBuf {
+pub(crate) fn unsent(config: &Config, job: JobId, name: &str) -> PathBuf {
     config.data_dir.join("unsent").join(format!("{job}.{name}"))
 }
 
@@ -238,6 +238,15 @@ pub(crate) fn manifest(config: &Config, task: TaskRef) -> io::Result<Vec<u8>> {
         0,
         limits::MANIFEST_MAX,
     )
+}
+
+/// The manifest that [`keep`] wrote on this node; empty if the job has no `outputs`.
+pub(crate) fn saved_manifest(config: &Config, task: TaskRef) -> io::Result<Manifest> {
+    let dir = kept(config, task.job.0);
+    if !dir.join("rule.json").try_exists()? {
+        return Ok(Manifest::default());
+    }
+    Manifest::parse(&fs::read(dir.join(manifest_name(task)))?).map_err(io::Error::other)
 }
 
 pub(crate) fn piece(config: &Config, job: JobId, piece: &ContentRange) -> io::Result<Vec<u8>> {

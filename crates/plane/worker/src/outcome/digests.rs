@@ -1,0 +1,115 @@
+//! Computes the digests that the leader compares for a job with `verify: 2`. Blocking.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use prism_content::sha256_of;
+use prism_protocol::{Stream, TaskOutcome};
+use prism_spec::Manifest;
+use prism_types::{OutputDigests, RunNote};
+
+use crate::{Config, logs, outputs};
+
+/// Adds digests to a successful outcome whose output is in `dir`. Without them, the leader fails a verified task.
+/// The report then gives the reason, unless the job is unknown and so may not need digests.
+pub(crate) fn add_digests(
+    config: &Config,
+    outcome: &mut TaskOutcome,
+    dir: &Path,
+    is_job_known: bool,
+) {
+    if outcome.report.failure().is_some() {
+        return;
+    }
+    let digests = super::patiently(|| {
+        let manifest = outputs::saved_manifest(config, outcome.task)?;
+        digests(outcome, &manifest, dir)
+    });
+    match digests {
+        Ok(digests) => outcome.digests = Some(digests),
+        Err(e) if is_job_known => outcome.report.add_detail(&e.to_string()),
+        Err(e) => tracing::debug!(task = ?outcome.task, error = %e, "no output digests"),
+    }
+}
+
+fn digests(outcome: &TaskOutcome, manifest: &Manifest, dir: &Path) -> io::Result<OutputDigests> {
+    let report = &outcome.report;
+    if report.notes.has(RunNote::OutputUnreadable) {
+        return Err(io::Error::other("its result is unknown"));
+    }
+    let files = files_digest(manifest)?;
+    // Logs often contain times, so they count only where the runs would otherwise agree on nothing.
+    let needs_stdout =
+        report.notes.has(RunNote::ResultTooLarge) || outcome.result.is_none() && files.is_none();
+    let stdout = needs_stdout.then(|| stdout_digest(dir, report.stdout_bytes));
+    Ok(OutputDigests {
+        files,
+        stdout: stdout.transpose()?,
+    })
+}
+
+/// Leaves out modification times and modes. A manifest is sorted by path.
+fn files_digest(manifest: &Manifest) -> io::Result<Option<String>> {
+    if manifest.entries.is_empty() {
+        return Ok(None);
+    }
+    let entries = manifest.entries.iter();
+    let files: Vec<_> = entries.map(|entry| (&entry.path, &entry.sha256)).collect();
+    let (digest, _) = sha256_of(serde_json::to_vec(&files)?.as_slice())?;
+    Ok(Some(digest))
+}
+
+fn stdout_digest(dir: &Path, written: u64) -> io::Result<String> {
+    let mut all: Box<dyn Read> = Box::new(io::empty());
+    for (_, path) in logs::segments(dir, Stream::Stdout)? {
+        all = Box::new(all.chain(File::open(path)?));
+    }
+    match sha256_of(all)? {
+        (digest, kept) if kept == written => Ok(digest),
+        (_, kept) => Err(io::Error::other(format!(
+            "the node kept {kept} of {written} bytes of standard output; write the data to a file in `outputs`"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_spec::ManifestEntry;
+    use prism_types::TimeMs;
+
+    use super::*;
+
+    fn digest_of(path: &str, content: &str, modified: u64) -> Option<String> {
+        let entry = ManifestEntry {
+            path: path.to_owned(),
+            sha256: Some(content.to_owned()),
+            modified: TimeMs(modified),
+            ..ManifestEntry::default()
+        };
+        let manifest = Manifest {
+            entries: vec![entry],
+            ..Manifest::default()
+        };
+        files_digest(&manifest).unwrap()
+    }
+
+    #[test]
+    fn files_are_compared_by_path_and_content_but_not_by_time() {
+        assert_eq!(digest_of("a", "1", 1), digest_of("a", "1", 2));
+        assert_ne!(digest_of("a", "1", 1), digest_of("b", "1", 1));
+        assert_ne!(digest_of("a", "1", 1), digest_of("a", "2", 1));
+    }
+
+    #[test]
+    fn standard_output_has_a_digest_only_if_all_of_it_was_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let segment = |offset: u64| dir.path().join(format!("stdout.{offset:020}"));
+        std::fs::write(segment(0), "abc").unwrap();
+        std::fs::write(segment(3), "de").unwrap();
+        let (whole, _) = sha256_of(&b"abcde"[..]).unwrap();
+        assert_eq!(stdout_digest(dir.path(), 5).unwrap(), whole);
+        std::fs::remove_file(segment(0)).unwrap();
+        assert!(stdout_digest(dir.path(), 5).is_err());
+    }
+}

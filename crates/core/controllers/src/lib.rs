@@ -10,6 +10,7 @@
 
 mod agent;
 mod autoscale;
+mod pool;
 mod queue;
 mod schedule;
 mod workload;
@@ -18,6 +19,11 @@ use prism_state::{Command, StartQueue, State};
 use prism_types::{AgentId, JobId, Millis, ScheduleId, TimeMs, WorkloadId};
 
 pub use autoscale::{ScaleHistory, ScaleMetrics, autoscale};
+pub use pool::{
+    DueCalls, PoolExplanation, PoolReason, ProviderCall, ProviderSchedule, explain_pool,
+    explain_pools, explain_pools_for_job,
+};
+pub use prism_state::pool_misfit;
 pub use queue::ReconcileQueue;
 pub use workload::{RolloutPreview, preview};
 
@@ -40,6 +46,8 @@ pub enum ParentId {
     AgentBacklog(StartQueue),
     /// The job of an agent's step.
     AgentJob(JobId),
+    /// All pools.
+    Pools,
 }
 
 /// The result of one visit to a parent.
@@ -57,6 +65,7 @@ pub fn reconcile(state: &State, parent: ParentId, now: TimeMs) -> Reconciled {
         ParentId::Agent(id) => agent::reconcile_run(state, id, now).unwrap_or_default(),
         ParentId::AgentBacklog(queue) => agent::reconcile_backlog(state, queue, now),
         ParentId::AgentJob(id) => agent::reconcile_job(state, id).unwrap_or_default(),
+        ParentId::Pools => pool::reconcile(state, now),
         ParentId::Schedule(id) => schedule::reconcile(state, id, now).unwrap_or_default(),
         ParentId::Workload(id) => workload::reconcile(state, id, now).unwrap_or_default(),
     }

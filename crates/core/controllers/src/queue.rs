@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use prism_state::{Change, InstanceRecord, Parent, State, WorkloadRecord};
 use prism_types::{Millis, Name, TimeMs, WorkloadId};
 
-use crate::{ParentId, agent};
+use crate::{ParentId, agent, pool};
 
 /// A visit to an agent or its job is cheap, so a round makes this many for each other visit.
 const AGENT_VISITS: usize = 16;
@@ -43,6 +43,9 @@ impl ReconcileQueue {
     /// Queues every parent. Call this for a new leader and after a clock jump.
     pub fn visit_all(&mut self, state: &State) {
         self.paces.clear();
+        if state.pools().len() > 0 {
+            self.push(ParentId::Pools);
+        }
         agent::all_parents(state).for_each(|parent| self.push(parent));
         for schedule in state.schedules() {
             self.push(ParentId::Schedule(schedule.id));
@@ -61,9 +64,13 @@ impl ReconcileQueue {
         if state.workloads().next().is_none()
             && state.schedules().next().is_none()
             && state.agents().is_empty()
+            && state.pools().len() == 0
         {
             *self = Self::default();
             return;
+        }
+        if state.pools().len() > 0 && changes.iter().any(pool::is_affected_by) {
+            self.wake_at(ParentId::Pools, state.time().after(pool::VISIT_DELAY));
         }
         self.wake_waiting(state, changes);
         let mut nodes_changed = false;

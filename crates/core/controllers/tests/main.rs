@@ -10,6 +10,7 @@ mod failures;
 mod hooks;
 mod node_loss;
 mod per_node;
+mod pools;
 mod previews;
 mod queue;
 mod replicas;

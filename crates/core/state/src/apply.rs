@@ -40,6 +40,9 @@ impl State {
         match change {
             Change::FormatUpgraded => self.meta.data_format = crate::DataFormat::Named,
             Change::Meta(meta) => self.meta = meta.clone(),
+            Change::Pool(change) => self.pools.apply(change),
+            Change::Federation(change) => self.apply_federation(change),
+            Change::Verification(id, task, run) => self.put_first_run(*id, *task, run.as_ref()),
             Change::Node(record) => self.put_node(record),
             Change::NodeRemoved(id) => {
                 if let Some(node) = self.nodes.remove(id) {

@@ -30,6 +30,12 @@ pub struct Changes {
 /// One record replaced, made or removed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
+    /// A record under `pools/` or `machines/`.
+    Pool(crate::PoolChange),
+    /// A record of another cluster or a job there.
+    Federation(crate::FederationChange),
+    /// `verifications/JOB/TASK`: the first run of a verified task. `None` removes it.
+    Verification(JobId, u32, Option<crate::FirstRun>),
     /// A secret is set.
     Secret(crate::SecretRecord),
     /// A secret is removed.

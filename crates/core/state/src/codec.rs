@@ -24,8 +24,7 @@ use crate::{
 };
 
 pub use format::DataFormat;
-use format::encode_named;
-pub(crate) use format::{decode, decode_named};
+pub(crate) use format::{decode, decode_named, encode_named};
 
 /// A key and its new value; `None` deletes it.
 pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
@@ -288,8 +287,15 @@ impl Change {
     pub fn encode(&self, format: DataFormat) -> Vec<KeyValue> {
         let put = |key: String, value: Vec<u8>| vec![(key.into_bytes(), Some(value))];
         let delete = |key: String| vec![(key.into_bytes(), None)];
+        let write = |(key, value): (String, Option<Vec<u8>>)| vec![(key.into_bytes(), value)];
         match self {
             Self::FormatUpgraded => Vec::new(),
+            Self::Pool(change) => write(change.encode()),
+            Self::Federation(change) => write(change.encode()),
+            Self::Verification(id, task, run) => write((
+                key::verification(*id, *task),
+                run.as_ref().map(encode_named),
+            )),
             Self::Meta(r) => put(key::META.to_owned(), format.encode(r, pack_renewed)),
             Self::Node(r) => put(key::node(r.id), format.encode(&**r, pack_node)),
             Self::NodeRemoved(id) => delete(key::node(*id)),

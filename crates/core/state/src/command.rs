@@ -33,6 +33,10 @@ pub use workload::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
 /// Everything that changes the state.
 #[derive(Clone, Debug)]
 pub enum Command {
+    /// A command on a pool or its machines.
+    Pool(crate::PoolCommand),
+    /// A command on another cluster or a job there.
+    Federation(crate::FederationCommand),
     /// Sets a secret.
     SetSecret(crate::SecretRecord),
     /// Records the result of reading a secret from Vault again.

@@ -13,6 +13,7 @@ use prism_types::{FailureCause, VolumeAccess};
 
 use crate::NodeRecord;
 use crate::guest_fit::{guest_misfit, lacks_host_image, lacks_shared_volumes};
+use crate::pool::borrowed_node_misfit;
 
 /// Why a node cannot run some work.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +50,9 @@ impl fmt::Display for NodeMisfit {
 
 /// Why `node` can never run a task of a job, for people; `None` if it can.
 pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit> {
+    if let Some(misfit) = borrowed_node_misfit(node, &spec.namespace, &spec.attached) {
+        return Some(misfit);
+    }
     if !spec.volumes.is_empty() && !node.allow_plain {
         return Some(NodeMisfit::new(FailureCause::NodePolicy, NO_FOLDERS));
     }
@@ -71,6 +75,10 @@ pub fn infeasible_reason(node: &NodeRecord, spec: &JobSpec) -> Option<NodeMisfit
 
 /// Why `node` can never run an instance; `None` if it can.
 pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    if let Some(pool) = &node.pool {
+        let message = format!("belongs to pool {pool}, which runs only jobs");
+        return Some(NodeMisfit::other(message));
+    }
     if spec.needs_isolation() && !node.facts.isolation {
         return Some(NodeMisfit::new(
             FailureCause::SandboxUnavailable,

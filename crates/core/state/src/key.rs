@@ -109,6 +109,10 @@ pub(crate) fn secret(namespace: &Name, name: &str) -> String {
     format!("secrets/{namespace}/{name}")
 }
 
+pub(crate) fn verification(job: JobId, task: u32) -> String {
+    format!("verifications/{job}/{task:08x}")
+}
+
 pub(crate) fn template(namespace: &Name, name: &Name) -> String {
     format!("templates/{namespace}/{name}")
 }

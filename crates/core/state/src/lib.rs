@@ -21,6 +21,7 @@ mod command;
 mod decide;
 mod exposure;
 mod failed_attempt;
+mod federation;
 mod fit;
 mod guest_fit;
 mod history;
@@ -41,6 +42,7 @@ mod namespace;
 mod node;
 mod node_failures;
 mod owner;
+mod pool;
 mod ports;
 pub mod quorum;
 mod ranges;
@@ -57,6 +59,7 @@ mod state;
 mod storage;
 mod sweep;
 mod template;
+mod verification;
 mod view;
 mod visibility;
 mod webhook;
@@ -88,6 +91,8 @@ pub use decide::{
 };
 pub use exposure::PortExposure;
 pub use failed_attempt::FailedAttempt;
+pub use federation::*;
+pub use view::files_of;
 pub use fit::{
     NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached, node_value,
     unmet_constraint,
@@ -109,6 +114,10 @@ pub use member::{
 pub use namespace::{NamespaceRecord, Quota, QuotaHeadroom, Usage};
 pub use node::Node;
 pub use owner::OwnerRecord;
+pub use pool::{
+    CREATE_DEADLINE, CreateOutcome, ListedMachine, MachinePhase, MachineRecord, PoolChange,
+    PoolCommand, PoolPause, PoolRecord, outlasts, pool_misfit, with_any_disk,
+};
 pub use ranges::Ranges;
 pub use record::{
     BeamRecord, BestTrial, Counts, Drain, DrainStage, EarlyFinish, EventRecord, JobRecord,
@@ -129,6 +138,7 @@ pub use state::{QueueKey, State};
 pub use storage::{PoolDemand, WorkloadSlot};
 pub use sweep::Sweep;
 pub use template::TemplateRecord;
+pub use verification::*;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};
 pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};

@@ -65,6 +65,11 @@ impl State {
         "agent-jobs/",
         "agent-programs/",
         "agents/",
+        "pools/",
+        "machines/",
+        "clusters/",
+        "remote-jobs/",
+        "verifications/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -255,6 +260,9 @@ impl State {
             out.push(Change::Revision(*id, Box::new(revision.clone())));
         }
         out.extend(self.stacks().cloned().map(Box::new).map(Change::Stack));
+        out.extend(self.pools.changes());
+        out.extend(self.federation.changes());
+        out.extend(self.first_run_changes());
         out.extend(self.schedule_changes());
         out.extend(self.agent_changes());
         out.extend(self.instances.values().cloned().map(Change::Instance));
@@ -344,7 +352,9 @@ impl LoadedChanges {
                 let spec = Arc::new(decode(key, value, unpack_spec)?);
                 self.specs.insert(id_of(key, rest)?, spec);
             }
-            "tasks" | "attempts" | "lanes" | "sweeps" => self.take_child(key, kind, rest, value)?,
+            "tasks" | "attempts" | "lanes" | "sweeps" | "verifications" => {
+                self.take_child(key, kind, rest, value)?
+            }
             "agents" => self.agents.push(decode_named(key, value)?),
             "agent-programs" => self.first.push(Change::AgentProgram(
                 id_of(key, rest)?,
@@ -355,7 +365,7 @@ impl LoadedChanges {
                 decode_named(key, value)?,
             )),
             "results" | "events" | "blobs" => {}
-            _ => return Err(corrupt(key, "this version does not recognise the key")),
+            _ => self.last.push(decode_offload(key, kind, value)?),
         }
         Ok(())
     }
@@ -378,6 +388,9 @@ impl LoadedChanges {
             ("sweeps", None) => Change::Sweep(job, decode(key, value, unpack_renewed)?),
             ("sweeps", Some(beam)) => Change::Beam(job, beam, decode(key, value, unpack_renewed)?),
             ("attempts", Some(task)) => Change::Attempts(job, task, decode_named(key, value)?),
+            ("verifications", Some(task)) => {
+                Change::Verification(job, task, Some(decode_named(key, value)?))
+            }
             ("lanes", Some(node)) => Change::Lanes {
                 job,
                 node: NodeNo(node),
@@ -399,6 +412,18 @@ impl LoadedChanges {
         self.then.push((key.to_vec(), job, change));
         Ok(())
     }
+}
+
+/// Decodes a record of a pool or another cluster.
+fn decode_offload(key: &[u8], kind: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
+    Ok(match kind {
+        "pools" => Change::Pool(crate::PoolChange::Pool(decode_named(key, value)?)),
+        "machines" => Change::Pool(crate::PoolChange::Machine(decode_named(key, value)?)),
+        "clusters" | "remote-jobs" => {
+            Change::Federation(crate::FederationChange::decode(key, value)?)
+        }
+        _ => return Err(corrupt(key, "this version does not recognise the key")),
+    })
 }
 
 fn decode_revision(key: &[u8], rest: &str, value: &[u8]) -> Result<Change, CorruptRecord> {

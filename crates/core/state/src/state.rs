@@ -45,6 +45,8 @@ pub struct State {
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
+    pub(crate) pools: crate::pool::PoolTable,
+    pub(crate) federation: crate::federation::FederationTable,
     pub(crate) index: Index,
 }
 
@@ -66,6 +68,12 @@ pub(crate) struct TaskShape {
     preempt: bool,
     needs_current_node: bool,
     uses_bucket: bool,
+    pools: prism_spec::NameFilter,
+    has_local_secrets: bool,
+    uses_services: bool,
+    verify: bool,
+    /// Only borrowed nodes have a limited life.
+    timeout_on_pools: Option<prism_types::Millis>,
     /// One whose last task needs another amount, or that names volumes, ports or devices, is like no other.
     alone: Option<JobId>,
 }
@@ -73,6 +81,7 @@ pub(crate) struct TaskShape {
 impl TaskShape {
     pub(crate) fn of(job: &Job) -> Self {
         let spec = &job.spec;
+        let uses_pools = !spec.attached.offload.pools.is_empty();
         Self {
             namespace: spec.namespace.clone(),
             resources: spec.resources,
@@ -84,6 +93,11 @@ impl TaskShape {
             constraints: spec.attached.placement.constraints.clone(),
             preempt: spec.attached.placement.preempt,
             uses_bucket: !spec.attached.inputs.is_empty(),
+            pools: spec.attached.offload.pools.clone(),
+            has_local_secrets: uses_pools && spec.attached.has_local_secrets(),
+            uses_services: uses_pools && !spec.attached.services.is_empty(),
+            verify: spec.attached.verify,
+            timeout_on_pools: spec.timeout.filter(|_| uses_pools),
             needs_current_node: spec.attached.needs_current_node(),
             alone: (spec.aggregate_resources.is_some()
                 || spec.uses_args_no_hyphens()

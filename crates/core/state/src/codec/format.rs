@@ -39,7 +39,7 @@ impl DataFormat {
 }
 
 /// Encodes a record with field names, including its version byte.
-pub(super) fn encode_named<T: Serialize>(record: &T) -> Vec<u8> {
+pub(crate) fn encode_named<T: Serialize>(record: &T) -> Vec<u8> {
     named::append(record, vec![NAMED_VERSION])
         .expect("records contain only types that MessagePack supports")
 }

@@ -92,6 +92,7 @@ fn move_workloads(d: &mut ChangeBuilder<'_>, adjust: impl Fn(&mut WorkloadRecord
 pub(super) fn step(d: &mut ChangeBuilder<'_>, by: i64) -> Reply {
     move_retries(d, |at, _| at.stepped(by));
     move_limits(d, |_| by);
+    super::pool::step_clock(d, by);
     super::agent::notify(d, &prism_agents::AgentCommand::ClockStepped(by));
     move_workloads(d, |workload| {
         workload.scaled = workload.scaled.stepped(by);

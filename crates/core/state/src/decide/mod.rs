@@ -13,6 +13,7 @@ mod draft;
 mod drain;
 mod expire;
 mod extend;
+mod federation;
 mod finish;
 mod finish_sweep;
 mod forget;
@@ -31,6 +32,7 @@ mod namespace;
 mod node;
 mod objective;
 mod pause;
+mod pool;
 mod preempt;
 mod progress;
 mod recover;
@@ -51,6 +53,7 @@ mod task;
 mod template;
 mod tick;
 mod token;
+mod verify;
 mod webhook;
 mod workload;
 
@@ -113,6 +116,8 @@ fn decide_for(
 fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Rejection> {
     use task::GiveBack::{Recalled, Returned};
     match command {
+        Command::Pool(command) => pool::decide(d, command),
+        Command::Federation(command) => federation::decide(d, command),
         Command::Init { cluster } => node::init(d, *cluster),
         Command::RegisterNode(r) => node::register(d, r),
         Command::SetNodeState { id, state } => node::set_state(d, *id, *state),

@@ -78,7 +78,7 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     let was_healthy = old.is_some_and(|n| n.record.state == NodeState::Healthy);
     let mut capacity = old.map_or(r.capacity, |node| with_promised_disk(d, node, r.capacity));
     capacity.gpu = offers.gpus;
-    let record = NodeRecord {
+    let mut record = NodeRecord {
         id: r.id,
         no,
         name: r.name.clone(),
@@ -94,8 +94,12 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
         },
         cordoned: old.is_some_and(|n| n.record.cordoned),
         registered: old.map_or(d.now, |n| n.record.registered),
+        pool: old.and_then(|n| n.record.pool.clone()),
+        pool_namespaces: Vec::new(),
+        leaves: old.and_then(|n| n.record.leaves),
         drain: old.and_then(super::drain::after_registration),
     };
+    super::pool::registration(d, &mut record)?;
     if let Some(node) = old {
         super::disconnect::node_registered(d, node);
         make_room(d, node, capacity);

@@ -19,6 +19,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "agents/",
     "attempts/",
     "blobs/",
+    "clusters/",
     "events/",
     "history",
     "jobs/",
@@ -28,6 +29,8 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "namespaces/",
     "nodes/",
     "owners/",
+    "pools/",
+    "remote-jobs/",
     "removed/",
     "results/",
     "retention",
@@ -41,6 +44,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "sweeps/",
     "tasks/",
     "templates/",
+    "verifications/",
     "webhooks/",
     "workloads/",
 ];
@@ -54,6 +58,7 @@ pub const RESTORED_FIRST: &[&str] = &[
     "blobs/",
     "jobs/",
     "lanes/",
+    "remote-jobs/",
     "results/",
     "revisions/",
     "sandboxes/",
@@ -64,6 +69,7 @@ pub const RESTORED_FIRST: &[&str] = &[
     "sweeps/",
     "tasks/",
     "templates/",
+    "verifications/",
     "workloads/",
 ];
 
@@ -138,6 +144,8 @@ pub fn is_empty(state: &State) -> Result<(), Rejection> {
         "shared key",
         keys().next().map(|key| key.key.to_string()),
     );
+    let pool = state.pools().next().map(|p| p.spec.name.to_string());
+    name(state.pools().len(), "pool", pool);
     let made = state.namespaces.0.values();
     let made = made.filter(|n| **n != crate::NamespaceRecord::untouched(n.name.clone()));
     let made: Vec<_> = made.collect();
@@ -193,6 +201,7 @@ pub fn restore(
     work.events(events, own);
     work.take(work.state.skip_event_numbers());
     work.leave_nodes(of);
+    work.take(super::pool::after_restore(&work.state, now));
     work.end_agent_runs()?;
     work.take(super::agent::runs::skip_fences(&work.state, own));
     work.become_of(own)?;

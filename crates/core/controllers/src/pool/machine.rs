@@ -1,0 +1,175 @@
+//! Decides when each machine is drained or retired.
+
+use prism_state::{
+    MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason, outlasts,
+};
+use prism_types::{Millis, NodeState};
+
+use super::Visit;
+use super::demand::PoolDemand;
+
+/// Time for a worker to leave by itself at the end of its life, and to save its logs.
+const LEAVE_GRACE: Millis = Millis(60_000);
+
+struct Review<'a> {
+    pool: &'a PoolRecord,
+    demand: &'a PoolDemand<'a>,
+    visit: &'a mut Visit,
+    /// The number of machines above a lowered maximum.
+    excess: u32,
+}
+
+pub(super) fn review_all(
+    state: &State,
+    pool: &PoolRecord,
+    demand: &PoolDemand<'_>,
+    visit: &mut Visit,
+) {
+    let mut machines: Vec<_> = state
+        .machines(&pool.spec.name)
+        .map(|machine| (machine, machine.node.and_then(|id| state.node(id))))
+        .collect();
+    // Machines without work are the first to go.
+    machines
+        .sort_by_key(|(machine, node)| (node.is_some_and(|node| !node.is_idle()), machine.phase));
+    let staying: u32 = machines
+        .iter()
+        .map(|(m, _)| u32::from(m.phase < MachinePhase::Draining))
+        .sum();
+    let max = if pool.deleting { 0 } else { pool.spec.max };
+    let mut review = Review {
+        pool,
+        demand,
+        visit,
+        excess: staying.saturating_sub(max),
+    };
+    for (machine, node) in machines {
+        match (machine.phase, node) {
+            (MachinePhase::Removing, _) if machine.node.is_none() => {}
+            (MachinePhase::Removing, _) => review.retire(machine, &machine.message, false),
+            (MachinePhase::Ready | MachinePhase::Draining, Some(node)) => {
+                review.joined(machine, node)
+            }
+            (MachinePhase::Ready | MachinePhase::Draining, None) => {
+                review.retire(machine, "its node was removed", false)
+            }
+            _ => review.on_its_way(machine),
+        }
+    }
+}
+
+impl Review<'_> {
+    fn retire(&mut self, machine: &MachineRecord, message: &str, failed: bool) {
+        self.visit.push(PoolCommand::Retire {
+            pool: machine.pool.clone(),
+            machine: machine.name.clone(),
+            message: message.to_owned(),
+            failed,
+        });
+    }
+
+    /// The reason why this machine must go, if the pool has too many.
+    fn take_excess(&mut self) -> Option<&'static str> {
+        self.excess = self.excess.checked_sub(1)?;
+        Some(match self.pool.deleting {
+            true => "its pool is being removed",
+            false => "its pool is above its maximum",
+        })
+    }
+
+    fn on_its_way(&mut self, machine: &MachineRecord) {
+        let spec = &self.pool.spec;
+        let is_needed = self.demand.needed.contains(&machine.name);
+        if let Some(why) = self.take_excess() {
+            self.retire(machine, why, false);
+        } else if machine.phase == MachinePhase::Planned {
+            if !is_needed || !self.pool.can_grow(self.visit.now) {
+                self.retire(machine, "it is no longer needed", false);
+            }
+        } else if self
+            .visit
+            .has_passed(machine.requested.after(spec.join_timeout))
+        {
+            let mut why = format!("it did not join within {}", spec.join_timeout);
+            let detail = machine.error.as_ref().unwrap_or(&machine.message);
+            if !detail.is_empty() {
+                why = format!("{why}: {detail}");
+            }
+            self.retire(machine, &why, true);
+        } else if !is_needed
+            && self
+                .visit
+                .has_passed(machine.requested.after(spec.idle_timeout))
+        {
+            self.retire(machine, "it is no longer needed", false);
+        }
+    }
+
+    fn joined(&mut self, machine: &MachineRecord, node: &Node) {
+        let (pool, name) = (machine.pool.clone(), machine.name.clone());
+        let surplus = match machine.phase {
+            MachinePhase::Draining => Some(machine.message.as_str()),
+            _ => self.take_excess(),
+        };
+        let leaves = node.record().leaves;
+        if leaves.is_some_and(|at| self.visit.has_passed(at.after(LEAVE_GRACE))) {
+            return self.retire(machine, "it reached its max_lifetime", false);
+        }
+        match (surplus, node.is_idle(), machine.idle_since) {
+            (Some(why), true, _) => self.retire(machine, why, false),
+            (Some(why), false, _) if machine.phase == MachinePhase::Ready => {
+                let message = why.to_owned();
+                self.visit.push(PoolCommand::Drain {
+                    pool,
+                    machine: name,
+                    message,
+                });
+            }
+            (_, idle, since) if idle != since.is_some() => {
+                self.visit.push(PoolCommand::SetIdle {
+                    pool,
+                    machine: name,
+                    idle,
+                });
+            }
+            (_, _, Some(since))
+                if self
+                    .visit
+                    .has_passed(since.after(self.pool.spec.idle_timeout)) =>
+            {
+                match self.why_unusable(machine, node) {
+                    Some(why) => self.retire(machine, &why, true),
+                    None => {
+                        let why = format!("it was idle for {}", self.pool.spec.idle_timeout);
+                        self.retire(machine, &why, false);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Why a machine never ran the work that was waiting for it. Without this check, the pool
+    /// would replace such machines forever.
+    fn why_unusable(&self, machine: &MachineRecord, node: &Node) -> Option<String> {
+        let mut jobs = self.demand.jobs.iter().filter(|_| !machine.has_worked);
+        let job = jobs.find(|job| job.record().created <= machine.since)?;
+        let (record, spec) = (node.record(), job.spec());
+        let why = match infeasible_reason(record, spec) {
+            Some(misfit) => misfit.message,
+            None if record.state != NodeState::Healthy => "went offline".to_owned(),
+            None if !job.each().fits(&record.capacity) => format!(
+                "offers only {} cpu, {} of memory and {} gpu",
+                record.capacity.cpu, record.capacity.memory, record.capacity.gpu
+            ),
+            None if outlasts(record, spec, machine.since) => {
+                "would leave before a task's timeout".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!(
+            "it could not run job {}, because it {why}",
+            spec.name
+        ))
+    }
+}

@@ -16,6 +16,7 @@ pub mod invariants;
 pub mod log;
 pub mod message;
 pub mod net;
+pub mod pools;
 pub mod queue;
 pub mod raft;
 pub mod rng;

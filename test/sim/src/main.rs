@@ -10,13 +10,13 @@ use prism_sim::bugs::Bug;
 use prism_sim::runner::{self, BUG_SEEDS};
 use prism_sim::setup::Scenario;
 use prism_sim::world::{STEPS, run};
-use prism_sim::year;
+use prism_sim::{pools, year};
 
 const USAGE: &str =
     "usage: prism-sim [--seeds N] [--first S] [--steps N] [--minutes M] [--counts] [--instances | --agents]
        prism-sim --seed S [--bug NAME] [--trace] [--instances | --agents]
        prism-sim --bugs [--first S]
-       prism-sim --year [--seeds N] [--first S] [--seed S] [--bugs]";
+       prism-sim (--year | --pools) [--seeds N] [--first S] [--seed S] [--bugs]";
 
 #[derive(Default)]
 struct Wanted {
@@ -28,6 +28,7 @@ struct Wanted {
     trace: bool,
     bugs: bool,
     year: bool,
+    pools: bool,
     bug: Option<Bug>,
     counts: bool,
     scenario: Scenario,
@@ -55,6 +56,7 @@ fn wanted() -> Result<Wanted> {
         match name.as_str() {
             "--trace" => wanted.trace = true,
             "--year" => wanted.year = true,
+            "--pools" => wanted.pools = true,
             "--bugs" => wanted.bugs = true,
             "--instances" => wanted.scenario = Scenario::Instances,
             "--agents" => wanted.scenario = Scenario::Agents,
@@ -83,6 +85,15 @@ fn wanted() -> Result<Wanted> {
 }
 
 fn carry_out(wanted: &Wanted) -> Result<()> {
+    if wanted.pools {
+        let report = match wanted.seed {
+            _ if wanted.bugs => pools::bugs(wanted.first),
+            Some(seed) => pools::many(seed, 1),
+            None => pools::many(wanted.first, wanted.seeds),
+        };
+        println!("{}", report?);
+        return Ok(());
+    }
     if wanted.year {
         let told = match wanted.seed {
             _ if wanted.bugs => year::bugs(wanted.first),

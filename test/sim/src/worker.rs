@@ -497,6 +497,8 @@ impl Worker {
             | ToWorker::ServicesKept(_)
             | ToWorker::ServiceScope(_)
             | ToWorker::Agent(_)
+            | ToWorker::Left
+            | ToWorker::Refused(_)
             | ToWorker::Traces(_) => {}
         }
         self.tell(sim);
@@ -607,6 +609,7 @@ fn outcome(task: TaskRef, (report, result): &(RunReport, Option<String>)) -> Tas
         report: report.clone(),
         result: result.clone(),
         tail: String::new(),
+        digests: None,
     }
 }
 
@@ -620,5 +623,6 @@ fn not_run(task: TaskRef, cause: StopCause, why: &str) -> TaskOutcome {
         report,
         result: None,
         tail: String::new(),
+        digests: None,
     }
 }

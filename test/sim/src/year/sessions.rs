@@ -125,6 +125,7 @@ impl Year {
             stderr_tail: "".into(),
             error_summary: String::new(),
             output: None,
+            digests: None,
         };
         let results = self.machines[at].runs.drain(..).map(result).collect();
         self.must(&Command::Finished { node, results })

@@ -20,6 +20,8 @@ pub struct Job {
     pub(crate) blocks: BTreeMap<u32, Block>,
     /// Unsuccessful attempts, by task.
     pub(crate) attempts: BTreeMap<u32, Vec<crate::AttemptRecord>>,
+    /// The first runs of unfinished tasks with `verify: 2`.
+    pub(crate) first_runs: BTreeMap<u32, crate::FirstRun>,
     pub(crate) counts: Counts,
     /// Queued tasks (a sweep's aggregate among them even while it has to wait).
     pub(crate) ready: Ranges,
@@ -55,6 +57,7 @@ impl Job {
             spec,
             blocks: BTreeMap::new(),
             attempts: BTreeMap::new(),
+            first_runs: BTreeMap::new(),
             counts,
             on: BTreeMap::new(),
             preempted: BTreeMap::new(),
@@ -92,6 +95,7 @@ impl Job {
         let at = self.record.started?.after(self.spec.budget?);
         let ends = self.record.state.is_final()
             || self.record.cancel.is_some()
+            || self.record.remote.is_some()
             || self.finish() == EarlyFinish::Now
             || self.beams_over();
         (!ends).then_some(at)
@@ -167,9 +171,10 @@ impl Job {
         Resources::default().plus(each, self.lanes_on(no))
     }
 
-    /// Its tasks by state.
+    /// Its tasks by state. For a job on another cluster, these are the last reported counts.
     pub fn counts(&self) -> Counts {
-        self.counts
+        let reported = self.record.remote.as_ref().and_then(|run| run.counts);
+        reported.unwrap_or(self.counts)
     }
 
     /// What the leader has seen of it.
@@ -258,12 +263,10 @@ impl Job {
         self.is_open() && (ahead || self.ready_len() > 0)
     }
 
-    /// Whether tasks of it may be placed: not over, not paused, not being cancelled, nothing to wait for.
+    /// Whether tasks of it may be placed: not over, not paused, not being cancelled, nothing to wait for,
+    /// and not on another cluster.
     pub fn is_open(&self) -> bool {
-        !self.record.state.is_final()
-            && !self.record.paused
-            && self.record.cancel.is_none()
-            && self.record.waiting_for.is_empty()
+        self.record.is_runnable() && self.record.remote.is_none()
     }
 
     /// Tasks it may run at once, by node.

@@ -89,6 +89,15 @@ pub struct NodeRecord {
     pub cordoned: bool,
     /// First registration.
     pub registered: TimeMs,
+    /// The pool that borrowed this node. Only jobs that opt in run here.
+    #[serde(default, with = "prism_types::named::only")]
+    pub pool: Option<Name>,
+    /// The namespaces that the pool accepts. Empty: all.
+    #[serde(default, with = "prism_types::named::only")]
+    pub pool_namespaces: Vec<Name>,
+    /// When a pool's node reaches its longest life.
+    #[serde(default, with = "prism_types::named::only")]
+    pub leaves: Option<TimeMs>,
     /// It is being emptied, or was.
     #[serde(default)]
     pub drain: Option<Drain>,
@@ -145,12 +154,26 @@ pub struct JobRecord {
     /// How the spec's `after` list was resolved.
     #[serde(default, with = "prism_types::named::only")]
     pub resolved: crate::ResolvedAfter,
+    /// Its run on another cluster. While this is set, no task of it is placed here.
+    #[serde(default, with = "prism_types::named::only")]
+    pub remote: Option<Box<crate::RemoteRun>>,
+    /// Its moves to other clusters.
+    #[serde(default, with = "prism_types::named::only")]
+    pub moves: Option<Box<crate::MoveHistory>>,
     /// Seed of its jitter.
     pub seed: u64,
     /// Number of tasks.
     pub tasks: u32,
     /// Failures that were written as events (bounded).
     pub failure_events: u32,
+}
+
+impl JobRecord {
+    /// Whether the job is active, not paused or cancelled, and waits for no other job.
+    pub(crate) fn is_runnable(&self) -> bool {
+        let is_held = self.paused || self.cancel.is_some() || !self.waiting_for.is_empty();
+        !self.state.is_final() && !is_held
+    }
 }
 
 /// The best beam so far.

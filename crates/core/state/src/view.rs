@@ -449,7 +449,7 @@ pub(crate) fn not_found<'a>(
 }
 
 /// Every file that a job sends along.
-pub(crate) fn files_of(spec: &JobSpec) -> impl Iterator<Item = &FileSpec> {
+pub fn files_of(spec: &JobSpec) -> impl Iterator<Item = &FileSpec> {
     let sweep = spec.sweep();
     let runners = sweep.into_iter().flat_map(|s| &s.runners);
     let aggregate = sweep.and_then(|s| s.aggregate.as_ref());

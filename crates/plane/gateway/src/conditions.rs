@@ -200,7 +200,7 @@ pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Resp
             .is_ok_and(|name| name.parse().is_ok_and(|name| !request.sees(&name)));
     // Workload handlers check their own conditions, so that no lock is held through a wait or a pull.
     if !route.has_etag() || is_hidden || route.noun == Noun::Workloads {
-        return dispatch(app, route, request).await;
+        return crate::clusters::dispatch(app, request).await;
     }
     let (resource, app) = (Resource::of(app, &request).await?, app.clone());
     to_the_end(async move {

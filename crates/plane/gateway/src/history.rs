@@ -50,7 +50,8 @@ pub(crate) async fn newest(
 /// comes first, then one that is tried again.
 pub(crate) async fn failure(app: &App, job: JobId) -> ApiResult<Option<String>> {
     let not_well = |state: &State| {
-        let known = state.job(job)?;
+        // Another cluster's message already names the failed task.
+        let known = state.job(job).filter(|job| job.remote().is_none())?;
         let counts = known.counts();
         let tasks = || known.cells(0).take(COUNTED);
         let failed = || tasks().find(|(_, task)| task.state == TaskState::Failed);

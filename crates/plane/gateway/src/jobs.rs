@@ -85,6 +85,7 @@ pub(crate) fn view(state: &State, job: &Job, whole: bool) -> JobView {
         task: spec.task.clone(),
         status: record.state,
         paused: record.paused,
+        remote: crate::clusters::remote_view(job),
         counts: counts(job.counts()),
         priority: spec.priority,
         group: spec.group.as_ref().map(ToString::to_string),

@@ -116,11 +116,13 @@ impl LeaderRouter {
         app
     }
 
-    /// Runs the agent service during each leadership of this server.
+    /// Runs the agent and federation services during each leadership of this server.
     pub(crate) async fn serve_agents(self: Arc<Self>) {
         let mut seats = self.deps.seats.clone();
         while let Some(control) = self.stop.run_until_cancelled(seats.control()).await {
             let app = self.app(control);
+            let federation = app.federation.clone().run();
+            tokio::spawn(app.stop.clone().run_until_cancelled_owned(federation));
             app.stop.run_until_cancelled(app.agents.clone().run()).await;
         }
     }

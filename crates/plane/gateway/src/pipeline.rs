@@ -286,13 +286,13 @@ async fn serve(
         return Err(unknown(&parts));
     };
     refuse_when_full(app, route)?;
-    let query = Query::parse(route, parts.uri.query());
     refuse_token_in_url(route, &parts)?;
     let in_url = Query::token(route, parts.uri.query());
     let caller = caller(app, route, (&parts, in_url), client.as_ref(), &mut params).await?;
     let params = params.map_err(|why| ApiError::not_found(format!("invalid path: {why}")))?;
-    let query = query?;
-    let (body, room) = body::read(app, route, &parts.headers, body).await?;
+    let inner = crate::clusters::inner_route(route, &params)?;
+    let query = Query::parse(inner, parts.uri.query())?;
+    let (body, room) = body::read(app, inner, &parts.headers, body).await?;
     let (key, digest_of_bytes) = match &caller {
         Some(caller) if route.changes() => {
             let key =
@@ -495,7 +495,7 @@ fn unknown(parts: &request::Parts) -> ApiError {
 }
 
 /// Whether a path is of a template's form.
-fn matches(template: &str, path: &str) -> bool {
+pub(crate) fn matches(template: &str, path: &str) -> bool {
     let mut parts = path.split('/');
     let all = template.split('/').all(|want| {
         parts

@@ -85,6 +85,11 @@ impl Query {
         serde_json::json!(all).to_string()
     }
 
+    /// All names and values, in the order given.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().map(|(name, value)| (*name, value.as_str()))
+    }
+
     pub(crate) fn set(&mut self, name: &'static str, value: impl ToString) {
         self.0.retain(|(own, _)| *own != name);
         self.0.push((name, value.to_string()));

@@ -117,6 +117,20 @@ pub(crate) async fn admit_job(
         &crate::contents::digests(&spec.project),
     )
     .await?;
+    app.control
+        .read(|s| crate::pools::check_names(s, spec))
+        .await?;
+    let offload = &spec.attached.offload;
+    if offload.cluster.is_some() && offload.rerun_after.is_none() {
+        // It never runs here, so the other cluster resolves its image and decides whether it fits.
+        let secrets = |s: &State| crate::secrets::versions(s, &spec.namespace, &spec.attached);
+        return app.control.read(secrets).await.map(drop);
+    }
+    let may_move = offload.overflow.is_some() && !spec.attached.has_local_secrets();
+    let fit = match may_move || offload.cluster.is_some() {
+        true => Some(false),
+        false => fit,
+    };
     let work = AdmissionRequest {
         noun: "job",
         id: id.0,
@@ -130,7 +144,14 @@ pub(crate) async fn admit_job(
         resources: spec.isolation.reserves(spec.resources),
         may_run_plain,
     };
-    work.admit(app, fit).await
+    match work.admit(app, fit).await {
+        Err(refusal) => {
+            app.control
+                .read(|s| crate::pools::reconsider(s, spec, refusal))
+                .await
+        }
+        admitted => admitted,
+    }
 }
 
 /// Takes the namespace of the query.

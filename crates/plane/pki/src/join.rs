@@ -28,6 +28,32 @@ impl Pin {
         Self(Sha256::digest(info).into())
     }
 
+    /// Parses a pin in hex or Base64.
+    ///
+    /// # Errors
+    /// The expected form.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let text = text.strip_prefix("sha256:").unwrap_or(text);
+        let digits: String = text.chars().filter(|c| *c != ':').collect();
+        let hex = || -> Option<Vec<u8>> {
+            let pairs = digits.as_bytes().chunks(2);
+            pairs
+                .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
+                .collect()
+        };
+        let bytes = match digits.len() {
+            64 if digits.bytes().all(|b| b.is_ascii_hexdigit()) => hex(),
+            43 => BASE64.decode(text).ok(),
+            44 => base64::engine::general_purpose::STANDARD.decode(text).ok(),
+            _ => None,
+        };
+        bytes.and_then(|b| b.try_into().ok()).map(Self).ok_or_else(|| {
+        "a pin must be the SHA-256 of a key: 64 hexadecimal digits, as shown by `prismctl ca status`"
+            .to_owned()
+    })
+    }
+
     /// Of the key of a certificate, DER.
     ///
     /// # Errors

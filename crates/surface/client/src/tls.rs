@@ -50,27 +50,7 @@ impl fmt::Debug for TlsOptions {
 /// # Errors
 /// What it should look like.
 pub fn pin(text: &str) -> Result<[u8; 32], String> {
-    use base64::Engine;
-    use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-    let text = text.trim();
-    let text = text.strip_prefix("sha256:").unwrap_or(text);
-    let digits: String = text.chars().filter(|c| *c != ':').collect();
-    let hex = || -> Option<Vec<u8>> {
-        let pairs = digits.as_bytes().chunks(2);
-        pairs
-            .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-            .collect()
-    };
-    let bytes = match digits.len() {
-        64 if digits.bytes().all(|b| b.is_ascii_hexdigit()) => hex(),
-        43 => URL_SAFE_NO_PAD.decode(text).ok(),
-        44 => STANDARD.decode(text).ok(),
-        _ => None,
-    };
-    bytes.and_then(|b| b.try_into().ok()).ok_or_else(|| {
-        "a pin must be the SHA-256 of a key: 64 hexadecimal digits, as shown by `prismctl ca status`"
-            .to_owned()
-    })
+    KeyPin::parse(text).map(|pin| pin.0)
 }
 
 impl TlsOptions {

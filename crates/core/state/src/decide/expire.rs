@@ -140,7 +140,8 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
             };
             let is_in_use = expiry.in_use.contains(id)
                 || needed.contains_key(id)
-                || state.agents.job_step(*id).is_some();
+                || state.agents.job_step(*id).is_some()
+                || is_held_for_home(state, *id, now) && !(shares(name) && left.size() > share);
             if let Some(job) = state.job(*id).filter(|job| {
                 !is_in_use && !left.hides_older(state, job) && !failures.spare(state, job, now)
             }) {
@@ -171,6 +172,16 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, expiry: &Expiry) -> Reply {
         d.ages_events = true;
     }
     Reply::Ok
+}
+
+/// Whether another cluster sent this job and may still read its results. That cluster deletes the
+/// job together with its own record.
+fn is_held_for_home(state: &State, id: JobId, now: TimeMs) -> bool {
+    const HOLD: Millis = Millis(30 * 24 * 3_600_000);
+    state.job(id).is_some_and(|job| {
+        let is_recent = job.record.finished.is_some_and(|at| at.after(HOLD) > now);
+        is_recent && job.spec.labels.contains_key(crate::HOME_LABEL)
+    })
 }
 
 /// The failures of groups that stay, in one namespace: without them what is left of a group would seem to have completed.

@@ -19,6 +19,7 @@ pub(super) fn extend(
     let id = to.id;
     let known = d.known_job(id)?;
     super::token::may_run(d, &known.spec)?;
+    super::federation::check_extension(known)?;
     check(known, &to.spec)?;
     submit::check_spec(d.state, to)?;
     if known.record.cancel == Some(Reason::DependencyFailed) {

@@ -9,6 +9,7 @@ use crate::{EarlyFinish, Reply, Subject};
 
 pub(super) fn finish(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Rejection> {
     let known = d.known_job(id)?;
+    super::federation::require_local(known, "finish")?;
     let refuse = |why: &str| Err(Rejection::new(Reason::WrongState, format!("{id} {why}")));
     if known.spec.sweep().is_none() {
         return refuse("is not a sweep");

@@ -39,7 +39,7 @@ pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId) -> Result<Reply, Reje
         "job.cancelling",
         Subject::Job(id),
         Some(Reason::Cancelled),
-        format!("{} tasks are still on nodes", job.counts.placed()),
+        format!("{} tasks are still on nodes", job.counts().placed()),
     );
     Ok(Reply::Ok)
 }
@@ -122,6 +122,7 @@ pub(super) fn retry(
 ) -> Result<Reply, Rejection> {
     let known = d.known_job(id)?;
     super::token::may_run(d, &known.spec)?;
+    super::federation::retry(d, known, only.is_some())?;
     let is_lost = |key: &str| {
         !d.state
             .nodes()
@@ -176,7 +177,7 @@ pub(super) fn retry(
 }
 
 /// A job goes on again: those that are to run after its end and have not begun wait for it anew, unless it waits for them.
-fn hold_followers(d: &mut ChangeBuilder<'_>, id: JobId, it_waits_for: &BTreeSet<JobId>) {
+pub(super) fn hold_followers(d: &mut ChangeBuilder<'_>, id: JobId, it_waits_for: &BTreeSet<JobId>) {
     let state = d.state;
     let later = state.jobs.range(id..).map(|(_, job)| job);
     for job in later.filter(|job| !job.record.state.is_final() && job.record.started.is_none()) {

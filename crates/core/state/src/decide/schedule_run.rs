@@ -128,6 +128,7 @@ fn start(
     let ending: Vec<JobId> = active
         .iter()
         .filter(|job| job.counts.placed() == 0)
+        .filter(|job| job.remote().is_none_or(|(_, run)| run.job.is_none()))
         .map(|job| job.id())
         .collect();
     let job = next_job(record, spec, d.now);

@@ -28,6 +28,7 @@ pub(super) fn cancel(
     tasks: &[u32],
 ) -> Result<Reply, Rejection> {
     let job = d.known_job(id)?;
+    super::federation::require_local(job, "cancel tasks of")?;
     known(job, tasks)?;
     let Some(job) = d.job(id) else {
         return Ok(Reply::Ok);

@@ -55,9 +55,8 @@ pub(super) fn submit_behind(
         false => None,
     };
     let spec = filled.unwrap_or_else(|| Arc::clone(&s.spec));
-    keep_blobs(d, s);
     let repeats = spec.sweep().and_then(|s| s.repeats());
-    let record = JobRecord {
+    let mut record = JobRecord {
         id: s.id,
         state: JobState::Queued,
         created: d.now,
@@ -73,10 +72,16 @@ pub(super) fn submit_behind(
         after: after.needed.union(&after.partial).copied().collect(),
         waiting_for,
         resolved: after.details(state),
+        remote: None,
+        moves: None,
         seed: s.seed,
         tasks: s.spec.task_count(),
         failure_events: 0,
     };
+    if broken.is_none() {
+        super::federation::assign_named(d, &mut record, &spec)?;
+    }
+    keep_blobs(d, s);
     let message = format!("{} accepted with {} tasks", s.spec.name, record.tasks);
     d.event("job.submitted", Subject::Job(s.id), None, message);
     match broken {
@@ -168,6 +173,10 @@ pub(super) fn check_spec(state: &State, s: &Submission) -> Result<(), Rejection>
         return invalid("concurrency is 0; expected 1 or more, or omit it for no limit".to_owned());
     }
     state.check_placement_support(&s.spec.attached)?;
+    if !prism_types::is_default(&s.spec.attached.offload) || s.spec.attached.verify {
+        state.require_named_format("`pools`, `cluster`, `overflow` and `verify`")?;
+    }
+    super::federation::check_spec(state, &s.spec)?;
     let mut conditions = s
         .spec
         .after

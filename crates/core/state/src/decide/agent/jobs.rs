@@ -30,6 +30,12 @@ pub(in crate::decide) fn begin(
             );
             return Err(Rejection::new(Reason::Forbidden, message));
         }
+        let offload = &request.job.spec.attached.offload;
+        if offload.cluster.is_some() || offload.overflow.is_some() {
+            let message =
+                "an agent's job must run on this cluster; remove `cluster` and `overflow`";
+            return Err(Rejection::new(Reason::Invalid, message));
+        }
         d.actor = request
             .token
             .as_ref()

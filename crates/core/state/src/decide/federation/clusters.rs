@@ -1,0 +1,101 @@
+//! Adds and removes other clusters, and records their silence.
+
+use prism_types::{Millis, Name, Reason, Rejection, TimeMs};
+
+use super::moves;
+use crate::decide::draft::ChangeBuilder;
+use crate::{Change, ClusterRecord, FederationChange, SecretRecord, Subject};
+
+/// Most other clusters.
+const CLUSTERS_MAX: usize = 64;
+
+pub(super) fn put(
+    d: &mut ChangeBuilder<'_>,
+    new: &ClusterRecord,
+    sealed_token: &[u8],
+) -> Result<(), Rejection> {
+    d.state.require_named_format("other clusters")?;
+    let (name, old) = (&new.name, d.state.remote_cluster(&new.name));
+    if old.is_none() && d.state.clusters().count() >= CLUSTERS_MAX {
+        let message = format!("the limit of {CLUSTERS_MAX} clusters is reached; remove one first");
+        return Err(Rejection::new(Reason::LimitReached, message));
+    }
+    for namespace in &new.namespaces {
+        let everything = crate::Visibility::everything();
+        d.state.find_namespace(namespace.as_str(), &everything)?;
+    }
+    let record = ClusterRecord {
+        created: old.map_or(d.now, |old| old.created),
+        updated: old.map_or(d.now, |old| d.now.max(old.updated.after(Millis(1)))),
+        ..new.clone()
+    };
+    let (namespace, secret) = ClusterRecord::token_secret(name);
+    d.changes.push(Change::Secret(SecretRecord {
+        namespace,
+        name: secret,
+        sealed: sealed_token.to_vec(),
+        updated: record.updated,
+        vault: None,
+    }));
+    let message = format!("cluster {name} set to {}", record.url);
+    d.event("cluster.remote_set", Subject::Cluster, None, message);
+    super::push(d, FederationChange::Cluster(Box::new(record)));
+    Ok(())
+}
+
+pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name, force: bool) -> Result<(), Rejection> {
+    let state = d.state;
+    state.find_cluster(name.as_str())?;
+    let copies = || state.copies().filter(|copy| copy.cluster == *name);
+    let active = state.jobs_on_cluster(name).count();
+    let in_use = match (active, copies().any(|copy| copy.secrets > 0)) {
+        (0, false) => None,
+        (0, true) => Some("still stores secrets that are waiting to be deleted".to_owned()),
+        _ => Some(format!("has active jobs of this cluster ({active})")),
+    };
+    if let Some(why) = in_use.filter(|_| !force) {
+        let message = format!("cluster {name} {why}; wait, or use --force to abandon them");
+        return Err(Rejection::new(Reason::Conflict, message));
+    }
+    for job in state.jobs_on_cluster(name) {
+        let message = format!("cluster {name} was removed, and the job may still be running there");
+        moves::lose(d, job, message);
+    }
+    for copy in copies() {
+        super::push(d, FederationChange::CopyRemoved(copy.key));
+    }
+    let (namespace, secret) = ClusterRecord::token_secret(name);
+    d.changes.push(Change::SecretRemoved(namespace, secret));
+    super::push(d, FederationChange::ClusterRemoved(name.clone()));
+    let message = format!("cluster {name} removed");
+    d.event("cluster.remote_removed", Subject::Cluster, None, message);
+    Ok(())
+}
+
+pub(super) fn set_silence(
+    d: &mut ChangeBuilder<'_>,
+    name: &Name,
+    silence: Option<&(TimeMs, String)>,
+) {
+    let state = d.state;
+    for job in state.jobs_on_cluster(name) {
+        let silence = silence.filter(|_| job.needs_cluster());
+        let Some(run) = super::run_mut(d, job.id()) else {
+            continue;
+        };
+        // A new leader keeps the time at which the silence began.
+        if run.unknown_since.is_some() == silence.is_some() {
+            continue;
+        }
+        (run.unknown_since, run.error) = silence.cloned().unzip();
+        let (kind, message) = match silence {
+            Some((_, why)) => (
+                "job.unknown",
+                format!("cluster {name} is unreachable: {why}"),
+            ),
+            None if job.needs_cluster() => ("job.known", format!("cluster {name} answers again")),
+            None => continue,
+        };
+        d.event(kind, Subject::Job(job.id()), None, message);
+    }
+}

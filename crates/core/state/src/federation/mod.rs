@@ -1,0 +1,114 @@
+//! Other clusters, and the jobs that run on them.
+//!
+//! A job moves whole. Its record stays here and holds a [`RemoteRun`], which keeps it from being
+//! scheduled. A [`CopyRecord`] tracks what must eventually be deleted on the other cluster.
+
+mod command;
+mod records;
+mod rules;
+mod steps;
+
+use std::collections::BTreeMap;
+
+use prism_types::{Name, Rejection};
+
+pub use command::{FederationCommand, RemoteReport};
+pub use records::{
+    ClusterRecord, CopyKey, CopyRecord, HOME_LABEL, MoveFailure, MoveHistory, RemoteRun,
+};
+pub(crate) use rules::{secret_obstacle, travel_obstacle};
+pub use steps::{CopyStep, Reachability};
+
+use crate::codec::{decode_named, encode_named};
+use crate::{Change, CorruptRecord, State};
+
+/// A write to a cluster or copy record.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FederationChange {
+    /// `clusters/NAME`.
+    Cluster(Box<ClusterRecord>),
+    /// Removes it.
+    ClusterRemoved(Name),
+    /// `remote-jobs/JOB.SERIAL`.
+    Copy(CopyRecord),
+    /// Removes it.
+    CopyRemoved(CopyKey),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct FederationTable {
+    clusters: BTreeMap<Name, ClusterRecord>,
+    copies: BTreeMap<CopyKey, CopyRecord>,
+}
+
+impl FederationChange {
+    pub(crate) fn encode(&self) -> (String, Option<Vec<u8>>) {
+        match self {
+            Self::Cluster(it) => (format!("clusters/{}", it.name), Some(encode_named(it))),
+            Self::ClusterRemoved(name) => (format!("clusters/{name}"), None),
+            Self::Copy(it) => (format!("remote-jobs/{}", it.key), Some(encode_named(it))),
+            Self::CopyRemoved(key) => (format!("remote-jobs/{key}"), None),
+        }
+    }
+
+    pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Self, CorruptRecord> {
+        match key.starts_with(b"clusters/") {
+            true => decode_named(key, value).map(Self::Cluster),
+            false => decode_named(key, value).map(Self::Copy),
+        }
+    }
+}
+
+impl FederationTable {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = Change> + '_ {
+        let clusters = self.clusters.values().cloned().map(Box::new);
+        let copies = self.copies.values().cloned().map(FederationChange::Copy);
+        let all = clusters.map(FederationChange::Cluster).chain(copies);
+        all.map(Change::Federation)
+    }
+}
+
+impl State {
+    pub(crate) fn apply_federation(&mut self, change: &FederationChange) {
+        let FederationTable { clusters, copies } = &mut self.federation;
+        match change {
+            FederationChange::Cluster(it) => _ = clusters.insert(it.name.clone(), (**it).clone()),
+            FederationChange::ClusterRemoved(name) => _ = clusters.remove(name),
+            FederationChange::Copy(it) => _ = copies.insert(it.key, it.clone()),
+            FederationChange::CopyRemoved(key) => _ = copies.remove(key),
+        }
+    }
+
+    /// The other clusters, by name.
+    pub fn clusters(&self) -> impl Iterator<Item = &ClusterRecord> {
+        self.federation.clusters.values()
+    }
+
+    /// Another cluster.
+    pub fn remote_cluster(&self, name: &Name) -> Option<&ClusterRecord> {
+        self.federation.clusters.get(name)
+    }
+
+    /// Looks up another cluster by a name that a user gave.
+    ///
+    /// # Errors
+    /// If there is none.
+    pub fn find_cluster(&self, text: &str) -> Result<&ClusterRecord, Rejection> {
+        let found = text
+            .parse()
+            .ok()
+            .and_then(|name| self.remote_cluster(&name));
+        let known = self.clusters().map(|cluster| cluster.name.as_str());
+        found.ok_or_else(|| crate::view::not_found("cluster", text, known))
+    }
+
+    /// The copies that may exist on other clusters.
+    pub fn copies(&self) -> impl Iterator<Item = &CopyRecord> {
+        self.federation.copies.values()
+    }
+
+    /// One of them.
+    pub fn copy(&self, key: CopyKey) -> Option<&CopyRecord> {
+        self.federation.copies.get(&key)
+    }
+}

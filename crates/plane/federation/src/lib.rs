@@ -1,0 +1,103 @@
+//! Sends jobs to other Prism clusters and follows them there.
+//!
+//! The state decides what is due (`State::copy_step` and `State::federation_commands`). This crate
+//! runs on the leader, makes those calls and proposes their results. Every call is safe to repeat.
+
+#![forbid(unsafe_code)]
+
+mod cleanup;
+mod error;
+mod health;
+mod link;
+mod send;
+mod service;
+mod sync;
+mod upload;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use prism_control::Control;
+use prism_state::{ClusterRecord, Command, FederationCommand};
+use prism_types::{Name, TimeMs};
+
+pub use error::LinkError;
+pub use health::{ClusterHealth, ClusterSummary};
+pub use link::{ClusterLink, RemoteRequest};
+
+/// One leader's connections to the other clusters, and what it last heard from each.
+#[derive(Debug)]
+pub struct Federation {
+    control: Control,
+    clusters: Mutex<BTreeMap<Name, ClusterEntry>>,
+}
+
+/// In-memory data for one version of a cluster's settings.
+#[derive(Debug, Default)]
+struct ClusterEntry {
+    updated: TimeMs,
+    link: Option<Arc<ClusterLink>>,
+    health: ClusterHealth,
+    /// A call failed, so the next check is due at once.
+    is_suspect: bool,
+}
+
+impl Federation {
+    /// Creates the service. It makes no calls until [`Self::run`].
+    pub fn new(control: Control) -> Arc<Self> {
+        Arc::new(Self {
+            control,
+            clusters: Mutex::default(),
+        })
+    }
+
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<Name, ClusterEntry>> {
+        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs `update` on a cluster's entry, unless the settings have changed since `record`.
+    fn with_entry<T>(
+        &self,
+        record: &ClusterRecord,
+        update: impl FnOnce(&mut ClusterEntry) -> T,
+    ) -> Option<T> {
+        let mut entries = self.entries();
+        let entry = entries.entry(record.name.clone()).or_default();
+        if entry.updated < record.updated {
+            *entry = ClusterEntry {
+                updated: record.updated,
+                ..ClusterEntry::default()
+            };
+        }
+        (entry.updated == record.updated).then(|| update(entry))
+    }
+
+    /// The connection to a cluster.
+    ///
+    /// # Errors
+    /// If the cluster was removed, or its token cannot be decrypted.
+    pub async fn link(&self, name: &Name) -> Result<Arc<ClusterLink>, LinkError> {
+        let (namespace, secret) = ClusterRecord::token_secret(name);
+        let stored = self.control.read(|state| {
+            let token = state.secret(&namespace, &secret)?;
+            Some((state.remote_cluster(name)?.clone(), token.sealed.clone()))
+        });
+        let removed = || LinkError::Local(format!("cluster {name} was removed"));
+        let (record, sealed) = stored.await.ok_or_else(removed)?;
+        if let Some(Some(link)) = self.with_entry(&record, |entry| entry.link.clone()) {
+            return Ok(link);
+        }
+        let token = self.control.unseal(&namespace, &secret, &sealed).await;
+        let token = token.map_err(LinkError::Local)?;
+        let link = ClusterLink::new(&record.url, record.pin.as_deref(), &token);
+        let link = Arc::new(link.map_err(LinkError::Local)?);
+        self.with_entry(&record, |entry| entry.link = Some(Arc::clone(&link)));
+        Ok(link)
+    }
+
+    async fn propose(&self, command: FederationCommand) -> Result<(), LinkError> {
+        let command = Command::Federation(command);
+        self.control.propose(command, None).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,31 @@
+//! Handlers for `/clusters`, and for jobs that run on another cluster.
+
+mod forward;
+mod jobs;
+mod manage;
+mod relay;
+mod streams;
+mod views;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use prism_api::Op;
+
+use crate::api_error::ApiResult;
+use crate::api_request::ApiRequest;
+use crate::app::App;
+pub(crate) use forward::inner_route;
+pub(crate) use jobs::dispatch;
+pub(crate) use views::{explain_job, remote_view};
+
+pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
+    match request.route.op {
+        Op::RemoteClusterList => views::list(app).await,
+        Op::RemoteClusterGet => views::get(app, request.param("name")?).await,
+        Op::RemoteClusterPut => manage::put(app, &request).await,
+        Op::RemoteClusterRemove => manage::remove(app, &request).await,
+        _ => forward::serve(app, &request).await,
+    }
+}

@@ -1,0 +1,194 @@
+//! The `slurm` provider: each machine is a batch job of the server's account.
+
+use std::process::Command;
+use std::time::Instant;
+
+use prism_spec::{PoolSpec, SlurmSpec};
+
+use crate::start_script::{cpus, gpus, seconds, start_script};
+use crate::{
+    ListedMachine, MachineRequest, MachineStatus, PoolTag, Provider, ProviderError, ProviderResult,
+    program,
+};
+
+/// Slurm can send the warning signal up to two minutes before the limit.
+const LIMIT_MIN_MINUTES: u64 = 3;
+
+/// Options with which a request would not be exactly one job that `squeue` shows.
+const UNSUPPORTED: &[&str] = &["--array", "-a", "--cluster", "-M", "--wrap", "--test-only"];
+
+const FINAL_STATES: &[&str] = &[
+    "BOOT_FAIL",
+    "CANCELLED",
+    "COMPLETED",
+    "DEADLINE",
+    "FAILED",
+    "NODE_FAIL",
+    "OUT_OF_MEMORY",
+    "PREEMPTED",
+    "REVOKED",
+    "TIMEOUT",
+];
+
+pub(crate) struct SlurmProvider<'a> {
+    pub spec: &'a PoolSpec,
+    pub settings: &'a SlurmSpec,
+    pub tag: &'a PoolTag,
+}
+
+/// Follows the machine's name in a job name.
+fn job_suffix(tag: &PoolTag) -> String {
+    format!(":{}:prism-{}", tag.pool, tag.cluster)
+}
+
+fn parse_queue(output: &str, tag: &PoolTag) -> ProviderResult<Vec<ListedMachine>> {
+    let suffix = job_suffix(tag);
+    let mut machines = Vec::new();
+    for line in output.lines() {
+        let [id, state, reason, job] = Vec::from_iter(line.splitn(4, '|'))[..] else {
+            return Err(ProviderError::Unknown(format!(
+                "cannot read this line from squeue: {line}"
+            )));
+        };
+        let status = match state {
+            _ if FINAL_STATES.contains(&state) => continue,
+            "PENDING" | "CONFIGURING" => MachineStatus::Pending,
+            "COMPLETING" | "STAGE_OUT" => MachineStatus::Ending,
+            _ => MachineStatus::Running,
+        };
+        machines.extend(job.strip_suffix(&suffix).map(|name| ListedMachine {
+            name: name.to_owned(),
+            id: id.to_owned(),
+            status,
+            reason: (reason != "None").then_some(reason).into_iter().collect(),
+        }));
+    }
+    Ok(machines)
+}
+
+impl SlurmProvider<'_> {
+    fn sbatch(&self, name: &str) -> Command {
+        let (spec, settings) = (self.spec, self.settings);
+        let minutes = seconds(spec.max_lifetime).div_ceil(60);
+        let mut command = program::command("sbatch");
+        command
+            .args(["--nodes=1", "--ntasks=1", "--signal=B:TERM@60"])
+            .arg(format!("--cpus-per-task={}", cpus(spec).ceil()))
+            .arg(format!(
+                "--mem={}M",
+                spec.machine.memory.0.div_ceil(1 << 20)
+            ))
+            .arg(format!("--time={}", minutes.max(LIMIT_MIN_MINUTES)))
+            .arg(format!("--output=prism-{name}.log"))
+            .args((gpus(spec) > 0).then(|| format!("--gres=gpu:{}", gpus(spec))))
+            .args(std::env::var("HOME").map(|home| format!("--chdir={home}")))
+            .args(
+                settings
+                    .partition
+                    .iter()
+                    .map(|p| format!("--partition={p}")),
+            )
+            .args(settings.account.iter().map(|a| format!("--account={a}")))
+            // A later option overrides an earlier one. A requeued job could not use its token again.
+            .args(&settings.args)
+            .args(["--parsable", "--no-requeue"])
+            .arg(format!("--job-name={name}{}", job_suffix(self.tag)));
+        command
+    }
+
+    fn job_ids(&self, name: &str, deadline: Instant) -> ProviderResult<Vec<String>> {
+        let jobs = self.list(deadline)?.into_iter();
+        Ok(jobs.filter(|j| j.name == name).map(|j| j.id).collect())
+    }
+
+    /// `sbatch` exits with 1 both when Slurm rejects a job and when its response is lost. A trial
+    /// submission that fails too, while Slurm responds and has no such job, means a rejection.
+    fn was_rejected(&self, name: &str, deadline: Instant) -> bool {
+        let mut trial = self.sbatch(name);
+        trial.arg("--test-only");
+        program::run(trial, "#!/bin/sh\n", deadline).is_ok_and(|trial| !trial.status.success())
+            && self.job_ids(name, deadline).is_ok_and(|ids| ids.is_empty())
+    }
+}
+
+impl Provider for SlurmProvider<'_> {
+    fn create(&self, machine: &MachineRequest, deadline: Instant) -> ProviderResult<String> {
+        let is_unsupported = |arg: &&String| {
+            !arg.starts_with("--cluster-constraint")
+                && UNSUPPORTED.iter().any(|option| arg.starts_with(option))
+        };
+        if let Some(arg) = self.settings.args.iter().find(is_unsupported) {
+            return Err(ProviderError::Refused(format!(
+                "slurm.args cannot contain {arg}: each machine must be one job on the default Slurm cluster"
+            )));
+        }
+        let earlier = (self.job_ids(&machine.name, deadline))
+            .map_err(|error| ProviderError::Refused(error.to_string()))?;
+        if let Some(id) = earlier.into_iter().next() {
+            return Ok(id);
+        }
+        let script = start_script(self.spec, machine);
+        let output = program::run(self.sbatch(&machine.name), &script, deadline)?;
+        if !output.status.success() && self.was_rejected(&machine.name, deadline) {
+            return Err(ProviderError::Refused(output.failure()));
+        }
+        let printed = output.success()?;
+        let id = printed.lines().last().and_then(|l| l.split(';').next());
+        id.filter(|id| id.parse::<u64>().is_ok())
+            .map(str::to_owned)
+            .ok_or_else(|| ProviderError::Unknown(format!("sbatch printed no job ID: {printed}")))
+    }
+
+    fn list(&self, deadline: Instant) -> ProviderResult<Vec<ListedMachine>> {
+        let mut command = program::command("squeue");
+        command
+            .args([
+                "--noheader",
+                "--all",
+                "--states=all",
+                "--format=%i|%T|%r|%j",
+            ])
+            .arg(format!("--user={}", rustix::process::getuid().as_raw()));
+        parse_queue(&program::run(command, "", deadline)?.success()?, self.tag)
+    }
+
+    fn remove(&self, name: &str, deadline: Instant) -> ProviderResult<()> {
+        let ids = self.job_ids(name, deadline)?;
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let mut command = program::command("scancel");
+        command.arg("--quiet").args(ids);
+        program::run(command, "", deadline)?.success().map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(output: &str) -> ProviderResult<Vec<(String, MachineStatus)>> {
+        let tag = PoolTag {
+            cluster: "c".to_owned(),
+            pool: "p".to_owned(),
+        };
+        let machines = parse_queue(output, &tag)?.into_iter();
+        Ok(machines.map(|m| (m.name, m.status)).collect())
+    }
+
+    #[test]
+    fn lists_only_the_pools_unfinished_jobs() {
+        let output = "1|PENDING|Priority|a:p:prism-c\n2|TIMEOUT|None|b:p:prism-c\n3|RUNNING|None|a:p:prism-d\n\
+                      4|RUNNING|None|a:xp:prism-c\n5|RUNNING|None|my|job\n6|NEW_STATE|None|c:p:prism-c\n";
+        let expected = [("a", MachineStatus::Pending), ("c", MachineStatus::Running)];
+        assert_eq!(
+            parse(output).unwrap(),
+            expected.map(|(name, status)| (name.to_owned(), status))
+        );
+    }
+
+    #[test]
+    fn an_unreadable_line_fails_the_listing() {
+        assert!(parse("1|RUNNING|None|a:p:prism-c\n2|RUNN").is_err());
+    }
+}

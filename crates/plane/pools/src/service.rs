@@ -1,0 +1,74 @@
+//! Starts the provider calls that are due, each as its own task.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prism_control::{Control, LeaderWatch};
+use prism_controllers::ProviderSchedule;
+use prism_state::Visibility;
+use prism_types::Noun;
+use tokio::task::JoinSet;
+
+use crate::PoolSettings;
+use crate::calls::ProviderCaller;
+
+/// Limits the wake-ups of a cluster that commits thousands of unrelated changes per second.
+const COALESCE: Duration = Duration::from_millis(20);
+
+/// Calls providers whenever this server is the leader. Runs until it is dropped.
+pub async fn run(mut leaders: LeaderWatch, settings: PoolSettings) {
+    let settings = Arc::new(settings);
+    loop {
+        let control = leaders.control().await;
+        let caller = ProviderCaller {
+            control: control.clone(),
+            settings: Arc::clone(&settings),
+        };
+        tokio::select! {
+            () = leaders.over(&control) => {}
+            () = serve(&caller) => {}
+        }
+    }
+}
+
+async fn serve(caller: &ProviderCaller) {
+    let control = &caller.control;
+    let mut schedule = ProviderSchedule::default();
+    let mut running = JoinSet::new();
+    let mut feed_position = 0;
+    loop {
+        let due = control.read(|s| schedule.due(s, control.now())).await;
+        for call in due.calls {
+            let caller = caller.clone();
+            running.spawn(async move {
+                caller.perform(&call).await;
+                call
+            });
+        }
+        let wait = due.wake_at.map(|at| at.since(control.now()));
+        let sleep = Duration::from_millis(wait.unwrap_or_default().0);
+        tokio::select! {
+            Some(joined) = running.join_next() => match joined {
+                Ok(call) => schedule.finished(&call, control.now()),
+                Err(error) => {
+                    // The schedule would wait for that call for ever.
+                    tracing::error!(%error, "a provider call crashed; restarting the pool service");
+                    return tokio::time::sleep(Duration::from_secs(10)).await;
+                }
+            },
+            () = pool_change(control, &mut feed_position) => {}
+            () = tokio::time::sleep(sleep), if wait.is_some() => {}
+        }
+    }
+}
+
+/// Waits for a change after `position`. The feed reports pools together with nodes.
+async fn pool_change(control: &Control, position: &mut u64) {
+    let mut commits = control.changed();
+    while !(control.changes_after(position, &Visibility::everything())).contains(&Noun::Nodes) {
+        if commits.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(COALESCE).await;
+    }
+}

@@ -1,0 +1,5 @@
+job: borrowed
+array: 4
+command: [echo, "task {index}"]
+constraints: {site: borrowed}
+pools: [local]

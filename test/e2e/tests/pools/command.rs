@@ -1,0 +1,48 @@
+//! The `command` provider, with the program in `examples/pool-provider`.
+
+use prism_e2e::{Place, Server, cluster};
+use serde_json::{Value, json};
+
+use super::{
+    apply, finishes_and_shrinks, machines, pause_message, pool_spec, set_secret, start_server,
+    submit_large_job,
+};
+
+/// Adds a credential check to the example.
+const PROVIDER: &str = r#"
+if [ "$API_KEY" = valid-key ]; then exec python3 "$1"; fi
+echo "{\"refused\": \"the key $API_KEY was revoked\"}"
+"#;
+
+fn spec(server: &Server) -> Value {
+    let example = Place::repo("examples/pool-provider/provider.py");
+    let settings = json!({
+        "run": ["sh", server.place.write("provider.sh", PROVIDER), example],
+        "env": {"MACHINES_DIR": server.place.work()},
+        "secrets": {"API_KEY": "cloud-key"},
+    });
+    pool_spec(server, "command", settings)
+}
+
+#[test]
+fn a_large_job_grows_the_pool_which_then_shrinks_to_zero() {
+    let server = start_server();
+    set_secret(&server, "cloud-key", "valid-key");
+    apply(&server, &spec(&server));
+    assert!(machines(&server).is_empty());
+    finishes_and_shrinks(&server, &submit_large_job(&server));
+}
+
+#[test]
+fn wrong_credentials_pause_the_pool_with_the_providers_message() {
+    let server = start_server();
+    set_secret(&server, "cloud-key", "old-key");
+    apply(&server, &spec(&server));
+    submit_large_job(&server);
+    let message = pause_message(&server);
+    assert!(
+        message.contains("the key [redacted] was revoked"),
+        "{message}"
+    );
+    assert_eq!(cluster::nodes(&server).len(), 1);
+}

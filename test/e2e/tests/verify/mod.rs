@@ -6,7 +6,7 @@ use prism_e2e::Place;
 const VERIFIED: &str = r#"
 verified() {
     printf 'job: %s\nverify: 2\nretries: 2\nresources: {cpu: 50m, memory: 32Mi}\ncommand: |\n  %s\n%b\n' "$1" "$2" "${3:-}" > "$1.yaml"
-    on s1 job submit -f "$1.yaml" "${@:4}"
+    on s1 job submit "$1.yaml" "${@:4}"
 }
 "#;
 

@@ -23,6 +23,7 @@ pub enum Suite {
     Guests,
     Networks,
     Observability,
+    Pools,
     Programs,
     Sandbox,
     Services,
@@ -70,6 +71,7 @@ impl TestRun {
             ("prism-e2e" | "prism-bench", "e2b") => Suite::E2b,
             ("prism-e2e", "grpc") => Suite::Grpc,
             ("prism-e2e", "observability") => Suite::Observability,
+            ("prism-e2e", "pools") => Suite::Pools,
             ("prism-e2e", "services") => Suite::Services,
             ("prism-e2e", "stacks") => Suite::Stacks,
             ("prism-e2e", "programs") => Suite::Programs,
@@ -78,8 +80,9 @@ impl TestRun {
             | ("prism-gossip", "mdns") => Suite::Networks,
             (
                 "prism-e2e",
-                "cluster_example" | "cohort" | "gossip" | "ipv6" | "members" | "operations"
-                | "recovery" | "rotation" | "servers" | "slow_members" | "upgrade" | "vault",
+                "borrowed" | "cluster_example" | "cohort" | "federation" | "verify" | "gossip"
+                | "ipv6" | "members" | "operations" | "recovery" | "rotation" | "servers"
+                | "slow_members" | "upgrade" | "vault",
             ) => Suite::Cluster,
             ("prism-e2e", _) | ("prism-fuzz", "listeners") => Suite::EndToEnd,
             ("prism-image" | "prism-sandbox" | "prism-sys", _) => Suite::Sandbox,

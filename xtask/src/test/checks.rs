@@ -24,6 +24,7 @@ pub const E2B_PYTHON: &str = "/opt/prism-test/e2b/sdk/bin/python";
 /// The directories whose Python files have complete type annotations.
 const TYPED_PYTHON: &[&str] = &[
     "crates/plane/e2b/src/interpreter/prism_interpreter",
+    "examples/pool-provider",
     "examples/stack/app",
     "test/e2e/tests/services",
 ];
@@ -160,8 +161,15 @@ pub fn sim(session: &Session<'_>) -> Result<Outcome> {
             "--bugs",
             "--year --seeds 2000",
             "--year --bugs",
+            "--pools --seeds 2000",
+            "--pools --bugs",
         ],
-        false => &["--seeds 100", "--agents --seeds 12", "--year --seeds 50"],
+        false => &[
+            "--seeds 100",
+            "--agents --seeds 12",
+            "--year --seeds 50",
+            "--pools --seeds 50",
+        ],
     };
     runs.iter().try_fold(Outcome::empty(), |sum, args| {
         Ok(sum.and(session.check(Command::new(&program).args(args.split(' ')))?))

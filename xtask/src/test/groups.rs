@@ -215,6 +215,14 @@ pub const GROUPS: &[Group] = &[
         work: GroupWork::Tests(Suite::E2b, RunAs::Caller),
     },
     Group {
+        name: "pools",
+        about: "pools on Slurm, a mock of EC2 and a provider program",
+        phase: GroupPhase::Concurrent,
+        long_only: false,
+        skip_reason: host::pools,
+        work: GroupWork::Tests(Suite::Pools, RunAs::Caller),
+    },
+    Group {
         name: "grpc",
         about: "the node service through grpcurl and a Python client",
         phase: GroupPhase::Concurrent,

@@ -126,6 +126,14 @@ pub fn agents(session: &Session<'_>) -> Option<String> {
         .or_else(|| user_sandboxes(session))
 }
 
+/// Requires Slurm and moto, and network namespaces to run them in.
+pub fn pools(session: &Session<'_>) -> Option<String> {
+    const MOTO: &str = "/opt/prism-test/moto/bin/python";
+    root(session)
+        .or_else(|| missing(&["munged", "sbatch", "slurmctld", "slurmd", MOTO]))
+        .or_else(|| networks(session))
+}
+
 /// Requires the E2B and MCP clients, and network namespaces to run them in.
 pub fn e2b(session: &Session<'_>) -> Option<String> {
     networks(session)

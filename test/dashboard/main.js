@@ -10,6 +10,7 @@ import "./pages/workloads.js";
 import "./pages/stacks.js";
 import "./pages/sandboxes.js";
 import "./pages/agents.js";
+import "./pages/pools.js";
 import "./pages/live.js";
 import "./pages/administration.js";
 import "./pages/overview.js";

@@ -23,7 +23,7 @@ export class Server {
   #exited;
 
   async start() {
-    const flags = ["dev", "--api=127.0.0.1:0", "--name=node-1", "--pressure-threshold=1", `--data-dir=${this.directory}/data`];
+    const flags = ["dev", "--api=127.0.0.1:0", "--serf=127.0.0.1:0", "--allow-plain", "--name=node-1", "--pressure-threshold=1", `--data-dir=${this.directory}/data`];
     this.#daemon = spawn(program("prismd"), flags, { ...this.#options, stdio: ["ignore", "ignore", "pipe"] });
     this.#exited = once(this.#daemon, "exit");
     this.#daemon.stderr.on("data", (text) => (this.log += text));

@@ -24,6 +24,8 @@ fn every_verb_has_help_with_an_exit_code_of_0() {
         "stack --help",
         "stack up --help",
         "schedule --help",
+        "pool --help",
+        "cluster --help",
         "image --help",
         "node --help",
         "info --help",
@@ -63,6 +65,14 @@ fn a_wrong_command_line_is_told_the_nearest_right_one() {
         .ctl(&["job", "ls", "--api", "http://127.0.0.1:9"])
         .expect(4);
     assert!(out.stderr.contains("127.0.0.1:9"), "{}", out.stderr);
+}
+
+#[test]
+fn a_local_run_refuses_work_that_needs_other_nodes() {
+    let place = Place::new();
+    for flag in ["--cluster=site-b", "--verify=2"] {
+        place.ctl(&["run", flag, "--", "true"]).expect(2);
+    }
 }
 
 #[test]
@@ -240,6 +250,8 @@ fn every_list_prints_as_table_json_and_yaml() {
         "sandbox ls",
         "workload ls",
         "schedule ls",
+        "pool ls",
+        "cluster ls",
         "image ls",
         "token ls",
         "context ls",

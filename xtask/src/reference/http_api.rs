@@ -22,6 +22,7 @@ const SPEC_SCHEMAS: [(&str, &str); 9] = [
     ("SandboxSubmission", "sandbox-spec.md"),
     ("WorkloadSubmission", "workload-spec.md"),
     ("AgentSubmission", "agent-spec.md"),
+    ("PoolSubmission", "pool-spec.md"),
     ("Command", "job-spec.md"),
     ("ResourceRequest", "job-spec.md"),
     ("SubmittedFile", "job-spec.md"),

@@ -60,6 +60,7 @@ pub fn pages(repo: &Repo, binaries: &Path) -> Result<Vec<(String, String)>> {
             spec::FIELDS,
             spec::page(&spec::AGENT, &fields)?,
         ),
+        ("pool-spec", spec::FIELDS, spec::page(&spec::POOL, &fields)?),
         (
             "http-api",
             "the OpenAPI document",

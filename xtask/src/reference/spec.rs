@@ -1,4 +1,4 @@
-//! Generates the job, sweep, sandbox, workload and agent file references from the list of spec fields.
+//! Generates the job, sweep, sandbox, workload, agent and pool file references from the list of spec fields.
 
 use anyhow::{Result, bail};
 
@@ -108,6 +108,24 @@ command: [python3, research.py]
 files: [research.py]
 input: {topic: tides}
 budget: {wall_time: 1h, cost: 5}
+```",
+};
+
+/// The pool file reference.
+pub const POOL: SpecPage = SpecPage {
+    kind: 'p',
+    introduction: "# Pool file reference
+
+A pool borrows machines from a provider while jobs that list it in `pools` are waiting. Pass a pool file to
+`prismctl pool apply`, or send its fields as JSON to `PUT /api/v1/pools/{name}`. The servers need `--serf`.
+See [Pool providers](pool-providers.md) for what each provider does.
+
+```yaml
+pool: burst
+provider: slurm
+machine: {cpu: 4, memory: 8Gi}
+max: 10
+slurm: {partition: batch}
 ```",
 };
 

@@ -218,6 +218,12 @@ wire! {
         pub advice: String,
         /// Scheduling assessment of each node.
         pub candidates: Vec<CandidateView>,
+        /// For a job that is waiting or running, the pools that it opted in to.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub pools: Option<Vec<crate::PoolCandidateView>>,
+        /// For a job, the other cluster that it runs on, or why it has not moved to one yet.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cluster: Option<String>,
         /// Object with further details, depending on `kind`.
         pub details: Value,
     }

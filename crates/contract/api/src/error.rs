@@ -96,6 +96,7 @@ pub const fn status_of(reason: Reason) -> u16 {
         | Reason::Signal
         | Reason::OutOfMemory
         | Reason::StepFailed
+        | Reason::VerificationFailed
         | Reason::DiskExceeded => 422,
         Reason::Overloaded => 429,
         Reason::Internal => 500,

@@ -100,6 +100,9 @@ wire! {
         /// single job.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub emulating_nodes: Option<Vec<String>>,
+        /// Where it runs, if it was sent to another cluster.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub remote: Option<crate::RemoteJobView>,
         /// Stored spec, with times in milliseconds. Returned only for a single job. `POST /jobs`
         /// accepts it unless it is marked `shortened`.
         pub spec: Option<Value>,
@@ -180,7 +183,8 @@ wire! {
         /// When the leader recorded the end of the attempt.
         pub ended: TimeMs,
         /// `failed`, `cancelled`, `node_offline`, `supervisor_lost`, `lease_expired`,
-        /// `stopped_by_node`, `drained`, `preempted`, `capacity_reduced`, `not_started` or
+        /// `stopped_by_node`, `drained`, `preempted`, `capacity_reduced`, `not_started`,
+        /// `first_run` (it succeeded, and `verify: 2` runs the task again), `node_left` or
         /// `restored`. Later versions may add values.
         pub cause: String,
         /// Kind of failure, if `cause` is `failed`.

@@ -12,6 +12,7 @@ mod access;
 pub mod agent;
 mod changes;
 mod cluster;
+mod clusters;
 mod counted_page;
 mod data;
 mod e2b_key;
@@ -28,6 +29,7 @@ mod namespace;
 mod node_work;
 mod openapi;
 mod overview;
+mod pool;
 mod route;
 mod row;
 mod sandbox;
@@ -51,6 +53,9 @@ pub use cluster::{
     GossipKeyInstall, GossipKeyView, GossipKeysView, GossipState, LabelsBody, MemberView,
     MissingNode, NodeCounts, NodeFactsView, NodeHealth, NodeReadings, NodeResources, NodeView,
     PeerView, RestoreView,
+};
+pub use clusters::{
+    ClusterCapacity, RemoteClusterBody, RemoteClusterList, RemoteClusterView, RemoteJobView,
 };
 pub use counted_page::CountedPage;
 pub use data::{
@@ -79,6 +84,7 @@ pub use overview::{
     ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewJob, OverviewJobs,
     OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
 };
+pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};
 pub use sandbox::{
     SandboxCreate, SandboxForks, SandboxUpdate, SandboxUsage, SandboxView, TimeoutBody,

@@ -726,4 +726,32 @@ NodeLabel,
     AgentComplete,
     /// `POST /agents/{name}/fail`
     AgentFail,
+    /// `GET /clusters`
+    RemoteClusterList,
+    /// `GET /clusters/{name}`
+    RemoteClusterGet,
+    /// `PUT /clusters/{name}`
+    RemoteClusterPut,
+    /// `DELETE /clusters/{name}`
+    RemoteClusterRemove,
+    /// `GET /clusters/{name}/{path}`
+    RemoteForwardGet,
+    /// `POST /clusters/{name}/{path}`
+    RemoteForwardPost,
+    /// `PUT /clusters/{name}/{path}`
+    RemoteForwardPut,
+    /// `DELETE /clusters/{name}/{path}`
+    RemoteForwardDelete,
+    /// `GET /pools`
+    PoolList,
+    /// `GET /pools/{name}`
+    PoolGet,
+    /// `PUT /pools/{name}`
+    PoolApply,
+    /// `POST /pools/{name}/pause`
+    PoolPause,
+    /// `POST /pools/{name}/resume`
+    PoolResume,
+    /// `DELETE /pools/{name}`
+    PoolRemove,
 }

@@ -145,6 +145,9 @@ wire! {
         pub status: JobState,
         /// Whether scheduling of new tasks is paused.
         pub paused: bool,
+        /// Where it runs, if it was sent to another cluster.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub remote: Option<crate::RemoteJobView>,
         /// Beams (and the aggregate) by state.
         pub counts: TaskCounts,
         /// The metric that ranks beams.
@@ -177,6 +180,9 @@ wire! {
         pub status: JobState,
         /// Whether scheduling of new tasks is paused.
         pub paused: bool,
+        /// Where it runs, if it was sent to another cluster.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub remote: Option<crate::RemoteJobView>,
         /// The metric that ranks beams.
         pub objective: Option<ObjectiveView>,
         /// Parameter names in spec order.

@@ -8,12 +8,14 @@ mod agent_messages;
 mod agent_program;
 mod agents;
 mod cluster;
+mod clusters;
 mod data;
 mod events;
 mod jobs;
 mod logins;
 mod nodes;
 mod overview;
+mod pools;
 mod sandboxes;
 mod schedules;
 mod stacks;
@@ -45,6 +47,8 @@ const PARTS: &[&[Route]] = &[
     events::ROUTES,
     data::ROUTES,
     webhooks::ROUTES,
+    clusters::ROUTES,
+    pools::ROUTES,
 ];
 
 /// All routes.

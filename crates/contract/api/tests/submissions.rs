@@ -30,6 +30,7 @@ fn common() -> Value {
         "timeout": "5m", "grace": "30s", "file_times": [1], "volumes": ["/data:/data:ro"], "concurrency": 3, "priority": 5, "max_failures": 1, "after": ["b"],
         "labels": {"team": "blue"}, "network": ["a.example:443"], "publish": [8080], "secrets": ["key"], "devices": ["scope"],
         "services": ["web"], "inputs": ["a.csv"], "outputs": ["out"], "trees": [{"sha256": "0".repeat(64)}],
+        "overflow": {"clusters": ["b"], "after": "1m"}, "export_secrets": true,
         "constraints": {"disk": "ssd", "zone": ["a", "b"], "rack": {"not": "r1"}}, "preempt": true,
     })
 }
@@ -41,8 +42,14 @@ fn with(mut body: Value, more: Value) -> Value {
     body
 }
 
+fn remote() -> Value {
+    json!({"command": ["x"], "cluster": "b", "rerun_after": "30m"})
+}
+
 fn jobs() -> Vec<Value> {
     vec![
+        with(remote(), json!({"job": "a"})),
+        json!({"job": "a", "command": ["x"], "pools": ["burst", "*"], "verify": 2}),
         with(
             common(),
             json!({"job": "a", "command": ["true"], "array": 3, "single_instance": true}),
@@ -78,6 +85,10 @@ fn sweeps() -> Vec<Value> {
         with(
             with(common(), rest),
             json!({"sweep": "s", "runners": {"a": {"command": ["x"]}, "b": {"script": {"path": "b.py", "content": "1"}}}}),
+        ),
+        with(
+            remote(),
+            json!({"sweep": "s", "space": {"g": [1]}, "pools": ["a"]}),
         ),
         json!({"sweep": "s", "script": {"path": "s.py", "content_base64": "eA=="}, "space": {"g": [1]}, "search": "grid", "repeat": 2}),
     ]
@@ -135,6 +146,32 @@ fn sandboxes_as_well() {
         .collect::<serde_json::Map<_, _>>()
         .into();
     check(&document, "SandboxSubmission", &shown);
+}
+
+fn pool(provider: &str) -> Value {
+    let settings = match provider {
+        "ec2" => json!({"region": "eu-central-1", "instance_type": "m7i.large", "image": "ami-1"}),
+        "command" => json!({"run": ["cloud"], "secrets": {"TOKEN": "cloud-token"}}),
+        _ => json!({"partition": "batch"}),
+    };
+    json!({"pool": "a", "provider": provider, provider: settings, "machine": {"cpu": 4, "memory": "8Gi"}, "max": 2})
+}
+
+fn parse_pool(body: &Value) -> Result<prism_spec::PoolSpec, SpecError> {
+    prism_spec::parse_pool_request(body.to_string().as_bytes())
+}
+
+#[test]
+fn the_pool_schema_matches_the_parser() {
+    let document = openapi("1.2.3");
+    for body in ["slurm", "ec2", "command"].map(pool) {
+        check(&document, "PoolSubmission", &body);
+        check(
+            &document,
+            "PoolSubmission",
+            &parse_pool(&body).unwrap().to_wire(),
+        );
+    }
 }
 
 fn parse_workload(body: &Value) -> Result<WorkloadSpec, SpecError> {
@@ -230,6 +267,13 @@ fn documented_fields(kind: char) -> Vec<(&'static str, &'static str)> {
 
 /// A workload is parsed as three kinds, which accept different fields. Only files have local inputs.
 fn parse_errors(noun: &str, body: &Value) -> Vec<SpecError> {
+    if noun == "pool" {
+        let provider = ["ec2", "command"]
+            .into_iter()
+            .find(|name| body.get(name).is_some());
+        let errors = parse_pool(&with(pool(provider.unwrap_or("slurm")), body.clone())).err();
+        return Vec::from_iter(errors);
+    }
     if noun == "agent" {
         let file = with(json!({"command": "x"}), body.clone()).to_string();
         return Vec::from_iter(prism_spec::parse_agent_draft("spec.json", file.as_bytes()).err());
@@ -282,6 +326,7 @@ fn the_documented_fields_are_those_that_the_parser_accepts() {
         ('s', "sandbox"),
         ('l', "workload"),
         ('a', "agent"),
+        ('p', "pool"),
     ] {
         let fields = documented_fields(kind);
         for &(path, value_type) in fields.iter().chain(&[("", "object")]) {

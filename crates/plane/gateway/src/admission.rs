@@ -120,6 +120,7 @@ impl AdmissionRequest<'_> {
                 || !self.attached.inputs.is_empty()
                 || !self.attached.placement.constraints.is_empty(),
         );
+        self.check_verified_volumes()?;
         let mut changes = Vec::new();
         if !self.attached.volumes.is_empty() {
             changes = self.find_volumes(app, mode).await.map_err(|mut error| {
@@ -130,9 +131,37 @@ impl AdmissionRequest<'_> {
             })?;
         }
         if fit {
-            app.control.read(|s| self.nodes(s, 1)).await?;
+            app.control.read(|s| self.check_fit(s)).await?;
         }
         Ok(changes)
+    }
+
+    /// Refuses work that no node could run, and a verified job that only one could.
+    fn check_fit(&self, state: &State) -> ApiResult<()> {
+        let nodes = self.nodes(state, 1 + usize::from(self.attached.verify))?;
+        let only = match nodes[..] {
+            [only] if self.attached.verify => state.node(only),
+            _ => None,
+        };
+        only.map_or(Ok(()), |node| {
+            let message = format!(
+                "`verify: 2` needs two nodes, and only {} can run this job; add a worker or use a pool; nothing was submitted",
+                node.record().name
+            );
+            Err(ApiError::invalid(message).with_cause(FailureCause::NoSuitableNode))
+        })
+    }
+
+    /// Refuses a verified job with a managed volume, before that volume is created.
+    fn check_verified_volumes(&self) -> ApiResult<()> {
+        let mut volumes = self.attached.volumes.iter();
+        match volumes.find(|volume| self.attached.verify && volume.size.is_some()) {
+            Some(volume) => Err(ApiError::invalid(format!(
+                "`verify: 2` needs two nodes, but the managed volume {} would exist on only one; remove `verify` or the volume",
+                volume.name
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The key of a managed volume, unless its name is taken by another type of volume.
@@ -266,7 +295,13 @@ impl AdmissionRequest<'_> {
             };
             misfit.or_else(|| self.mount_misfit(node)).or(size)
         };
-        let all = || state.nodes().map(|node| node.record());
+        // A pool's nodes are temporary, so `pools::reconsider` checks the pool instead.
+        let all = || {
+            state
+                .nodes()
+                .map(|node| node.record())
+                .filter(|node| node.pool.is_none())
+        };
         let fitting: Vec<NodeId> = all()
             .filter(|node| infeasible_reason(node).is_none())
             .take(most)

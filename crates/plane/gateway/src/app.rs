@@ -71,6 +71,7 @@ pub(crate) struct GatewayShared {
 pub(crate) struct App {
     pub(crate) control: Control,
     pub(crate) agents: Arc<AgentService>,
+    pub(crate) federation: Arc<prism_federation::Federation>,
     common: Arc<GatewayShared>,
     /// Ends open streams when the server stops, or leads no more.
     pub(crate) stop: CancellationToken,
@@ -94,6 +95,7 @@ impl App {
     ) -> Arc<Self> {
         Arc::new_cyclic(|app| Self {
             agents: Arc::new(AgentService::new(control.clone(), Weak::<Self>::clone(app))),
+            federation: prism_federation::Federation::new(control.clone()),
             control,
             common,
             stop,
@@ -253,10 +255,12 @@ pub(crate) fn http_router(entry: EntryPoint) -> Router {
                 pipeline::run(entry, Some(route), params.0, request)
             };
         // The name of an image has slashes, which a proxy may have unescaped.
-        http_router = http_router.route(
-            &route.path.replace("images/{", "images/{*"),
-            on(filter, handler),
-        );
+        // A forwarded path has them too.
+        let path = route
+            .path
+            .replace("images/{", "images/{*")
+            .replace("{path}", "{*path}");
+        http_router = http_router.route(&path, on(filter, handler));
     }
     let unknown = move |State(entry): State<EntryPoint>, request: Request<Body>| {
         pipeline::run(entry, None, Ok(Vec::new()), request)
@@ -519,6 +523,19 @@ pub(crate) async fn dispatch(
         Op::WebhookPut => boxed(|| crate::webhooks::put(app, &request)).await,
         Op::WebhookRemove => boxed(|| crate::webhooks::remove(app, &request)).await,
         Op::WebhookTest => boxed(|| crate::webhooks::test(app, &request)).await,
+        Op::PoolList => boxed(|| crate::pools::list(app, &request)).await,
+        Op::PoolGet => boxed(|| crate::pools::get(app, &request)).await,
+        Op::PoolApply => boxed(|| crate::pools::apply(app, &request)).await,
+        Op::PoolPause | Op::PoolResume => boxed(|| crate::pools::change(app, &request)).await,
+        Op::PoolRemove => boxed(|| crate::pools::remove(app, &request)).await,
+        Op::RemoteClusterList
+        | Op::RemoteClusterGet
+        | Op::RemoteClusterPut
+        | Op::RemoteClusterRemove
+        | Op::RemoteForwardGet
+        | Op::RemoteForwardPost
+        | Op::RemoteForwardPut
+        | Op::RemoteForwardDelete => boxed(|| crate::clusters::serve(app, request)).await,
         Op::ImageList => boxed(|| images::list(app, &request)).await,
     }
 }

@@ -179,6 +179,8 @@ pub struct GatewayConfig {
     pub checkout_dir: PathBuf,
     /// The Docker engine that builds the images of stacks from Git. `None` disables builds.
     pub docker_host: Option<String>,
+    /// Whether pool providers may run programs on this server.
+    pub allow_plain: bool,
     /// The memory of this server: no job is accepted while those there are take half of it.
     pub memory: Option<prism_types::Bytes>,
     /// How long open requests may go on after the end is asked for.
@@ -224,6 +226,7 @@ impl GatewayConfig {
             spool: std::env::temp_dir(),
             checkout_dir: std::env::temp_dir(),
             docker_host: None,
+            allow_plain: false,
             drain: Duration::from_secs(3),
             secret_reader: None,
             secret_refresh: Duration::from_secs(60),
@@ -233,7 +236,7 @@ impl GatewayConfig {
 
 impl GatewayConfig {
     /// The pin of the cluster's root, if this server knows it.
-    pub(crate) fn pin(&self) -> Option<Pin> {
+    pub fn pin(&self) -> Option<Pin> {
         let newest = self
             .authority
             .as_ref()

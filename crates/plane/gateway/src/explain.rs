@@ -101,6 +101,11 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
     let text = request.param("id")?;
     let visibility = request.visibility();
     let (subject, status, reason) = app.control.read(|s| resolve(s, text, &visibility)).await?;
+    if let Subject::Task(job, index) = subject
+        && let Some(view) = crate::clusters::explain_task(app, text, job, index).await?
+    {
+        return answer::json(&view);
+    }
     let blank = |kind: &str| ExplainView {
         subject: text.to_owned(),
         kind: kind.to_owned(),
@@ -108,6 +113,8 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
         summary: String::new(),
         advice: String::new(),
         candidates: Vec::new(),
+        pools: None,
+        cluster: None,
         details: json!({}),
     };
     let mut view = match subject {
@@ -189,7 +196,22 @@ async fn job(app: &App, id: JobId, mut view: ExplainView) -> ApiResult<ExplainVi
         view.summary = format!("{}; {more}", view.summary);
     }
     view.details = details;
+    app.control.read(|s| add_offload(s, id, &mut view)).await;
     Ok(view)
+}
+
+/// Adds the job's pools and cluster.
+fn add_offload(state: &State, id: JobId, view: &mut ExplainView) {
+    let Some(job) = state.job(id) else {
+        return;
+    };
+    view.pools = crate::pools::candidates(state, job, now());
+    view.cluster = crate::clusters::explain_job(state, job, now());
+    // This cluster's scheduler and nodes have no say in a job that was sent away.
+    if let Some(summary) = crate::clusters::summary_away(job) {
+        view.summary = summary;
+        view.candidates.clear();
+    }
 }
 
 /// What became of a task before, as far as it is known.

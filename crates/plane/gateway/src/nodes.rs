@@ -108,6 +108,7 @@ fn view(control: &Control, state: &State, node: &Node) -> NodeView {
         state: record.state,
         cordoned: record.cordoned,
         failing: node.is_failing().then(|| FAILING.to_owned()),
+        pool: record.pool.clone(),
         drain: drain_view(state, node),
         labels: record.offers.public_labels(&record.labels),
         capacity: record.capacity,

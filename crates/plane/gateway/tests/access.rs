@@ -383,6 +383,10 @@ async fn every_change_has_an_audit_event_of_who_what_and_from_where() {
         Op::WorkloadSnapshotCreate, Op::WorkloadSnapshotRestore, Op::WorkloadSnapshotDelete,
         // See the E2B template tests.
         Op::TemplatePut, Op::TemplateDelete,
+        // These need a second cluster.
+        Op::RemoteClusterPut, Op::RemoteClusterRemove, Op::RemoteForwardPost, Op::RemoteForwardPut, Op::RemoteForwardDelete,
+        // See pools.rs.
+        Op::PoolApply, Op::PoolPause, Op::PoolResume, Op::PoolRemove,
         // See workloads/stacks.rs.
         Op::StackApply, Op::StackPlan, Op::StackDelete, Op::StackRedeploy, Op::StackPush,
         // These need a schedule or a Vault; see schedules.rs and vault_secrets.rs.

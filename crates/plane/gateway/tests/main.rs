@@ -12,6 +12,7 @@ mod jobs;
 mod matrix;
 mod outcome;
 mod overview;
+mod pools;
 mod repeated;
 mod sandboxes;
 mod schedules;

@@ -116,6 +116,12 @@ pub enum Command {
     /// Inspect, cordon, drain and remove nodes
     #[command(subcommand)]
     Node(verb::node::NodeCommand),
+    /// Borrow machines from Slurm or a cloud while work is waiting
+    #[command(subcommand)]
+    Pool(verb::pool::PoolCommand),
+    /// Add, list and remove other Prism clusters that can run this cluster's jobs
+    #[command(subcommand)]
+    Cluster(verb::cluster::ClusterCommand),
     /// List and remove the servers that replicate the cluster's state
     #[command(subcommand)]
     Peer(verb::peer::PeerCommand),
@@ -189,6 +195,12 @@ impl Command {
                 let ls = matches!(c, verb::token::TokenCommand::Ls(_));
                 ("token", true, (None, !ls))
             }
+            Self::Pool(c) => ("pool", true, (None, c.changes())),
+            Self::Cluster(c) => (
+                "cluster",
+                true,
+                (None, !matches!(c, verb::cluster::ClusterCommand::Ls(_))),
+            ),
             Self::Peer(c) => ("peer", true, c.about()),
             Self::Namespace(c) => ("namespace", true, c.about()),
             Self::Open(_) => ("login link", false, (None, false)),

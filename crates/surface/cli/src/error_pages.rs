@@ -63,6 +63,7 @@ pages![
     "PRISM-T010",
     "PRISM-T011",
     "PRISM-T012",
+    "PRISM-T013",
 ];
 
 /// The page of a code (`PRISM-T003`, in any case) or of its name (`out_of_memory`).

@@ -20,6 +20,7 @@ mod listing;
 mod local;
 mod manual;
 mod missing_files;
+mod offload_args;
 mod output;
 mod project;
 mod script_file;
@@ -401,6 +402,8 @@ async fn carry_out(command: Command, server: &Server, out: &CliOutput) -> CliRes
         Command::Webhook(command) => verb::webhook::run(command, server, out).await,
         Command::Secret(args) => verb::secret::run(args, Some(server), out).await,
         Command::Node(command) => verb::node::run(command, server, out).await,
+        Command::Pool(command) => verb::pool::run(command, server, out).await,
+        Command::Cluster(command) => verb::cluster::run(command, server, out).await,
         Command::Peer(command) => verb::peer::run(command, server, out).await,
         Command::Top(args) => verb::top::run(&args, server, out).await,
         Command::Info(args) => verb::info::run(&args, server, out).await,

@@ -404,7 +404,9 @@ pub fn typed_all<T: DeserializeOwned>(items: &[Value]) -> Result<Vec<T>, Failure
 /// does not help with cluster settings.
 fn unsupported_advice(noun: &str) -> Option<&'static str> {
     match noun {
-        "join token" => Some("restart the server with --serf IP:4200 so that nodes can join"),
+        "join token" | "pool" => {
+            Some("restart the server with --serf IP:4200 so that nodes can join")
+        }
         "job" | "sweep" | "sandbox" | "image" | "volume" => Some("prismctl doctor"),
         _ => None,
     }

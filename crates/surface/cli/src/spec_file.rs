@@ -176,6 +176,7 @@ pub fn command_for(name: &str, bytes: &[u8]) -> Option<String> {
         Ok(_) => return Some(format!("prismctl run {file}")),
         Err(_) if prism_spec::parse_workload_file(name, bytes).is_ok() => "workload apply",
         Err(_) if prism_spec::parse_agent_draft(name, bytes).is_ok() => "agent run",
+        Err(_) if prism_spec::parse_pool_file(name, bytes).is_ok() => "pool apply",
         Err(_) => return None,
     };
     Some(format!(

@@ -35,6 +35,7 @@ pub fn keep(spec: &JobSpec, after: Vec<String>, why: &str) -> Result<(), LocalEr
         namespace: spec.namespace.to_string(),
         owner: None,
         emulating_nodes: None,
+        remote: None,
         owner_token: None,
         kind: match spec.work {
             Work::Array { .. } => JobKind::Array,

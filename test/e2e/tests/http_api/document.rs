@@ -43,9 +43,9 @@ fn a_generated_rust_client_works() {
 
 #[test]
 fn the_examples_of_requests_are_taken() {
-    // There is no such archive, no registry and no Vault.
+    // There is no such archive, no registry, no Vault, no other cluster and no `--serf`.
     without_network(
-        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull""#,
+        r#"$tools/bin/python $here/examples.py | tee /dev/stderr > refused; same "$(cut -d' ' -f1 refused | xargs)" "StackApply StackPlan ImageLoad SecretLink ImagePull RemoteClusterPut PoolApply""#,
     );
 }
 

@@ -138,6 +138,12 @@ pub(super) fn example(op: Op) -> Value {
 
 fn agent_example(op: Op) -> Value {
     match op {
+        Op::PoolApply => {
+            json!({"pool": "burst", "provider": "slurm", "machine": {"cpu": 4, "memory": "8Gi"}, "max": 10})
+        }
+        Op::RemoteClusterPut => {
+            json!({"url": "https://site-b.example:8008", "pin": "0".repeat(64), "token": "pt_example"})
+        }
         Op::AgentPut => json!({"agent": "nap", "command": ["sleep", "600"]}),
         Op::AgentUpgrade => json!({"agent": "nap", "command": ["sleep", "900"]}),
         Op::AgentResume => json!({"budget": {"cost": 20}}),

@@ -1,7 +1,8 @@
-//! Schemas of job, sweep, sandbox, workload and agent specs. Field descriptions come from `spec_fields.txt`.
+//! Schemas of job, sweep, sandbox, workload, agent and pool specs. Field descriptions come from `spec_fields.txt`.
 //! `tests/submissions.rs` checks both against the parser in `prism-spec`.
 
 mod agent;
+mod pool;
 mod service;
 mod vm;
 mod workload;
@@ -43,6 +44,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
         "schedule" => "ScheduleSubmission",
         "workload" => "WorkloadSubmission",
         "agent" => "AgentSubmission",
+        "pool" => "PoolSubmission",
         _ => "SandboxSubmission",
     };
     if !defs.contains_key(name) {
@@ -52,6 +54,7 @@ pub(crate) fn define(kind: &str, defs: &mut Definitions) -> &'static str {
             "schedule" => schedule(defs),
             "workload" => documented(workload::schema(defs), 'l', "", "A workload spec."),
             "agent" => documented(agent::schema(defs), 'a', "", "An agent spec."),
+            "pool" => documented(pool::schema(), 'p', "", "A pool spec."),
             _ => documented(sandbox(defs), 's', "", "A sandbox spec."),
         };
         defs.insert(name.to_owned(), schema);
@@ -225,6 +228,7 @@ fn start_settings() -> [(String, Value); 4] {
 fn batch(defs: &mut Definitions) -> Map<String, Value> {
     let mut fields = shared(defs);
     fields.extend(start_settings());
+    fields.extend(pool::job_fields());
     let wait = || {
         json!({
             "initial": string_or_number(),
@@ -290,6 +294,7 @@ fn job(defs: &mut Definitions) -> Value {
     );
     let lines = json!({"type": "array", "items": string_or_number(), "minItems": 1, "maxItems": LISTED_MAX});
     fields.insert("job".to_owned(), name());
+    fields.insert("verify".to_owned(), count(1, 2));
     fields.insert("single_instance".to_owned(), json!({"type": "boolean"}));
     fields.insert("array".to_owned(), count(1, JobSpec::TASKS_MAX));
     fields.insert(

@@ -2,12 +2,14 @@
 
 mod agents;
 mod audit;
+mod clusters;
 mod events;
 mod jobs;
 mod logs;
 mod namespaces;
 mod nodes;
 mod overview;
+mod pools;
 mod sandboxes;
 mod schedules;
 mod stacks;
@@ -23,12 +25,14 @@ pub(crate) fn routes() -> Router {
     Router::new()
         .merge(agents::routes())
         .merge(audit::routes())
+        .merge(clusters::routes())
         .merge(events::routes())
         .merge(jobs::routes())
         .merge(logs::routes())
         .merge(namespaces::routes())
         .merge(nodes::routes())
         .merge(overview::routes())
+        .merge(pools::routes())
         .merge(sandboxes::routes())
         .merge(schedules::routes())
         .merge(stacks::routes())

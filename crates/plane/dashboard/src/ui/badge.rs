@@ -30,6 +30,7 @@ impl Tone {
             | "PARKED"
             | "PARTIALLY_COMPLETED"
             | "PAUSED"
+            | "REMOVING"
             | "RESTARTING"
             | "RETRYING"
             | "ROLLED_BACK"

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
-use prism_api::{CandidateView, ExplainView, Op};
+use prism_api::{CandidateView, ExplainView, Op, PoolCandidateView};
 
 use super::Tone;
 use crate::{PageContext, PageResult};
@@ -19,6 +19,8 @@ pub(crate) struct Explain {
     advice: String,
     candidates: Vec<CandidateView>,
     candidate_count: usize,
+    pools: Vec<PoolCandidateView>,
+    cluster: Option<String>,
 }
 
 impl HtmlSafe for Explain {}
@@ -36,6 +38,8 @@ impl Explain {
                 .cloned()
                 .collect(),
             candidate_count: view.candidates.len(),
+            pools: view.pools.clone().unwrap_or_default(),
+            cluster: view.cluster.clone(),
         }
     }
 

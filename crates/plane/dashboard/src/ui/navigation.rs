@@ -14,6 +14,8 @@ const GROUPS: &[&[Section]] = &[
     &[
         ("Overview", "/", Op::OverviewGet),
         ("Nodes", "/ui/nodes", Op::NodeList),
+        ("Pools", "/ui/pools", Op::PoolList),
+        ("Clusters", "/ui/clusters", Op::RemoteClusterList),
         ("Events", "/ui/events", Op::EventList),
     ],
     &[

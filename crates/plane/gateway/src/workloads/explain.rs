@@ -85,6 +85,8 @@ pub(crate) async fn explanation(app: &App, id: WorkloadId) -> ApiResult<ExplainV
         summary += &format!("; for replica {slot}, {outage}");
     }
     Ok(ExplainView {
+        pools: None,
+        cluster: None,
         subject: view.name.clone(),
         kind: "workload".to_owned(),
         status: view.status.to_string(),
@@ -117,6 +119,8 @@ pub(crate) async fn instance_explanation(app: &App, id: InstanceId) -> ApiResult
         .ok_or_else(|| locate::removed(id))?;
     let found = app.control.explain(&id.to_string()).await?;
     Ok(ExplainView {
+        pools: None,
+        cluster: None,
         subject: id.to_string(),
         kind: "instance".to_owned(),
         status: instance.status.to_string(),

@@ -19,6 +19,8 @@ pub enum Column {
     Extra,
     /// As [`Column::Extra`], aligned to the right.
     ExtraRight,
+    /// Kept whole, but dropped if no row has a value.
+    IfUsed,
 }
 
 /// Gap between columns.
@@ -167,7 +169,11 @@ impl Table {
                 let pad = w - text::width(&cell);
                 let (before, after) = match column {
                     Column::Right | Column::ExtraRight => (pad, 0),
-                    Column::Whole | Column::Cut | Column::Words | Column::Extra => (0, pad),
+                    Column::Whole
+                    | Column::Cut
+                    | Column::Words
+                    | Column::Extra
+                    | Column::IfUsed => (0, pad),
                 };
                 line.extend(std::iter::repeat_n(' ', gap + before));
                 match paint(&cell).filter(|_| n > 0 || !self.headers) {
@@ -206,6 +212,12 @@ impl Table {
                 *w = (*w).max(text::width(cell));
             }
         }
+        for (i, column) in self.columns.iter().enumerate() {
+            let mut rows = self.rows.iter().skip(usize::from(self.headers));
+            if *column == Column::IfUsed && rows.all(|row| row[i] == "-") {
+                widths[i] = 0;
+            }
+        }
         let Some(limit) = limit else {
             return widths;
         };
@@ -214,7 +226,7 @@ impl Table {
         let mut extras = Vec::new();
         for (i, column) in self.columns.iter().enumerate() {
             let keep = match column {
-                Column::Whole | Column::Right => continue,
+                Column::Whole | Column::Right | Column::IfUsed => continue,
                 Column::Cut => KEEP,
                 Column::Words => KEEP_WORDS,
                 Column::Extra | Column::ExtraRight => {

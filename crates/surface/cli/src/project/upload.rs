@@ -62,6 +62,7 @@ pub async fn body(server: &Server, submission: &Submission) -> Result<Value, Fai
 pub async fn inputs(server: &Server, submission: &mut Submission) -> Result<(), Failure> {
     let in_place = submission.spec.isolation == IsolationSpec::None
         || !submission.local.environments.is_empty()
+            && !crate::offload_args::may_leave(&submission.spec)
             && shows_own_folders(server).await == Some(true);
     for folder in std::mem::take(&mut submission.local.environments) {
         if in_place {

@@ -73,7 +73,7 @@ pub struct ShownArgs {
 }
 
 /// Checks a pin, and passes on what was written.
-fn pin(text: &str) -> Result<String, String> {
+pub(super) fn pin(text: &str) -> Result<String, String> {
     prism_client::pin(text).map(|_| text.trim().to_owned())
 }
 

@@ -62,7 +62,8 @@ impl ExplainArgs {
 /// The page about why nothing takes it now, if nothing does.
 fn waiting(e: &ExplainView) -> Option<&'static str> {
     let nowhere = !e.candidates.is_empty() && e.candidates.iter().all(|c| !c.fits);
-    nowhere.then(|| {
+    let may_leave = e.cluster.is_some() || e.pools.iter().flatten().any(|pool| pool.fits);
+    (nowhere && !may_leave).then(|| {
         let pressed = |c: &prism_api::CandidateView| c.cause == Some(FailureCause::NodePressure);
         if e.candidates.iter().all(pressed) {
             Reason::Pressure.as_code()
@@ -70,6 +71,20 @@ fn waiting(e: &ExplainView) -> Option<&'static str> {
             Reason::NoPlacement.as_code()
         }
     })
+}
+
+/// The summary of a waiting job as one line, with the state of its pools and cluster.
+pub fn one_line(e: ExplainView) -> String {
+    let pools = e.pools.into_iter().flatten().filter(|pool| pool.fits);
+    let pools = pools.map(|pool| format!("; pool {}: {}", pool.pool, pool.reason));
+    let cluster = e.cluster.map(|text| format!(". {text}"));
+    text::escape(
+        &[e.summary]
+            .into_iter()
+            .chain(pools)
+            .chain(cluster)
+            .collect::<String>(),
+    )
 }
 
 /// What it is, whose, how and why.
@@ -81,6 +96,16 @@ fn head(e: &ExplainView) -> Table {
     }
     t.row(["status", &e.status]);
     t.row(["why", &text::without_tabs(&e.summary)]);
+    if let Some(cluster) = e
+        .cluster
+        .as_ref()
+        .filter(|text| !e.summary.starts_with(*text))
+    {
+        t.row(["cluster", cluster]);
+    }
+    for pool in e.pools.iter().flatten() {
+        t.row([&format!("pool {}", pool.pool), &pool.reason]);
+    }
     let earlier = typed::<Vec<prism_api::AttemptView>>(&e.details["earlier_attempts"]);
     for attempt in earlier.unwrap_or_default() {
         let label = format!("attempt {}", attempt.attempt);

@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod backup;
 pub mod ca;
+pub mod cluster;
 pub mod completion;
 pub mod context;
 pub mod doctor;
@@ -20,6 +21,7 @@ pub mod node;
 pub mod open;
 pub mod peer;
 pub mod peer_key;
+pub mod pool;
 pub mod recover;
 mod repin;
 pub mod run;

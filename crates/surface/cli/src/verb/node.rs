@@ -321,6 +321,7 @@ fn listing(nodes: &[NodeView]) -> Table {
         ("id", Column::Extra),
         ("system", Column::Extra),
         ("drivers", Column::Extra),
+        ("pool", Column::IfUsed),
     ]);
     let now = now();
     for n in nodes {
@@ -342,6 +343,7 @@ fn listing(nodes: &[NodeView]) -> Table {
             n.id.to_string(),
             n.facts.as_ref().map_or(String::new(), |f| f.os.clone()),
             drivers.join(", "),
+            n.pool.as_ref().map(ToString::to_string).unwrap_or_default(),
         ]);
     }
     t
@@ -426,6 +428,9 @@ fn fields(n: &NodeView, now: TimeMs) -> Table {
     t.row(["name", &n.name]);
     t.row(["id", &n.id.to_string()]);
     t.row(["state", &state(n)]);
+    if let Some(pool) = &n.pool {
+        t.row(["pool", pool.as_str()]);
+    }
     if let Some(drain) = n.drain.as_ref().filter(|d| d.phase != "done") {
         t.row(["drain", &left_on(&n.name, drain, now)]);
     }

@@ -66,7 +66,7 @@ fn typed_unseen() -> io::Result<Vec<u8>> {
     read.map(|_| line.trim_end_matches('\n').into())
 }
 
-fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
+pub(super) fn value(file: Option<PathBuf>) -> io::Result<Vec<u8>> {
     let most = limits::SECRET_MAX as u64;
     let value = match file {
         Some(file) => crate::spec_file::at_most(std::fs::File::open(file)?, most),

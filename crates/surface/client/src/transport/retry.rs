@@ -54,7 +54,8 @@ impl Client {
                 None => error,
             };
             // The server is there, and a node is not: only who follows waits longer than that takes to dial again.
-            let is_of_node = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost);
+            let is_of_node = matches!(&error, ClientError::Api { body, .. } if body.reason == prism_types::Reason::Lost
+                && body.cause != Some(FailureCause::ClusterUnreachable));
             if is_of_node && call.method == Method::GET && !call.target.follows() {
                 deadline = deadline.min(began + NODE_AWAY);
                 outage = None;

@@ -27,6 +27,14 @@ struct JobPage {
 }
 
 #[derive(Template)]
+#[template(path = "jobs/summary.html")]
+struct JobSummary {
+    explain: Explain,
+    facts: Facts,
+    unavailable: String,
+}
+
+#[derive(Template)]
 #[template(path = "jobs/missing.html")]
 struct MissingJob {
     message: String,
@@ -38,19 +46,43 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         Ok(job) => job,
         Err(error) => return missing(&cx, error),
     };
+    // Only the status of a job on another cluster is stored here.
+    let unavailable = match &job.remote {
+        Some(remote) if remote.unknown_since.is_some() => {
+            format!(
+                "Tasks and logs are on cluster {}, which does not answer.",
+                remote.cluster
+            )
+        }
+        remote => match with_tasks(&cx, &job).await {
+            Err(error) if remote.is_some() && error.status != StatusCode::BAD_REQUEST => {
+                error.message
+            }
+            page => return page,
+        },
+    };
+    let page = JobSummary {
+        explain: Explain::fetch(&cx, &job.id.to_string()).await?,
+        facts: facts(&cx, &job),
+        unavailable,
+    };
+    layout(&cx, &job).render(&cx, &page)
+}
+
+async fn with_tasks(cx: &PageContext, job: &JobView) -> PageResult {
     let id = job.id.to_string();
-    let explain = Explain::fetch(&cx, &id).await?;
+    let explain = Explain::fetch(cx, &id).await?;
     let call = cx
         .api(Op::JobTasks, &[&id])
         .forward(&["state", "node", "from"])
         .paged();
     let tasks = task_table::fetch(call).await?;
     let (progress, log) = match (job.counts.total, tasks.items.first()) {
-        (1, Some(only)) => (String::new(), task::log(&cx, &id, &only.view, None)?),
+        (1, Some(only)) => (String::new(), task::log(cx, &id, &only.view, None)?),
         _ => {
             let progress: JobProgress = cx.api(Op::JobProgress, &[&id]).fetch().await?;
             (
-                ProgressSection::new(&cx, &job, &progress).render()?,
+                ProgressSection::new(cx, job, &progress).render()?,
                 String::new(),
             )
         }
@@ -60,21 +92,21 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .filter_map(|(name, words)| Some(format!("{words} {}", cx.query(name)?)));
     let page = JobPage {
         explain,
-        facts: facts(&cx, &job),
+        facts: facts(cx, job),
         progress,
         log,
         is_active: !job.status.is_final(),
-        tasks: task_table::table(&cx, &job, tasks),
+        tasks: task_table::table(cx, job, tasks),
         narrowed: format::join(narrowed),
-        all_url: job_url(&cx, &job, ""),
-        results_url: job_url(&cx, &job, "/results"),
+        all_url: job_url(cx, job, ""),
+        results_url: job_url(cx, job, "/results"),
         spec: job
             .spec
             .as_ref()
             .map(|spec| shorten(&format!("{spec:#}"), SPEC_SHOWN))
             .unwrap_or_default(),
     };
-    layout(&cx, &job).render(&cx, &page)
+    layout(cx, job).render(cx, &page)
 }
 
 /// Shows the API's account of a removed job, with a link to its events. Other errors pass through.
@@ -133,7 +165,7 @@ fn layout(cx: &PageContext, job: &JobView) -> Layout {
 }
 
 fn facts(cx: &PageContext, job: &JobView) -> Facts {
-    Facts::new()
+    super::remote::facts(cx, job.remote.as_ref())
         .cell("Completed tasks", progress_cell(&job.counts))
         .cell("Submitted", Cell::time(cx, job.created))
         .text(

@@ -130,7 +130,7 @@ fn row(cx: &PageContext, job: &JobView) -> Vec<Cell> {
         } else {
             name
         },
-        Cell::badge(state_badge(job)),
+        super::remote::annotate(cx, Cell::badge(state_badge(job)), job.remote.as_ref()),
         progress_cell(&job.counts),
         failures_cell(job.counts.failed, failures),
         Cell::text(&job.namespace),

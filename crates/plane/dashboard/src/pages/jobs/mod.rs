@@ -4,6 +4,7 @@ mod files;
 mod job;
 mod list;
 mod progress;
+pub(super) mod remote;
 mod task;
 mod task_table;
 

@@ -21,7 +21,7 @@ pub(super) fn count(count: Option<u32>) -> Cell {
 }
 
 /// A meter for CPUs or GPUs, given in thousandths.
-pub(super) fn unit_meter(used: u32, total: u32) -> Cell {
+pub(crate) fn unit_meter(used: u32, total: u32) -> Cell {
     let (used, total) = (u64::from(used), u64::from(total));
     Cell::meter(
         used,
@@ -30,7 +30,7 @@ pub(super) fn unit_meter(used: u32, total: u32) -> Cell {
     )
 }
 
-pub(super) fn byte_meter(used: u64, total: u64) -> Cell {
+pub(crate) fn byte_meter(used: u64, total: u64) -> Cell {
     Cell::meter(
         used,
         total,
@@ -95,6 +95,12 @@ pub(super) fn host(cx: &PageContext, node: &NodeView) -> Facts {
                 .unwrap_or_default(),
         )
         .text("Labels", format::join(labels));
+    if let Some(pool) = &node.pool {
+        facts = facts.cell(
+            "Pool",
+            Cell::link(pool, cx.url(&format!("/ui/pools/{pool}"))),
+        );
+    }
     if let Some(drain) = &node.drain {
         facts = facts.cell("Drain deadline", Cell::time(cx, drain.deadline));
     }

@@ -62,8 +62,10 @@ fn row(cx: &PageContext, node: &NodeView) -> Vec<Cell> {
         Some(restriction) => Cell::state(node.state).note(restriction),
         None => Cell::state(node.state),
     };
+    let pool = node.pool.as_ref().map(|pool| format!("pool {pool}"));
     vec![
-        Cell::link(&node.name, cx.url(&format!("/ui/nodes/{}", node.id))),
+        Cell::link(&node.name, cx.url(&format!("/ui/nodes/{}", node.id)))
+            .note(pool.unwrap_or_default()),
         state,
         facts::unit_meter(node.allocated.cpu.0, node.capacity.cpu.0),
         facts::byte_meter(node.allocated.memory.0, node.capacity.memory.0),

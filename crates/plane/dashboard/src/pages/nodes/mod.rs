@@ -1,6 +1,6 @@
 //! Node pages, and the actions that cordon, drain and reopen a node.
 
-mod facts;
+pub(super) mod facts;
 mod list;
 mod show;
 

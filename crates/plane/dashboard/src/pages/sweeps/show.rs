@@ -28,6 +28,14 @@ pub(super) async fn page(cx: PageContext) -> PageResult {
     let call = cx.api(Op::SweepGet, &[cx.param("id")]);
     let sweep: SweepView = call.query("summary", true).fetch().await?;
     let id = sweep.id.to_string();
+    // The beams are on the silent cluster. The job page shows what is known here.
+    if sweep
+        .remote
+        .as_ref()
+        .is_some_and(|remote| remote.unknown_since.is_some())
+    {
+        return cx.redirect(&cx.url(&format!("/ui/jobs/{id}")));
+    }
     let call = cx.api(Op::SweepAnalysis, &[&id]);
     let analysis: SweepAnalysis = call.forward(&["best_percent", "beam"]).fetch().await?;
     let call = cx.api(Op::SweepBeams, &[&id]).paged();
@@ -100,7 +108,7 @@ fn facts(cx: &PageContext, sweep: &SweepView) -> Facts {
         .objective
         .as_ref()
         .map(|goal| format!("{} {}", goal.direction, goal.metric));
-    Facts::new()
+    crate::pages::jobs::remote::facts(cx, sweep.remote.as_ref())
         .cell("Completed", progress(&sweep.counts))
         .text("Objective", objective.unwrap_or_default())
         .text("Namespace", &sweep.namespace)

@@ -7,6 +7,7 @@ mod image_digest;
 pub mod local_runs;
 mod logs;
 mod missing_results;
+pub mod remote;
 mod remove;
 mod result_lines;
 mod results;
@@ -33,7 +34,7 @@ pub use prism_local::labels::{IMAGE_LABEL, RUN_LABEL, UNNAMED, WORK_LABEL, WRITE
 pub use remove::{RemoveArgs, remove, remove_here};
 pub use results::{compact, csv, parsed, table as task_table};
 pub use submission_args::{WhatArgs, command_field, files_field};
-pub use submit::{if_it_fits, never, send, submitted, warn};
+pub use submit::{if_it_fits, never, note_unusable_pools, send, submitted, warn};
 pub use wait::end_unknown;
 pub use wait::{JobFollower, LOOK_MIN, best, ended, exact, interruptible, scalar};
 
@@ -271,7 +272,7 @@ async fn note_waiting(job: &JobView, server: &Server, out: &CliOutput) {
         && let Ok(answer) = server.explain(&job.id.to_string()).await
         && let Ok(explained) = typed::<prism_api::ExplainView>(&answer)
     {
-        out.note(&explained.summary);
+        out.note(&super::explain::one_line(explained));
     }
 }
 
@@ -325,6 +326,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("failed", Column::ExtraRight),
         ("age", Column::ExtraRight),
         ("owner", Column::Extra),
+        ("cluster", Column::IfUsed),
     ]);
     let now = now();
     for job in typed_all::<JobView>(items)? {
@@ -341,6 +343,7 @@ fn listing(items: &[Value]) -> Result<Table, Failure> {
             job.counts.failed.to_string(),
             human::age(job.created, now),
             job.owner.unwrap_or_default(),
+            remote::cell(job.remote.as_ref()),
         ]);
     }
     Ok(t)
@@ -366,6 +369,7 @@ fn fields(job: &JobView, now: TimeMs) -> Table {
     if let Some(message) = &job.message {
         t.row(["why", message]);
     }
+    remote::add_rows(&mut t, job.remote.as_ref());
     add_count_rows(&mut t, &job.counts);
     let single = job.spec.as_ref().map(|spec| &spec["single_instance"]);
     if single == Some(&Value::Bool(true)) {

@@ -92,6 +92,8 @@ pub struct WhatArgs {
     /// Program and arguments, or a quoted shell command; `{index}` and $PRISM_TASK_INDEX give the task number
     #[arg(last = true)]
     command: Vec<String>,
+    #[command(flatten)]
+    offload: crate::offload_args::OffloadArgs,
 }
 
 impl WhatArgs {
@@ -345,7 +347,7 @@ impl WhatArgs {
             spec.timeout = Some(limit).filter(|t| t.0 > 0);
         }
         set_env(spec, &self.env);
-        Ok(())
+        self.offload.apply(spec)
     }
 
     /// Says how something was taken that others take in another way.

@@ -168,15 +168,41 @@ fn fits_nowhere(e: &Failure) -> bool {
 
 /// Warns if no current node can ever run the work.
 pub async fn warn(id: &str, server: &Server, out: &CliOutput) {
-    if let Some(why) = never(id, server).await {
+    let Some(explained) = explanation(id, server).await else {
+        return;
+    };
+    unusable_pools(&explained).for_each(|note| out.note(&note));
+    if let Some(why) = why_never(&explained, server).await {
         out.note(&why);
     }
 }
 
+/// Warns about each pool that the job opted in to but cannot use.
+pub async fn note_unusable_pools(id: &str, server: &Server, out: &CliOutput) {
+    if let Some(explained) = explanation(id, server).await {
+        unusable_pools(&explained).for_each(|note| out.note(&note));
+    }
+}
+
+fn unusable_pools(explained: &ExplainView) -> impl Iterator<Item = String> {
+    let unusable = explained.pools.iter().flatten().filter(|pool| !pool.fits);
+    unusable.map(|pool| format!("pool {}: {}", pool.pool, pool.reason))
+}
+
+async fn explanation(id: &str, server: &Server) -> Option<ExplainView> {
+    let answer = server.ask(RawRequest::new(Op::Explain).at(id)).await.ok()?;
+    Some(with_candidate_causes(typed(&answer).ok()?))
+}
+
 /// That sentence for a job or sandbox, if it is so.
 pub async fn never(id: &str, server: &Server) -> Option<String> {
-    let answer = server.ask(RawRequest::new(Op::Explain).at(id)).await.ok()?;
-    let explained = with_candidate_causes(typed::<ExplainView>(&answer).ok()?);
+    why_never(&explanation(id, server).await?, server).await
+}
+
+async fn why_never(explained: &ExplainView, server: &Server) -> Option<String> {
+    if explained.cluster.is_some() || explained.pools.iter().flatten().any(|pool| pool.fits) {
+        return None;
+    }
     let never = |node: &CandidateView| {
         let why = node.reason.as_deref().filter(|_| !node.fits)?;
         node.cause?

@@ -165,6 +165,8 @@ struct JobPoll {
     objective: Option<ObjectiveView>,
     #[serde(default)]
     message: Option<String>,
+    #[serde(default)]
+    remote: Option<prism_api::RemoteJobView>,
 }
 
 impl JobFollower {
@@ -256,6 +258,9 @@ impl JobFollower {
 
     /// Why nothing runs, if nothing does.
     async fn note(&mut self, server: &Server, id: &str, look: &JobPoll) -> Option<String> {
+        if let Some(warning) = look.remote.as_ref().and_then(super::remote::silence) {
+            return Some(crate::output::text::escape(&warning));
+        }
         if look.paused {
             return Some(format!("paused; resume with: prismctl job resume {id}"));
         }
@@ -276,7 +281,7 @@ impl JobFollower {
                 let answer = server.explain(id).await.ok();
                 let text = answer
                     .and_then(|a| typed::<ExplainView>(&a).ok())
-                    .map(|e| e.summary);
+                    .map(crate::verb::explain::one_line);
                 self.why = Some((Instant::now(), text.clone()));
                 text
             }

@@ -150,6 +150,7 @@ async fn without_server(
     args: &RunArgs,
     out: &CliOutput,
 ) -> CliResult {
+    crate::offload_args::make_local(&mut submission.spec, out)?;
     let is_settled = submission.spec.after.is_empty();
     let upstream = dependencies::settle_run(&mut submission, args.new)?;
     let digest = if is_settled {
@@ -276,6 +277,9 @@ async fn on_server(
 /// Says so if no node could ever run it. What is over in a moment is not asked about.
 async fn note_never(drive: &RunDriver<'_>, id: &str, home: &RunDir) -> std::convert::Infallible {
     tokio::time::sleep(Duration::from_millis(50)).await;
+    if !drive.submission.spec.attached.offload.pools.is_empty() {
+        job::note_unusable_pools(id, drive.server, drive.out).await;
+    }
     if let Some(why) = job::never(id, drive.server).await {
         let asked = drive.submission.spec.reserves();
         let way = match asked.fits(&prism_daemon::capacity(&home.root)) {

@@ -131,6 +131,7 @@ impl SweepCommand {
 
 /// Submit a sweep file, wait for it, and print its result.
 #[derive(Args, Debug)]
+#[command(mut_arg("verify", |arg| arg.hide(true)))]
 pub struct SweepRunArgs {
     /// Sweep file in YAML, JSON or TOML; `-` is standard input
     file: PathBuf,
@@ -140,6 +141,8 @@ pub struct SweepRunArgs {
     /// Wait for a suitable node instead of failing if no current node can run the work
     #[arg(long)]
     queue: bool,
+    #[command(flatten)]
+    offload: crate::offload_args::OffloadArgs,
 }
 
 /// Does it.
@@ -178,7 +181,7 @@ pub async fn run(command: SweepCommand, server: &Server, out: &CliOutput) -> Cli
                 .at(sweep)
                 .maybe("points", points);
             let answer = match file {
-                Some(file) => extend_by(ask, &read(&file, server)?, server).await?,
+                Some(file) => extend_by(ask, &read(&file, server, out)?, server).await?,
                 None => server.ask(ask).await?,
             };
             out.note(&extended(&typed(&answer)?));
@@ -234,7 +237,7 @@ async fn extend_by(
     })
 }
 
-fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
+fn read(file: &Path, server: &Server, out: &CliOutput) -> Result<Submission, Failure> {
     let mut submission = spec_file::submission(file)?;
     if submission.spec.sweep().is_none() {
         return Err(
@@ -244,13 +247,15 @@ fn read(file: &Path, server: &Server) -> Result<Submission, Failure> {
     }
     spec_file::place(&mut submission, server.target().namespace.as_ref());
     if server.is_embedded {
+        crate::offload_args::make_local(&mut submission.spec, out)?;
         super::run::settle_after(&mut submission.spec)?;
     }
     Ok(submission)
 }
 
 async fn submit(args: &SweepRunArgs, server: &Server, out: &CliOutput) -> CliResult {
-    let submission = read(&args.file, server)?;
+    let mut submission = read(&args.file, server, out)?;
+    args.offload.apply(&mut submission.spec)?;
     crate::lints::doubts(&submission)
         .iter()
         .for_each(|doubt| out.note(doubt));

@@ -191,6 +191,7 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
         ("best", Column::Words),
         ("age", Column::ExtraRight),
         ("owner", Column::Extra),
+        ("cluster", Column::IfUsed),
     ]);
     let now = now();
     for s in typed_all::<SweepSummary>(items)? {
@@ -210,6 +211,7 @@ pub fn listing(items: &[Value]) -> Result<Table, Failure> {
             }),
             human::age(s.created, now),
             s.owner.unwrap_or_default(),
+            job::remote::cell(s.remote.as_ref()),
         ]);
     }
     Ok(t)
@@ -226,6 +228,7 @@ fn fields(sweep: &SweepView) -> Table {
     if let Some(message) = &sweep.message {
         t.row(["why", message]);
     }
+    job::remote::add_rows(&mut t, sweep.remote.as_ref());
     t.row(["beams", &counted(sweep)]);
     if sweep.truncated {
         t.row([

@@ -1,0 +1,275 @@
+//! Tests the pool routes and the admission of jobs that use pools. No provider runs, so machines
+//! stay planned unless a test reports on them.
+
+use prism_api::Role;
+use prism_gateway::{GatewayConfig, JoinEndpoint};
+use prism_state::{Command, CreateOutcome, PoolCommand};
+use prism_types::{Name, Noun, Scope, TokenId};
+use serde_json::{Value, json};
+
+use crate::harness::{self, Answer, Request, Server};
+
+const PATH: &str = "/api/v1/pools/burst";
+/// More than the fake node has.
+const LARGE_CPU: u32 = 500;
+
+struct Fixture {
+    server: Server,
+    admin: String,
+}
+
+fn config() -> GatewayConfig {
+    let joining = JoinEndpoint {
+        pin: prism_pki::Pin::of(b"key"),
+        address: "127.0.0.1:4200".to_owned(),
+    };
+    GatewayConfig {
+        joining: Some(joining),
+        allow_plain: true,
+        ..harness::config()
+    }
+}
+
+fn spec() -> Value {
+    json!({
+        "pool": "burst", "provider": "command", "command": {"run": ["cloud"]},
+        "machine": {"cpu": LARGE_CPU, "memory": "8Gi"}, "max": 1,
+    })
+}
+
+impl Fixture {
+    async fn new(config: GatewayConfig) -> Self {
+        let server = harness::bare(config).await;
+        server.connect().await;
+        server.node.data.enable();
+        let admin = server.token(Role::Admin).await;
+        Self { server, admin }
+    }
+
+    async fn with_pool() -> Self {
+        let fixture = Self::new(config()).await;
+        fixture.apply(spec()).await.ok();
+        fixture
+    }
+
+    async fn ask(&self, method: &str, path: &str) -> Answer {
+        self.server
+            .ask(Request::new(method, path).token(&self.admin))
+            .await
+    }
+
+    async fn apply(&self, spec: Value) -> Answer {
+        self.server
+            .ask(Request::put(PATH, spec.to_string()).token(&self.admin))
+            .await
+    }
+
+    async fn submit(&self, cpu: u32, pools: &[&str]) -> Answer {
+        let job =
+            json!({"job": "big", "command": ["x"], "resources": {"cpu": cpu}, "pools": pools});
+        self.server
+            .ask(Request::post("/api/v1/jobs?fit=true", job.to_string()).token(&self.admin))
+            .await
+    }
+
+    /// Submits a job for the pool, and plays a provider that accepts the machine as `i-1`.
+    async fn start_machine(&self) {
+        self.submit(LARGE_CPU, &["burst"]).await.ok();
+        let (control, pool) = (&self.server.control, &"burst".parse::<Name>().unwrap());
+        self.server
+            .until(|c| async move { c.read(|s| s.machine_count(pool) == 1).await })
+            .await;
+        let machine = control
+            .read(|s| s.machines(pool).next().unwrap().name.clone())
+            .await;
+        let launch = PoolCommand::Launch {
+            pool: pool.clone(),
+            machine: machine.clone(),
+            token: TokenId::new(1, 1),
+            hash: [1; 32],
+        };
+        let created = PoolCommand::Created {
+            pool: pool.clone(),
+            machine,
+            outcome: CreateOutcome::Accepted("i-1".to_owned()),
+        };
+        for command in [launch, created] {
+            control.propose(Command::Pool(command), None).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_returned_spec_can_be_applied_again() {
+    let f = Fixture::with_pool().await;
+    let first = f.ask("GET", PATH).await.ok().json();
+    assert_eq!(f.apply(first["spec"].clone()).await.ok().json(), first);
+}
+
+#[tokio::test]
+async fn a_viewer_sees_the_pool_without_its_spec() {
+    let f = Fixture::with_pool().await;
+    let viewer = f.server.token(Role::Viewer).await;
+    let list = f
+        .server
+        .ask(Request::get("/api/v1/pools").token(&viewer))
+        .await
+        .ok()
+        .json();
+    assert_eq!(list["items"][0]["state"], "active");
+    assert_eq!(list["items"][0]["spec"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_server_that_nodes_cannot_join_refuses_pools() {
+    let f = Fixture::new(GatewayConfig {
+        joining: None,
+        ..config()
+    })
+    .await;
+    f.apply(spec()).await.error(501);
+}
+
+#[tokio::test]
+async fn a_provider_that_runs_programs_needs_allow_plain() {
+    let f = Fixture::new(GatewayConfig {
+        allow_plain: false,
+        ..config()
+    })
+    .await;
+    assert_eq!(
+        f.apply(spec()).await.error(400)["details"]["field"],
+        "provider"
+    );
+}
+
+#[tokio::test]
+async fn a_token_that_cannot_create_join_tokens_cannot_apply_a_pool() {
+    let f = Fixture::new(config()).await;
+    let scope = Scope {
+        nouns: Some([Noun::Nodes].into()),
+        ..Scope::default()
+    };
+    let (_, token) = f.server.scoped(Role::Admin, scope).await;
+    f.server
+        .ask(Request::put(PATH, spec().to_string()).token(&token))
+        .await
+        .error(403);
+}
+
+#[tokio::test]
+async fn a_pools_secret_must_exist_as_long_as_the_pool() {
+    let f = Fixture::new(config()).await;
+    let mut spec = spec();
+    spec["command"]["secrets"] = json!({"TOKEN": "cloud"});
+    assert_eq!(
+        f.apply(spec.clone()).await.error(400)["details"]["field"],
+        "command"
+    );
+    f.server
+        .ask(Request::put("/api/v1/secrets/cloud", "value").token(&f.admin))
+        .await
+        .ok();
+    f.apply(spec).await.ok();
+    f.ask("DELETE", "/api/v1/secrets/cloud").await.error(409);
+}
+
+#[tokio::test]
+async fn pause_and_resume_change_the_state() {
+    let f = Fixture::with_pool().await;
+    for (action, state) in [("pause", "paused"), ("resume", "active")] {
+        let pool = f.ask("POST", &format!("{PATH}/{action}")).await.ok().json();
+        assert_eq!(pool["state"], state);
+    }
+}
+
+#[tokio::test]
+async fn every_change_is_audited() {
+    let f = Fixture::with_pool().await;
+    for (method, suffix) in [("POST", "/pause"), ("POST", "/resume"), ("DELETE", "")] {
+        f.ask(method, &format!("{PATH}{suffix}")).await.ok();
+    }
+    for verb in ["apply", "pause", "resume", "remove"] {
+        let events = f
+            .ask("GET", &format!("/api/v1/events?kind=audit.pool_{verb}"))
+            .await;
+        assert_eq!(
+            events.ok().json()["items"].as_array().unwrap().len(),
+            1,
+            "{verb}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_removal_succeeds_with_its_key() {
+    let f = Fixture::with_pool().await;
+    for _ in 0..2 {
+        let request = Request::new("DELETE", PATH)
+            .token(&f.admin)
+            .header("idempotency-key", "k");
+        f.server.ask(request).await.ok();
+    }
+    f.ask("DELETE", PATH).await.error(404);
+}
+
+#[tokio::test]
+async fn a_deleted_pool_stays_while_it_has_machines() {
+    let f = Fixture::with_pool().await;
+    f.start_machine().await;
+    let removal = f.ask("DELETE", PATH).await.ok().json();
+    assert_eq!(removal["remaining"][0]["provider_id"], "i-1");
+    assert_eq!(f.ask("GET", PATH).await.ok().json()["state"], "deleting");
+}
+
+#[tokio::test]
+async fn a_forced_removal_names_the_forgotten_machines() {
+    let f = Fixture::with_pool().await;
+    f.start_machine().await;
+    let removal = f
+        .ask("DELETE", &format!("{PATH}?force=true"))
+        .await
+        .ok()
+        .json();
+    assert_eq!(removal["forgotten"][0]["provider_id"], "i-1");
+    f.ask("GET", PATH).await.error(404);
+}
+
+#[tokio::test]
+async fn a_job_that_only_a_pool_can_run_must_opt_in() {
+    let f = Fixture::with_pool().await;
+    f.submit(LARGE_CPU, &[]).await.error(400);
+    f.submit(LARGE_CPU, &["*"]).await.ok();
+}
+
+#[tokio::test]
+async fn a_job_that_is_too_large_for_its_pool_is_refused() {
+    let f = Fixture::with_pool().await;
+    let error = f.submit(LARGE_CPU + 1, &["burst"]).await.error(400);
+    assert_eq!(error["cause"], "node_too_small");
+    assert!(error["message"].as_str().unwrap().contains("pool burst"));
+}
+
+#[tokio::test]
+async fn an_unknown_pool_is_refused() {
+    let f = Fixture::with_pool().await;
+    assert_eq!(
+        f.submit(1, &["brust"]).await.error(400)["details"]["nearest"],
+        "burst"
+    );
+}
+
+#[tokio::test]
+async fn explain_reports_why_a_jobs_pool_does_not_grow() {
+    let f = Fixture::with_pool().await;
+    f.ask("POST", &format!("{PATH}/pause")).await.ok();
+    f.submit(LARGE_CPU, &["burst"]).await.ok();
+    let explained = f.ask("GET", "/api/v1/explain/big").await.ok().json();
+    assert_eq!(explained["pools"][0]["fits"], true);
+    assert!(
+        explained["pools"][0]["reason"]
+            .as_str()
+            .unwrap()
+            .contains("paused")
+    );
+}

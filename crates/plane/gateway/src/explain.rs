@@ -208,8 +208,17 @@ fn add_offload(state: &State, id: JobId, view: &mut ExplainView) {
     view.pools = crate::pools::candidates(state, job, now());
     view.cluster = crate::clusters::explain_job(state, job, now());
     // This cluster's scheduler and nodes have no say in a job that was sent away.
-    if let Some(summary) = crate::clusters::summary_away(job) {
-        view.summary = summary;
+    let (record, counts) = (job.record(), job.counts());
+    let is_held_here = record.paused || !record.waiting_for.is_empty();
+    if job.remote().is_some() && !record.state.is_final() && !is_held_here {
+        let (finished, total) = (counts.finished(), counts.total());
+        view.summary = format!(
+            "{finished} of {total} tasks have finished, and {} are on nodes",
+            counts.placed()
+        );
+        if !record.message.is_empty() {
+            view.summary += &format!("; {}", record.message);
+        }
         view.candidates.clear();
     }
 }

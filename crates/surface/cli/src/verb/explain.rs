@@ -96,11 +96,7 @@ fn head(e: &ExplainView) -> Table {
     }
     t.row(["status", &e.status]);
     t.row(["why", &text::without_tabs(&e.summary)]);
-    if let Some(cluster) = e
-        .cluster
-        .as_ref()
-        .filter(|text| !e.summary.starts_with(*text))
-    {
+    if let Some(cluster) = &e.cluster {
         t.row(["cluster", cluster]);
     }
     for pool in e.pools.iter().flatten() {

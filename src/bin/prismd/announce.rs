@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use prism_cli::context::{self, Context, ContextError};
-use prism_daemon::{Credentials, Node};
+use prism_daemon::{Credentials, Node, WorkerNode};
 use prism_types::Name;
 use tokio::sync::watch;
 
@@ -108,6 +108,17 @@ pub(crate) async fn server(settings: &Settings, node: &Node) -> Result<Option<Na
         "prismd is ready: {api}\n  data     {data}\n  context  {context}{members}{grpc}\n  try      prismctl{flag} info\n  {ends}"
     ));
     Ok(before)
+}
+
+/// Announces a worker that has joined its cluster.
+pub(crate) fn worker(settings: &Settings, node: &WorkerNode) {
+    prism_telemetry::trace::set_node_name(node.name.as_str());
+    notify::ready();
+    let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
+    output::greet(&format!(
+        "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  {}",
+        caveats(settings, node.lacking())
+    ));
 }
 
 async fn follow(

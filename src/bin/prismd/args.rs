@@ -170,6 +170,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) timeouts: crate::timeouts::TimeoutArgs,
     #[command(flatten)]
+    pub(crate) borrowed: crate::borrowed::BorrowedArgs,
+    #[command(flatten)]
     pub(crate) store: StoreArgs,
     #[command(flatten)]
     pub(crate) issuer: IssuerArgs,

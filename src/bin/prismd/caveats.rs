@@ -59,6 +59,10 @@ fn after_stop(settings: &Settings) -> String {
     if settings.mode == Mode::Dev {
         return "Ctrl-C stops this node and everything it runs".to_owned();
     }
+    if settings.borrowed.is_some() {
+        return "this node is borrowed; its tasks stop with prismd and run again elsewhere"
+            .to_owned();
+    }
     let ends_all = crate::container_init::ends_all();
     let contained = ends_all || prism_sandbox::in_container();
     if ends_all && settings.drivers.docker_host.is_some() {

@@ -4,6 +4,7 @@ use clap::{Arg, Command};
 
 pub(crate) const NODE: &str = "Node";
 pub(crate) const CLUSTER: &str = "Cluster";
+pub(crate) const BORROWED: &str = "Borrowed workers";
 pub(crate) const API: &str = "HTTP API";
 pub(crate) const TASKS: &str = "Tasks and data";
 pub(crate) const WORKLOADS: &str = "Workloads";
@@ -60,7 +61,12 @@ pub(crate) fn hide_cluster_flags_in_dev(command: Command) -> Command {
     let hidden: Vec<Arg> = command
         .get_arguments()
         .filter(|arg| arg.is_global_set())
-        .filter(|arg| matches!(arg.get_help_heading(), Some(CLUSTER | STORE | ISSUER)))
+        .filter(|arg| {
+            matches!(
+                arg.get_help_heading(),
+                Some(CLUSTER | BORROWED | STORE | ISSUER)
+            )
+        })
         .map(|arg| arg.clone().hide(true))
         .collect();
     command.mut_subcommand("dev", |dev| dev.args(hidden))

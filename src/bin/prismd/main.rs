@@ -7,6 +7,7 @@ use std::process::ExitCode;
 mod addresses;
 mod announce;
 mod args;
+mod borrowed;
 mod caveats;
 mod container_init;
 mod drivers;
@@ -33,7 +34,6 @@ mod telemetry;
 mod timeouts;
 
 use args::Args;
-use caveats::caveats;
 use clap::CommandFactory;
 use prism_daemon::{NodeConfig, NodeError};
 use prism_telemetry::trace;
@@ -389,8 +389,10 @@ fn leader_stopped(e: prism_daemon::ControlError, on_etcd: bool) -> FatalError {
 
 /// The life of a node that runs work for a server.
 async fn work(config: NodeConfig, settings: Settings) -> Result<(), FatalError> {
+    if let Some(options) = settings.borrowed.clone() {
+        return borrowed::run(config, &settings, options).await;
+    }
     let node = prism_daemon::start_worker(config, settings.join.clone()).await?;
-    trace::set_node_name(node.name.as_str());
     let mut end = ShutdownSignals::listen(false);
     // A package starts a server first, and the machine is made a worker later.
     if let Ok(token) =
@@ -399,13 +401,7 @@ async fn work(config: NodeConfig, settings: Settings) -> Result<(), FatalError> 
     {
         tracing::warn!(%why, "prismctl still uses the context of this machine's former server");
     }
-    notify::ready();
-    let (name, cluster, data) = (&node.name, node.cluster, settings.data_dir.display());
-    output::greet(&format!(
-        "prismd is ready: worker {name} of cluster {cluster}\n  data     {data}\n  \
-         {}",
-        caveats(&settings, node.lacking())
-    ));
+    announce::worker(&settings, &node);
     end.asked().await;
     tracing::info!("stopping");
     node.stop().await;

@@ -135,6 +135,8 @@ pub enum DataCall {
     TaskCpu(Vec<prism_types::TaskRef>),
     /// Reads part of a snapshot as [`DataAnswer::Bytes`]. Since protocol version 10.
     ReadSnapshot(String, SnapshotPart),
+    /// Stores a borrowed worker's logs and outputs on a server. Since protocol version 10.
+    StoreResults(Box<crate::RelayedUpload>),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -204,6 +206,8 @@ pub enum DataRequest {
     /// Reads the snapshot of an instance on this worker, from the given node or any that has it.
     /// Since protocol version 10.
     Snapshot(InstanceId, Option<NodeId>, SnapshotPart),
+    /// Saves a borrowed worker's logs and outputs on the servers. Since protocol version 10.
+    SaveResults(Box<crate::UploadPart>),
 }
 
 impl DataCall {

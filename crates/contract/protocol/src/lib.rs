@@ -11,6 +11,7 @@ mod data;
 mod message;
 mod node;
 mod readings;
+mod result_upload;
 pub mod resume;
 mod snapshot_transfer;
 mod table_keys;
@@ -33,5 +34,6 @@ pub use node::{
     SnapshotInfo, Stream, not_found, too_old,
 };
 pub use readings::{NodeFacts, Readings};
+pub use result_upload::{AttemptFiles, RelayedUpload, UploadPart};
 pub use snapshot_transfer::SnapshotPart;
 pub use table_keys::TableKeys;

@@ -98,6 +98,13 @@ pub struct TaskOutcome {
     /// On failure, the last 2 KiB of standard error, or of standard output if standard error is
     /// empty.
     pub tail: String,
+    /// What a successful run produced, if its job may need verification.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        with = "prism_types::named::only"
+    )]
+    pub digests: Option<prism_types::OutputDigests>,
 }
 
 /// A metric that a task printed.
@@ -164,6 +171,11 @@ pub enum ToControl {
     Services(ProxyReport),
     /// Carries agents' calls. Since protocol version 10.
     Agent(crate::AgentFrame),
+    /// A borrowed worker is stopping its tasks and takes no new ones. Since protocol version 10.
+    Stopping,
+    /// A borrowed worker leaves for this reason, and its unreported tasks must run elsewhere. The
+    /// response is [`ToWorker::Left`]. Since protocol version 10.
+    Leaving(String),
 }
 
 /// A job's spec and file contents, sent to each worker once.
@@ -273,6 +285,11 @@ pub enum ToWorker {
     Traces(Vec<(Id, TraceContext)>),
     /// Carries the replies to agents' calls. Since protocol version 10.
     Agent(crate::AgentFrame),
+    /// Response to [`ToControl::Leaving`], once it is committed. Since protocol version 10.
+    Left,
+    /// The worker's settings do not match its join token, so reconnecting is useless. Since
+    /// protocol version 10.
+    Refused(String),
 }
 
 /// The control plane's end of a session.

@@ -33,6 +33,9 @@ pub struct NodeFacts {
     /// The node's [`prism_types::DATA_FORMAT`], or 0 if its protocol version does not report it.
     #[serde(default, with = "prism_types::named::only")]
     pub data_format: u32,
+    /// Whether the worker runs with `--borrowed`.
+    #[serde(default, with = "prism_types::named::only")]
+    pub borrowed: bool,
 }
 
 /// A node's measurements. Unavailable values are `None`.

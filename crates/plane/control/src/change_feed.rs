@@ -26,6 +26,7 @@ impl ChangeFeed {
                 Change::InstanceRemoved(_) => {
                     changed.extend([(Noun::Sandboxes, None), (Noun::Workloads, None)]);
                 }
+                Change::Federation(_) => changed.extend([(Noun::Nodes, None), (Noun::Jobs, None)]),
                 other => changed.extend(subject(state, other)),
             }
         }
@@ -53,7 +54,7 @@ fn subject<'a>(state: &'a State, change: &'a Change) -> Option<(Noun, Option<&'a
         | Change::Sweep(job, _)
         | Change::Beam(job, ..) => of_job(*job),
         Change::JobRemoved(_) => (Noun::Jobs, None),
-        Change::Node(_) | Change::NodeRemoved(_) => (Noun::Nodes, None),
+        Change::Node(_) | Change::NodeRemoved(_) | Change::Pool(_) => (Noun::Nodes, None),
         Change::Instance(record) if record.is_sandbox() => {
             (Noun::Sandboxes, Some(&record.spec.namespace))
         }

@@ -12,6 +12,7 @@ mod autoscaler;
 mod backup;
 mod blob_backup;
 mod blobs;
+mod borrowed;
 mod certificates;
 mod change_feed;
 mod clock;

@@ -35,12 +35,13 @@ impl std::fmt::Debug for DataNode {
 }
 
 impl Control {
-    /// All of them: this server's own, then the other servers', then workers.
+    /// The nodes that may hold the cluster's data: this server's own, then the other servers', then
+    /// workers. Borrowed nodes are left out.
     pub async fn data_nodes(&self) -> Vec<DataNode> {
         let mut all: Vec<_> = self
             .sessions()
             .iter()
-            .filter(|(_, s)| s.link.service.stages())
+            .filter(|(_, s)| s.link.service.stages() && !s.live.facts.borrowed)
             .map(|(id, s)| {
                 (
                     s.bound,
@@ -53,6 +54,7 @@ impl Control {
             })
             .collect();
         self.read(|s| {
+            all.retain(|(_, node)| s.pool_of(node.id).is_none());
             all.iter_mut().for_each(|(_, node)| {
                 node.is_server |= s.server(node.id).is_some_and(|server| !server.gone)
             })
@@ -187,7 +189,10 @@ impl Control {
         };
         let control = self.clone();
         tokio::spawn(async move {
+            let is_allowed = control.read(|s| control.may_request(s, node, &want)).await;
             let answer = match want {
+                _ if !is_allowed => Err("this node is not allowed to make the request".to_owned()),
+                DataRequest::SaveResults(part) => control.save_results(node, *part).await,
                 DataRequest::Secret(owner, name) => control
                     .secret_for(node, owner, &name)
                     .await

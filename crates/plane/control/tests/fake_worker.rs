@@ -7,13 +7,15 @@ use std::time::Duration;
 use bytes::Bytes as Blob;
 use prism_control::Control;
 use prism_protocol::{
-    BoxFuture, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest, FileEntry, Hello, InstanceUsage,
-    LogOf, NodeError, NodeFacts, NodeRpc, SnapshotInfo, Stream, ToControl, ToWorker, WorkerEnd,
-    pair, too_old,
+    BoxFuture, Chunk, DataAnswer, DataCall, DataRequest, ExecInfo, ExecRequest, FileEntry, Hello,
+    InstanceUsage, LogOf, NodeError, NodeFacts, NodeRpc, SnapshotInfo, Stream, ToControl, ToWorker,
+    WorkerEnd, pair, too_old,
 };
 use prism_services::ServiceTable;
 use prism_spec::InstanceOrder;
-use prism_types::{Bytes, Id, InstanceId, Labels, MilliCpu, NodeId, NodeOffers, Resources};
+use prism_types::{
+    Bytes, Id, InstanceId, Labels, MilliCpu, NodeId, NodeOffers, Resources, TaskRef,
+};
 use tokio::sync::mpsc;
 
 /// Fails a test that would otherwise hang.
@@ -98,6 +100,31 @@ impl FakeWorker {
         loop {
             if let ToWorker::Apply(mut orders) = self.receive().await {
                 return orders.remove(0);
+            }
+        }
+    }
+
+    /// Makes a request and returns the leader's response.
+    pub async fn request(&mut self, request: DataRequest) -> Result<DataAnswer, String> {
+        self.send(ToControl::Want(1, request)).await;
+        loop {
+            if let ToWorker::Given(_, answer) = self.receive().await {
+                return answer;
+            }
+        }
+    }
+
+    /// Returns the next task that is assigned.
+    pub async fn next_task(&mut self) -> TaskRef {
+        loop {
+            if let ToWorker::Assign { job, tasks, .. } = self.receive().await
+                && let Some(task) = tasks.first()
+            {
+                return TaskRef {
+                    job,
+                    index: task.index,
+                    attempt: task.attempt,
+                };
             }
         }
     }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod borrowed;
 mod fake_worker;
 mod instances;
 mod lead;

@@ -90,6 +90,8 @@ pub struct NodeConfig {
     pub pressure_disk: f64,
     /// Whether everything that runs ends with the node (an embedded node and `dev`), or goes on (a service).
     pub runs_end_with_node: bool,
+    /// Set by [`crate::run_borrowed`].
+    pub borrowed: Option<prism_worker::BorrowedConfig>,
     /// Whether the node is the main process of a container.
     pub is_container_main: bool,
     /// The name of the first server's own token; `None`, and for every other server: `server-NAME`.
@@ -145,6 +147,7 @@ impl NodeConfig {
             pressure_threshold: 0.8,
             pressure_disk: 0.95,
             runs_end_with_node: true,
+            borrowed: None,
             is_container_main: false,
             token_name: Some("dev"),
         }

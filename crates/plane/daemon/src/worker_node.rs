@@ -18,7 +18,7 @@ use prism_store::BoxFuture;
 use prism_telemetry::{catalog, global};
 use prism_transport::{WireError, carry_greeted, greet_control};
 use prism_types::{Millis, Name, NodeId};
-use prism_worker::Worker;
+use prism_worker::{Departure, Worker};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -95,7 +95,11 @@ pub fn start_worker(
         let kept = Membership::load(data).map_err(NodeError::Member)?;
         join_check::check(&config, kept.as_ref(), None).await?;
         let (own, me) = member(&config, &joining).await?;
-        let proxy = services::proxy_client(&config, own.id, ClusterExposure::Worker).await?;
+        // Without a proxy a worker opens no port, so borrowed workers can share a host.
+        let proxy = match config.borrowed {
+            Some(_) => None,
+            None => services::proxy_client(&config, own.id, ClusterExposure::Worker).await?,
+        };
         let (worker, runtime) = open_apart(&config, &own, proxy.clone()).await?;
         crate::worker_status::write(data, &runtime.capabilities());
         let stop = CancellationToken::new();
@@ -112,6 +116,7 @@ pub fn start_worker(
                 worker,
                 proxy,
                 runtime.clone(),
+                config.borrowed.map(|borrowed| borrowed.departure),
                 stop.clone(),
             )),
             tokio::spawn(keep_certificate(dialer, stop.clone())),
@@ -296,6 +301,7 @@ async fn keep_session(
     mut worker: Worker,
     proxy: Option<ProxyClient>,
     runtime: Arc<ProcessRuntime>,
+    departure: Option<Departure>,
     stop: CancellationToken,
 ) {
     let _vital = PanicGuard("the worker's session");
@@ -338,6 +344,10 @@ async fn keep_session(
                     );
                 }
             }
+            // A borrowed machine's token is used up, so it cannot rejoin.
+            Some(Err(why)) if is_out(&why) && departure.is_some() => {
+                return departure.iter().for_each(Departure::mark_removed);
+            }
             // Once, not at every attempt.
             Some(Err(why)) if is_out(&why) => {
                 if std::mem::replace(&mut told, "out".to_owned()) != told {
@@ -353,19 +363,23 @@ async fn keep_session(
             }
             Some(Err(why)) => {
                 if std::mem::replace(&mut told, why.to_string()) != told {
-                    note_session(&dialer.data, Some(&told));
-                    tracing::warn!(%why, "no session with a server; running work continues; will retry");
-                    if matches!(&why, NodeError::Member(e) if e.has_unknown_root()) {
-                        tracing::warn!(
-                            "if the root CA was rotated while this node was offline, start it with a new --token-file"
-                        );
-                    }
+                    report_no_session(&dialer, &why);
                 }
             }
         }
         stop.run_until_cancelled(tokio::time::sleep(spread(wait)))
             .await;
         wait = (wait * 2).min(LATER);
+    }
+}
+
+fn report_no_session(dialer: &Dialer, why: &NodeError) {
+    note_session(&dialer.data, Some(&why.to_string()));
+    tracing::warn!(%why, "no session with a server; running work continues; will retry");
+    if matches!(why, NodeError::Member(e) if e.has_unknown_root()) {
+        tracing::warn!(
+            "if the root CA was rotated while this node was offline, start it with a new --token-file"
+        );
     }
 }
 

@@ -28,13 +28,19 @@ pub(crate) struct ConnectedNode {
     said: Vec<String>,
 }
 
-/// Nodes that are connected; or the one that is asked for.
+/// The requested node, or else all connected nodes that are not borrowed.
 pub(crate) async fn nodes(app: &App, wanted: Option<&str>) -> ApiResult<Vec<ConnectedNode>> {
     let known: Vec<NodeRecord> = app
         .control
         .read(|s| match wanted {
             Some(text) => Ok(vec![s.find_node(text)?.record().clone()]),
-            None => Ok::<_, ApiError>(s.nodes().map(|n| n.record().clone()).collect()),
+            None => Ok::<_, ApiError>(
+                s.nodes()
+                    .map(|n| n.record())
+                    .filter(|n| n.pool.is_none())
+                    .cloned()
+                    .collect(),
+            ),
         })
         .await?;
     for node in known

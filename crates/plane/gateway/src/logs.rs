@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response};
-pub(crate) use locate::error_of;
 use locate::{LogHolder, ran};
+pub(crate) use locate::{error_of, holder};
 use prism_protocol::{Chunk, LogOf, NodeRpc, Stream};
 use prism_state::State;
 use prism_types::{NodeId, Reason, TaskRef, TaskState};

@@ -46,7 +46,11 @@ async fn job(app: &App, request: &ApiRequest) -> ApiResult<(JobId, u32)> {
 
 /// A task's files and who has them; `None` if none were to be kept.
 async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifest, DataNode)>> {
-    let own = row.task.node;
+    // A borrowed node's files are on the servers.
+    let own = app
+        .control
+        .read(|s| row.task.node.filter(|node| s.pool_of(*node).is_none()))
+        .await;
     if !row.task.state.is_final() || row.task.attempt == 0 {
         return Ok(None);
     }
@@ -63,6 +67,7 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
     );
     nodes.sort_by_key(|node| Some(node.id) != own);
     let mut why = "the files are not in a bucket".to_owned();
+    let mut none_were_kept = false;
     for node in nodes.into_iter().take(ASKED_MAX) {
         match node.service.data(DataCall::Outputs(task)).await {
             Ok(answer) => {
@@ -73,14 +78,13 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
                 )));
             }
             Err(e) if e.reason != Reason::NotFound => why = e.message,
-            Err(_)
-                if own.is_none_or(|own| own == node.id)
-                    && row.task.state != TaskState::Completed =>
-            {
-                return Ok(None);
-            }
-            Err(_) => {}
+            Err(_) if row.task.state == TaskState::Completed => {}
+            Err(_) if own == Some(node.id) => return Ok(None),
+            Err(_) => none_were_kept |= own.is_none(),
         }
+    }
+    if none_were_kept {
+        return Ok(None);
     }
     let node = row.node.as_deref().unwrap_or("(unknown)");
     Err(

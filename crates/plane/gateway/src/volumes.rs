@@ -280,7 +280,12 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     let _turn = app.volumes.lock().await;
     let mut among: Vec<NodeId> = app
         .control
-        .read(|s| s.nodes().map(|node| node.record().id).collect())
+        .read(|s| {
+            s.nodes()
+                .map(|node| node.record().id)
+                .filter(|id| s.pool_of(*id).is_none())
+                .collect()
+        })
         .await;
     among.retain(|id| app.control.node(*id).is_none_or(|node| node.stages()));
     let choose = |s: &State| {

@@ -122,6 +122,7 @@ impl Request {
                     | DataCall::AgentStream { .. }
                     | DataCall::Retain(_)
                     | DataCall::Blobs(_)
+                    | DataCall::StoreResults(_)
                     | DataCall::ReadSnapshot(..)
                     | DataCall::RemoveDisks(_),
             } => versions::NAMED,

@@ -72,6 +72,8 @@ pub struct Config {
     pub sandboxes_max: u32,
     /// The node's service proxy. Without one, work that needs the service network fails to start.
     pub proxy: Option<prism_proxy::ProxyClient>,
+    /// Set on a machine that a pool has borrowed.
+    pub borrowed: Option<crate::BorrowedConfig>,
 }
 
 impl Config {
@@ -103,6 +105,7 @@ impl Config {
             disabled_kinds: Vec::new(),
             sandboxes_max: 20_000,
             proxy: None,
+            borrowed: None,
         }
     }
 }

@@ -37,6 +37,7 @@ pub fn facts(data_dir: &Path, capabilities: &[Capability], allow_plain: bool) ->
         images: Vec::new(),
         allow_plain,
         data_format: prism_types::DATA_FORMAT,
+        borrowed: false,
     }
 }
 

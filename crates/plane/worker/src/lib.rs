@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod blobs;
+mod borrowed;
 mod caller;
 mod channels;
 mod config;
@@ -35,6 +36,7 @@ mod staging;
 mod storage;
 mod version_files;
 
+pub use borrowed::{BorrowedConfig, Departure, DepartureState, LeaveNotice};
 pub use config::{Config, PlainInstead};
 pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};

@@ -15,6 +15,11 @@ fn prefix(stream: Stream) -> &'static str {
     }
 }
 
+/// The name of the segment that starts at `offset`.
+pub(crate) fn segment_name(stream: Stream, offset: u64) -> String {
+    format!("{}{offset:020}", prefix(stream))
+}
+
 /// Segments of a stream with the offset of their first byte, in order. No directory: none.
 pub(crate) fn segments(dir: &Path, stream: Stream) -> io::Result<Vec<(u64, PathBuf)>> {
     let entries = match fs::read_dir(dir) {

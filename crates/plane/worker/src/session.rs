@@ -30,6 +30,7 @@ use crate::{Config, PlainInstead, retention, service, staging};
 mod events;
 mod greeting;
 mod kept_logs;
+mod leaving;
 mod orders;
 mod reports;
 mod services;
@@ -293,7 +294,7 @@ impl Worker {
             .map_err(|e| directory_error(&shared.config.data_dir, e))?;
         Ok(Self {
             instances: ExecutorHandle::start(shared.clone()).map_err(WorkerError::Runtime)?,
-            reports: Reports::new(shared.clone()),
+            reports: Reports::new(shared.clone()).map_err(WorkerError::Runtime)?,
             shared,
             events,
             queue: Queue::default(),
@@ -424,6 +425,7 @@ impl Worker {
             let mut heartbeat = ticker(Duration::from_millis(self.shared.config.heartbeat.0));
             let mut pace = ticker(PACE);
             let mut measured = Instant::now();
+            let mut leave = leaving::LeaveProgress::new(&shared.config);
             loop {
                 let busy = self.queue.counts() != (0, 0);
                 self.reports.collect_quick();
@@ -465,9 +467,10 @@ impl Worker {
                         }
                         self.reports.watch_round();
                     }
+                    () = leave.changed() => {}
                     () = shutdown.cancelled() => break self.leave(&end).await,
                 }
-                self.start_tasks();
+                self.work_or_leave(&mut leave);
             }
         })
     }

@@ -59,6 +59,8 @@ pub(super) struct File {
     #[serde(flatten)]
     pub(super) telemetry: crate::telemetry::TelemetryArgs,
     #[serde(flatten)]
+    pub(super) borrowed: crate::borrowed::BorrowedArgs,
+    #[serde(flatten)]
     pub(super) store: StoreFile,
     #[serde(flatten)]
     pub(super) issuer: IssuerFile,
@@ -106,6 +108,7 @@ pub(super) fn known_keys() -> impl Iterator<Item = &'static str> {
         .chain(crate::history::FILE_KEYS)
         .chain(crate::guests::FILE_KEYS)
         .chain(crate::e2b::FILE_KEYS)
+        .chain(crate::borrowed::FILE_KEYS)
 }
 
 /// The parser quotes the faulty line. A line with a URL is only numbered, because it may contain a password.

@@ -73,12 +73,18 @@ pub(super) fn untold(d: &mut ChangeBuilder<'_>, job: &Job) -> u64 {
         attempts: job.attempts.keys().copied().collect(),
     };
     let ran_on: BTreeSet<NodeNo> = job.cells(0).filter_map(|(_, cell)| cell.node()).collect();
-    let (nodes, id) = (
-        ran_on.into_iter().filter_map(|no| d.state.node_id(no)),
-        job.id().0,
+    let mut nodes = Vec::from_iter(ran_on.into_iter().filter_map(|no| d.state.node_id(no)));
+    // The servers keep the logs and outputs of tasks that ran on borrowed nodes.
+    if !job.spec().attached.offload.pools.is_empty() {
+        nodes.retain(|node| d.state.server(*node).is_none());
+        nodes.extend(d.state.servers().map(|server| server.id));
+    }
+    let id = job.id().0;
+    d.actions.extend(
+        nodes
+            .into_iter()
+            .map(|node| Action::RemoveLogs { node, id }),
     );
-    d.actions
-        .extend(nodes.map(|node| Action::RemoveLogs { node, id }));
     let keys = stored.keys();
     d.changes.push(Change::JobRemoved(stored));
     keys

@@ -29,6 +29,11 @@ impl Control {
         if !round.changes.is_empty() {
             self.wake_waiters(&round.changes);
         }
+        for change in &round.changes {
+            if let Change::MemberRemoved(node) = change {
+                self.dismiss_if_borrowed(*node);
+            }
+        }
         if round.releases_volumes {
             self.shared.volumes_released.notify_one();
         }

@@ -20,6 +20,7 @@ impl ServicePublisher {
     pub(super) fn refresh_peer(&mut self, state: &State, node: NodeId) {
         let forwards = state.server(node).is_some_and(|server| !server.gone);
         let is_peer = state.node(node).is_some()
+            && state.pool_of(node).is_none()
             && (forwards || state.member(node).is_some())
             && !state.is_denied(&DenyTarget::Node(node));
         let old = self.table.peer(node);

@@ -5,8 +5,9 @@ mod reports;
 mod resume;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use prism_protocol::{ControlEnd, Hello, NodeRpc};
+use prism_protocol::{ControlEnd, Hello, NodeRpc, ToWorker};
 use prism_state::State;
 use prism_store::BoxFuture;
 use prism_types::{NodeId, Reason, Rejection};
@@ -16,6 +17,9 @@ use crate::services::SubscriptionGuard;
 use crate::steps::{Handshake, Session};
 
 pub(crate) use link::WorkerLink;
+
+/// How long a refused worker has to read the reason and disconnect.
+const REFUSAL_WAIT: Duration = Duration::from_secs(2);
 
 impl Control {
     /// Serves a worker of this process until it disconnects.
@@ -78,6 +82,14 @@ impl Control {
         if let Some(member) = member {
             self.check_identity(member, handshake.hello()).await?;
         }
+        if let Err(why) = self
+            .read(|s| crate::borrowed::check_mode(s, handshake.hello()))
+            .await
+        {
+            let _gone = end.to_worker.try_send(ToWorker::Refused(why.clone()));
+            let _elapsed = tokio::time::timeout(REFUSAL_WAIT, end.to_worker.closed()).await;
+            return Err(Rejection::new(Reason::Forbidden, why));
+        }
         let node = handshake.hello().node;
         // A node may reconnect before its broken connection is noticed here.
         self.end_session(node);
@@ -93,8 +105,10 @@ impl Control {
         // Catching up is as slow as the worker, so its reports are read meanwhile.
         let updates = async {
             self.catch_up(node, &held, &to).await;
-            self.share_keys(node).await;
-            tokio::join!(self.share_trees(node), self.send_retained(node));
+            if self.read(|s| s.pool_of(node).is_none()).await {
+                self.share_keys(node).await;
+                tokio::join!(self.share_trees(node), self.send_retained(node));
+            }
             std::future::pending().await
         };
         let agents = prism_protocol::AgentResponder::new(end.to_worker.clone());
@@ -122,7 +136,8 @@ impl Control {
     ) -> Result<SubscriptionGuard, Rejection> {
         let mut services = self.services();
         let number = services.begin_session(node);
-        if session.is_current() {
+        // The table includes the private keys of route certificates.
+        if session.is_current() && state.pool_of(node).is_none() {
             services.subscribe(state, node);
         }
         for (_, message) in services.take_messages() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prism_protocol::{AgentResponder, Hello, Readings, ToControl, ToWorker};
-use prism_state::{Command, Reply};
+use prism_state::{Command, Reply, State};
 use prism_types::{NodeId, NodeState, Reason, Rejection, TaskRef};
 use tokio::sync::{mpsc, oneshot};
 
@@ -67,6 +67,8 @@ impl Control {
             ToControl::Renew { sent } => {
                 self.renew(node, sent).await;
             }
+            ToControl::Stopping => self.on_stopping(node),
+            ToControl::Leaving(reason) => self.on_leaving(node, &reason).await?,
             ToControl::Agent(frame) => self.on_agent_frame(node, agents, frame)?,
             ToControl::Want(number, want) => {
                 self.give(node, number, want);
@@ -116,14 +118,22 @@ impl Control {
     }
 
     async fn heartbeat(&self, node: NodeId, readings: Readings, credits: u32) {
-        let replan = match self.sessions().get_mut(&node) {
-            Some(session) => session.on_heartbeat(readings, credits, self.steady()),
+        let (replan, is_borrowed) = match self.sessions().get_mut(&node) {
+            Some(session) => (
+                session.on_heartbeat(readings, credits, self.steady()),
+                session.live.facts.borrowed,
+            ),
             None => return,
         };
         if replan {
             self.shared.poke.notify_one();
         }
-        match self.read(|s| heartbeat_effect(s, node)).await {
+        // A pool removes its nodes without denying them, so nothing else closes their connections.
+        let effect = |s: &State| match is_borrowed && s.member(node).is_none() {
+            true => Some(HeartbeatEffect::EndSession),
+            false => heartbeat_effect(s, node),
+        };
+        match self.read(effect).await {
             None => {}
             Some(HeartbeatEffect::EndSession) => self.end_session(node),
             Some(HeartbeatEffect::MarkHealthy) => {

@@ -101,7 +101,12 @@ impl Control {
     }
 
     async fn snapshot_copies(&self, unused: Option<Millis>) -> CopyListing {
-        let ids = |s: &State| -> Vec<NodeId> { s.nodes().map(|n| n.record().id).collect() };
+        let ids = |s: &State| -> Vec<NodeId> {
+            s.nodes()
+                .map(|n| n.record().id)
+                .filter(|id| s.pool_of(*id).is_none())
+                .collect()
+        };
         let of = |on: NodeId| async move {
             let node = self.connected(on).await?;
             let has_bucket = self.enable_snapshot_bucket(&*node).await;

@@ -165,6 +165,7 @@ impl Handshake {
             reliability: 1.0,
             bound,
             reports_only: self.reports_only,
+            is_stopping: false,
         };
         (session, self.held)
     }

@@ -106,5 +106,6 @@ fn task_result(o: prism_protocol::TaskOutcome) -> TaskResult {
         stderr_tail: o.tail.into(),
         error_summary,
         output: None,
+        digests: o.digests,
     }
 }

@@ -46,6 +46,8 @@ pub struct Session<L> {
     pub(crate) bound: bool,
     /// See [`super::registration`].
     pub(crate) reports_only: bool,
+    /// Whether a borrowed worker has begun to leave.
+    pub(crate) is_stopping: bool,
 }
 
 impl<L: SessionLink> Session<L> {
@@ -61,7 +63,7 @@ impl<L: SessionLink> Session<L> {
             rtt_ms: link.round_trip.as_secs_f64() * 1000.0,
             load,
             pressure: self.live.readings.pressure,
-            behind: self.reports_only || link.is_congested,
+            behind: self.reports_only || self.is_stopping || link.is_congested,
             reliability: self.reliability,
             leases: link.keeps_leases,
             stages: link.stages,

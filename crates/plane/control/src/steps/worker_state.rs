@@ -135,5 +135,6 @@ fn lost_result(task: TaskRef, now: TimeMs) -> TaskResult {
         stderr_tail: "".into(),
         error_summary: String::new(),
         output: None,
+        digests: None,
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prism_protocol::{LogOf, Stream};
 use prism_state::State;
-use prism_types::{NodeId, NodeState, Reason, TaskRef};
+use prism_types::{NodeId, NodeState, Reason, TaskRef, TaskState};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
@@ -24,9 +24,13 @@ pub(super) async fn earlier(
     task: TaskRef,
 ) -> ApiResult<(Vec<NodeId>, LogHolder)> {
     let (nodes, silent) = with_output_first(app, nodes, task).await;
-    let Some(silent) = silent else {
+    let Some(mut silent) = silent else {
         return Ok((nodes, LogHolder::First));
     };
+    // A borrowed node saves its logs on the servers, so nobody needs to wait for it.
+    app.control
+        .read(|s| silent.retain(|id| s.pool_of(*id).is_none()))
+        .await;
     let expected = |s: &State| {
         let mut silent = silent.iter().filter_map(|id| Some(s.node(*id)?.record()));
         Some(
@@ -122,12 +126,46 @@ pub(crate) async fn error_of(app: &App, task: TaskRef) -> Option<String> {
     Some(told.chars().take(300).collect())
 }
 
-/// The node that an attempt is or was on, as long as it is the task's last one.
+/// The node that has the output of a task's last attempt. For a borrowed node's finished attempt,
+/// that is a server.
 pub(super) async fn ran(app: &App, task: TaskRef) -> Option<(NodeId, String)> {
     let ran = app.control.read(|s| {
         let at = s.task(task.job, task.index)?;
-        let node = s.node(at.node.filter(|_| at.attempt == task.attempt)?)?;
-        Some((node.record().id, node.record().name.to_string()))
+        let node = s
+            .node(at.node.filter(|_| at.attempt == task.attempt)?)?
+            .record();
+        let is_active = matches!(at.state, TaskState::Assigned | TaskState::Running);
+        Some((node.id, node.pool.is_some() && !is_active))
     });
-    ran.await
+    let id = match ran.await? {
+        (id, false) => id,
+        (_, true) => first_server(app, task).await?.0,
+    };
+    app.control
+        .read(|s| Some((id, s.node(id)?.record().name.to_string())))
+        .await
+}
+
+/// The node that has the output of a task's last attempt, also after its borrowed node was removed.
+pub(crate) async fn holder(app: &App, task: TaskRef) -> Option<NodeId> {
+    match ran(app, task).await {
+        Some((id, _)) => Some(id),
+        None => first_server(app, task)
+            .await
+            .filter(|(_, has_output)| *has_output)
+            .map(|(id, _)| id),
+    }
+}
+
+/// A connected server, preferring one that has the attempt's output, and whether it has.
+async fn first_server(app: &App, task: TaskRef) -> Option<(NodeId, bool)> {
+    let servers = app
+        .control
+        .data_nodes()
+        .await
+        .into_iter()
+        .filter(|node| node.is_server);
+    let (servers, silent) =
+        with_output_first(app, servers.map(|node| node.id).collect(), task).await;
+    Some((*servers.first()?, silent.is_none()))
 }

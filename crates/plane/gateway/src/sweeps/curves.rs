@@ -107,7 +107,7 @@ async fn catch_up(
     if reader.curve().is_finished {
         return Some(());
     }
-    let node = app.control.node(beam.node?)?;
+    let node = app.control.node(crate::logs::holder(&app, task).await?)?;
     loop {
         let offset = reader.curve().offset;
         let chunk = node.output(LogOf::Task(task), Stream::Stdout, offset, CHUNK_BYTES, None);

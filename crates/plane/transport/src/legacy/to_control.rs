@@ -64,9 +64,16 @@ impl ToControl {
             Current::Resume(resume) => Self::Resume(Box::new(Resume::from_current(*resume))),
             Current::Held(difference) => Self::Held(LegacyDiff::from_current(*difference)),
             Current::LogsHeld(ids) => Self::LogsHeld(ids),
-            Current::Want(_, DataRequest::Blobs(..) | DataRequest::Snapshot(..)) => return None,
+            Current::Want(
+                _,
+                DataRequest::Blobs(..) | DataRequest::Snapshot(..) | DataRequest::SaveResults(_),
+            ) => return None,
             Current::Want(number, want) => Self::Want(number, want),
-            Current::Agent(_) | Current::Drift(_) | Current::Services(_) => return None,
+            Current::Agent(_)
+            | Current::Drift(_)
+            | Current::Services(_)
+            | Current::Stopping
+            | Current::Leaving(_) => return None,
         })
     }
 

@@ -76,6 +76,8 @@ impl ToWorker {
             | Current::ServicesKept(_)
             | Current::ServiceScope(_)
             | Current::Agent(_)
+            | Current::Left
+            | Current::Refused(_)
             | Current::Traces(_) => {
                 return None;
             }

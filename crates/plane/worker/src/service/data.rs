@@ -108,6 +108,7 @@ fn carry_out(shared: &WorkerShared, call: DataCall) -> io::Result<DataAnswer> {
         DataCall::ReadSnapshot(id, part) => {
             read_part(&config.data_dir, &id, part).map(DataAnswer::bytes)
         }
+        DataCall::StoreResults(upload) => crate::borrowed::store_results(config, &upload).map(done),
         DataCall::Key(id) => std::fs::read(key(id)).map(DataAnswer::bytes),
         DataCall::KeepKey(id, bytes) => prism_content::replace(&key(id), &bytes.0).map(done),
     }

@@ -136,6 +136,7 @@ impl Worker {
             .images
             .extend(crate::staging::images::pulled(&self.shared));
         self.granted = *config.granted.borrow();
+        facts.borrowed = config.borrowed.is_some();
         facts.cpus = self.limits.cpus;
         let own = || prism_types::Resources {
             cpu: self.limits.cpu,

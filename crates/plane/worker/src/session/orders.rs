@@ -73,6 +73,8 @@ impl Worker {
                 ToWorker::Given(number, answer) => self.staging.on_given(number, answer),
                 ToWorker::LogOwners(told) => self.on_log_owners(told),
                 ToWorker::InstancesKept(kept) => self.instances.input(Input::Kept(kept)),
+                ToWorker::Left => self.on_left(),
+                ToWorker::Refused(why) => self.on_refused(why),
                 ToWorker::Agent(frame) => agents.receive(frame).map_err(|e| e.message)?,
             }
         }

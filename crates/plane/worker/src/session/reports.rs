@@ -1,7 +1,7 @@
 //! Sends reports to the control plane. Outcomes are collected on blocking threads and retained
 //! until acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,6 +15,7 @@ use prism_types::{RunId, RunNote, RunReport, TaskRef, TimeMs};
 use tokio::sync::mpsc;
 
 use super::{WorkerShared, task_span};
+use crate::borrowed::{ResultSaver, SavedBatch};
 use crate::metrics::{ExpectedMetrics, Watcher};
 use crate::redact::Redactor;
 use crate::staging::{images, secrets, volumes};
@@ -42,6 +43,7 @@ type CollectFn = Box<dyn FnOnce() -> TaskOutcome + Send + Sync>;
 pub(super) enum CollectedReport {
     Outcomes(Vec<TaskOutcome>),
     Metrics(Vec<TaskMetric>),
+    Saved(SavedBatch),
 }
 
 /// The reporting half of the loop.
@@ -64,19 +66,31 @@ pub(super) struct Reports {
     told_target: u32,
     /// Told and not acknowledged.
     unacknowledged: BTreeMap<TaskRef, (TaskOutcome, Instant)>,
-    collecting: BTreeSet<TaskRef>,
+    /// Tasks whose outcomes are being collected or saved, and when they ended.
+    collecting: BTreeMap<TaskRef, Instant>,
     /// Those of them that share one thread, as waking one takes longer than they do.
     quick: Vec<CollectFn>,
     watcher: Arc<Mutex<Watcher>>,
     watching: bool,
     found: mpsc::Receiver<CollectedReport>,
     finder: mpsc::Sender<CollectedReport>,
+    /// Set on a borrowed worker.
+    saver: Option<ResultSaver>,
 }
 
 impl Reports {
-    pub(super) fn new(shared: Arc<WorkerShared>) -> Self {
+    pub(super) fn new(shared: Arc<WorkerShared>) -> Result<Self, RuntimeError> {
         let (finder, found) = mpsc::channel(1024);
-        Self {
+        let saved = finder.clone();
+        let on_saved = move |batch| _ = saved.blocking_send(CollectedReport::Saved(batch));
+        let saver = shared
+            .config
+            .borrowed
+            .as_ref()
+            .map(|borrowed| ResultSaver::start(&shared, &borrowed.departure, on_saved))
+            .transpose()
+            .map_err(|e| RuntimeError::Unavailable(format!("cannot start a thread: {e}")))?;
+        Ok(Self {
             shared,
             first: VecDeque::new(),
             open: false,
@@ -90,13 +104,14 @@ impl Reports {
             renew: None,
             told_target: 0,
             unacknowledged: BTreeMap::new(),
-            collecting: BTreeSet::new(),
+            collecting: BTreeMap::new(),
             quick: Vec::new(),
             watcher: Arc::default(),
             watching: false,
             found,
             finder,
-        }
+            saver,
+        })
     }
 
     /// Starts a session: what an earlier one had not told is told anew by [`Reports::repeat`] and the greeting.
@@ -250,9 +265,14 @@ impl Reports {
 
     /// Whether the end of a task is known already.
     pub(super) fn knows(&self, task: TaskRef) -> bool {
-        self.collecting.contains(&task)
+        self.collecting.contains_key(&task)
             || self.unacknowledged.contains_key(&task)
             || self.finished.iter().any(|o| o.task == task)
+    }
+
+    /// Whether the leader has acknowledged every outcome that will be reported.
+    pub(super) fn is_settled(&self) -> bool {
+        self.collecting.is_empty() && self.finished.is_empty() && self.unacknowledged.is_empty()
     }
 
     /// A task's program runs. What ends before this is told is only told as ended.
@@ -270,9 +290,10 @@ impl Reports {
     ) {
         task_span::record(&self.shared.traces, task, report.failure());
         self.started.remove(&task);
-        if !self.collecting.insert(task) {
+        if self.collecting.contains_key(&task) {
             return;
         }
+        self.collecting.insert(task, Instant::now());
         // An unsandboxed task has a directory, unless the runtime has reused it for another task.
         let scratch = || launch::scratch(&self.shared.config.data_dir, &RunId::task(task));
         let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None && scratch().exists();
@@ -284,7 +305,10 @@ impl Reports {
             || spec.as_ref().is_none_or(on_disk);
         let watched = self.watching;
         let suspects_image = may_need_image_settings(&report);
+        // The job of a task that outlived a restart may be unknown.
+        let needs_digests = spec.as_ref().is_none_or(|spec| spec.attached.verify);
         if report.stdout_bytes + report.stderr_bytes == 0
+            && !needs_digests
             && !suspects_image
             && !has_disk
             && !watched
@@ -294,6 +318,7 @@ impl Reports {
                 report,
                 result: None,
                 tail: String::new(),
+                digests: None,
             };
             self.on_collected(CollectedReport::Outcomes(vec![outcome]));
             return;
@@ -333,6 +358,9 @@ impl Reports {
             if shared.config.refuses_memory {
                 outcome::name_refused_memory(&mut outcome);
             }
+            if needs_digests {
+                outcome::add_digests(&shared.config, &mut outcome, &logs, spec.is_some());
+            }
             outcome
         });
         match is_quick {
@@ -369,20 +397,16 @@ impl Reports {
         let mut next = Some(first);
         while let Some(collected) = next {
             match collected {
-                CollectedReport::Outcomes(outcomes) => {
-                    let mut live = self
-                        .shared
-                        .live
-                        .lock()
-                        .expect("no holder of this lock panics");
-                    for outcome in &outcomes {
-                        self.collecting.remove(&outcome.task);
-                        live.remove(&outcome.task);
+                CollectedReport::Outcomes(outcomes) => match &self.saver {
+                    Some(saver) => {
+                        for outcome in outcomes {
+                            let ended = self.collecting.get(&outcome.task).copied();
+                            saver.submit(outcome, ended.unwrap_or_else(Instant::now));
+                        }
                     }
-                    drop(live);
-                    self.shared.task_ended.notify_waiters();
-                    self.finished.extend(outcomes);
-                }
+                    None => self.finish(outcomes, &[]),
+                },
+                CollectedReport::Saved(batch) => self.finish(batch.outcomes, &batch.interrupted),
                 CollectedReport::Metrics(mut metrics) => {
                     for of_job in metrics.chunk_by_mut(|a, b| a.task.job == b.task.job) {
                         let redactor = Redactor::of(&self.shared.config, of_job[0].task.job);
@@ -397,6 +421,26 @@ impl Reports {
             }
             next = self.found.try_recv().ok();
         }
+    }
+
+    /// Queues outcomes for the leader, and ends the output of their tasks and of `unreported` ones.
+    fn finish(&mut self, outcomes: Vec<TaskOutcome>, unreported: &[TaskRef]) {
+        let mut live = self
+            .shared
+            .live
+            .lock()
+            .expect("no holder of this lock panics");
+        for task in outcomes
+            .iter()
+            .map(|outcome| &outcome.task)
+            .chain(unreported)
+        {
+            self.collecting.remove(task);
+            live.remove(task);
+        }
+        drop(live);
+        self.shared.task_ended.notify_waiters();
+        self.finished.extend(outcomes);
     }
 
     /// The control plane has these for good.

@@ -48,8 +48,12 @@ impl Gpus {
         let alive = File::open(&config.data_dir)
             .ok()
             .filter(|dir| dir.lock_shared().is_ok());
+        let mut all = find();
+        if let Some(limit) = config.borrowed.as_ref().and_then(|borrowed| borrowed.gpus) {
+            all.truncate(limit as usize);
+        }
         Self {
-            all: find(),
+            all,
             dir: format!(
                 "/dev/shm/prism-gpus-{}",
                 rustix::process::geteuid().as_raw()

@@ -1,0 +1,156 @@
+//! Tests what the leader sends to a borrowed worker, and what it accepts from one.
+
+use std::net::Ipv4Addr;
+
+use prism_control::Control;
+use prism_protocol::{
+    AttemptFiles, ContentQuery, DataCall, DataRequest, Readings, RedactedBytes, SnapshotPart,
+    ToControl, UploadPart,
+};
+use prism_spec::{WireKind, parse_pool_file, parse_wire};
+use prism_state::{Command, DataFormat, Join, MemberRole, PoolCommand, Submission};
+use prism_types::{Id, InstanceId, JobId, MilliCpu, Name, TaskRef, TokenId};
+
+use crate::fake_worker::{FakeWorker, hello};
+use crate::workloads::{WEB, apply, cluster, spec, until};
+
+/// Joins node 2 as a pool's machine. Returns it with a task that is too large for node 1.
+async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
+    let propose = async |command| control.propose(command, None).await.unwrap();
+    let pool = "pool: burst\nprovider: command\ncommand: {run: [x]}\nmachine: {cpu: 100, memory: 8Gi}\nmax: 1";
+    let pool = parse_pool_file("pool.yaml", pool.as_bytes()).unwrap();
+    propose(Command::Pool(PoolCommand::Apply(Box::new(pool)))).await;
+    let job =
+        r#"{"job": "large", "command": ["x"], "resources": {"cpu": 100}, "pools": ["burst"]}"#;
+    let spec = parse_wire(WireKind::Job, job).unwrap().spec.into();
+    propose(Command::SubmitJob(Submission {
+        id: JobId::new(1, 1),
+        spec,
+        blobs: Vec::new(),
+        seed: 0,
+    }))
+    .await;
+
+    let pool: Name = "burst".parse().unwrap();
+    until(control, |s| s.machine_count(&pool) == 1).await;
+    let mut hello = hello(2);
+    hello.name = control
+        .read(|s| s.machines(&pool).next().unwrap().name.clone())
+        .await;
+    (hello.facts.borrowed, hello.capacity.cpu) = (true, MilliCpu(100_000));
+    let (machine, token, hash) = (hello.name.clone(), TokenId::new(1, 1), [7; 32]);
+    propose(Command::Pool(PoolCommand::Launch {
+        pool,
+        machine,
+        token,
+        hash,
+    }))
+    .await;
+    propose(Command::Join(Join {
+        token,
+        hash,
+        node: hello.node,
+        role: MemberRole::Worker,
+        name: hello.name.clone(),
+        key: [1; 32],
+        address: Ipv4Addr::LOCALHOST.into(),
+        server: None,
+        data_format: DataFormat::Named,
+    }))
+    .await;
+    let mut worker = FakeWorker::connect(control, hello).await;
+    worker
+        .send(ToControl::Heartbeat {
+            readings: Readings::default(),
+            credits: 1,
+        })
+        .await;
+    let task = worker.next_task().await;
+    (worker, task)
+}
+
+fn upload(tasks: &[TaskRef]) -> DataRequest {
+    let files = |task: &TaskRef| AttemptFiles {
+        task: *task,
+        logs: Vec::new(),
+        manifest: None,
+    };
+    DataRequest::SaveResults(Box::new(UploadPart {
+        job: tasks[0].job,
+        slot: 0,
+        attempts: tasks.iter().map(files).collect(),
+        ranges: Vec::new(),
+        data: RedactedBytes(bytes::Bytes::new()),
+        is_last: true,
+    }))
+}
+
+#[tokio::test]
+async fn it_gets_no_service_table_and_is_no_peer() {
+    let (control, _own) = cluster().await;
+    apply(
+        &control,
+        WEB,
+        spec("web", "kind: process\nroutes: [{host: a.test, port: 80}]"),
+    )
+    .await;
+    let (borrowed, _) = borrow(&control).await;
+    assert_eq!(borrowed.table.services().count(), 0);
+    let ordinary = FakeWorker::connect(&control, hello(3)).await;
+    assert!(ordinary.table.service(WEB).is_some());
+    assert!(ordinary.table.peer(hello(2).node).is_none());
+}
+
+#[tokio::test]
+async fn it_is_not_chosen_to_hold_data() {
+    let (control, _own) = cluster().await;
+    let _borrowed = borrow(&control).await;
+    let holders = Vec::from_iter(control.data_nodes().await.iter().map(|node| node.id));
+    assert_eq!(holders, [hello(1).node]);
+}
+
+#[tokio::test]
+async fn it_can_fetch_only_the_inputs_of_its_jobs() {
+    let (control, _own) = cluster().await;
+    let (mut borrowed, _) = borrow(&control).await;
+    let content = |scope: &str, image: Option<&str>| {
+        DataRequest::Content(
+            scope.to_owned(),
+            image.map(str::to_owned),
+            ContentQuery::Size("0".repeat(64)),
+        )
+    };
+    assert!(borrowed.request(content("default", None)).await.is_ok());
+    for request in [
+        content("other", None),
+        content("_images", None),
+        content("_images", Some(&"0".repeat(64))),
+        DataRequest::Snapshot(InstanceId(Id(1)), None, SnapshotPart::Record),
+    ] {
+        assert!(
+            borrowed.request(request.clone()).await.is_err(),
+            "{request:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn it_can_save_only_the_attempts_that_it_ran() {
+    let (control, mut own) = cluster().await;
+    let (mut borrowed, task) = borrow(&control).await;
+    let other = TaskRef {
+        attempt: task.attempt + 1,
+        ..task
+    };
+    borrowed.request(upload(&[other, task])).await.unwrap();
+    let call = own
+        .await_call(|call| matches!(call, DataCall::StoreResults(_)))
+        .await;
+    let DataCall::StoreResults(stored) = call else {
+        unreachable!()
+    };
+    assert_eq!(
+        Vec::from_iter(stored.part.attempts.iter().map(|files| files.task)),
+        [task]
+    );
+}

@@ -1,0 +1,224 @@
+//! Holds back a borrowed worker's outcomes until their files are on the servers, and drops the
+//! outcomes of tasks that the machine's shutdown interrupted.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use prism_protocol::TaskOutcome;
+use prism_types::{ExitStatus, JobId, RunNote, TaskRef};
+
+use super::Departure;
+use super::upload::Upload;
+use crate::session::WorkerShared;
+
+/// Concurrent uploads, so that one large file does not hold up every other result.
+const THREADS: u8 = 4;
+/// Attempts in one upload.
+const BATCH_MAX: usize = 256;
+/// Slurm and systemd signal all processes of a job, so a task can exit before the daemon sees its
+/// own signal. An exit counts only if no notice follows within this time.
+const FAILURE_SETTLES: Duration = Duration::from_secs(1);
+/// The same for status 0, which a task that handles SIGTERM can return. It delays every result.
+const SUCCESS_SETTLES: Duration = Duration::from_millis(250);
+/// The pauses between tries. After the last try, the upload's tasks fail.
+const RETRY_SECONDS: [u64; 8] = [1, 1, 2, 4, 8, 15, 15, 15];
+
+/// The result of saving some attempts.
+#[derive(Default)]
+pub(crate) struct SavedBatch {
+    /// Outcomes that can be reported.
+    pub(crate) outcomes: Vec<TaskOutcome>,
+    /// Attempts that are never reported, so that the leader reschedules them without using a retry.
+    pub(crate) interrupted: Vec<TaskRef>,
+}
+
+struct UnsavedOutcome {
+    outcome: TaskOutcome,
+    settled: Instant,
+}
+
+impl UnsavedOutcome {
+    fn new(outcome: TaskOutcome, ended: Instant) -> Self {
+        let wait = match outcome.report.failure() {
+            Some(_) => FAILURE_SETTLES,
+            None => SUCCESS_SETTLES,
+        };
+        Self {
+            outcome,
+            settled: ended + wait,
+        }
+    }
+
+    fn await_settled(&self) {
+        sleep(self.settled.saturating_duration_since(Instant::now()));
+    }
+
+    fn is_interrupted(&self, departure: &Departure) -> bool {
+        departure
+            .notice()
+            .is_some_and(|notice| notice.since < self.settled)
+    }
+}
+
+/// The queue of the upload threads. Only unacknowledged tasks wait in it, so the leader's
+/// assignments bound its length.
+pub(crate) struct ResultSaver(Sender<UnsavedOutcome>);
+
+impl ResultSaver {
+    /// Starts the threads. They exit when the saver is dropped.
+    pub(crate) fn start(
+        shared: &Arc<WorkerShared>,
+        departure: &Departure,
+        on_saved: impl Fn(SavedBatch) + Clone + Send + 'static,
+    ) -> io::Result<Self> {
+        let (sender, receiver) = channel();
+        let receiver = Arc::new(Mutex::new(receiver));
+        for slot in 0..THREADS {
+            let (shared, departure) = (shared.clone(), departure.clone());
+            let (receiver, on_saved) = (receiver.clone(), on_saved.clone());
+            std::thread::Builder::new()
+                .name("result-saver".to_owned())
+                .spawn(move || {
+                    while let Some(jobs) = next_batch(&receiver) {
+                        for (job, unsaved) in jobs {
+                            on_saved(save(&shared, &departure, (job, slot), unsaved));
+                        }
+                    }
+                })?;
+        }
+        Ok(Self(sender))
+    }
+
+    /// Queues the outcome of a task that exited at `ended`.
+    pub(crate) fn submit(&self, outcome: TaskOutcome, ended: Instant) {
+        let _fails_only_after_a_panic = self.0.send(UnsavedOutcome::new(outcome, ended));
+    }
+}
+
+fn next_batch(
+    queue: &Mutex<Receiver<UnsavedOutcome>>,
+) -> Option<BTreeMap<JobId, Vec<UnsavedOutcome>>> {
+    let queue = queue.lock().unwrap_or_else(PoisonError::into_inner);
+    let first = queue.recv().ok()?;
+    // The outcomes that arrive meanwhile share the upload.
+    first.await_settled();
+    let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for unsaved in std::iter::once(first)
+        .chain(queue.try_iter())
+        .take(BATCH_MAX)
+    {
+        jobs.entry(unsaved.outcome.task.job)
+            .or_default()
+            .push(unsaved);
+    }
+    Some(jobs)
+}
+
+fn save(
+    shared: &WorkerShared,
+    departure: &Departure,
+    (job, slot): (JobId, u8),
+    unsaved: Vec<UnsavedOutcome>,
+) -> SavedBatch {
+    let try_once = || {
+        let mut upload = Upload::new(job, slot);
+        for each in &unsaved {
+            // Only a task's last attempt has readable outputs, and an interrupted one runs again.
+            upload.add(
+                &shared.config,
+                each.outcome.task,
+                !each.is_interrupted(departure),
+            )?;
+        }
+        upload.send(&shared.wants)
+    };
+    let mut result = try_once();
+    for seconds in RETRY_SECONDS {
+        let Err(error) = &result else { break };
+        tracing::warn!(%job, %error, "could not save logs and outputs on the servers; will retry");
+        sleep(Duration::from_secs(seconds));
+        result = try_once();
+    }
+    let mut batch = SavedBatch::default();
+    for mut each in unsaved {
+        each.await_settled();
+        if each.is_interrupted(departure) {
+            batch.interrupted.push(each.outcome.task);
+            continue;
+        }
+        if let Err(error) = &result {
+            mark_unsaved(&mut each.outcome, error);
+        }
+        batch.outcomes.push(each.outcome);
+    }
+    batch
+}
+
+/// A success whose files will disappear with the machine must not count.
+fn mark_unsaved(outcome: &mut TaskOutcome, error: &io::Error) {
+    let report = &mut outcome.report;
+    let text = format!("the borrowed node could not save the logs and outputs: {error}");
+    report.add_note(RunNote::NotSaved, &text);
+    if report.exit == ExitStatus::Code(0) {
+        report.exit = ExitStatus::Code(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prism_types::{RunReport, StopCause, TimeMs};
+
+    use super::*;
+
+    fn outcome(code: u8) -> TaskOutcome {
+        TaskOutcome {
+            task: TaskRef {
+                job: JobId::new(1, 1),
+                index: 0,
+                attempt: 1,
+            },
+            report: RunReport {
+                exit: ExitStatus::Code(code.into()),
+                cause: StopCause::None,
+                ..RunReport::not_started(TimeMs(0), "")
+            },
+            result: None,
+            tail: String::new(),
+            digests: None,
+        }
+    }
+
+    #[test]
+    fn an_exit_shortly_before_the_notice_is_an_interruption() {
+        let departure = Departure::default();
+        assert!(!UnsavedOutcome::new(outcome(143), Instant::now()).is_interrupted(&departure));
+        departure.begin("SIGTERM".to_owned(), Duration::ZERO);
+        let notice = departure.notice().unwrap().since;
+        for (code, ms_before, expected) in [
+            (143, 900, true),
+            (143, 1100, false),
+            (0, 200, true),
+            (0, 300, false),
+        ] {
+            let unsaved =
+                UnsavedOutcome::new(outcome(code), notice - Duration::from_millis(ms_before));
+            assert_eq!(
+                unsaved.is_interrupted(&departure),
+                expected,
+                "{code} {ms_before}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_success_whose_files_were_not_saved_is_a_failure() {
+        let mut outcome = outcome(0);
+        mark_unsaved(&mut outcome, &io::ErrorKind::StorageFull.into());
+        assert!(outcome.report.failure().is_some());
+        assert!(outcome.report.notes.has(RunNote::NotSaved));
+    }
+}

@@ -1,0 +1,117 @@
+//! Sends the logs and outputs of some attempts to the leader, one message at a time (blocking).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use prism_content::sha256_of;
+use prism_protocol::{AttemptFiles, DataRequest, RedactedBytes, Stream, UploadPart};
+use prism_spec::{ContentRange, Manifest};
+use prism_types::{JobId, TaskRef};
+
+use crate::staging::kept;
+use crate::staging::wants::DataRequester;
+use crate::{Config, launch, logs, outputs};
+
+pub(super) struct Upload {
+    job: JobId,
+    slot: u8,
+    attempts: Vec<AttemptFiles>,
+    /// The path and size of each content, by digest.
+    contents: BTreeMap<String, (PathBuf, u64)>,
+}
+
+impl Upload {
+    pub(super) fn new(job: JobId, slot: u8) -> Self {
+        Self {
+            job,
+            slot,
+            attempts: Vec::new(),
+            contents: BTreeMap::new(),
+        }
+    }
+
+    /// Adds an attempt, unless it has no files.
+    pub(super) fn add(
+        &mut self,
+        config: &Config,
+        task: TaskRef,
+        with_outputs: bool,
+    ) -> io::Result<()> {
+        let mut files = AttemptFiles {
+            task,
+            logs: Vec::new(),
+            manifest: None,
+        };
+        let log_dir = launch::task_logs(&config.data_dir, task);
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            for (offset, path) in logs::segments(&log_dir, stream)? {
+                files.logs.push((stream, offset, self.add_file(path)?));
+            }
+        }
+        let job_dir = kept(config, task.job.0);
+        let manifest_path = job_dir.join(outputs::manifest_name(task));
+        if with_outputs && manifest_path.try_exists()? {
+            let manifest = Manifest::parse(&fs::read(&manifest_path)?).map_err(io::Error::other)?;
+            for (sha256, file) in manifest.files() {
+                let path = job_dir.join("files").join(sha256);
+                self.contents.insert(sha256.to_owned(), (path, file.size));
+            }
+            files.manifest = Some(self.add_file(manifest_path)?);
+        }
+        if !files.logs.is_empty() || files.manifest.is_some() {
+            self.attempts.push(files);
+        }
+        Ok(())
+    }
+
+    fn add_file(&mut self, path: PathBuf) -> io::Result<String> {
+        let (sha256, size) = sha256_of(File::open(&path)?)?;
+        self.contents.insert(sha256.clone(), (path, size));
+        Ok(sha256)
+    }
+
+    /// Returns once the servers have published every attempt.
+    pub(super) fn send(&self, leader: &DataRequester) -> io::Result<()> {
+        self.for_each_part(|part| {
+            leader
+                .ask(DataRequest::SaveResults(Box::new(part)))
+                .map(drop)
+        })
+    }
+
+    pub(super) fn for_each_part(
+        &self,
+        mut send: impl FnMut(UploadPart) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let whole = self
+            .contents
+            .iter()
+            .map(|(sha256, (_, size))| ContentRange::rest(sha256, *size, 0));
+        let mut batches = ContentRange::batches(whole).peekable();
+        while let Some(ranges) = batches.next() {
+            send(UploadPart {
+                job: self.job,
+                slot: self.slot,
+                attempts: self.attempts.clone(),
+                data: RedactedBytes(self.read(&ranges)?.into()),
+                ranges,
+                is_last: batches.peek().is_none(),
+            })?;
+        }
+        Ok(())
+    }
+
+    fn read(&self, ranges: &[ContentRange]) -> io::Result<Vec<u8>> {
+        let mut data = Vec::new();
+        for range in ranges {
+            let start = data.len();
+            data.resize(start + range.length as usize, 0);
+            let (path, _) = &self.contents[&range.sha256];
+            File::open(path)?.read_exact_at(&mut data[start..], range.offset)?;
+        }
+        Ok(data)
+    }
+}

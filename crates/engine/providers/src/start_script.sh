@@ -1,10 +1,11 @@
 directory=
 finish() {
     status=$?
+    # Slurm signals every process of a job. The commands below inherit this.
     trap '' TERM INT HUP
     if [ -n "$directory" ]; then
-        timeout 20 chmod -R u+rwX -- "$directory"
-        timeout 20 rm -rf --one-file-system -- "$directory"
+        chmod -R u+rwX -- "$directory"
+        rm -rf --one-file-system -- "$directory"
     fi
     [ -z "$shutdown" ] || /bin/sh -c "$shutdown"
     exit "$status"

@@ -54,7 +54,8 @@ def boot(instance):
         path = os.path.join(os.environ["HOME"], instance)
         with open(path, "wb") as file:
             file.write(script)
-        processes[instance] = subprocess.Popen(["/bin/sh", path], stdout=sys.stderr)
+        # Like cloud-init, this sets no HOME.
+        processes[instance] = subprocess.Popen(["/bin/sh", path], stdout=sys.stderr, env={"PATH": os.environ["PATH"]})
     # The instance stays until it is terminated, as if its shutdown had failed.
     processes[instance].wait()
 

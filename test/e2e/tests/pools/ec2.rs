@@ -25,7 +25,7 @@ impl MockCloud {
             .arg(server.place.write("ec2.py", include_str!("ec2.py")))
             .args(faults)
             .env_clear()
-            .env("PATH", std::env::var_os("PATH").unwrap())
+            .env("PATH", std::env::var_os("PATH").expect("a PATH"))
             .env("HOME", server.place.work())
             .env("AWS_EC2_METADATA_DISABLED", "true")
             .env("MOTO_EC2_LOAD_DEFAULT_AMIS", "false");

@@ -15,7 +15,7 @@ const TASKS: usize = 4;
 
 /// More CPUs than the server has.
 fn machine_cpus() -> usize {
-    let listed = fs::read_to_string("/proc/cpuinfo").unwrap();
+    let listed = fs::read_to_string("/proc/cpuinfo").expect("a CPU list");
     listed
         .lines()
         .filter(|l| l.starts_with("processor"))
@@ -31,7 +31,7 @@ fn start_server() -> Server {
 fn offline(name: &str, test: impl FnOnce()) {
     net::inside_one(&format!("pools::{name}"), || {
         // Without a second address, `getaddrinfo` assumes that the host has no IPv4.
-        net::wire(&[], "ip link set lo up; ip addr add 192.0.2.1/32 dev lo").unwrap();
+        net::wire(&[], "ip link set lo up; ip addr add 192.0.2.1/32 dev lo").expect("a loopback");
         test();
         String::new()
     });
@@ -71,7 +71,7 @@ fn pool(server: &Server) -> Value {
 }
 
 fn machines(server: &Server) -> Vec<Value> {
-    let machines = pool(server)["machines"].as_array().unwrap().clone();
+    let machines = pool(server)["machines"].as_array().expect("a list").clone();
     assert!(machines.len() <= MAX, "{machines:?}");
     machines
 }
@@ -109,12 +109,16 @@ fn finishes_and_shrinks(server: &Server, job: &str) {
         assert_eq!(logs.expect(0).stdout, format!("log {task}\n"));
         let file = server.place.work().join(format!("files/{task}/out.txt"));
         assert_eq!(
-            fs::read_to_string(file).unwrap(),
+            fs::read_to_string(file).expect("an output"),
             format!("output {task}\n")
         );
     }
+    directories_are_deleted(server);
+}
+
+fn directories_are_deleted(server: &Server) {
     until("the machines' directories to be deleted", || {
-        let mut left = fs::read_dir(server.place.path().join("m")).unwrap();
+        let mut left = fs::read_dir(server.place.path().join("m")).expect("a directory");
         left.next().is_none().then_some(())
     });
 }
@@ -123,6 +127,6 @@ fn finishes_and_shrinks(server: &Server, job: &str) {
 fn pause_message(server: &Server) -> String {
     until("a paused pool", || {
         let view = pool(server);
-        (view["state"] == "paused").then(|| view["error"].as_str().unwrap().to_owned())
+        (view["state"] == "paused").then(|| view["error"].as_str().expect("an error").to_owned())
     })
 }

@@ -6,8 +6,8 @@ use prism_e2e::{LIMIT, Running, Server, until};
 use serde_json::json;
 
 use super::{
-    MAX, apply, finishes_and_shrinks, machine_cpus, machines, offline, pause_message, pool_spec,
-    submit, submit_large_job,
+    MAX, apply, directories_are_deleted, finishes_and_shrinks, machine_cpus, machines, offline,
+    pause_message, pool_spec, submit, submit_large_job,
 };
 
 struct SlurmSite {
@@ -27,8 +27,8 @@ impl SlurmSite {
         until("Slurm to start", || {
             daemons.stdout().contains("started").then_some(())
         });
-        let environment = [("SLURM_CONF", config.to_str().unwrap())];
-        server.try_start(&[], &environment).unwrap();
+        let environment = [("SLURM_CONF", config.to_str().expect("UTF-8"))];
+        server.try_start(&[], &environment).expect("a server");
         let settings = json!({"partition": partition});
         apply(&server, &pool_spec(&server, "slurm", settings));
         Self {
@@ -85,6 +85,7 @@ fn scancel_moves_a_task_without_using_a_retry() {
         });
         let logs = server.ctl(&["job", "logs", &job, "--attempt", "1"]);
         assert!(logs.expect(0).stdout.contains("attempt 1"));
+        directories_are_deleted(server);
         let left = server.place.processes();
         assert!(!left.iter().any(|p| p.contains("sleep 600")), "{left:?}");
     });

@@ -22,6 +22,7 @@ mod node;
 mod placement;
 mod plane;
 mod played;
+mod pools;
 mod procs;
 mod proxy;
 mod sandbox_start;
@@ -127,6 +128,11 @@ const BENCHES: &[Bench] = &[
         name: "placement",
         about: "placement decisions per second over simulated nodes",
         run: placement::run,
+    },
+    Bench {
+        name: "pools",
+        about: "time until a provider is asked for a machine; CPU cost of ten idle pools and ten idle clusters",
+        run: pools::run,
     },
     Bench {
         name: "proxy",

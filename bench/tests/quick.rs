@@ -79,6 +79,11 @@ fn agent_step() {
 }
 
 #[test]
+fn pools() {
+    check("pools", &["request_p50_ms", "idle_cpu_percent"], &[]);
+}
+
+#[test]
 fn task_overhead() {
     check(
         "task-overhead",

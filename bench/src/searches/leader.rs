@@ -133,6 +133,7 @@ impl Sweep {
             stderr_tail: "".into(),
             error_summary: String::new(),
             output: None,
+            digests: None,
         }];
         self.run(&Command::Finished {
             node: self.node,

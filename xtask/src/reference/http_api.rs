@@ -16,7 +16,7 @@ A *beam* is one trial of a sweep, and an *exec* is one command run in a sandbox.
 ";
 
 /// Schemas that the spec pages document.
-const SPEC_SCHEMAS: [(&str, &str); 9] = [
+const SPEC_SCHEMAS: [(&str, &str); 10] = [
     ("JobSubmission", "job-spec.md"),
     ("SweepSubmission", "sweep-spec.md"),
     ("SandboxSubmission", "sandbox-spec.md"),

@@ -85,6 +85,7 @@ fn report(state: JobState, counts: &[(TaskState, u32)]) -> Box<RemoteReport> {
         generation: 0,
         state,
         counts: counts.to_vec(),
+        started: None,
         reason: (state == JobState::Cancelled).then_some(Reason::Cancelled),
         message: String::new(),
         best: None,
@@ -341,6 +342,7 @@ fn retention_spares_a_job_that_another_cluster_sent() {
     };
     w.ok(Command::SetDefaultRetention(rule));
     let mut sent = array(1);
+    sent.name = name("sent");
     sent.labels.insert(HOME_LABEL.into(), "x".into());
     let jobs = [w.submit(1, sent), w.submit(2, array(1))];
     jobs.iter()

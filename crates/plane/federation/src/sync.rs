@@ -7,7 +7,7 @@ use hyper::Method;
 use prism_api::TaskCounts;
 use prism_spec::JobSpec;
 use prism_state::{BestTrial, CopyKey, FederationCommand, Reachability, RemoteReport, State};
-use prism_types::{JobId, JobState, Reason, TaskState};
+use prism_types::{JobId, JobState, Reason, TaskState, TimeMs};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -22,6 +22,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 struct RemoteStatus {
     status: JobState,
     counts: TaskCounts,
+    started: Option<TimeMs>,
     reason: Option<Reason>,
     message: Option<String>,
     best: Option<RemoteBest>,
@@ -133,6 +134,7 @@ impl Federation {
             generation: run.generation,
             state: status.status,
             counts: counts_by_state(&status.counts),
+            started: status.started,
             reason: status.reason,
             message: message.replace(&id.to_string(), &key.job.to_string()),
             best: status.best.and_then(|best| best.to_trial(&spec)),

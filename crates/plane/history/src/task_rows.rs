@@ -18,6 +18,10 @@ pub(crate) async fn of_block(
     stored: &[Item],
     block: u32,
 ) -> Result<Vec<Value>> {
+    // Only the cluster that ran a task knows its state.
+    if job.remote().is_some_and(|(_, run)| run.job.is_some()) {
+        return Ok(Vec::new());
+    }
     let cells: Vec<(u32, Cell)> = job.cells(block * BLOCK).take(BLOCK as usize).collect();
     let nodes: Vec<Option<NodeId>> = control
         .read(|state| {

@@ -62,6 +62,14 @@ fn forwarding_grants_no_more_than_the_caller_has_here() {
     let listed = items(home, "clusters/b/jobs?namespace=guests&limit=1");
     assert_eq!(listed[0]["id"], sites.jobs_there()[0]["id"]);
 
+    for kind in ["audit.remote_cluster_put", "audit.remote_forward_post"] {
+        assert_eq!(
+            items(home, &format!("events?kind={kind}")).len(),
+            1,
+            "{kind}"
+        );
+    }
+
     let as_token = |args| home.api().with_token(Some(&token(home, args)));
     let viewer = as_token(&["--role=viewer"]);
     viewer.get(path).expect(200);

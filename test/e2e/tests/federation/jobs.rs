@@ -33,6 +33,11 @@ fn retry_and_removal_act_on_the_other_cluster() {
     let spec = json!({"job": "flaky", "command": command, "retries": 0, "cluster": "b"});
     let job = sites.home.submit(&spec);
     assert_eq!(sites.home.finished(&job)["status"], "FAILED");
+    let task = get(&sites.home, "explain/flaky.0");
+    assert!(
+        task["summary"].as_str().unwrap().contains("attempt 1"),
+        "{task}"
+    );
     sites
         .home
         .api()
@@ -54,6 +59,40 @@ fn retry_and_removal_act_on_the_other_cluster() {
     until("the removal there", || {
         sites.jobs_there().is_empty().then_some(())
     });
+}
+
+#[test]
+fn a_sweep_is_paused_resumed_and_finished_on_the_other_cluster() {
+    let sites = Sites::start();
+    let spec = json!({
+        "sweep": "tune",
+        "cluster": "b",
+        "command": r#"echo '{"loss": {x}}'; test {x} = 1 || sleep 600"#,
+        "concurrency": 1,
+        "space": {"x": [1, 2, 3]},
+        "objective": {"minimize": "loss"},
+    });
+    let post = |path: &str, body| {
+        sites
+            .home
+            .api()
+            .post(&format!("/api/v1/sweeps{path}"), body)
+    };
+    let nothing = json!({});
+    post("", &spec).expect(201);
+    sites.until_job("tune", "a result", |job| job["counts"]["completed"] == 1);
+    for (action, is_paused) in [("/tune/pause", true), ("/tune/resume", false)] {
+        post(action, &nothing).expect(200);
+        until(action, || {
+            (sites.jobs_there()[0]["paused"] == is_paused).then_some(())
+        });
+    }
+    post("/tune/finish", &nothing).expect(200);
+    assert_eq!(sites.home.finished("tune")["status"], "COMPLETED");
+    assert_eq!(
+        items(&sites.home, "sweeps")[0]["best"]["point"],
+        json!({"x": 1})
+    );
 }
 
 #[test]

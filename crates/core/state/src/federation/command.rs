@@ -66,6 +66,8 @@ pub struct RemoteReport {
     pub state: JobState,
     /// Number of tasks in each state.
     pub counts: Vec<(prism_types::TaskState, u32)>,
+    /// When its first task was placed, by that cluster's clock.
+    pub started: Option<TimeMs>,
     /// Why it was cancelled.
     pub reason: Option<Reason>,
     /// The job's message.

@@ -3,39 +3,21 @@
 //! The home record has the status and totals. Tasks, results, logs and files stay on the other
 //! cluster, so those reads are relayed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{Method, Response};
+use axum::http::Response;
 use prism_api::Op;
 use prism_federation::RemoteRequest;
 use prism_state::{Command, CopyKey, FederationCommand, State, Subject};
 use prism_types::{JobId, Name, Reason};
-use serde_json::value::RawValue;
 
 use super::relay::{relay, relay_change, request_for};
+use super::sweep::sweep;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, to_the_end};
-use crate::{answer, jobs, sweeps, watch};
-
-/// Largest sweep with all its beams that is relayed, in bytes.
-const SWEEP_MAX: usize = 64 << 20;
-/// The fields of a sweep for which the home record counts.
-const HOME_FIELDS: [&str; 11] = [
-    "id",
-    "namespace",
-    "owner",
-    "owner_token",
-    "labels",
-    "created",
-    "paused",
-    "message",
-    "reason",
-    "after_jobs",
-    "remote",
-];
+use crate::{jobs, sweeps, watch};
 
 /// A job that another cluster has accepted.
 #[derive(Clone)]
@@ -72,11 +54,7 @@ impl SentJob {
         app: &Arc<App>,
         request: &RemoteRequest,
     ) -> ApiResult<Response<Body>> {
-        let Self {
-            key,
-            cluster,
-            id_there,
-        } = self;
+        let Self { key, cluster, .. } = self;
         if app
             .control
             .read(|s| s.remote_cluster(cluster).is_none())
@@ -87,11 +65,14 @@ impl SentJob {
                 key.job
             )));
         }
-        relay(app, cluster, request).await.map_err(|mut error| {
-            let message = &mut error.rejection.message;
-            *message = message.replace(&id_there.to_string(), &key.job.to_string());
-            error
-        })
+        let answer = relay(app, cluster, request).await;
+        answer.map_err(|error| self.with_home_id(error))
+    }
+
+    fn with_home_id(&self, mut error: ApiError) -> ApiError {
+        let message = &mut error.rejection.message;
+        *message = message.replace(&self.id_there.to_string(), &self.key.job.to_string());
+        error
     }
 }
 
@@ -183,7 +164,8 @@ async fn act(app: Arc<App>, request: ApiRequest, sent: SentJob) -> ApiResult<Res
             .await?;
     }
     let remote = sent.request(&request);
-    relay_change(&app, &request, Subject::Job(id), (&sent.cluster, &remote)).await?;
+    let answer = relay_change(&app, &request, Subject::Job(id), (&sent.cluster, &remote)).await;
+    answer.map_err(|error| sent.with_home_id(error))?;
     if is_retry {
         let command = Command::Federation(FederationCommand::Retried(sent.key));
         app.control.propose(command, request.key.clone()).await?;
@@ -232,60 +214,4 @@ async fn changed(app: &Arc<App>, request: &ApiRequest, id: JobId) -> ApiResult<R
         Err(_) => sweeps::respond(app, id, true).await,
         answer => answer,
     }
-}
-
-/// The other cluster's view of a sweep, with the home ID and owner.
-async fn sweep(app: &Arc<App>, id: JobId, omit_beams: bool) -> ApiResult<Response<Body>> {
-    let read = |state: &State| {
-        let job = state.job(id)?;
-        let is_unknown = job.remote()?.1.unknown_since.is_some();
-        Some((
-            SentJob::of(state, id)?,
-            is_unknown,
-            job.record().state.is_final(),
-        ))
-    };
-    let Some((sent, is_unknown, is_final)) = app.control.read(read).await else {
-        return sweeps::respond(app, id, omit_beams).await;
-    };
-    let there = match is_unknown {
-        true => None,
-        false => match sweep_there(app, &sent, omit_beams).await {
-            Err(error) if is_final && !omit_beams => return Err(error),
-            fields => fields.ok(),
-        },
-    };
-    // Without the other cluster, the answer is the last known summary, marked `truncated`.
-    let Some(mut fields) = there else {
-        return sweeps::respond(app, id, true).await;
-    };
-    app.federation.refresh(id).await;
-    let mut home = fields_of(sweeps::respond(app, id, true).await?).await?;
-    for name in HOME_FIELDS {
-        fields.remove(name);
-        fields.extend(home.remove_entry(name));
-    }
-    answer::json(&fields)
-}
-
-type Fields = BTreeMap<String, Box<RawValue>>;
-
-async fn sweep_there(app: &Arc<App>, sent: &SentJob, omit_beams: bool) -> ApiResult<Fields> {
-    let target = format!("/sweeps/{}?summary={omit_beams}", sent.id_there);
-    fields_of(
-        sent.relay(app, &RemoteRequest::new(Method::GET, target))
-            .await?,
-    )
-    .await
-}
-
-/// Raw JSON keeps numbers exactly as the programs printed them.
-async fn fields_of(response: Response<Body>) -> ApiResult<Fields> {
-    let body = axum::body::to_bytes(response.into_body(), SWEEP_MAX).await;
-    let unreadable = |why: String| {
-        let message = format!("cannot read the whole sweep from its cluster: {why}");
-        ApiError::new(Reason::Lost, message).retryable()
-    };
-    let body = body.map_err(|why| unreadable(why.to_string()))?;
-    serde_json::from_slice(&body).map_err(|why| unreadable(why.to_string()))
 }

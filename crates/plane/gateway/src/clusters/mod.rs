@@ -1,10 +1,12 @@
 //! Handlers for `/clusters`, and for jobs that run on another cluster.
 
+mod explain;
 mod forward;
 mod jobs;
 mod manage;
 mod relay;
 mod streams;
+mod sweep;
 mod views;
 
 use std::sync::Arc;
@@ -16,9 +18,10 @@ use prism_api::Op;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
+pub(crate) use explain::{explain_job, explain_task};
 pub(crate) use forward::inner_route;
 pub(crate) use jobs::dispatch;
-pub(crate) use views::{explain_job, remote_view};
+pub(crate) use views::remote_view;
 
 pub(crate) async fn serve(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     match request.route.op {

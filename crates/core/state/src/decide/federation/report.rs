@@ -30,7 +30,7 @@ pub(super) fn apply(
     let has_run = counts.of(TaskState::Completed) + counts.of(TaskState::Failed) > 0;
     let starts = record.started.is_none() && (has_run || report.state == JobState::Running);
     if starts {
-        record.started = Some(now);
+        record.started = Some(report.started.unwrap_or(now).min(now).max(record.created));
     }
     if report.state.is_final() {
         finish(draft, report, counts);

@@ -180,8 +180,13 @@ pub fn page(spec: &SpecPage, fields: &str) -> Result<String> {
     }
     let types = TYPES.iter().filter(|[name, _]| used_types.contains(name));
     let types = table(["Type", "Format"], types.map(|row| row.map(str::to_owned)));
+    // A pool's paths are on servers and machines.
+    let conventions = match spec.kind {
+        'p' => CONVENTIONS.replace(" Local paths are relative to the spec file.", ""),
+        _ => CONVENTIONS.to_owned(),
+    };
     Ok(format!(
-        "{}\n\n{CONVENTIONS}\n\n{types}{sections}",
+        "{}\n\n{conventions}\n\n{types}{sections}",
         spec.introduction
     ))
 }

@@ -285,7 +285,8 @@ pub enum ToWorker {
     Traces(Vec<(Id, TraceContext)>),
     /// Carries the replies to agents' calls. Since protocol version 10.
     Agent(crate::AgentFrame),
-    /// Response to [`ToControl::Leaving`], once it is committed. Since protocol version 10.
+    /// A borrowed worker is no longer in the cluster: its [`ToControl::Leaving`] is committed, or its
+    /// pool has removed it. Since protocol version 10.
     Left,
     /// The worker's settings do not match its join token, so reconnecting is useless. Since
     /// protocol version 10.

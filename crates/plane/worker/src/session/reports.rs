@@ -294,15 +294,7 @@ impl Reports {
             return;
         }
         self.collecting.insert(task, Instant::now());
-        // An unsandboxed task has a directory, unless the runtime has reused it for another task.
-        let scratch = || launch::scratch(&self.shared.config.data_dir, &RunId::task(task));
-        let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None && scratch().exists();
-        let on_disk = |s: &Arc<JobSpec>| {
-            s.resources_of(task.index).disk.0 > 0 || is_plain(s) || s.needs_staging()
-        };
-        let has_disk = self.shared.config.plain_instead != PlainInstead::None
-            || self.shared.config.files_on_disk
-            || spec.as_ref().is_none_or(on_disk);
+        let has_disk = has_disk(&self.shared.config, task, spec.as_deref());
         let watched = self.watching;
         let suspects_image = may_need_image_settings(&report);
         // The job of a task that outlived a restart may be unknown.
@@ -506,6 +498,16 @@ impl Reports {
             }
         });
     }
+}
+
+/// Whether a finished task may have left files to save or remove.
+fn has_disk(config: &crate::Config, task: TaskRef, spec: Option<&JobSpec>) -> bool {
+    // An unsandboxed task has a directory, unless the runtime has reused it for another task.
+    let scratch = || launch::scratch(&config.data_dir, &RunId::task(task));
+    let is_plain = |s: &JobSpec| s.isolation == IsolationSpec::None && scratch().exists();
+    let on_disk =
+        |s: &JobSpec| s.resources_of(task.index).disk.0 > 0 || is_plain(s) || s.needs_staging();
+    config.plain_instead != PlainInstead::None || config.files_on_disk || spec.is_none_or(on_disk)
 }
 
 /// Keeps what is to stay of a task's files, and adds to its report what only the node has seen. Blocking.

@@ -30,6 +30,7 @@ browserTest("a pool shows the machine that a job waits for, and can be paused", 
   await tab.inspect("pool");
   await tab.press("Resume");
   await tab.seeState("Active");
+  await tab.follow("Pools", tab.page);
   await server.api(`${job}/cancel`, {});
   await server.ctl("pool", "rm", "burst");
 });

@@ -278,15 +278,7 @@ pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     );
     check(request, &namespace, &body)?;
     let _turn = app.volumes.lock().await;
-    let mut among: Vec<NodeId> = app
-        .control
-        .read(|s| {
-            s.nodes()
-                .map(|node| node.record().id)
-                .filter(|id| s.pool_of(*id).is_none())
-                .collect()
-        })
-        .await;
+    let mut among = app.control.read(permanent_nodes).await;
     among.retain(|id| app.control.node(*id).is_none_or(|node| node.stages()));
     let choose = |s: &State| {
         let (asked, known) = (
@@ -395,4 +387,10 @@ fn check(request: &ApiRequest, namespace: &Name, body: &VolumeCreate) -> ApiResu
         ));
     }
     Ok(())
+}
+
+/// The nodes that are not borrowed.
+fn permanent_nodes(state: &prism_state::State) -> Vec<NodeId> {
+    let all = state.nodes().map(|node| node.record().id);
+    all.filter(|id| state.pool_of(*id).is_none()).collect()
 }

@@ -1,6 +1,8 @@
 //! Borrowed workers. The tests start each worker themselves, with the token that its pool issued.
 //! The shutdown command only creates a file.
 
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
 mod leaving;
 mod results;
 mod startup;

@@ -279,6 +279,7 @@ fn gateway_config(
     gateway.peers = Some(store.peers(&parts.seats));
     gateway.store = store.gauge();
     gateway.spool = config.data_dir.clone();
+    gateway.allow_plain = config.allow_plain;
     gateway.docker_host = config.drivers.docker_host.clone();
     gateway.checkout_dir = config.data_dir.join("stack-sources");
     // A killed server leaves its checkouts and image archives behind.
@@ -311,7 +312,23 @@ fn gateway_config(
         let keep = gossip::keep(gossip_service, raft.clone(), seats, stop);
         parts.serving.push(tokio::spawn(keep));
     }
+    spawn_pools(&gateway, parts);
     Ok(gateway)
+}
+
+/// Calls the providers of pools whenever this server leads.
+fn spawn_pools(gateway: &GatewayConfig, parts: &mut NodeParts) {
+    let config = gateway.clone();
+    let settings = prism_pools::PoolSettings {
+        allow_plain: gateway.allow_plain,
+        address: gateway.joining.as_ref().map(|own| own.address.clone()),
+        pin: Box::new(move || config.pin()),
+    };
+    let run = prism_pools::run(parts.seats.clone(), settings);
+    let stop = parts.stop_serving.clone();
+    parts.serving.push(tokio::spawn(async move {
+        stop.run_until_cancelled(run).await;
+    }));
 }
 
 /// Serves the API until its end.
@@ -423,6 +440,7 @@ fn open_worker(
     settings.pressure_disk = config.pressure_disk;
     settings.heartbeat = settings.heartbeat.min(config.timeouts.max_heartbeat());
     settings.proxy = proxy;
+    settings.borrowed = config.borrowed.clone();
     settings.logs_total = LOGS_TOTAL;
     settings.reconcile_interval = config.drivers.reconcile_interval;
     if !config.drivers.native {

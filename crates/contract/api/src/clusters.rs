@@ -3,7 +3,7 @@
 use prism_types::{JobId, Name, Resources, TimeMs};
 
 wire! {
-    /// Request to add another Prism cluster, or to replace its settings.
+    /// Request to add another Prism cluster, or to change its settings.
     #[request]
     pub struct RemoteClusterBody {
         /// API address, such as `https://site-b.example:7700`. Only loopback addresses may use `http`.
@@ -12,9 +12,9 @@ wire! {
         pub pin: Option<String>,
         /// A token of that cluster with the submitter role. It is stored encrypted and never returned.
         pub token: String,
-        /// Namespace on that cluster in which jobs run. Default: the job's own namespace.
+        /// Namespace on that cluster in which jobs run. Default: the current setting, or the job's own namespace.
         pub namespace: Option<Name>,
-        /// Namespaces of this cluster that may send work there. Default: all.
+        /// Namespaces of this cluster that may send work there; an empty list allows all. Default: the current setting, or all.
         pub namespaces: Option<Vec<Name>>,
     }
 

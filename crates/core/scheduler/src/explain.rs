@@ -138,6 +138,25 @@ fn bound() -> String {
     )
 }
 
+fn dependency_sentence(state: &State, job: &Job) -> Option<String> {
+    let dependencies = job
+        .record()
+        .waiting_for
+        .iter()
+        .filter_map(|id| state.job(*id));
+    let mut active = dependencies.filter(|other| !other.record().state.is_final());
+    let first = active.next()?;
+    let (name, id) = (&first.spec().name, first.id());
+    let paused = match first.record().paused {
+        true => format!("; {name} is paused"),
+        false => String::new(),
+    };
+    Some(match active.count() {
+        0 => format!("waiting for job {name} ({id}) to complete{paused}"),
+        more => format!("waiting for job {name} ({id}) and {more} more to complete{paused}"),
+    })
+}
+
 fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &ReservedQuota) -> String {
     let r = job.record();
     let counts = job.counts();
@@ -151,22 +170,8 @@ fn job_sentence(state: &State, job: &Job, nodes: &[NodeVerdict], kept: &Reserved
         let noun = job.sweep().map_or("job", |_| "sweep");
         return format!("the {noun} is paused; resume it with prismctl {noun} resume");
     }
-    let mut living = r.waiting_for.iter().filter(|id| {
-        state
-            .job(**id)
-            .is_some_and(|job| !job.record().state.is_final())
-    });
-    if let Some(first) = living.next() {
-        let name = state.job(*first).map(|j| j.spec().name.to_string());
-        let what = name.unwrap_or_else(|| first.to_string());
-        let paused = match state.job(*first).is_some_and(|job| job.record().paused) {
-            true => format!("; {what} is paused"),
-            false => String::new(),
-        };
-        return match living.count() {
-            0 => format!("waiting for job {what} ({first}) to complete{paused}"),
-            more => format!("waiting for job {what} ({first}) and {more} more to complete{paused}"),
-        };
+    if let Some(sentence) = dependency_sentence(state, job) {
+        return sentence;
     }
     let retrying = counts.of(TaskState::Retrying);
     if job.ready_len() == 0 {

@@ -9,6 +9,9 @@ use serde_json::Value;
 use crate::error::SpecError;
 use crate::{decode, document, wire};
 
+/// Slurm can send the warning signal, on which a worker leaves, this long before the time limit.
+const SLURM_WARNING_MINUTES: u64 = 2;
+
 /// A pool file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +36,8 @@ pub struct PoolSpec {
     pub listing_delay: Millis,
     /// The namespaces that may use the pool. Empty: all.
     pub namespaces: Vec<Name>,
+    /// The namespace that holds the provider's secrets.
+    pub secret_namespace: Name,
     /// How a machine starts its worker.
     pub worker: PoolWorkerSpec,
 }
@@ -81,7 +86,7 @@ pub struct SlurmSpec {
     pub args: Vec<String>,
 }
 
-/// The `ec2` section. Secrets are named, and belong to the namespace `default`.
+/// The `ec2` section. Credentials are the names of secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ec2Spec {
@@ -142,7 +147,7 @@ impl ProviderSpec {
         !matches!(self, Self::Ec2(_))
     }
 
-    /// The secrets of the namespace `default` that the provider reads.
+    /// The secrets that the provider reads.
     pub fn secrets(&self) -> Vec<&str> {
         match self {
             Self::Slurm(_) => Vec::new(),
@@ -170,6 +175,25 @@ impl ProviderSpec {
 impl PoolSpec {
     /// The highest value of [`Self::max`].
     pub const MACHINES_MAX: u32 = 5_000;
+
+    /// The time limit of a Slurm job, in minutes. It leaves time before the warning signal.
+    pub fn slurm_minutes(&self) -> u64 {
+        self.max_lifetime
+            .0
+            .div_ceil(60_000)
+            .max(SLURM_WARNING_MINUTES + 1)
+    }
+
+    /// How long a machine can be relied on to run tasks.
+    pub fn usable_lifetime(&self) -> Millis {
+        match self.provider {
+            ProviderSpec::Slurm(_) => {
+                let until_signal = (self.slurm_minutes() - SLURM_WARNING_MINUTES) * 60_000;
+                self.max_lifetime.min(Millis(until_signal))
+            }
+            ProviderSpec::Ec2(_) | ProviderSpec::Command(_) => self.max_lifetime,
+        }
+    }
 
     /// The body of `PUT /pools/{name}`, which [`parse_pool_request`] reads back.
     pub fn to_wire(&self) -> Value {

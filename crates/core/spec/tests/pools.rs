@@ -15,7 +15,7 @@ fn job(fields: &str) -> Result<Submission, String> {
 
 #[test]
 fn a_request_carries_every_field_of_a_pool_file() {
-    let common = "idle_timeout: 1500ms\nlabels: {a: b}\nnamespaces: [lab]\nworker: {setup: \"a\\nb\", join: 's:1', args: [-x], shutdown: ''}\n";
+    let common = "idle_timeout: 1500ms\nlabels: {a: b}\nnamespaces: [lab]\nsecret_namespace: ops\nworker: {setup: \"a\\nb\", join: 's:1', args: [-x], shutdown: ''}\n";
     for provider in [
         "provider: slurm",
         "provider: slurm\nslurm: {partition: short, account: 17, args: [--qos=low]}",

@@ -218,16 +218,7 @@ impl State {
         pairs.filter_map(|(k, v)| Some((k, v?))).collect()
     }
 
-    fn to_changes(&self) -> Vec<Change> {
-        let mut out = Vec::new();
-        if self.meta != crate::MetaRecord::default() {
-            out.push(Change::Meta(self.meta.clone()));
-        }
-        out.extend(
-            self.nodes
-                .values()
-                .map(|n| Change::Node(Arc::clone(&n.record))),
-        );
+    fn push_job_changes(&self, out: &mut Vec<Change>) {
         for (id, job) in &self.jobs {
             out.push(Change::JobAdded(job.record.clone(), Arc::clone(&job.spec)));
             out.extend(job.blocks.iter().map(|(number, block)| Change::Block {
@@ -250,6 +241,19 @@ impl State {
                 out.extend(beams.map(|(i, b)| Change::Beam(*id, *i, b.clone())));
             }
         }
+    }
+
+    fn to_changes(&self) -> Vec<Change> {
+        let mut out = Vec::new();
+        if self.meta != crate::MetaRecord::default() {
+            out.push(Change::Meta(self.meta.clone()));
+        }
+        out.extend(
+            self.nodes
+                .values()
+                .map(|n| Change::Node(Arc::clone(&n.record))),
+        );
+        self.push_job_changes(&mut out);
         out.extend(
             self.workloads()
                 .cloned()
@@ -335,9 +339,6 @@ impl LoadedChanges {
             "sandboxes" => self.instances.push(instance::decode(key, value)?),
             "workloads" => self.first.push(Change::Workload(decode_named(key, value)?)),
             "revisions" => self.first.push(decode_revision(key, rest, value)?),
-            "templates" => self.last.push(Change::Template(decode_named(key, value)?)),
-            "stacks" => self.last.push(Change::Stack(decode_named(key, value)?)),
-            "schedules" => self.last.push(Change::Schedule(decode_named(key, value)?)),
             "scheduled" => self.last.push(decode_scheduled_spec(key, rest, value)?),
             "webhooks" => self.last.push(Change::Webhook(decode(key, value, unpack)?)),
             "secrets" => self.last.push(Change::Secret(decode(key, value, unpack)?)),
@@ -365,7 +366,7 @@ impl LoadedChanges {
                 decode_named(key, value)?,
             )),
             "results" | "events" | "blobs" => {}
-            _ => self.last.push(decode_offload(key, kind, value)?),
+            _ => self.last.push(decode_independent(key, kind, value)?),
         }
         Ok(())
     }
@@ -414,9 +415,12 @@ impl LoadedChanges {
     }
 }
 
-/// Decodes a record of a pool or another cluster.
-fn decode_offload(key: &[u8], kind: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
+/// Decodes a named record that needs nothing from its key and can be applied last.
+fn decode_independent(key: &[u8], kind: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
     Ok(match kind {
+        "templates" => Change::Template(decode_named(key, value)?),
+        "stacks" => Change::Stack(decode_named(key, value)?),
+        "schedules" => Change::Schedule(decode_named(key, value)?),
         "pools" => Change::Pool(crate::PoolChange::Pool(decode_named(key, value)?)),
         "machines" => Change::Pool(crate::PoolChange::Machine(decode_named(key, value)?)),
         "clusters" | "remote-jobs" => {

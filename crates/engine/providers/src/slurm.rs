@@ -5,14 +5,11 @@ use std::time::Instant;
 
 use prism_spec::{PoolSpec, SlurmSpec};
 
-use crate::start_script::{cpus, gpus, seconds, start_script};
+use crate::start_script::{cpus, gpus, start_script};
 use crate::{
     ListedMachine, MachineRequest, MachineStatus, PoolTag, Provider, ProviderError, ProviderResult,
     program,
 };
-
-/// Slurm can send the warning signal up to two minutes before the limit.
-const LIMIT_MIN_MINUTES: u64 = 3;
 
 /// Options with which a request would not be exactly one job that `squeue` shows.
 const UNSUPPORTED: &[&str] = &["--array", "-a", "--cluster", "-M", "--wrap", "--test-only"];
@@ -69,7 +66,6 @@ fn parse_queue(output: &str, tag: &PoolTag) -> ProviderResult<Vec<ListedMachine>
 impl SlurmProvider<'_> {
     fn sbatch(&self, name: &str) -> Command {
         let (spec, settings) = (self.spec, self.settings);
-        let minutes = seconds(spec.max_lifetime).div_ceil(60);
         let mut command = program::command("sbatch");
         command
             .args(["--nodes=1", "--ntasks=1", "--signal=B:TERM@60"])
@@ -78,7 +74,7 @@ impl SlurmProvider<'_> {
                 "--mem={}M",
                 spec.machine.memory.0.div_ceil(1 << 20)
             ))
-            .arg(format!("--time={}", minutes.max(LIMIT_MIN_MINUTES)))
+            .arg(format!("--time={}", spec.slurm_minutes()))
             .arg(format!("--output=prism-{name}.log"))
             .args((gpus(spec) > 0).then(|| format!("--gres=gpu:{}", gpus(spec))))
             .args(std::env::var("HOME").map(|home| format!("--chdir={home}")))

@@ -8,6 +8,7 @@ use prism_api::{OutputFile, Page, TaskFiles};
 use prism_control::DataNode;
 use prism_protocol::DataCall;
 use prism_spec::{ContentRange, Manifest};
+use prism_state::State;
 use prism_types::{JobId, Reason, TaskRef, TaskState};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -52,6 +53,17 @@ async fn find(app: &App, job: JobId, row: &TaskRow) -> ApiResult<Option<(Manifes
         .read(|s| row.task.node.filter(|node| s.pool_of(*node).is_none()))
         .await;
     if !row.task.state.is_final() || row.task.attempt == 0 {
+        return Ok(None);
+    }
+    // The node saved these files because the run succeeded, but the task has failed.
+    let keeps_failed = |s: &State| {
+        s.job(job)
+            .is_some_and(|job| job.spec().project.outputs.on_failure)
+    };
+    if row.task.reason == Some(Reason::VerificationFailed)
+        && row.task.state == TaskState::Failed
+        && !app.control.read(keeps_failed).await
+    {
         return Ok(None);
     }
     if let Some(own) = own {

@@ -162,16 +162,16 @@ impl ProviderCaller {
     }
 
     async fn secrets(&self, spec: &PoolSpec) -> ProviderResult<PoolSecrets> {
-        let namespace = State::pool_secret_namespace();
+        let namespace = &spec.secret_namespace;
         let mut secrets = PoolSecrets::new();
         for name in spec.provider.secrets() {
-            let find = |s: &State| s.secret(&namespace, name).map(|s| s.sealed.clone());
+            let find = |s: &State| s.secret(namespace, name).map(|s| s.sealed.clone());
             let sealed = self.control.read(find).await.ok_or_else(|| {
                 refused(format!(
-                    "there is no secret {name}; create it with: prismctl secret set {name}"
+                    "there is no secret {name}; create it with: prismctl secret set {name} --namespace {namespace}"
                 ))
             })?;
-            let value = self.control.unseal(&namespace, name, &sealed).await;
+            let value = self.control.unseal(namespace, name, &sealed).await;
             let text = String::from_utf8(value.map_err(refused)?)
                 .map_err(|_| refused(format!("secret {name} is not UTF-8 text")))?;
             secrets.insert(name.to_owned(), text);

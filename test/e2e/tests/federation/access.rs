@@ -82,3 +82,40 @@ fn forwarding_grants_no_more_than_the_caller_has_here() {
         .get("/api/v1/clusters/b/clusters/c/jobs")
         .expect(404);
 }
+
+#[test]
+fn a_new_token_must_reach_the_jobs_that_were_sent() {
+    let sites = Sites::start();
+    sites.hold_other(true);
+    let spec = json!({"job": "sent", "cluster": "b", "command": "true"});
+    sites.home.api().post("/api/v1/jobs", &spec).expect(201);
+    sites.until_accepted("sent");
+    sites
+        .other
+        .ctl(&["namespace", "create", "elsewhere"])
+        .expect(0);
+    let url = format!("http://{}", sites.link.address);
+    for (namespace, status) in [("elsewhere", 409), ("guests", 200)] {
+        let token = token(
+            &sites.other,
+            &["--role=submitter", "--namespace", namespace],
+        );
+        let body = json!({"url": url, "token": token, "namespace": namespace});
+        put_cluster(&sites.home, "b", &body).expect(status);
+    }
+}
+
+#[test]
+fn a_new_token_keeps_the_namespace_settings() {
+    let sites = Sites::start();
+    let token = token(&sites.other, &["--role=submitter", "--namespace=guests"]);
+    let plain = json!({"url": format!("http://{}", sites.link.address), "token": token});
+    let mut restricted = plain.clone();
+    restricted["namespaces"] = json!(["default"]);
+    put_cluster(&sites.home, "b", &restricted).expect(200);
+    let cluster = put_cluster(&sites.home, "b", &plain).expect(200).json();
+    assert_eq!(
+        (&cluster["namespace"], &cluster["namespaces"]),
+        (&json!("guests"), &json!(["default"]))
+    );
+}

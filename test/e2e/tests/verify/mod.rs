@@ -29,7 +29,9 @@ says "verified on $both" on s1 job results equal -o json
 for job in result:'the result' files:'the output files' stdout:'standard output'; do
     ends 1 on s1 job wait "${job%:*}"
     says "$both differ in ${job#*:}" on s1 job get "${job%:*}"
-done"#);
+done
+on s1 job files files -d disputed || true
+[ -z "$(find . -path './disputed/*' -type f)" ]"#);
 }
 
 #[test]

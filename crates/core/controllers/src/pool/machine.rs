@@ -1,7 +1,8 @@
 //! Decides when each machine is drained or retired.
 
 use prism_state::{
-    MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason, outlasts,
+    Job, MachinePhase, MachineRecord, Node, PoolCommand, PoolRecord, State, infeasible_reason,
+    outlasts,
 };
 use prism_types::{Millis, NodeState};
 
@@ -9,7 +10,7 @@ use super::Visit;
 use super::demand::PoolDemand;
 
 /// Time for a worker to leave by itself at the end of its life, and to save its logs.
-const LEAVE_GRACE: Millis = Millis(60_000);
+const LEAVE_GRACE: Millis = Millis(120_000);
 
 struct Review<'a> {
     pool: &'a PoolRecord,
@@ -109,7 +110,9 @@ impl Review<'_> {
         let (pool, name) = (machine.pool.clone(), machine.name.clone());
         let surplus = match machine.phase {
             MachinePhase::Draining => Some(machine.message.as_str()),
-            _ => self.take_excess(),
+            _ => self
+                .take_excess()
+                .or_else(|| self.blocks_replacement(machine, node)),
         };
         let leaves = node.record().leaves;
         if leaves.is_some_and(|at| self.visit.has_passed(at.after(LEAVE_GRACE))) {
@@ -147,6 +150,24 @@ impl Review<'_> {
             }
             _ => {}
         }
+    }
+
+    /// The reason to replace an idle machine early: work waits for a new one, and the pool is full.
+    fn blocks_replacement(&self, machine: &MachineRecord, node: &Node) -> Option<&'static str> {
+        let now = self.visit.now;
+        if self.demand.unserved == 0 || !node.is_idle() || !self.pool.can_grow(now) {
+            return None;
+        }
+        if machine.requested < self.pool.updated {
+            return Some("waiting work needs a machine with the pool's new settings");
+        }
+        // A new machine that is already too short-lived counts as a failure instead.
+        let is_too_old = |job: &&Job| {
+            outlasts(node.record(), job.spec(), now)
+                && !outlasts(node.record(), job.spec(), machine.since)
+        };
+        (machine.has_worked && self.demand.jobs.iter().any(is_too_old))
+            .then_some("waiting work needs a machine that stays longer")
     }
 
     /// Why a machine never ran the work that was waiting for it. Without this check, the pool

@@ -68,6 +68,8 @@ fn work_that_a_machine_could_not_run_gets_none() {
         ("pools: p\nresources: {cpu: 3}", "3 cpu"),
         ("pools: p\nresources: {gpu: 1}", "1 gpu"),
         ("pools: p\ntimeout: 2h", "timeout"),
+        // Slurm signals the worker before the time limit.
+        ("pools: p\ntimeout: 59m", "timeout"),
         ("pools: p\nconstraints: {site: b}", "site=b"),
     ] {
         let mut cluster = with_pool(pool);

@@ -159,3 +159,42 @@ fn a_clock_jump_ends_no_machine() {
     cluster.pass(1_000);
     assert_eq!(cluster.phases(), [Ready]);
 }
+
+#[test]
+fn the_namespace_with_a_pools_secrets_cannot_be_removed() {
+    let mut cluster = with_pool("max: 1");
+    let (quota, namespace) = (Default::default(), name("ops"));
+    cluster.run(Command::PutNamespace {
+        name: namespace.clone(),
+        quota,
+        new: None,
+        require_microvm: None,
+    });
+    let text = "{pool: q, provider: command, command: {run: x, secrets: {A: key}}, secret_namespace: ops, machine: {cpu: 1, memory: 1Gi}, max: 1}";
+    let spec = parse_pool_file("q.yaml", text.as_bytes()).unwrap();
+    cluster.pool_command(PoolCommand::Apply(spec.into()));
+    assert_eq!(
+        cluster.rejection(&Command::RemoveNamespace { name: namespace }),
+        Reason::WrongState
+    );
+}
+
+#[test]
+fn an_idle_machine_with_old_labels_makes_way_for_waiting_work() {
+    let (mut cluster, job, _) = with_busy_machine("max: 1");
+    cluster.stop_job(job);
+    cluster.run(apply("p", "max: 1\nlabels: {site: new}"));
+    cluster.pass(1_000);
+    assert_eq!(cluster.phases(), [Ready]);
+    cluster.submit("pools: p\nconstraints: {site: new}");
+    assert_eq!(cluster.phases(), [Removing]);
+}
+
+#[test]
+fn an_idle_machine_that_leaves_soon_makes_way_for_a_long_task() {
+    let (mut cluster, job, _) = with_busy_machine("max: 1\nmax_lifetime: 1h");
+    cluster.pass(40 * 60_000);
+    cluster.stop_job(job);
+    cluster.submit("pools: p\ntimeout: 30m");
+    assert_eq!(cluster.phases(), [Removing]);
+}

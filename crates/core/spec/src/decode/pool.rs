@@ -19,6 +19,7 @@ const FIELDS: &[&str] = &[
     "join_timeout",
     "listing_delay",
     "namespaces",
+    "secret_namespace",
     "worker",
     "slurm",
     "ec2",
@@ -63,6 +64,10 @@ pub(crate) fn pool(top: &Cursor<'_>) -> Result<PoolSpec, SpecError> {
         join_timeout: duration(top, "join_timeout", join_timeout)?,
         listing_delay: duration(top, "listing_delay", listing_delay)?,
         namespaces: each(top, "namespaces", |c| c.name())?,
+        secret_namespace: match top.get("secret_namespace") {
+            Some(c) => c.name()?,
+            None => "default".parse().expect("it is a valid name"),
+        },
         worker: top
             .optional("worker", worker)?
             .unwrap_or_else(default_worker),

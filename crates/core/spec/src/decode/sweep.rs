@@ -70,11 +70,10 @@ const FIELDS: &[&str] = &[
     "labels",
 ];
 
+const VERIFY_NEEDS_JOB: &str = "applies only to jobs; verify the best trial by running it as a job";
+
 pub(super) fn sweep(top: &Cursor<'_>) -> Result<UnresolvedJob, SpecError> {
-    top.refuse(
-        &["verify"],
-        "applies only to jobs; verify the best trial by running it as a job",
-    )?;
+    top.refuse(&["verify"], VERIFY_NEEDS_JOB)?;
     top.only("a table with a top-level sweep: key", FIELDS)?;
     let mut spec = common::base(top, "sweep")?;
     let schedule = top.optional("schedule", super::schedule::schedule)?;

@@ -133,14 +133,9 @@ impl JobSpec {
             (Other, "repeat", old.repeat == new.repeat),
             (
                 Other,
-                "constraints or preempt",
-                self.attached.placement == file.attached.placement,
-            ),
-            (
-                Other,
-                "pools, cluster, overflow, rerun_after, export_secrets or verify",
-                self.attached.offload == file.attached.offload
-                    && self.attached.verify == file.attached.verify,
+                "constraints, preempt, or rules for pools and other clusters",
+                self.attached.placement == file.attached.placement
+                    && self.attached.offload == file.attached.offload,
             ),
             (
                 Other,

@@ -23,6 +23,7 @@ pub(crate) fn to_wire(spec: &PoolSpec) -> Value {
         "join_timeout": super::duration(spec.join_timeout),
         "listing_delay": super::duration(spec.listing_delay),
         "namespaces": spec.namespaces,
+        "secret_namespace": spec.secret_namespace,
         "worker": without_unset(worker),
     });
     body[spec.provider.name()] = without_unset(settings);

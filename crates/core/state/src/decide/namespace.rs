@@ -122,6 +122,13 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
         );
         return Err(Rejection::new(Reason::WrongState, message));
     }
+    if let Some(pool) = d.state.pool_using_secret(name, |_| true) {
+        let message = format!(
+            "namespace {name} holds the secrets of pool {}; change or remove the pool first",
+            pool.spec.name
+        );
+        return Err(Rejection::new(Reason::WrongState, message));
+    }
     agent::removal::check_finished(d.state, name)?;
     let used = d.state.usage(name);
     if used.jobs > 0 || used.sandboxes > 0 {

@@ -95,11 +95,7 @@ pub(super) fn remove(
         );
         return Err(Rejection::new(Reason::Conflict, message));
     }
-    let mut pools = d
-        .state
-        .pools()
-        .filter(|_| *namespace == crate::State::pool_secret_namespace());
-    if let Some(pool) = pools.find(|pool| pool.spec.provider.secrets().contains(&name)) {
+    if let Some(pool) = d.state.pool_using_secret(namespace, |used| used == name) {
         let message = format!(
             "pool {} needs the secret {name} to remove its machines; change or remove the pool first",
             pool.spec.name

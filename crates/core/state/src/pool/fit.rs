@@ -26,10 +26,13 @@ pub fn pool_misfit(pool: &PoolRecord, job: &JobSpec) -> Option<String> {
             "is too small: a task requests {needs}, and a machine has {has}"
         ));
     }
-    if let Some(timeout) = job.timeout.filter(|timeout| *timeout >= spec.max_lifetime) {
+    if let Some(timeout) = job
+        .timeout
+        .filter(|timeout| *timeout >= spec.usable_lifetime())
+    {
         return Some(format!(
-            "keeps a machine for at most {}, and a task's timeout is {timeout}",
-            spec.max_lifetime
+            "can use a machine for at most {}, and a task's timeout is {timeout}",
+            spec.usable_lifetime()
         ));
     }
     if let Some(volume) = job.attached.volumes.iter().find(|v| v.managed.is_some()) {

@@ -143,8 +143,15 @@ impl State {
         recorded.or_else(|| Some(&self.machine_of(node)?.pool))
     }
 
-    /// The namespace that holds the secrets of pools.
-    pub fn pool_secret_namespace() -> Name {
-        "default".parse().expect("it is a valid name")
+    /// A pool whose provider needs a secret of `namespace` for which `matches` holds.
+    pub(crate) fn pool_using_secret(
+        &self,
+        namespace: &Name,
+        matches: impl Fn(&str) -> bool,
+    ) -> Option<&PoolRecord> {
+        self.pools().find(|pool| {
+            pool.spec.secret_namespace == *namespace
+                && pool.spec.provider.secrets().into_iter().any(&matches)
+        })
     }
 }

@@ -21,20 +21,25 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     let (name, body) = (name_of(request)?, request.json::<RemoteClusterBody>()?);
     let (pin, token) = (body.pin.as_deref().map(str::trim), body.token.trim());
     let link = ClusterLink::new(&body.url, pin, token.as_bytes()).map_err(ApiError::invalid)?;
-    verify(app, &link, body.namespace.as_ref()).await?;
+    // Replacing a token must not lift a restriction by omission.
+    let old = app.control.read(|s| s.remote_cluster(&name).cloned()).await;
+    let (old_namespace, old_namespaces) = old.map(|old| (old.namespace, old.namespaces)).unzip();
+    let remote_namespace = body.namespace.or(old_namespace.flatten());
+    verify(app, &link, remote_namespace.as_ref()).await?;
+    super::continuity::check(app, &name, &link).await?;
     let (namespace, secret) = ClusterRecord::token_secret(&name);
     let sealed_token = app
         .control
         .seal(&namespace, &secret, token.as_bytes())
         .await?;
-    let mut namespaces = body.namespaces.unwrap_or_default();
+    let mut namespaces = body.namespaces.or(old_namespaces).unwrap_or_default();
     namespaces.sort();
     namespaces.dedup();
     let record = Box::new(ClusterRecord {
         name: name.clone(),
         url: link.url(),
         pin: pin.map(str::to_owned),
-        namespace: body.namespace,
+        namespace: remote_namespace,
         namespaces,
         created: Default::default(),
         updated: Default::default(),

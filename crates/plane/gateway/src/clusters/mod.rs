@@ -1,5 +1,6 @@
 //! Handlers for `/clusters`, and for jobs that run on another cluster.
 
+mod continuity;
 mod explain;
 mod forward;
 mod jobs;

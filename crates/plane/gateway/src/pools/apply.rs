@@ -73,9 +73,9 @@ fn check_rights(state: &State, request: &ApiRequest, spec: &PoolSpec) -> ApiResu
 }
 
 fn check_references(state: &State, spec: &PoolSpec) -> ApiResult<()> {
-    let (namespace, section) = (State::pool_secret_namespace(), spec.provider.name());
+    let (namespace, section) = (&spec.secret_namespace, spec.provider.name());
     let is_missing = |name: &&str| {
-        prism_control::is_internal_secret(name) || state.secret(&namespace, name).is_none()
+        prism_control::is_internal_secret(name) || state.secret(namespace, name).is_none()
     };
     if let Some(name) = spec.provider.secrets().into_iter().find(is_missing) {
         let message = format!(

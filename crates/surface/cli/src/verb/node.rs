@@ -257,7 +257,9 @@ async fn drain(
             out.note(&format!(
                 "node {node} is drained and accepts no new work; remove it, or undo with: prismctl node uncordon {node}"
             ));
-            out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
+            if n.pool.is_none() {
+                out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
+            }
             note_kept_on(&n.name, server, out).await;
             return Ok(());
         }

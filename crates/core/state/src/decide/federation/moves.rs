@@ -142,7 +142,7 @@ pub(in crate::decide) fn check_extension(job: &Job) -> Result<(), Rejection> {
         "sweep {} belongs to cluster {cluster} and cannot be extended; start a new sweep with `prismctl run --new`",
         job.spec.name
     );
-    Err(Rejection::new(Reason::WrongState, message))
+    Err(Rejection::new(Reason::Invalid, message))
 }
 
 /// Refuses an action on single tasks of a job whose tasks are not here.

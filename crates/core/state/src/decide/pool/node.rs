@@ -30,7 +30,7 @@ pub(in crate::decide) fn registration(
     record.pool_namespaces.clone_from(&pool.spec.namespaces);
     record
         .leaves
-        .get_or_insert(d.now.after(pool.spec.max_lifetime));
+        .get_or_insert(d.now.after(pool.spec.usable_lifetime()));
     if machine.phase.is_on_its_way() {
         machine::revoke_token(d, machine);
         event(

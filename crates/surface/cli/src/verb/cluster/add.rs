@@ -23,18 +23,21 @@ pub struct AddArgs {
     name: Name,
     /// API address of the other cluster, such as https://site-b:8008
     url: String,
-    /// Certificate pin, as shown by `prismctl ca status` there; required for https
+    /// Certificate pin, the `root` line of `prismctl ca status` there; required for https
     #[arg(long, value_name = "SHA256", value_parser = context::pin)]
     pin: Option<String>,
     /// Read a submitter token of the other cluster from this file [default: PRISM_CLUSTER_TOKEN, or standard input]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Run jobs in this namespace of the other cluster [default: the job's own namespace]
+    /// Run jobs in this namespace of the other cluster [default: unchanged, or the job's own namespace]
     #[arg(long, value_name = "NAME")]
     remote_namespace: Option<Name>,
-    /// Allow only these namespaces of this cluster to send work there [default: all]
+    /// Allow only these namespaces of this cluster to send work there [default: unchanged, or all]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     allow_namespace: Vec<Name>,
+    /// Remove an earlier --allow-namespace restriction
+    #[arg(long, conflicts_with = "allow_namespace")]
+    allow_all_namespaces: bool,
 }
 
 fn read_token(file: Option<PathBuf>) -> Result<String, Failure> {
@@ -69,7 +72,8 @@ pub(super) async fn run(args: AddArgs, server: &Server, out: &CliOutput) -> Resu
         pin: args.pin,
         token: read_token(args.token_file)?,
         namespace: args.remote_namespace,
-        namespaces: token::some(args.allow_namespace),
+        namespaces: token::some(args.allow_namespace)
+            .or_else(|| args.allow_all_namespaces.then(Vec::new)),
     };
     let request = RawRequest::new(Op::RemoteClusterPut).at(args.name.as_str());
     let answer = server.ask(request.json(&body)).await?;

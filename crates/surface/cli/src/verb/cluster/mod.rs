@@ -23,7 +23,7 @@ Examples:
 
 To list the servers of this cluster, use `prismctl peer ls`.")]
 pub enum ClusterCommand {
-    /// Add another cluster, or replace its settings
+    /// Add another cluster, or change its settings
     Add(add::AddArgs),
     /// List the clusters with their capacity, and the total
     Ls(WatchArgs),

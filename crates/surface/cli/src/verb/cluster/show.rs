@@ -56,6 +56,7 @@ fn table(list: &RemoteClusterList, now: TimeMs) -> Table {
         ("age", Column::Right),
         ("jobs sent", Column::ExtraRight),
         ("url", Column::Extra),
+        ("namespaces", Column::IfUsed),
     ]);
     let age = |checked: Option<TimeMs>| checked.map_or_else(String::new, |at| human::age(at, now));
     let mut row = |name: &str, state: &str, sum: Option<ClusterCapacity>, rest: Vec<String>| {
@@ -73,6 +74,7 @@ fn table(list: &RemoteClusterList, now: TimeMs) -> Table {
             age(cluster.checked),
             cluster.jobs_active.to_string(),
             cluster.url.clone(),
+            cluster.namespaces.join(","),
         ];
         row(&cluster.name, state(cluster), cluster.last_capacity(), rest);
     }

@@ -473,12 +473,7 @@ impl Worker {
             }
             ToWorker::Stop { tasks, why } => self.on_stop(sim, &tasks, why),
             ToWorker::Ack(tasks) => self.on_ack(sim, &tasks),
-            ToWorker::Recall(job) => {
-                let tasks = self.queue.recall(job);
-                if let Some(conn) = self.conn {
-                    sim.stream(conn, true, Frame::Up(Box::new(ToControl::Returned(tasks))));
-                }
-            }
+            ToWorker::Recall(job) => self.on_recall(sim, job),
             ToWorker::JobOver(job) => {
                 if !self.queue.holds(job) {
                     self.jobs.remove(&job);
@@ -503,6 +498,13 @@ impl Worker {
         }
         self.tell(sim);
         self.start_tasks(sim);
+    }
+
+    fn on_recall(&mut self, sim: &mut Sim, job: prism_types::JobId) {
+        let tasks = self.queue.recall(job);
+        if let Some(conn) = self.conn {
+            sim.stream(conn, true, Frame::Up(Box::new(ToControl::Returned(tasks))));
+        }
     }
 
     fn hang_up(&mut self, sim: &mut Sim) {

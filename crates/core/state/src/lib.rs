@@ -92,7 +92,6 @@ pub use decide::{
 pub use exposure::PortExposure;
 pub use failed_attempt::FailedAttempt;
 pub use federation::*;
-pub use view::files_of;
 pub use fit::{
     NodeMisfit, has_image, infeasible_reason, instance_misfit, lacks, lacks_attached, node_value,
     unmet_constraint,
@@ -139,6 +138,7 @@ pub use storage::{PoolDemand, WorkloadSlot};
 pub use sweep::Sweep;
 pub use template::TemplateRecord;
 pub use verification::*;
+pub use view::files_of;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};
 pub use visibility::Visibility;
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};

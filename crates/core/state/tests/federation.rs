@@ -351,3 +351,13 @@ fn retention_spares_a_job_that_another_cluster_sent() {
     w.expire();
     assert_eq!(jobs.map(|id| w.state.job(id).is_some()), [true, false]);
 }
+
+#[test]
+fn a_job_cancelled_before_its_silent_cluster_accepts_it_is_not_unknown() {
+    let mut w = world();
+    let id = w.submit(1, on_b(array(1)));
+    advance(&mut w, &["b"]);
+    assert!(w.job(id).remote().unwrap().1.unknown_since.is_some());
+    w.ok(Command::CancelJob { id });
+    assert_eq!(w.job(id).remote().unwrap().1.unknown_since, None);
+}

@@ -1,5 +1,7 @@
 //! Tests jobs that run on a second cluster, which the home cluster reaches through a relay.
 
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
 mod access;
 mod jobs;
 mod outages;

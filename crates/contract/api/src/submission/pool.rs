@@ -54,6 +54,7 @@ pub(super) fn schema() -> Value {
         "join_timeout": string_or_number(),
         "listing_delay": string_or_number(),
         "namespaces": {"type": "array", "items": name()},
+        "secret_namespace": name(),
         "worker": object(&[], worker),
         "slurm": object(&[], json!({"partition": text(), "account": text(), "args": strings()})),
         "ec2": object(&["region", "instance_type", "image"], ec2),

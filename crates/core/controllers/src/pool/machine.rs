@@ -142,6 +142,9 @@ impl Review<'_> {
             {
                 match self.why_unusable(machine, node) {
                     Some(why) => self.retire(machine, &why, true),
+                    None if node.record().state == NodeState::Offline => {
+                        self.retire(machine, "it lost contact with the cluster", false)
+                    }
                     None => {
                         let why = format!("it was idle for {}", self.pool.spec.idle_timeout);
                         self.retire(machine, &why, false);
@@ -160,6 +163,14 @@ impl Review<'_> {
         }
         if machine.requested < self.pool.updated {
             return Some("waiting work needs a machine with the pool's new settings");
+        }
+        if self
+            .demand
+            .jobs
+            .iter()
+            .any(|job| job.awaiting_second_run(node.record()) > 0)
+        {
+            return Some("a verified task needs another machine for its second run");
         }
         // A new machine that is already too short-lived counts as a failure instead.
         let is_too_old = |job: &&Job| {

@@ -3,8 +3,8 @@
 use prism_controllers::PoolReason;
 use prism_spec::parse_pool_file;
 use prism_state::MachinePhase::{Draining, Planned, Ready, Removing, Requested, Starting};
-use prism_state::{Command, CreateOutcome, PoolCommand, State};
-use prism_types::Reason;
+use prism_state::{Command, CreateOutcome, PoolCommand, State, TaskResult};
+use prism_types::{ExitStatus, Reason, RunReport, StopCause, TaskRef};
 
 use super::{apply, name, with_busy_machine, with_pool};
 use crate::cluster::node;
@@ -196,5 +196,37 @@ fn an_idle_machine_that_leaves_soon_makes_way_for_a_long_task() {
     cluster.pass(40 * 60_000);
     cluster.stop_job(job);
     cluster.submit("pools: p\ntimeout: 30m");
+    assert_eq!(cluster.phases(), [Removing]);
+}
+
+#[test]
+fn an_idle_machine_makes_way_for_a_second_run() {
+    let mut cluster = with_pool("max: 1");
+    let job = cluster.submit("pools: p\nverify: 2");
+    let machine = cluster.start_machine();
+    cluster.join(&machine, 9, |_| {});
+    cluster.place(job, 9);
+    let result = TaskResult {
+        task: TaskRef {
+            job,
+            index: 0,
+            attempt: 1,
+        },
+        report: RunReport {
+            exit: ExitStatus::Code(0),
+            cause: StopCause::None,
+            ..RunReport::not_started(cluster.now, "")
+        },
+        result: None,
+        stderr_tail: "".into(),
+        error_summary: String::new(),
+        output: None,
+        digests: Some(Default::default()),
+    };
+    cluster.run(Command::Finished {
+        node: node(9),
+        results: vec![result],
+    });
+    cluster.pass(1_000);
     assert_eq!(cluster.phases(), [Removing]);
 }

@@ -101,34 +101,7 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
             "the default namespace cannot be removed",
         ));
     }
-    if let Some(stack) = d.state.stacks().find(|s| s.namespace == *name) {
-        let message = format!(
-            "namespace {name} still has the stack {0}; run `prismctl stack down {0}` first",
-            stack.name
-        );
-        return Err(Rejection::retryable(Reason::WrongState, message));
-    }
-    if let Some(workload) = d.state.workloads().find(|w| w.namespace == *name) {
-        let message = format!(
-            "namespace {name} still has the workload {}; delete the workload first",
-            workload.name
-        );
-        return Err(Rejection::retryable(Reason::WrongState, message));
-    }
-    if let Some(schedule) = d.state.schedules().find(|s| s.namespace == *name) {
-        let message = format!(
-            "namespace {name} still has the schedule {}; remove the schedule first",
-            schedule.name
-        );
-        return Err(Rejection::new(Reason::WrongState, message));
-    }
-    if let Some(pool) = d.state.pool_using_secret(name, |_| true) {
-        let message = format!(
-            "namespace {name} holds the secrets of pool {}; change or remove the pool first",
-            pool.spec.name
-        );
-        return Err(Rejection::new(Reason::WrongState, message));
-    }
+    check_no_definitions(d, name)?;
     agent::removal::check_finished(d.state, name)?;
     let used = d.state.usage(name);
     if used.jobs > 0 || used.sandboxes > 0 {
@@ -166,6 +139,39 @@ fn may_remove(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
                 kept.id
             ),
         ));
+    }
+    Ok(())
+}
+
+/// Refuses while a stack, workload, schedule or pool depends on the namespace.
+fn check_no_definitions(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
+    if let Some(stack) = d.state.stacks().find(|s| s.namespace == *name) {
+        let message = format!(
+            "namespace {name} still has the stack {0}; run `prismctl stack down {0}` first",
+            stack.name
+        );
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
+    if let Some(workload) = d.state.workloads().find(|w| w.namespace == *name) {
+        let message = format!(
+            "namespace {name} still has the workload {}; delete the workload first",
+            workload.name
+        );
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
+    if let Some(schedule) = d.state.schedules().find(|s| s.namespace == *name) {
+        let message = format!(
+            "namespace {name} still has the schedule {}; remove the schedule first",
+            schedule.name
+        );
+        return Err(Rejection::new(Reason::WrongState, message));
+    }
+    if let Some(pool) = d.state.pool_using_secret(name, |_| true) {
+        let message = format!(
+            "namespace {name} holds the secrets of pool {}; change or remove the pool first",
+            pool.spec.name
+        );
+        return Err(Rejection::new(Reason::WrongState, message));
     }
     Ok(())
 }

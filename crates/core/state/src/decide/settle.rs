@@ -193,6 +193,9 @@ pub(super) fn cancel(d: &mut ChangeBuilder<'_>, id: JobId, reason: Reason, messa
         // The job ends when the cluster that runs it reports the cancellation.
         return;
     }
+    if let Some(run) = &mut record.remote {
+        (run.unknown_since, run.error) = (None, None);
+    }
     for index in job.tasks_in(&[TaskState::Queued, TaskState::Retrying]) {
         if let Some(cell) = job.cell(index) {
             job.set(index, cell.ended(TaskState::Cancelled, Some(reason)));

@@ -141,7 +141,7 @@ mod tests {
                 .join(logs::segment_name(Stream::Stderr, 100));
             replace(&path, &log).unwrap();
             let (mut upload, mut parts) = (Upload::new(task.job, 0), Vec::new());
-            upload.add(&worker, task, true).unwrap();
+            upload.add_logs(&worker, task).unwrap();
             upload
                 .for_each_part(|part| {
                     parts.push(part);

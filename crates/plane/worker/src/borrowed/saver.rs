@@ -125,16 +125,21 @@ fn save(
     unsaved: Vec<UnsavedOutcome>,
 ) -> SavedBatch {
     let try_once = || {
-        let mut upload = Upload::new(job, slot);
+        // Logs go first and alone, so that they survive a departure that cuts large outputs short.
+        let mut logs = Upload::new(job, slot);
         for each in &unsaved {
-            // Only a task's last attempt has readable outputs, and an interrupted one runs again.
-            upload.add(
-                &shared.config,
-                each.outcome.task,
-                !each.is_interrupted(departure),
-            )?;
+            logs.add_logs(&shared.config, each.outcome.task)?;
         }
-        upload.send(&shared.wants)
+        logs.send(&shared.wants)?;
+        // Only a task's last attempt has readable outputs, and an interrupted one runs again.
+        let mut outputs = Upload::new(job, slot);
+        for each in unsaved
+            .iter()
+            .filter(|each| !each.is_interrupted(departure))
+        {
+            outputs.add_outputs(&shared.config, each.outcome.task)?;
+        }
+        outputs.send(&shared.wants)
     };
     let mut result = try_once();
     for seconds in RETRY_SECONDS {

@@ -33,37 +33,43 @@ impl Upload {
         }
     }
 
-    /// Adds an attempt, unless it has no files.
-    pub(super) fn add(
-        &mut self,
-        config: &Config,
-        task: TaskRef,
-        with_outputs: bool,
-    ) -> io::Result<()> {
-        let mut files = AttemptFiles {
-            task,
-            logs: Vec::new(),
-            manifest: None,
-        };
+    /// Adds an attempt's logs, if it has any.
+    pub(super) fn add_logs(&mut self, config: &Config, task: TaskRef) -> io::Result<()> {
         let log_dir = launch::task_logs(&config.data_dir, task);
+        let mut segments = Vec::new();
         for stream in [Stream::Stdout, Stream::Stderr] {
             for (offset, path) in logs::segments(&log_dir, stream)? {
-                files.logs.push((stream, offset, self.add_file(path)?));
+                segments.push((stream, offset, self.add_file(path)?));
             }
         }
+        if !segments.is_empty() {
+            self.attempts.push(AttemptFiles {
+                task,
+                logs: segments,
+                manifest: None,
+            });
+        }
+        Ok(())
+    }
+
+    /// Adds an attempt's outputs, if it has any.
+    pub(super) fn add_outputs(&mut self, config: &Config, task: TaskRef) -> io::Result<()> {
         let job_dir = kept(config, task.job.0);
         let manifest_path = job_dir.join(outputs::manifest_name(task));
-        if with_outputs && manifest_path.try_exists()? {
-            let manifest = Manifest::parse(&fs::read(&manifest_path)?).map_err(io::Error::other)?;
-            for (sha256, file) in manifest.files() {
-                let path = job_dir.join("files").join(sha256);
-                self.contents.insert(sha256.to_owned(), (path, file.size));
-            }
-            files.manifest = Some(self.add_file(manifest_path)?);
+        if !manifest_path.try_exists()? {
+            return Ok(());
         }
-        if !files.logs.is_empty() || files.manifest.is_some() {
-            self.attempts.push(files);
+        let manifest = Manifest::parse(&fs::read(&manifest_path)?).map_err(io::Error::other)?;
+        for (sha256, file) in manifest.files() {
+            let path = job_dir.join("files").join(sha256);
+            self.contents.insert(sha256.to_owned(), (path, file.size));
         }
+        let manifest = Some(self.add_file(manifest_path)?);
+        self.attempts.push(AttemptFiles {
+            task,
+            logs: Vec::new(),
+            manifest,
+        });
         Ok(())
     }
 

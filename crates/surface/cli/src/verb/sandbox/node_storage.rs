@@ -59,7 +59,7 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
     if let Some(names) = names(server, RawRequest::new(Op::VolumeList), is_managed).await {
         out.note(&format!("only node {node} has these volumes: {names}"));
     }
-    if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT) {
+    if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT && it["pool"].is_null()) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");
     }
 }

@@ -30,8 +30,8 @@ for job in result:'the result' files:'the output files' stdout:'standard output'
     ends 1 on s1 job wait "${job%:*}"
     says "$both differ in ${job#*:}" on s1 job get "${job%:*}"
 done
-on s1 job files files -d disputed || true
-[ -z "$(find . -path './disputed/*' -type f)" ]"#);
+says ' out$' on s1 job files equal
+fails 'has no matching output files' on s1 job files files"#);
 }
 
 #[test]

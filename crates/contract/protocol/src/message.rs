@@ -98,7 +98,7 @@ pub struct TaskOutcome {
     /// On failure, the last 2 KiB of standard error, or of standard output if standard error is
     /// empty.
     pub tail: String,
-    /// What a successful run produced, if its job may need verification.
+    /// Digests of a successful run, if its job may need verification.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

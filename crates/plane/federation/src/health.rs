@@ -24,7 +24,7 @@ pub struct ClusterSummary {
     pub allocated: Resources,
 }
 
-/// What this leader knows about another cluster.
+/// Another cluster's latest capacity and failure, kept in the leader's memory.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterHealth {
     /// The latest answer and its time.
@@ -61,7 +61,7 @@ impl ClusterLink {
 }
 
 impl Federation {
-    /// What this leader knows about a cluster.
+    /// Returns the results of this leader's checks of a cluster.
     pub fn health(&self, name: &Name) -> ClusterHealth {
         let entries = self.entries();
         let health = entries.get(name).map(|entry| entry.health.clone());

@@ -1,4 +1,4 @@
-//! What the pool service needs to know about its server.
+//! The server settings that the pool service uses.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What a borrowed worker offers, and how it fails to join.
+//! Tests a borrowed worker's capacity and its failures to join.
 
 use prism_e2e::cluster::{self, Worker};
 use prism_e2e::until;

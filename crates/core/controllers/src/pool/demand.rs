@@ -10,7 +10,7 @@ use prism_types::{Name, Resources, TimeMs};
 /// One survey considers this many waiting jobs that have opted in, most urgent first.
 const JOBS_MAX: usize = 1_024;
 
-/// What waiting work needs from one pool.
+/// The machines that waiting work needs from one pool.
 #[derive(Debug, Default)]
 pub(super) struct PoolDemand<'a> {
     /// The waiting jobs that the pool's machines can run, most urgent first.

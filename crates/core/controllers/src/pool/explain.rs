@@ -5,7 +5,7 @@ use prism_types::TimeMs;
 
 use super::demand::{self, PoolDemand};
 
-/// What decides a pool's next step.
+/// The reason for a pool's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PoolReason {
     /// The pool cannot run the job.

@@ -77,7 +77,7 @@ pub struct TaskResult {
     pub error_summary: String,
     /// Its whole output, if that is kept on the node.
     pub output: Option<OutputRef>,
-    /// What a successful run produced, for a job with `verify: 2`.
+    /// Digests of a successful run, for a job with `verify: 2`.
     pub digests: Option<prism_types::OutputDigests>,
 }
 

@@ -118,6 +118,6 @@ pub struct MoveFailure {
     pub cluster: Name,
     /// When the job came back.
     pub at: TimeMs,
-    /// What happened.
+    /// A description of the failure.
     pub message: String,
 }

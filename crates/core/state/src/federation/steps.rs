@@ -19,7 +19,7 @@ pub enum CopyStep {
     Discard,
 }
 
-/// What the leader's latest check of a cluster showed.
+/// The result of the leader's latest check of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reachability {
     /// This leader has not checked it yet.

@@ -57,7 +57,7 @@ pub async fn reachable(
 
 /// Whether to run there: not on a throw-away node, or this machine's lone server, that can make no sandbox for it. Says so where what it builds on ran without the server.
 pub async fn suits(server: &Server, spec: &JobSpec, out: &CliOutput) -> bool {
-    // What this machine lacks does not matter for work that can run elsewhere.
+    // This machine's limits do not apply to work that can run elsewhere.
     if crate::offload_args::may_leave(spec) || spec.attached.verify {
         return true;
     }

@@ -15,13 +15,14 @@ const PACKED_MAX: usize = 64;
 
 /// A run of equal cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub struct Run {
     len: u16,
     cell: Cell,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Cells {
+#[doc(hidden)]
+pub enum Cells {
     Open(Arc<[Cell]>),
     Packed(Arc<[Run]>),
 }
@@ -29,21 +30,24 @@ enum Cells {
 /// The tasks `number * 512 ..` of a job, at most 512.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
-    cells: Cells,
+    #[doc(hidden)]
+    pub cells: Cells,
     /// Sequence number of the next batch of results of this block.
     pub(crate) results: u32,
 }
 
 /// How a block is stored.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct StoredBlock {
+#[derive(Debug, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct StoredBlock {
     pub results: u32,
     pub runs: Vec<Run>,
 }
 
 impl Block {
     /// A block of these cells.
-    pub(crate) fn new(cells: &[Cell], results: u32) -> Self {
+    #[doc(hidden)]
+    pub fn new(cells: &[Cell], results: u32) -> Self {
         let over = cells.iter().all(|c| c.state.is_final());
         let packed = over.then(|| runs_of(cells, PACKED_MAX)).flatten();
         Self {
@@ -94,7 +98,8 @@ impl Block {
         }
     }
 
-    pub(crate) fn to_stored(&self) -> StoredBlock {
+    #[doc(hidden)]
+    pub fn to_stored(&self) -> StoredBlock {
         let runs = match &self.cells {
             Cells::Packed(runs) => runs.to_vec(),
             Cells::Open(cells) => runs_of(cells, usize::MAX).unwrap_or_default(),
@@ -105,7 +110,8 @@ impl Block {
         }
     }
 
-    pub(crate) fn from_stored(stored: &StoredBlock) -> Self {
+    #[doc(hidden)]
+    pub fn from_stored(stored: &StoredBlock) -> Self {
         Self::new(&unroll(&stored.runs), stored.results)
     }
 }
@@ -140,27 +146,4 @@ fn runs_of(cells: &[Cell], max: usize) -> Option<Vec<Run>> {
         }
     }
     Some(runs)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use prism_types::{NodeNo, TaskState};
-
-    #[test]
-    fn a_finished_block_packs_and_reads_the_same() {
-        let done = Cell::UNTOUCHED
-            .assigned(NodeNo(3))
-            .ended(TaskState::Completed, None);
-        let cells = vec![done; BLOCK as usize];
-        let block = Block::new(&cells, 7);
-        assert!(matches!(block.cells, Cells::Packed(_)));
-        assert_eq!(block.to_vec(), cells);
-        assert_eq!(block.get(511), Some(done));
-        assert_eq!(block.get(512), None);
-        let bytes = postcard::to_stdvec(&block.to_stored()).unwrap();
-        assert!(bytes.len() < 32);
-        let back: StoredBlock = postcard::from_bytes(&bytes).unwrap();
-        assert_eq!(Block::from_stored(&back), block);
-    }
 }

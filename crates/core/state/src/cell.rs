@@ -64,7 +64,8 @@ impl Cell {
     }
 
     /// Given to a node as its next attempt.
-    pub(crate) fn assigned(self, node: NodeNo) -> Self {
+    #[doc(hidden)]
+    pub fn assigned(self, node: NodeNo) -> Self {
         Self {
             state: TaskState::Assigned,
             reason: None,
@@ -75,7 +76,8 @@ impl Cell {
     }
 
     /// Started where it is.
-    pub(crate) fn running(self) -> Self {
+    #[doc(hidden)]
+    pub fn running(self) -> Self {
         Self {
             state: TaskState::Running,
             ..self
@@ -129,7 +131,8 @@ impl Cell {
     }
 
     /// Waits until `due`, because of `reason`.
-    pub(crate) fn retrying(self, reason: Reason, due: TimeMs) -> Self {
+    #[doc(hidden)]
+    pub fn retrying(self, reason: Reason, due: TimeMs) -> Self {
         Self {
             state: TaskState::Retrying,
             reason: Some(reason),
@@ -139,7 +142,8 @@ impl Cell {
     }
 
     /// Over.
-    pub(crate) fn ended(self, state: TaskState, reason: Option<Reason>) -> Self {
+    #[doc(hidden)]
+    pub fn ended(self, state: TaskState, reason: Option<Reason>) -> Self {
         let slot = self.node().map_or(NOWHERE, |n| u64::from(n.0));
         Self {
             state,
@@ -150,7 +154,8 @@ impl Cell {
     }
 
     /// In the queue again with a fresh budget of retries.
-    pub(crate) fn renewed(self) -> Self {
+    #[doc(hidden)]
+    pub fn renewed(self) -> Self {
         Self {
             failures: 0,
             losses: 0,

@@ -30,7 +30,7 @@ pub(crate) use format::{decode, decode_named, encode_named};
 pub type KeyValue = (Vec<u8>, Option<Vec<u8>>);
 
 /// Version of values whose form has never changed.
-const VERSION: u8 = 1;
+pub const VERSION: u8 = 1;
 /// Version of values in their second form.
 const SECOND: u8 = 2;
 /// Version of a token that may run plain tasks.

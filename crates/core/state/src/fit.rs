@@ -311,23 +311,3 @@ pub fn has_image(images: &BTreeSet<String>, name: &str) -> bool {
         || images.contains(short)
         || images.contains(&format!("{short}:latest"))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_image_is_found_by_the_names_that_people_give_it() {
-        let images = ["debian:latest".to_owned(), "python:3".to_owned()].into();
-        for (name, there) in [
-            ("debian", true),
-            ("debian:latest", true),
-            ("docker.io/library/debian", true),
-            ("python:3", true),
-            ("python", false),
-            ("debian:13", false),
-        ] {
-            assert_eq!(has_image(&images, name), there, "{name}");
-        }
-    }
-}

@@ -28,6 +28,8 @@ mod history;
 mod instance;
 mod instance_index;
 mod instance_view;
+#[doc(hidden)]
+pub mod internals;
 mod invariant;
 mod job;
 mod job_dependencies;

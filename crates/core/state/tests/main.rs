@@ -32,5 +32,6 @@ mod secrets;
 mod single;
 mod sweeps;
 mod templates;
+mod unit;
 mod verification;
 mod workloads;

@@ -9,7 +9,7 @@ use prism_types::{Reason, Rejection};
 use tokio::sync::{Notify, oneshot};
 
 /// Calls that wait for their answers at once; more are refused here.
-pub(crate) const AT_ONCE: usize = 1_024;
+pub const AT_ONCE: usize = 1_024;
 
 #[derive(Debug)]
 struct PendingCall {
@@ -27,7 +27,7 @@ struct State {
 
 /// Calls that wait for their answers.
 #[derive(Debug, Default)]
-pub(crate) struct PendingCalls {
+pub struct PendingCalls {
     state: Mutex<State>,
     next: AtomicU64,
     given_up: Notify,
@@ -35,14 +35,16 @@ pub(crate) struct PendingCalls {
 
 /// A call that is waited for. Dropped before its answer has come, it is given up.
 #[derive(Debug)]
-pub(crate) struct CallGuard {
+pub struct CallGuard {
     calls: Arc<PendingCalls>,
-    pub(crate) number: u64,
+    #[doc(hidden)]
+    pub number: u64,
     answer: oneshot::Receiver<Vec<u8>>,
 }
 
 impl PendingCalls {
-    pub(crate) fn new() -> Arc<Self> {
+    #[doc(hidden)]
+    pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
@@ -54,7 +56,7 @@ impl PendingCalls {
     ///
     /// # Errors
     /// When the connection is over, or too many are under way; nothing was sent then.
-    pub(crate) fn begin(self: &Arc<Self>) -> Result<CallGuard, Rejection> {
+    pub fn begin(self: &Arc<Self>) -> Result<CallGuard, Rejection> {
         let (to, answer) = oneshot::channel();
         let number = self.next.fetch_add(1, Ordering::Relaxed) + 1;
         let mut state = self.state();
@@ -79,7 +81,7 @@ impl PendingCalls {
     }
 
     /// A call is to be written now; answers whether it is still waited for. If not, it is not to be written.
-    pub(crate) fn write(&self, number: u64) -> bool {
+    pub fn write(&self, number: u64) -> bool {
         let mut state = self.state();
         let waiting = state.waiting.get_mut(&number);
         waiting.map(|call| call.on_the_wire = true).is_some()
@@ -91,12 +93,12 @@ impl PendingCalls {
     }
 
     /// Calls that were given up since this was asked last.
-    pub(crate) fn take_given_up(&self) -> Vec<u64> {
+    pub fn take_given_up(&self) -> Vec<u64> {
         std::mem::take(&mut self.state().given_up)
     }
 
     /// An answer has come. One that nobody waits for was given up.
-    pub(crate) fn answered(&self, number: u64, body: Vec<u8>) {
+    pub fn answered(&self, number: u64, body: Vec<u8>) {
         let waiting = self.state().waiting.remove(&number);
         if let Some(waiting) = waiting {
             let _gone = waiting.to.send(body);
@@ -104,12 +106,12 @@ impl PendingCalls {
     }
 
     /// Whether a call is waited for: what else answers is not kept.
-    pub(crate) fn expects(&self, number: u64) -> bool {
+    pub fn expects(&self, number: u64) -> bool {
         self.state().waiting.contains_key(&number)
     }
 
     /// No answer will come any more.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         let mut state = self.state();
         state.over = true;
         state.waiting.clear();
@@ -150,42 +152,4 @@ fn unknown() -> Rejection {
         Reason::Lost,
         "the connection to the node was lost before it responded; the request may have been applied",
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_is_on_the_wire_is_cancelled() {
-        let calls = PendingCalls::new();
-        let (waits, written, answered) = (
-            calls.begin().unwrap(),
-            calls.begin().unwrap(),
-            calls.begin().unwrap(),
-        );
-        assert!(calls.write(written.number) && calls.write(answered.number));
-        let number = written.number;
-        drop(written);
-        calls.answered(answered.number, vec![1]);
-        drop(answered);
-        let early = waits.number;
-        drop(waits);
-        assert_eq!(calls.take_given_up(), [number]);
-        assert!(calls.take_given_up().is_empty());
-        assert!(!calls.write(early), "given up before it was written");
-        assert!(!calls.expects(number));
-    }
-
-    #[test]
-    fn there_are_only_so_many_and_one_that_is_over_makes_room() {
-        let calls = PendingCalls::new();
-        let mut all: Vec<CallGuard> = (0..AT_ONCE).map(|_| calls.begin().unwrap()).collect();
-        let refused = calls.begin().unwrap_err();
-        assert_eq!(refused.reason, Reason::Overloaded);
-        all.pop();
-        calls.begin().unwrap();
-        calls.end();
-        assert_eq!(calls.begin().unwrap_err().reason, Reason::Lost);
-    }
 }

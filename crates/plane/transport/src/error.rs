@@ -48,23 +48,3 @@ pub fn versions(min: u16, max: u16) -> String {
         format!("v{min}–v{max}")
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_that_do_not_meet_are_told() {
-        let why = WireError::Version {
-            theirs_min: 9,
-            theirs_max: 9,
-            ours_min: 7,
-            ours_max: 8,
-        };
-        let said = why.to_string();
-        assert!(
-            said.starts_with("the other end speaks v9, but this node needs v7–v8"),
-            "{said}"
-        );
-    }
-}

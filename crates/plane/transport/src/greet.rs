@@ -29,13 +29,15 @@ where
     choose(OURS, theirs)
 }
 
-fn greeting((min, max): (u16, u16)) -> [u8; 8] {
+#[doc(hidden)]
+pub fn greeting((min, max): (u16, u16)) -> [u8; 8] {
     let ([a, b], [c, d]) = (min.to_le_bytes(), max.to_le_bytes());
     let [p, r, s, m] = MAGIC;
     [p, r, s, m, a, b, c, d]
 }
 
-fn choose((ours_min, ours_max): (u16, u16), theirs: [u8; 8]) -> Result<u16, WireError> {
+#[doc(hidden)]
+pub fn choose((ours_min, ours_max): (u16, u16), theirs: [u8; 8]) -> Result<u16, WireError> {
     let [p, r, s, m, a, b, c, d] = theirs;
     let (theirs_min, theirs_max) = (u16::from_le_bytes([a, b]), u16::from_le_bytes([c, d]));
     if [p, r, s, m] != MAGIC || theirs_min > theirs_max {
@@ -54,47 +56,4 @@ fn choose((ours_min, ours_max): (u16, u16), theirs: [u8; 8]) -> Result<u16, Wire
         });
     }
     Ok(newest)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_common_version_is_chosen() {
-        for (ours, theirs, chosen) in [
-            (OURS, (1, 3), Some(3)),
-            (OURS, (1, 9), Some(9)),
-            (OURS, OURS, Some(10)),
-            (OURS, (9, 12), Some(10)),
-            ((1, 9), OURS, Some(9)),
-            (OURS, (1, 2), None),
-            (OURS, (1, 4), None),
-            (OURS, (1, 8), None),
-            (OURS, (11, 12), None),
-        ] {
-            assert_eq!(
-                choose(ours, greeting(theirs)).ok(),
-                chosen,
-                "{ours:?} {theirs:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn strangers_are_told_apart() {
-        for bytes in [
-            *b"GET / HT",
-            *b"\x16\x03\x01\x02\x00\x01\x00\x01",
-            [0; 8],
-            [0xff; 8],
-            *b"PRSV\x01\x00\x01\x00",
-            greeting((3, 2)),
-        ] {
-            assert!(
-                matches!(choose((1, 1), bytes), Err(WireError::Stranger)),
-                "{bytes:?}"
-            );
-        }
-    }
 }

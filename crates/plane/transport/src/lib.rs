@@ -12,6 +12,8 @@ mod carry;
 mod error;
 mod frame;
 mod greet;
+#[doc(hidden)]
+pub mod internals;
 mod legacy;
 mod limits;
 mod message;

@@ -13,4 +13,4 @@ pub(crate) const NAMED: u16 = 10;
 pub const PROTOCOL_VERSIONS: [u16; 3] = [OLDEST, STAGING, NAMED];
 
 /// The range that the handshake announces.
-pub(crate) const OURS: (u16, u16) = (OLDEST, NAMED);
+pub const OURS: (u16, u16) = (OLDEST, NAMED);

@@ -4,3 +4,4 @@
 
 mod encoding;
 mod sessions;
+mod unit;

@@ -1,0 +1,42 @@
+//! Tests of the `greet` module.
+
+use prism_transport::WireError;
+use prism_transport::internals::{OURS, choose, greeting};
+
+#[test]
+fn the_newest_common_version_is_chosen() {
+    for (ours, theirs, chosen) in [
+        (OURS, (1, 3), Some(3)),
+        (OURS, (1, 9), Some(9)),
+        (OURS, OURS, Some(10)),
+        (OURS, (9, 12), Some(10)),
+        ((1, 9), OURS, Some(9)),
+        (OURS, (1, 2), None),
+        (OURS, (1, 4), None),
+        (OURS, (1, 8), None),
+        (OURS, (11, 12), None),
+    ] {
+        assert_eq!(
+            choose(ours, greeting(theirs)).ok(),
+            chosen,
+            "{ours:?} {theirs:?}"
+        );
+    }
+}
+
+#[test]
+fn strangers_are_told_apart() {
+    for bytes in [
+        *b"GET / HT",
+        *b"\x16\x03\x01\x02\x00\x01\x00\x01",
+        [0; 8],
+        [0xff; 8],
+        *b"PRSV\x01\x00\x01\x00",
+        greeting((3, 2)),
+    ] {
+        assert!(
+            matches!(choose((1, 1), bytes), Err(WireError::Stranger)),
+            "{bytes:?}"
+        );
+    }
+}

@@ -25,7 +25,7 @@ mod space;
 mod spaced;
 mod sweep;
 mod vm;
-mod volumes;
+pub(crate) mod volumes;
 mod workload;
 
 use prism_types::nearest;

@@ -19,6 +19,8 @@ mod expand;
 mod forms;
 mod group;
 mod instance;
+#[doc(hidden)]
+pub mod internals;
 mod job;
 pub mod limits;
 mod lines;

@@ -6,7 +6,7 @@ use crate::limits::PATH_MAX;
 /// The path without `./` and repeated slashes.
 ///
 /// Refused: absolute paths, `..`, control characters, a trailing slash, and names longer than 255 bytes.
-pub(crate) fn clean(path: &str) -> Result<String, String> {
+pub fn clean(path: &str) -> Result<String, String> {
     let bad = |why: &str| {
         Err(format!(
             "{} {why}: expected a relative path to a file, such as data/train.csv",
@@ -55,31 +55,4 @@ pub(crate) fn base(path: &str) -> &str {
 pub(crate) fn is_within(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::clean;
-
-    #[test]
-    fn one_spelling_beneath_the_directory() {
-        assert_eq!(clean("./a//b/./c.py").unwrap(), "a/b/c.py");
-        for bad in [
-            "",
-            ".",
-            "./",
-            "/",
-            "/etc/passwd",
-            "..",
-            "../x",
-            "a/../../x",
-            "a/.",
-            "a\nb",
-            "a\\b",
-            &"x".repeat(300),
-            &"x/".repeat(700),
-        ] {
-            assert!(clean(bad).is_err(), "{bad:?}");
-        }
-    }
 }

@@ -86,7 +86,7 @@ pub fn names(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Puts values in. A name without a value stays as it is; with `strict` escapes are undone for every name.
-pub(crate) fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<String>) -> String {
+pub fn fill(text: &str, strict: bool, value: impl Fn(&str) -> Option<String>) -> String {
     if !text.contains('{') {
         return text.to_owned();
     }
@@ -118,7 +118,7 @@ pub(crate) fn length(text: &str, value: impl Fn(&str) -> Option<usize>) -> usize
 }
 
 /// Refuses a placeholder that is none of a sweep's parameters.
-pub(crate) fn check(text: &str, parameters: &[&str]) -> Result<(), String> {
+pub fn check(text: &str, parameters: &[&str]) -> Result<(), String> {
     for name in names(text) {
         let longer = parameters.iter().copied().filter(|known| !is_word(known));
         let is_foreign = !is_word(name) && nearest(name, longer).is_none();
@@ -135,39 +135,4 @@ pub(crate) fn check(text: &str, parameters: &[&str]) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{check, fill};
-
-    fn filled(text: &str) -> String {
-        fill(text, false, |name| (name == "lr").then(|| "0.1".to_owned()))
-    }
-
-    #[test]
-    fn only_known_names_in_braces_are_replaced() {
-        for (text, expected) in [
-            ("--lr={lr}", "--lr=0.1"),
-            ("{lr}{lr}", "0.10.1"),
-            ("{{lr}}", "{lr}"),
-            ("${lr}", "${lr}"),
-            ("x${lr}{lr}", "x${lr}0.1"),
-            ("{other} {{other}}", "{other} {{other}}"),
-            ("{\"a\": {\"b\": {lr}}}", "{\"a\": {\"b\": 0.1}}"),
-            ("awk '{print $1}' {", "awk '{print $1}' {"),
-            ("ä{lr}ö{", "ä0.1ö{"),
-            ("{}{1}{ lr }", "{}{1}{ lr }"),
-        ] {
-            assert_eq!(filled(text), expected, "{text}");
-        }
-        assert_eq!(fill("{{other}}", true, |_| None), "{other}");
-    }
-
-    #[test]
-    fn an_unknown_placeholder_names_the_nearest() {
-        let message = check("--lr={rl}", &["lr", "hidden"]).unwrap_err();
-        assert!(message.contains("did you mean {lr}?"), "{message}");
-        assert!(check("{lr} {{HOME}} ${HOME} {index}", &["lr"]).is_ok());
-    }
 }

@@ -4,7 +4,8 @@ use crate::paths;
 
 /// What runs a script with this name and content, without the script's path; `None` when it is run as the program that it is, and an
 /// error when nothing says how.
-pub(crate) fn runner(path: &str, content: &[u8]) -> Result<Option<Vec<String>>, ()> {
+#[allow(clippy::result_unit_err, reason = "exported only for tests")]
+pub fn runner(path: &str, content: &[u8]) -> Result<Option<Vec<String>>, ()> {
     let ending = paths::base(path).rsplit_once('.').map(|(_, e)| e);
     match ending {
         Some("py") => return Ok(Some(vec!["python3".to_owned()])),
@@ -34,7 +35,7 @@ fn first_line(content: &[u8]) -> Option<Vec<String>> {
 
 /// The same for Linux, if a shell or the kernel would stumble over it: every line ends as on Windows, or the first begins with a mark of
 /// Unicode. What runs it takes these for a part of its words.
-pub(crate) fn for_linux(path: &str, content: &[u8]) -> Option<Vec<u8>> {
+pub fn for_linux(path: &str, content: &[u8]) -> Option<Vec<u8>> {
     let text = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
     if !text.starts_with(b"#!") && !path.ends_with(".sh") {
         return None;
@@ -60,44 +61,4 @@ pub(crate) fn for_linux(path: &str, content: &[u8]) -> Option<Vec<u8>> {
 /// Whether it is a script that a shell or the kernel would stumble over.
 pub fn is_of_windows(path: &str, content: &[u8]) -> bool {
     for_linux(path, content).is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_shell_script_runs_by_its_first_line() {
-        let of = |path: &str, text: &str| {
-            runner(path, text.as_bytes()).map(|r| r.map(|words| words.join("|")))
-        };
-        assert_eq!(of("a.sh", "echo"), Ok(Some("sh".into())));
-        assert_eq!(
-            of("a.sh", "#!/bin/bash -e\necho"),
-            Ok(Some("/bin/bash|-e".into()))
-        );
-        assert_eq!(
-            of("a.sh", "#! /usr/bin/env bash\n"),
-            Ok(Some("/usr/bin/env|bash".into()))
-        );
-        assert_eq!(of("a.py", "#!/bin/sh\n"), Ok(Some("python3".into())));
-        assert_eq!(of("a", "#!/bin/sh\n"), Ok(None));
-        assert_eq!(of("a", "text"), Err(()));
-    }
-
-    #[test]
-    fn line_ends_of_windows_are_taken_for_what_they_are() {
-        let text = |t: Option<Vec<u8>>| t.map(|t| String::from_utf8(t).unwrap());
-        assert_eq!(
-            text(for_linux("a.sh", b"echo 1\r\necho 2\r\n")),
-            Some("echo 1\necho 2\n".into())
-        );
-        assert_eq!(
-            text(for_linux("tool", b"\xef\xbb\xbf#!/bin/sh\r\nx")),
-            Some("#!/bin/sh\nx".into())
-        );
-        // Some lines only: they may be meant.
-        assert_eq!(for_linux("a.sh", b"printf 'a\r\n'\n"), None);
-        assert_eq!(for_linux("data", b"a\r\n"), None);
-    }
 }

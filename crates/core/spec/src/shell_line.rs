@@ -142,7 +142,7 @@ pub(crate) fn command_of(text: &str) -> Vec<String> {
 }
 
 /// The first of [`lines_in`].
-pub(crate) fn line_in(command: &[String]) -> Option<usize> {
+pub fn line_in(command: &[String]) -> Option<usize> {
     lines_in(command).next()
 }
 
@@ -199,31 +199,5 @@ fn line_of_shell(command: &[String], shell: usize) -> Option<usize> {
             }
             _ => return has_line.then_some(at),
         };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::line_in;
-
-    #[test]
-    fn lines_for_a_shell_are_known() {
-        let at = |command: &[&str]| {
-            let command: Vec<String> = command.iter().map(|arg| (*arg).to_owned()).collect();
-            line_in(&command)
-        };
-        assert_eq!(at(&["sh", "-c", "x"]), Some(2));
-        assert_eq!(at(&["/bin/bash", "-euo", "pipefail", "-c", "x"]), Some(4));
-        assert_eq!(at(&["python3", "-c", "x"]), None);
-        assert_eq!(at(&["sh", "run.sh"]), None);
-        assert_eq!(at(&["bash", "plot.sh", "-c", "x"]), None);
-        assert_eq!(at(&["bash", "--norc", "-cx", "-e", "--", "x"]), Some(5));
-        assert_eq!(at(&["timeout", "5", "sh", "-c", "x"]), Some(4));
-        assert_eq!(at(&["find", ".", "-exec", "sh", "-c", "x", ";"]), Some(5));
-        assert_eq!(at(&["flock", "-w", "5", "lock", "-c", "x"]), Some(5));
-        assert_eq!(at(&["flock", "lock", "gzip", "-c", "x"]), None);
-        assert_eq!(at(&["python3", "a.py", "--as", "sh", "-c", "x"]), None);
-        assert_eq!(at(&["su", "-s", "/bin/sh", "www", "-c", "x"]), Some(5));
-        assert_eq!(at(&["grep", "sh", "-c", "x"]), None);
     }
 }

@@ -4,8 +4,6 @@ mod checks;
 mod draft;
 mod policy;
 mod route;
-#[cfg(test)]
-mod tests;
 mod validate;
 
 use std::collections::BTreeSet;

@@ -17,6 +17,7 @@ mod schedules;
 mod shell_lines;
 mod start_settings;
 mod sweeps;
+mod unit;
 mod vms;
 mod workload_images;
 mod workloads;

@@ -2,9 +2,9 @@
 
 mod beside;
 mod brackets;
-mod find;
+pub(crate) mod find;
 mod metrics;
-mod object;
+pub(crate) mod object;
 
 use serde_json::Value;
 

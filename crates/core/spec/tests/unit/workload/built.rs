@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use prism_spec::{
+    ContentMount, ContentSource, DockerHostOptions, InstanceSpec, KindSpec, WorkloadSpec, limits,
+};
 use serde_json::json;
 
 use super::file;
-use crate::{
-    ContentMount, ContentSource, DockerHostOptions, InstanceSpec, KindSpec, WorkloadSpec, limits,
-};
 
 type SpecEdit = fn(&mut InstanceSpec);
 

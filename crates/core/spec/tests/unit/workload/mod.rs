@@ -3,7 +3,7 @@
 mod built;
 mod files;
 
-use crate::{SpecError, WorkloadSpec, parse_workload_file};
+use prism_spec::{SpecError, WorkloadSpec, parse_workload_file};
 
 /// Parses a minimal file with `extra` from line 3 on.
 fn file(extra: &str) -> Result<WorkloadSpec, SpecError> {

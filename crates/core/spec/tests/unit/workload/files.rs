@@ -1,12 +1,12 @@
 //! Workloads and sandboxes as users write them.
 
-use prism_types::{Millis, named};
-
-use super::file;
-use crate::{
+use prism_spec::{
     InstanceSpec, WorkloadSpec, parse_file, parse_sandbox_wire, parse_workload_request,
     sandbox_to_wire,
 };
+use prism_types::{Millis, named};
+
+use super::file;
 
 const WEB_SERVICE: &str = r#"kind: container
 command: [./server]

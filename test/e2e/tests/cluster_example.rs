@@ -57,7 +57,7 @@ fn machines_behind_a_router_and_servers_that_keep_the_state() {
 #[test]
 fn machines_behind_a_router_and_an_etcd_that_keeps_the_state() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let output = run(&["--namespaces", "--store=etcd", "400"]).expect(0);
     all_is_told(&output, 400);

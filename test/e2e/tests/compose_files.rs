@@ -38,7 +38,7 @@ fn config_agrees_with_compose_on_real_stacks() {
     // The files belong to other projects, so they are kept outside the repository.
     let corpus = Place::repo("../shared/data/compose");
     let Ok(entries) = fs::read_dir(&corpus) else {
-        return eprintln!("skipped: {corpus} is absent");
+        prism_test_kit::skip_optional!("{corpus} is absent");
     };
     let place = Place::new();
     let paths = entries.map(|entry| entry.unwrap().path());

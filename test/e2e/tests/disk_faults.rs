@@ -34,7 +34,7 @@ fn assert_refused_for_space(answer: &prism_e2e::Answer) {
 fn a_full_disk_refuses_new_work_and_what_runs_goes_on() {
     if !rustix::process::geteuid().is_root() {
         // Only root can mount a disk to fill; the tests below show the same errors to anybody.
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let disk = Tmpfs::new(16).expect("a small disk");
     let mut daemon = Daemon::new().with_data(&disk.path().join("data"));

@@ -503,8 +503,8 @@ fn every_code_is_met_by_a_test() {
     let listed = Command::new("find")
         .args(["crates", "test", "-name", "*.rs", "-path", "*/tests/*"])
         .current_dir(&root)
-        .output();
-    let Ok(listed) = listed else { return };
+        .output()
+        .expect("find runs");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     let mut tests: Vec<String> = listed
         .lines()

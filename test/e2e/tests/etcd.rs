@@ -82,7 +82,7 @@ fn ask(server: &Server, path: &str) -> Option<Answer> {
 #[test]
 fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let mut first = founder(&etcd, "/prism/");
@@ -156,7 +156,7 @@ fn the_end_of_the_leader_loses_nothing_and_work_goes_on() {
 #[test]
 fn a_leader_that_stops_hands_over_at_once_and_one_that_was_taken_out_leads_no_more() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let mut first = founder(&etcd, "/prism/");
@@ -196,7 +196,7 @@ fn a_leader_that_stops_hands_over_at_once_and_one_that_was_taken_out_leads_no_mo
 #[test]
 fn an_etcd_that_is_away_costs_time_and_no_work() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
     let mut server = founder(&etcd, "/prism/");
@@ -263,7 +263,7 @@ fn an_etcd_that_is_away_costs_time_and_no_work() {
 #[test]
 fn a_full_etcd_is_told_with_what_to_do_and_there_is_work_again_when_it_has_room() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&["--quota-backend-bytes", "16777216"]);
     let mut server = founder(&etcd, "/prism/");
@@ -307,7 +307,7 @@ fn a_full_etcd_is_told_with_what_to_do_and_there_is_work_again_when_it_has_room(
 #[test]
 fn an_etcd_with_certificates_and_users_is_reached_by_the_configuration_file() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let files = Certificates::new();
     let etcd = files.etcd();
@@ -477,7 +477,7 @@ fn reads_its_record_with_care(first: &mut Server) {
 #[test]
 fn what_is_anothers_is_refused_by_name() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let mut first = founder(&etcd, "/one/");

@@ -271,7 +271,7 @@ fn a_cohort_is_signed_for_by_vault() {
 #[test]
 fn vault_signs_while_etcd_keeps_the_state() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let vault = StandIn::start(TOKEN);
     let etcd = Etcd::start(&[]);

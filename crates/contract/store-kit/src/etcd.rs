@@ -15,18 +15,14 @@ use tempfile::TempDir;
 /// Timeout for every operation.
 pub const LIMIT: Duration = Duration::from_secs(60);
 
-/// Whether etcd is installed. Prints a notice if not.
+/// Whether etcd is installed.
 pub fn has_etcd() -> bool {
-    let found = Command::new("etcd")
+    Command::new("etcd")
         .arg("--version")
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status()
-        .is_ok_and(|status| status.success());
-    if !found {
-        eprintln!("skipped: there is no etcd here; scripts/setup-test-host installs it");
-    }
-    found
+        .is_ok_and(|status| status.success())
 }
 
 /// Finds free ports below the ephemeral range, so that outgoing connections cannot take one while

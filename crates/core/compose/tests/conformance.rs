@@ -36,7 +36,7 @@ fn differences(path: &str, actual: Option<&Value>, expected: Option<&Value>) -> 
 fn real_stacks_load_or_fail_as_in_compose() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/data/compose");
     let Ok(entries) = data.read_dir() else {
-        return eprintln!("skipped: {} is absent", data.display());
+        prism_test_kit::skip_optional!("{} is absent", data.display());
     };
     let mut report = String::new();
     for directory in entries

@@ -56,8 +56,8 @@ fn prepare(directory: &Path, name: &str, profile: &str) -> (ComposeProject, Tran
 #[test]
 fn real_projects_translate_for_both_engines() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../shared/data/compose");
-    let Ok(entries) = std::fs::read_dir(corpus) else {
-        return;
+    let Ok(entries) = std::fs::read_dir(&corpus) else {
+        prism_test_kit::skip_optional!("{} is absent", corpus.display());
     };
     let mut exceptions = Vec::new();
     for directory in entries

@@ -135,7 +135,7 @@ fn a_failed_preparation_removes_its_new_disks() {
 fn a_denied_path_names_the_closed_directory() {
     // Root is denied nothing. The harness repeats the test as an ordinary user.
     if is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let (rig, mut spec) = rig_with("count");
     let closed = rig.fixture.directory().join("closed");

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use prism_driver_microvm::boot::{BootCache, GuestDevices, GuestKernel};
 use prism_runtime::guest_net::{GATEWAY_MAC, TAP};
+use prism_test_kit::{Requirement, report_skip};
 use prism_vm_protocol::machine::{Accelerator, MacAddress, MonitorKind};
 use prism_vmm::probe;
 
@@ -13,12 +14,20 @@ use crate::fixture::Fixture;
 
 const GUESTS: &str = "/opt/prism-test/guests";
 
-crate::suite::declare_tests!(probe::MONITORS.into_iter().filter_map(fixture));
+crate::suite::declare_tests!(fixture(MonitorKind::Qemu));
+
+mod firecracker {
+    crate::suite::declare_tests!(super::fixture(super::MonitorKind::Firecracker));
+}
+
+mod cloud_hypervisor {
+    crate::suite::declare_tests!(super::fixture(super::MonitorKind::CloudHypervisor));
+}
 
 fn fixture(kind: MonitorKind) -> Option<Fixture> {
     let installed = match probe::monitor(kind, true) {
         Err(reason) if kind != MonitorKind::Qemu => {
-            eprintln!("skipped: {reason}");
+            report_skip(Requirement::Optional, reason);
             return None;
         }
         result => result.unwrap(),

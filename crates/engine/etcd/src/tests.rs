@@ -80,7 +80,7 @@ async fn stopped_after(config: &Config, steps: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_step_of_a_large_commit_leaves_what_the_next_leader_goes_on_with() {
     if !kit::has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = kit::Etcd::start(&[]);
     for steps in 0..=4 {
@@ -142,7 +142,7 @@ async fn every_step_of_a_large_commit_leaves_what_the_next_leader_goes_on_with()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_of_who_does_not_sit_there_any_more_is_refused_by_etcd_itself() {
     if !kit::has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = kit::Etcd::start(&[]);
     // Nothing tells this engine that its seat is gone: its tasks do not run.

@@ -12,7 +12,7 @@ use prism_store_kit::conformance::{self, CASES};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_engine_passes_the_suite() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     conformance::all(async |name| etcd.open(name).await as Arc<dyn Store>).await;
@@ -32,7 +32,7 @@ async fn follow(mut watch: Watch, to: Revision) -> Result<(), StoreError> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     for case in CASES {
@@ -104,7 +104,7 @@ async fn what_every_case_leaves_is_there_for_others_and_when_opened_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_every_revision_as_the_leader_does() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let follower = etcd.open("p").await;

@@ -68,7 +68,7 @@ async fn check(store: &EtcdStore) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_etcd_killed_under_load_loses_nothing_acknowledged() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
     let store = open(etcd.short("p")).await.unwrap();

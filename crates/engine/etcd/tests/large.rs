@@ -50,7 +50,7 @@ fn pieces(etcd: &Etcd) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_and_large_batches_are_commits_like_any_other() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
@@ -102,7 +102,7 @@ async fn large_values_and_large_batches_are_commits_like_any_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_stops_anywhere_in_a_large_commit_leaves_all_of_it_or_nothing() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;

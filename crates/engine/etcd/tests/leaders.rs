@@ -22,7 +22,7 @@ async fn keys(store: &EtcdStore) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_servers_one_leads_and_the_other_says_who() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let first = etcd.open_named("p", "server one").await;
@@ -61,7 +61,7 @@ async fn of_two_servers_one_leads_and_the_other_says_who() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_deposes_itself_before_its_lease_ends_and_is_fenced_after() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let (way, first) = etcd.shortly_behind().await;
@@ -108,7 +108,7 @@ async fn a_leader_that_is_cut_off_deposes_itself_before_its_lease_ends_and_is_fe
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leadership_ends_when_its_key_is_taken_away() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;
@@ -127,7 +127,7 @@ async fn a_leadership_ends_when_its_key_is_taken_away() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_only_dropped_is_followed_when_its_lease_ends() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let first = open(etcd.short("p")).await.unwrap();
@@ -149,7 +149,7 @@ async fn a_leader_that_is_only_dropped_is_followed_when_its_lease_ends() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_answer_is_found_out_and_nothing_is_done_twice() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let (way, store) = etcd.behind().await;
@@ -177,7 +177,7 @@ async fn a_lost_answer_is_found_out_and_nothing_is_done_twice() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_etcd_did_and_refused_is_found_out() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let (way, store) = etcd.behind().await;
@@ -197,7 +197,7 @@ async fn a_write_that_etcd_did_and_refused_is_found_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_never_shows_less_than_what_others_have_seen() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let (way, store) = etcd.behind().await;
@@ -233,7 +233,7 @@ async fn a_leader_never_shows_less_than_what_others_have_seen() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outcome_that_cannot_be_known_is_called_unknown() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let (way, store) = etcd.shortly_behind().await;
@@ -258,7 +258,7 @@ async fn an_outcome_that_cannot_be_known_is_called_unknown() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_many_servers_that_race_each_fence_goes_to_one() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let mut racing = Vec::new();

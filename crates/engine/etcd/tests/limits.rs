@@ -14,7 +14,7 @@ use prism_types::Outcome;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_etcd_refuses_in_words_and_takes_writes_again_when_there_is_room() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&["--quota-backend-bytes", "16777216"]);
     let store = etcd.open("p").await;
@@ -70,7 +70,7 @@ async fn a_full_etcd_refuses_in_words_and_takes_writes_again_when_there_is_room(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_smaller_limit_of_requests_is_named() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&["--max-request-bytes", "100000"]);
     let store = etcd.open("p").await;
@@ -94,7 +94,7 @@ async fn a_smaller_limit_of_requests_is_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let (way, follower) = etcd.behind().await;
@@ -162,7 +162,7 @@ async fn history_that_others_dropped_costs_a_follower_its_past_and_nothing_else(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_drops_old_history_of_etcd() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     let mut config = etcd.config("p");
@@ -199,7 +199,7 @@ async fn the_leader_drops_old_history_of_etcd() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_are_gone_are_passed_over() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let mut members = Etcd::three();
     let [dead] = free_ports();
@@ -269,7 +269,7 @@ async fn an_etcd_that_is_not_there_is_named_and_so_is_every_odd_setting() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_not_ours_is_not_served_and_a_state_that_vanishes_stops_the_store() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let etcd = Etcd::start(&[]);
     etcd.ctl(&["put", "/p/keys/a", "plain text"]);
@@ -308,7 +308,7 @@ async fn what_is_not_ours_is_not_served_and_a_state_that_vanishes_stops_the_stor
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_version_is_known_and_judged() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
     let store = etcd.open("p").await;

@@ -25,7 +25,7 @@ async fn refused(mut config: Config) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_prove_who_they_are() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let files = Certificates::new();
     let etcd = Etcd(files.etcd());
@@ -90,7 +90,7 @@ fn login(etcd: &Etcd, prefix: &str, password: &str) -> Config {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_has_its_prefix_and_a_token_that_is_renewed() {
     if !has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     let mut etcd = Etcd::start(&[]);
     etcd.have_users("/p/");

@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn a_tree_is_moved_from_range_to_range_whole_and_nothing_outside_it() {
         if !rustix::process::geteuid().is_root() {
-            return;
+            prism_test_kit::skip_optional!("needs root");
         }
         let at = tempfile::tempdir().unwrap();
         let (dir, outside) = (at.path().join("upper"), at.path().join("outside"));

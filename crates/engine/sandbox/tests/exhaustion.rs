@@ -253,7 +253,7 @@ fn memory() {
 /// Files in memory count as the run's memory.
 fn memory_by_files() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let street = Street::new();
     let mut launch =

@@ -375,7 +375,7 @@ fn a_flipping_directory_never_leads_outside() {
 /// In a user namespace, with a file system mounted inside it: the host's root has no number there.
 fn files_in_a_user_namespace_belong_to_its_users() {
     if !rustix::process::geteuid().is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let mut inside = std::process::Command::new("unshare")
         .args(["-U", "-m", "cat"])

@@ -4,6 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use prism_test_kit::{Requirement, SKIP_FILE, report_skip, set_test_name};
+
 use crate::support::{Case, is_root};
 
 /// A user that owns nothing on any host.
@@ -31,6 +33,7 @@ pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
             if !is_selected(&name) {
                 continue;
             }
+            set_test_name(&name);
             if has_flag("--list") {
                 println!("{name}: test");
             } else if is_root() || !root_only.contains(&name.as_str()) {
@@ -38,6 +41,8 @@ pub fn run(modules: &[(&str, &[Case])], root_only: &[&str]) -> ExitCode {
                 let verdict = if passed { "ok" } else { "FAILED" };
                 println!("test {name} ({account}) ... {verdict}");
                 failed.extend((!passed).then_some(name));
+            } else {
+                report_skip(Requirement::Optional, "needs root");
             }
         }
     }
@@ -62,6 +67,8 @@ fn again_as_user(args: &[String]) -> bool {
     std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut child = Command::new(&copy)
         .args(args)
+        // The tests that this user skips have just run as root.
+        .env_remove(SKIP_FILE)
         .env("TMPDIR", dir.path())
         .env("HOME", dir.path())
         .current_dir(dir.path())

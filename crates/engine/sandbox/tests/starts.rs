@@ -40,7 +40,7 @@ fn idle_sandboxes_are_small_and_closed() {
 /// A plain program's files in memory outlive it, and are charged to its cgroup: the next run must not get that one.
 fn what_one_run_left_is_not_charged_to_the_next() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let left = format!("/dev/shm/prism-left-{}", std::process::id());
@@ -137,7 +137,7 @@ fn is_alive(pid: u32) -> bool {
 /// told as not started.
 fn killed_makers_lose_only_what_they_had_not_made() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     node.run(node.task("first", Sandboxed, "true"));
@@ -204,7 +204,7 @@ fn a_plain_program_is_in_the_namespaces_of_its_account() {
 
 fn a_killed_launcher_is_named_and_takes_nothing_with_it() {
     if is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let node = Node::new();
     let waits = node.task("waits", Plain, "until test -e go; do sleep 0.02; done");
@@ -242,7 +242,7 @@ fn a_killed_launcher_is_named_and_takes_nothing_with_it() {
 /// The host is again as it was after an unmount; what was made of it back then is outdated still, and may be removed.
 fn no_maker_of_an_earlier_template_is_used() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let mut count = 0;
@@ -276,7 +276,7 @@ fn no_maker_of_an_earlier_template_is_used() {
 /// A maker is not larger after thousands of orders, and its descriptors are those that it began with.
 fn makers_keep_nothing() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let round = |from: u32, count: u32| {

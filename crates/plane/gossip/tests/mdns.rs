@@ -9,9 +9,6 @@ use prism_types::Id;
 /// Set for the process inside the namespace.
 const INSIDE: &str = "PRISM_TEST_MDNS_INSIDE";
 
-/// Set by xtask, which runs this test only where it can be real.
-const XTASK: &str = "PRISM_BIN_DIR";
-
 /// One interface that multicast can go out of, which leads nowhere. A kernel without dummies has pairs, of which both ends have to be up.
 const NETWORK: &str = "set -e
 ip link set lo up
@@ -38,12 +35,7 @@ fn servers_of_a_local_network_are_found() {
         Err(why) => Some(format!("unshare (util-linux) cannot be run: {why}")),
     };
     if let Some(why) = why {
-        assert!(
-            std::env::var_os(XTASK).is_none(),
-            "no network namespace can be made here: {why}"
-        );
-        println!("skipped: no network namespace can be made here: {why}");
-        return;
+        prism_test_kit::skip!("cannot create a network namespace: {why}");
     }
     let me = std::env::current_exe().unwrap();
     let done = Command::new("unshare")

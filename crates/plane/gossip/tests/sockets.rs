@@ -79,15 +79,6 @@ async fn meet(nodes: &[&Gossip]) {
     }
 }
 
-/// Whether this machine has IPv6 on loopback.
-async fn has_ipv6() -> bool {
-    let there = UdpSocket::bind("[::1]:0").await.is_ok();
-    if !there {
-        println!("skipped: this machine has no IPv6 on loopback");
-    }
-    there
-}
-
 #[tokio::test]
 async fn three_members_meet_on_ipv4_and_carry_their_tags() {
     let one = start(1, "127.0.0.1:0", &[]).await;
@@ -112,8 +103,8 @@ async fn three_members_meet_on_ipv4_and_carry_their_tags() {
 
 #[tokio::test]
 async fn members_meet_on_ipv6_and_on_both() {
-    if !has_ipv6().await {
-        return;
+    if UdpSocket::bind("[::1]:0").await.is_err() {
+        prism_test_kit::skip_optional!("loopback has no IPv6 address");
     }
     let one = start(1, "[::1]:0", &[]).await;
     let two = start(2, "[::1]:0", &[&one]).await;
@@ -397,8 +388,7 @@ async fn bind_and_advertise_are_chosen_apart() {
             config.join = vec!["127.0.0.1:9".parse().unwrap()];
             let Ok(gossip) = Gossip::start(config).await else {
                 assert!(bind.starts_with('['), "{bind}");
-                println!("skipped: this machine has no IPv6");
-                continue;
+                prism_test_kit::skip_optional!("this host has no IPv6");
             };
             let told = gossip.advertised();
             let given: Option<SocketAddr> = advertise.map(|a| a.parse().unwrap());

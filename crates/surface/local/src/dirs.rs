@@ -364,7 +364,7 @@ mod tests {
     #[test]
     fn the_owner_of_what_is_not_there_yet_is_that_of_what_is() {
         if !rustix::process::geteuid().is_root() {
-            return;
+            prism_test_kit::skip_optional!("needs root");
         }
         let home = tempfile::tempdir().unwrap();
         let state = home.path().join(".local/state/prism");

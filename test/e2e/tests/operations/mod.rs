@@ -31,30 +31,33 @@ fn with_clock(lines: &str) {
 /// Once with each store.
 fn on_both_stores(lines: &str) {
     run(lines);
-    if has_etcd() {
-        let etcd = Etcd::start(&[]);
-        run(&format!(
-            "store=(--store=etcd --etcd-endpoints={})\n{lines}",
-            etcd.url
-        ));
+    if !has_etcd() {
+        prism_test_kit::skip!("etcd is not installed");
     }
+    let etcd = Etcd::start(&[]);
+    run(&format!(
+        "store=(--store=etcd --etcd-endpoints={})\n{lines}",
+        etcd.url
+    ));
 }
 
 /// For lines that mount something.
 fn as_root(lines: &str) {
-    if rustix::process::geteuid().is_root() {
-        run(lines);
+    if !rustix::process::geteuid().is_root() {
+        prism_test_kit::skip_optional!("needs root");
     }
+    run(lines);
 }
 
 /// For lines that make networks, or mounts that nobody else is to see.
 fn in_own_network(lines: &str) {
-    if rustix::process::geteuid().is_root() {
-        let place = Place::new();
-        let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
-        let file = place.write("lines.sh", all);
-        place.bash(&format!(
-            "export -f $(compgen -A function); unshare -n -m bash -eu {file}"
-        ));
+    if !rustix::process::geteuid().is_root() {
+        prism_test_kit::skip_optional!("needs root");
     }
+    let place = Place::new();
+    let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
+    let file = place.write("lines.sh", all);
+    place.bash(&format!(
+        "export -f $(compgen -A function); unshare -n -m bash -eu {file}"
+    ));
 }

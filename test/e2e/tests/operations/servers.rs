@@ -172,7 +172,7 @@ soon says '\bconnected' tail -n 1 w1.log; crash s1"#,
 #[test]
 fn a_server_beneath_which_etcd_is_restored_ends_and_says_so() {
     if !prism_store_kit::etcd::has_etcd() {
-        return;
+        prism_test_kit::skip!("etcd is not installed");
     }
     run(
         r#"url=http://$(address) peer=http://$(address); export ETCDCTL_ENDPOINTS=$url

@@ -103,7 +103,7 @@ pub(super) fn a_snapshot_copies_the_disk<F: DriverFixture>() {
 pub(super) fn a_paused_run_is_recovered_resumed_and_stopped<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
     let Some(facet) = rig.driver.pausing() else {
-        return;
+        prism_test_kit::skip_optional!("the driver cannot pause");
     };
     assert!(matches!(facet.pause(FIRST), Err(DriverError::NotFound(_))));
     let since = rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);
@@ -121,7 +121,7 @@ pub(super) fn a_paused_run_is_recovered_resumed_and_stopped<F: DriverFixture>() 
 pub(super) fn a_disk_snapshot_is_restored_after_recovery<F: DriverFixture>() {
     let rig = DriverRig::<F>::new();
     let Some(facet) = rig.driver.disk_snapshots() else {
-        return;
+        prism_test_kit::skip_optional!("the driver has no disk snapshots");
     };
     let name: Name = "clean".parse().expect("a name");
     rig.count_run(FIRST, DiskSource::Empty, "run 1\n");

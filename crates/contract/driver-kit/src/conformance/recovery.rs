@@ -52,7 +52,9 @@ pub(super) fn the_inventory_agrees_with_events<F: DriverFixture>() {
     let since = rig.start(FIRST, TestProgram::Idle, DiskSource::Empty);
     let failed = rig.start(SECOND, TestProgram::Fail, DiskSource::Empty);
     let report = rig.wait_exit(SECOND, failed);
-    let Some(runs) = inventory() else { return };
+    let Some(runs) = inventory() else {
+        prism_test_kit::skip_optional!("the driver has no inventory");
+    };
     assert_eq!(runs[&FIRST].run, ObservedRun::Running { since });
     assert!(matches!(runs[&FIRST].generation, None | Some(1)));
     assert_eq!(runs[&SECOND].run, ObservedRun::Exited(report));

@@ -50,7 +50,7 @@ fn a_link_vanishes_with_its_namespace() {
 #[test]
 fn a_privileged_member_links_itself_to_a_rootless_router() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let member = TestMember::start();
     let stream = OwnedFd::from(member.begin_join());

@@ -99,7 +99,7 @@ const BEREFT: &str = "python3 -c 'x = bytearray(400 << 20)'; echo gone; sleep 10
 fn a_task_that_outlives_a_kill_for_memory_is_ended() {
     if !is_root() {
         // Without control groups nothing is killed.
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     for isolation in [Sandboxed, Plain] {
@@ -114,7 +114,7 @@ fn a_task_that_outlives_a_kill_for_memory_is_ended() {
 
 fn a_kill_for_memory_wins_over_a_later_time_limit() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let mut launch = node.task("late", Sandboxed, BEREFT);

@@ -205,8 +205,11 @@ fn what_a_program_leaves_running_may_go_on_printing() {
 
 /// A supervisor lives through many upgrades of its machine.
 fn what_is_installed_later_is_found() {
-    if !is_root() || !std::path::Path::new("/etc/alternatives").is_dir() {
-        return;
+    if !is_root() {
+        prism_test_kit::skip_optional!("needs root");
+    }
+    if !std::path::Path::new("/etc/alternatives").is_dir() {
+        prism_test_kit::skip!("/etc/alternatives does not exist");
     }
     struct Installed(std::path::PathBuf);
     impl Drop for Installed {
@@ -246,7 +249,7 @@ fn what_is_installed_later_is_found() {
 /// Where root starts sandboxes; an ordinary account's overlays cannot have it.
 fn folders_that_were_sent_can_be_renamed() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let sent = node.dir.join("sent");
@@ -265,7 +268,7 @@ fn folders_that_were_sent_can_be_renamed() {
 /// Of two programs in a sandbox.
 fn only_who_was_killed_for_memory_is_said_to_be() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let node = Node::new();
     let mut sandbox = node.sandbox("box");

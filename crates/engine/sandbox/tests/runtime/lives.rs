@@ -303,7 +303,7 @@ pub fn nothing_leaks() {
 /// Of a supervisor that is killed and has no successor, the next one on the host removes the groups; a live one's stay.
 pub fn groups_of_the_dead_are_removed() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let alive = Node::new();
     alive.run(alive.task("a", Sandboxed, "true"));

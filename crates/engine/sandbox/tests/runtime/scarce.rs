@@ -73,7 +73,7 @@ fn all_succeed(node: &Node, many: usize) {
 
 fn many_run_where_an_account_may_have_few_processes() {
     if is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let node = Node::new();
     limit(&node, Resource::Nproc, Some(processes() + 100));
@@ -88,7 +88,7 @@ fn many_run_where_few_files_may_be_open() {
 
 fn what_finds_no_room_waits_for_it() {
     if is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let node = Node::new();
     let long = node.task("long", Sandboxed, "sleep 100");
@@ -120,7 +120,7 @@ fn what_finds_no_room_waits_for_it() {
 
 fn what_finds_no_room_is_told_whose_limit_it_is() {
     if is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs an ordinary user");
     }
     let node = Node::new();
     limit(&node, Resource::Nproc, Some(1));
@@ -131,7 +131,7 @@ fn what_finds_no_room_is_told_whose_limit_it_is() {
 
 fn a_chroot_is_told_of() {
     if !is_root() {
-        return;
+        prism_test_kit::skip_optional!("needs root");
     }
     let dir = tempfile::tempdir().unwrap();
     std::fs::copy("/proc/self/exe", dir.path().join("tests")).unwrap();

@@ -14,16 +14,17 @@ use crate::backup::unwritten;
 use crate::restore::invalid;
 
 /// Sorts after every key of the store.
-pub(crate) const PREFIX: &str = "~objects/";
+pub const PREFIX: &str = "~objects/";
 /// Sorts before every character of a name, so that keys are in the order of their namespaces.
 const SEPARATOR: char = '+';
 
-fn key(namespace: &Name, id: ObjectId) -> String {
+#[doc(hidden)]
+pub fn key(namespace: &Name, id: ObjectId) -> String {
     format!("{PREFIX}{namespace}{SEPARATOR}{id}")
 }
 
 /// Returns the namespace and the object, if the item is an intact one.
-pub(crate) fn decode(item: Item) -> Option<(Name, Object)> {
+pub fn decode(item: Item) -> Option<(Name, Object)> {
     let name = std::str::from_utf8(&item.key).ok()?.strip_prefix(PREFIX)?;
     let (namespace, id) = name.split_once(SEPARATOR)?;
     let object = Object {
@@ -84,32 +85,4 @@ pub(crate) fn import(blobs: &ReplicatedBlobs, source: impl Read) -> Result<(), R
         batch.get_or_insert((namespace, Vec::new())).1.push(object);
     }
     Ok(batch.map_or(Ok(()), store)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_follow_the_store_in_the_order_of_namespaces() {
-        let keys = ["a", "a-b", "a0"].map(|name| key(&name.parse().unwrap(), ObjectId::of(b"")));
-        assert!(keys.is_sorted());
-        assert!(
-            prism_state::BACKUP_PREFIXES
-                .iter()
-                .all(|prefix| *prefix < PREFIX)
-        );
-    }
-
-    #[test]
-    fn an_item_must_match_its_digest() {
-        let key = key(&"a".parse().unwrap(), ObjectId::of(b"1")).into_bytes();
-        for (value, is_valid) in [("1", true), ("2", false)] {
-            let item = Item {
-                key: key.clone(),
-                value: value.into(),
-            };
-            assert_eq!(decode(item).is_some(), is_valid);
-        }
-    }
 }

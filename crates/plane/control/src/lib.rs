@@ -20,6 +20,8 @@ mod cpu_meter;
 mod data_format;
 mod error;
 mod handle;
+#[doc(hidden)]
+pub mod internals;
 mod leader;
 mod leader_state;
 mod restore;

@@ -156,27 +156,13 @@ impl RetentionSweeper {
         Ok(has_removed)
     }
 
-    fn trusts(&mut self, now: TimeMs) -> bool {
+    #[doc(hidden)]
+    pub fn trusts(&mut self, now: TimeMs) -> bool {
         if let Some((before, at)) = self.looked.replace((now, Instant::now()))
             && Duration::from_millis(now.since(before.after(Millis::DAY)).0) > at.elapsed()
         {
             self.clock_jumped = Some(Instant::now());
         }
         self.clock_jumped.is_none_or(|at| at.elapsed() >= DOUBT)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_clock_that_jumps_ahead_by_days_is_not_believed_at_once() {
-        let mut janitor = RetentionSweeper::new(Retention::default(), Bytes(0));
-        let day = Millis::DAY.0;
-        assert!(janitor.trusts(TimeMs(100 * day)));
-        assert!(janitor.trusts(TimeMs(100 * day + day / 2)));
-        assert!(!janitor.trusts(TimeMs(400 * day)));
-        assert!(!janitor.trusts(TimeMs(400 * day + 1_000)));
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn count(state: &State, changes: &[Change], metrics: &Registry) {
 }
 
 /// Takes each task's new and old cell.
-fn count_tasks(cells: impl Iterator<Item = (Cell, Cell)>, metrics: &Registry) {
+pub fn count_tasks(cells: impl Iterator<Item = (Cell, Cell)>, metrics: &Registry) {
     let mut entered: BTreeMap<(TaskState, Option<&str>), u64> = BTreeMap::new();
     for (new, old) in cells.filter(|(new, old)| new.state != old.state) {
         let has_failed =
@@ -142,36 +142,4 @@ fn count_rollout(state: &State, new: &WorkloadRecord, metrics: &Registry) {
 
 fn between(start: TimeMs, end: TimeMs) -> Duration {
     Duration::from_millis(end.since(start).0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn cell(state: TaskState, losses: u8) -> Cell {
-        let mut cell = Cell::UNTOUCHED;
-        (cell.state, cell.losses) = (state, losses);
-        cell
-    }
-
-    fn counted(old: Cell, new: Cell) -> String {
-        let metrics = Registry::default();
-        count_tasks(std::iter::once((new, old)), &metrics);
-        metrics.render(catalog::SERVER_GROUPS)
-    }
-
-    #[test]
-    fn a_lost_task_counts_as_a_failure_and_a_retry() {
-        let text = counted(cell(TaskState::Running, 0), cell(TaskState::Queued, 1));
-        assert!(text.contains("prism_task_failures_total{reason=\"lost\"} 1\n"));
-        assert!(text.contains("prism_task_retries_total 1\n"));
-    }
-
-    #[test]
-    fn unchanged_and_returned_tasks_are_not_counted() {
-        let nothing = Registry::default().render(catalog::SERVER_GROUPS);
-        let (failed, assigned) = (cell(TaskState::Failed, 0), cell(TaskState::Assigned, 0));
-        assert_eq!(counted(failed, failed), nothing);
-        assert_eq!(counted(assigned, Cell::UNTOUCHED), nothing);
-    }
 }

@@ -8,4 +8,5 @@ mod instances;
 mod lead;
 mod restore;
 mod services;
+mod unit;
 mod workloads;

@@ -7,15 +7,17 @@ const SIGNIFICANT_BITS: u32 = 5;
 
 /// Counts by rounded duration, in ascending order.
 #[derive(Clone, Debug, Default)]
-pub struct DurationHistogram(Vec<(u64, u64)>);
+pub struct DurationHistogram(#[doc(hidden)] pub Vec<(u64, u64)>);
 
 impl DurationHistogram {
-    pub(super) fn record(&mut self, duration: Millis) {
+    #[doc(hidden)]
+    pub fn record(&mut self, duration: Millis) {
         let dropped = (u64::BITS - duration.0.leading_zeros()).saturating_sub(SIGNIFICANT_BITS);
         self.add((duration.0 >> dropped) << dropped, 1);
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    #[doc(hidden)]
+    pub fn merge(&mut self, other: &Self) {
         for &(millis, count) in &other.0 {
             self.add(millis, count);
         }
@@ -39,24 +41,5 @@ impl DurationHistogram {
             rank -= count;
         }
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn percentiles_of_merged_histograms_are_within_seven_percent() {
-        let (mut all, mut slow) = (DurationHistogram::default(), DurationHistogram::default());
-        assert_eq!(all.percentile(50), None);
-        for millis in 1..=5_000 {
-            all.record(Millis(millis));
-            slow.record(Millis(5_000 + millis));
-        }
-        all.merge(&slow);
-        assert!((4_650..=5_000).contains(&all.percentile(50).unwrap().0));
-        assert!((9_207..=9_900).contains(&all.percentile(99).unwrap().0));
-        assert!(all.0.len() < 200);
     }
 }

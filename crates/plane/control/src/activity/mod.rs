@@ -4,7 +4,7 @@
 
 mod histogram;
 mod sample;
-mod series;
+pub(crate) mod series;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;

@@ -3,7 +3,7 @@
 mod acme;
 mod loader;
 mod status;
-mod validation;
+pub(crate) mod validation;
 
 use prism_services::TableChange;
 use prism_spec::RouteTls;

@@ -16,11 +16,7 @@ pub struct ValidityPeriod {
 }
 
 /// PEM errors are not passed on, because they can quote a secret.
-pub(super) fn validate(
-    host: &str,
-    chain_pem: &str,
-    key_pem: &str,
-) -> Result<ValidityPeriod, String> {
+pub fn validate(host: &str, chain_pem: &str, key_pem: &str) -> Result<ValidityPeriod, String> {
     let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .unwrap_or_default();
@@ -54,24 +50,4 @@ pub(super) fn validate(
         not_before: time(fields.validity().not_before.timestamp()),
         not_after: time(fields.validity().not_after.timestamp()),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_certificate_must_cover_its_host() {
-        for (name, host, covers) in [
-            ("www.a.test", "www.a.test", true),
-            ("*.a.test", "www.a.test", true),
-            ("*.a.test", "*.a.test", true),
-            ("*.a.test", "a.test", false),
-            ("www.a.test", "*.a.test", false),
-        ] {
-            let pair = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-            let result = validate(host, &pair.cert.pem(), &pair.signing_key.serialize_pem());
-            assert_eq!(result.is_ok(), covers, "{name} for {host}");
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! Derives the service table from committed changes, sends each node its part, and keeps the
 //! proxies' reports.
 
-mod outbox;
+pub(crate) mod outbox;
 mod peers;
 mod reports;
 mod rounds;

@@ -7,14 +7,15 @@ use prism_services::{TableChange, TableUpdate};
 use prism_types::{Name, NodeId};
 
 /// The estimated size at which a message is full.
-const MESSAGE_BYTES: usize = 1 << 20;
+pub const MESSAGE_BYTES: usize = 1 << 20;
 /// The estimated size of an endpoint, a route or a similar item.
-const ITEM_BYTES: usize = 128;
+pub const ITEM_BYTES: usize = 128;
 
-#[derive(Default)]
-pub(super) struct TableOutbox(BTreeMap<NodeId, NodeQueue>);
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct TableOutbox(BTreeMap<NodeId, NodeQueue>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct NodeQueue {
     messages: Vec<ToWorker>,
     last_bytes: usize,
@@ -26,7 +27,8 @@ impl TableOutbox {
         self.0.entry(node).or_default().messages = vec![ToWorker::ServicesKept(keys)];
     }
 
-    pub(super) fn push(&mut self, node: NodeId, change: TableChange) {
+    #[doc(hidden)]
+    pub fn push(&mut self, node: NodeId, change: TableChange) {
         let (queue, bytes) = (self.0.entry(node).or_default(), estimated_bytes(&change));
         if queue.last_bytes < MESSAGE_BYTES
             && let Some(ToWorker::Services(update)) = queue.messages.last_mut()
@@ -50,7 +52,8 @@ impl TableOutbox {
             .push(ToWorker::ServiceScope(namespaces));
     }
 
-    pub(super) fn take(&mut self) -> Vec<(NodeId, ToWorker)> {
+    #[doc(hidden)]
+    pub fn take(&mut self) -> Vec<(NodeId, ToWorker)> {
         std::mem::take(&mut self.0)
             .into_iter()
             .flat_map(|(node, queue)| queue.messages.into_iter().map(move |m| (node, m)))
@@ -68,19 +71,5 @@ fn estimated_bytes(change: &TableChange) -> usize {
         }
         TableChange::Certificate(new) => new.chain_pem.len() + new.key_pem.len(),
         _ => ITEM_BYTES,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_update_is_split() {
-        let (mut outbox, node) = (TableOutbox::default(), NodeId(prism_types::Id(1)));
-        for _ in 0..=MESSAGE_BYTES / ITEM_BYTES {
-            outbox.push(node, TableChange::RemovePeer(node));
-        }
-        assert_eq!(outbox.take().len(), 2);
     }
 }

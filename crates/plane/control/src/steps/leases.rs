@@ -5,7 +5,7 @@ use prism_types::{Millis, NodeId, NodeState, Reason, Rejection, TimeMs};
 
 const CHECK_INTERVAL: Millis = Millis(1_000);
 /// A gap this long between checks means that the leader was stopped or waited for a slow disk.
-const STALL: Millis = Millis(3_000);
+pub const STALL: Millis = Millis(3_000);
 
 /// Whether to check the leases now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,13 +19,15 @@ pub enum LeaseCheck {
 }
 
 #[derive(Debug)]
-pub(super) struct LeaseTimer {
+#[doc(hidden)]
+pub struct LeaseTimer {
     checked: TimeMs,
     was_postponed: bool,
 }
 
 impl LeaseTimer {
-    pub(super) fn new(steady: TimeMs) -> Self {
+    #[doc(hidden)]
+    pub fn new(steady: TimeMs) -> Self {
         Self {
             checked: steady,
             was_postponed: false,
@@ -36,7 +38,8 @@ impl LeaseTimer {
         self.checked.after(CHECK_INTERVAL)
     }
 
-    pub(super) fn poll(&mut self, steady: TimeMs) -> LeaseCheck {
+    #[doc(hidden)]
+    pub fn poll(&mut self, steady: TimeMs) -> LeaseCheck {
         if steady < self.due() {
             return LeaseCheck::NotDue;
         }
@@ -113,24 +116,4 @@ pub fn may_renew(state: &State, node: NodeId) -> bool {
     state
         .node(node)
         .is_some_and(|n| n.record().state != NodeState::Offline)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leases_are_checked_once_per_interval() {
-        let mut timer = LeaseTimer::new(TimeMs(0));
-        assert_eq!(timer.poll(TimeMs(999)), LeaseCheck::NotDue);
-        assert_eq!(timer.poll(TimeMs(1_000)), LeaseCheck::Due);
-        assert_eq!(timer.poll(TimeMs(1_001)), LeaseCheck::NotDue);
-    }
-
-    #[test]
-    fn stalls_never_postpone_two_checks_in_a_row() {
-        let mut timer = LeaseTimer::new(TimeMs(0));
-        assert_eq!(timer.poll(TimeMs(3_000)), LeaseCheck::Postponed(STALL));
-        assert_eq!(timer.poll(TimeMs(6_000)), LeaseCheck::Due);
-    }
 }

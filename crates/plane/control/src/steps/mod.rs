@@ -8,7 +8,7 @@ mod delivery;
 mod handshake;
 mod host;
 pub mod instance_resume;
-mod leases;
+pub(crate) mod leases;
 mod outcome;
 mod reports;
 mod round;

@@ -1,0 +1,10 @@
+//! Private items that this crate's tests use. Other crates must not use them.
+
+pub use crate::activity::series::{Bucket, TimeSeries};
+pub use crate::blob_backup::{PREFIX, decode, key};
+pub use crate::certificates::validation::validate;
+pub use crate::cpu_meter::{CpuMeter, SampledRun};
+pub use crate::services::outbox::{ITEM_BYTES, MESSAGE_BYTES, TableOutbox};
+pub use crate::steps::leases::{LeaseTimer, STALL};
+pub use crate::transitions::count_tasks;
+pub use crate::waits::{WaitEntry, WaitRegistry};

@@ -143,7 +143,8 @@ impl ClusterListener {
     }
 
     /// A new certificate for a member, for the key that it joined with.
-    pub(crate) async fn renew(&self, peer: &Peer, request: &[u8]) -> JoinResponse {
+    #[doc(hidden)]
+    pub async fn renew(&self, peer: &Peer, request: &[u8]) -> JoinResponse {
         let control = match self.leader() {
             Ok(control) => control,
             Err(answer) => return answer,
@@ -187,76 +188,5 @@ impl ClusterListener {
             roots: me.roots.clone(),
             server: None,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{ListenerDeps, Membership};
-    use prism_control::LeaderWatch;
-    use prism_pki::ClusterId;
-    use prism_pki::{Key, Pin};
-    use prism_state::MemberRecord;
-    use prism_types::{Id, NodeId, TimeMs};
-    use std::sync::Arc;
-    use tokio_util::sync::CancellationToken;
-
-    #[tokio::test]
-    async fn a_certificate_is_renewed_for_the_key_that_joined_only() {
-        let stop = CancellationToken::new();
-        let store = Arc::new(prism_store_kit::FakeStore::default());
-        let (control, leader) = prism_control::open(store.clone()).await.unwrap();
-        tokio::spawn(leader.run(stop.clone()));
-        let node = NodeId::new(1, 1);
-        let me = Membership::found(ClusterId(Id::new(1, 2)), node, unix_now()).unwrap();
-        let (leaf, rest) = me.chain.split_first().unwrap();
-        let rest: Vec<_> = rest.iter().map(|c| c.clone().into()).collect();
-        let peer = Peer::of(&leaf.clone().into(), &rest).unwrap();
-        let (own, other) = (me.key.request().unwrap(), Key::generate().unwrap());
-        let founder = |key: Pin| MemberRecord {
-            id: node,
-            role: MemberRole::Server,
-            name: "s".parse().unwrap(),
-            key: key.0,
-            labels: prism_types::Labels::default(),
-            token: None,
-            joined: TimeMs(0),
-        };
-        let key = me.key.pin();
-        let (seat, seats) = LeaderWatch::new();
-        let links = ListenerDeps {
-            seats,
-            store,
-            address: "10.0.0.1:4200".to_owned(),
-            raft: None,
-            api: None,
-            on_etcd: false,
-        };
-        let listener = ClusterListener::new(links, me).unwrap();
-        let renewed = async |request: &[u8]| match listener.renew(&peer, request).await {
-            JoinResponse::Given(given) => Ok(given.cluster),
-            JoinResponse::No(why) => Err(why.reason),
-            JoinResponse::Elsewhere(_) => Err(Reason::NotLeader),
-            JoinResponse::ByVault(_) => Err(Reason::Internal),
-        };
-        assert_eq!(renewed(&own).await, Err(Reason::NotLeader), "nobody leads");
-        seat.send_replace(LeaderState::There("10.0.0.2:4200".to_owned()));
-        let sent_on = listener.renew(&peer, &own).await;
-        assert!(matches!(sent_on, JoinResponse::Elsewhere(to) if to == "10.0.0.2:4200"));
-        seat.send_replace(LeaderState::Here(control.clone()));
-        assert_eq!(renewed(&own).await, Err(Reason::Forbidden), "no member");
-        let found = Command::Found {
-            member: founder(key),
-            address: "10.0.0.1:4200".to_owned(),
-        };
-        control.propose(found, None).await.unwrap();
-        assert_eq!(renewed(&own).await, Ok(listener.cluster));
-        let swapped = renewed(&other.request().unwrap()).await;
-        assert_eq!(swapped, Err(Reason::Forbidden));
-        let mut damaged = own.clone();
-        damaged[100] ^= 1;
-        assert_eq!(renewed(&damaged).await, Err(Reason::Invalid));
-        stop.cancel();
     }
 }

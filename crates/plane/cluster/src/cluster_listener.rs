@@ -59,7 +59,8 @@ pub struct ClusterListener {
     pub(crate) links: ListenerDeps,
     pub(crate) trust: Arc<TrustStore>,
     pub(crate) connections: Arc<Connections>,
-    pub(crate) cluster: ClusterId,
+    #[doc(hidden)]
+    pub cluster: ClusterId,
     /// Whom the API takes for clients.
     pub(crate) client_trust: Arc<TrustStore>,
     pub(crate) api: Mutex<Option<ApiFace>>,

@@ -100,8 +100,9 @@ pub struct ServerDirectory {
 
 /// What it is given.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct JoinGrant {
-    pub(crate) cluster: ClusterId,
+pub struct JoinGrant {
+    #[doc(hidden)]
+    pub cluster: ClusterId,
     /// Its certificate and those above it up to its issuer's, DER.
     pub(crate) chain: Vec<Vec<u8>>,
     /// The roots that it is to trust, DER.
@@ -120,7 +121,7 @@ pub(crate) struct AskByVault {
 
 /// What it is given.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct GivenByVault {
+pub struct GivenByVault {
     pub(crate) given: JoinGrant,
     /// Its number in the configuration of the store.
     pub(crate) number: u64,
@@ -138,7 +139,8 @@ impl std::fmt::Debug for GivenByVault {
 
 /// An answer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum JoinResponse {
+#[doc(hidden)]
+pub enum JoinResponse {
     Given(Box<JoinGrant>),
     No(Rejection),
     /// Ask the server at this address, which leads.

@@ -27,6 +27,8 @@ mod connections;
 mod dial;
 mod error;
 mod exchange;
+#[doc(hidden)]
+pub mod internals;
 mod maintenance;
 mod membership;
 mod private_file;

@@ -12,4 +12,5 @@ mod leases;
 mod rejoin;
 mod sessions;
 mod strangers;
+mod unit;
 mod vault;

@@ -1,0 +1,5 @@
+//! Tests of single modules. They are not inline, so that the crate compiles only once.
+
+mod admission;
+mod membership;
+mod rotation;

@@ -10,14 +10,16 @@ use serde::{Deserialize, Serialize};
 
 /// One batch with the fence it is written under.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Write {
-    pub(crate) fence: Fence,
-    pub(crate) batch: Batch,
+pub struct Write {
+    #[doc(hidden)]
+    pub fence: Fence,
+    #[doc(hidden)]
+    pub batch: Batch,
 }
 
 /// What an entry asks for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Command {
+pub enum Command {
     /// Commit these batches in turn, each by itself.
     Commit(Vec<Write>),
     /// Grant the next fence.
@@ -39,7 +41,7 @@ impl Command {
 /// A command as entries carry it: cheap to clone, since an entry is held by the log and the state machine at once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Proposal(pub(crate) Arc<Command>);
+pub struct Proposal(pub Arc<Command>);
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,7 +55,7 @@ impl fmt::Display for Proposal {
 
 /// What an entry was answered with.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum ApplyResponse {
+pub enum ApplyResponse {
     /// Entries of consensus itself have none.
     None,
     /// For each batch its revision, or why it was refused.

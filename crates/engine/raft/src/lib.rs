@@ -11,6 +11,8 @@ mod config;
 mod disk;
 mod error;
 mod exchange;
+#[doc(hidden)]
+pub mod internals;
 mod log;
 mod machine;
 mod network;
@@ -21,8 +23,6 @@ mod raft;
 mod serve;
 mod snapshot;
 mod store;
-#[cfg(test)]
-mod tests;
 
 pub use config::Config;
 pub use error::OpenError;

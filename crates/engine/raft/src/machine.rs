@@ -15,13 +15,19 @@ use crate::raft::{LogId, Membership, SnapshotMeta, Types};
 use crate::snapshot::{Builder, SnapshotFile, Snapshots};
 
 /// The state of the store and how far the log is applied to it.
-pub(crate) struct StateMachine {
+pub struct StateMachine {
     pub(crate) table: Arc<SharedTable>,
     pub(crate) log: Log,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) window: HistoryLimits,
     pub(crate) applied: Option<LogId>,
     pub(crate) membership: Membership,
+}
+
+impl std::fmt::Debug for StateMachine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StateMachine").finish_non_exhaustive()
+    }
 }
 
 impl StateMachine {

@@ -11,7 +11,7 @@ use crate::machine::StateMachine;
 
 /// The types of this store. Written out, because the macro of the library cannot name a responder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Types;
+pub struct Types;
 
 impl RaftTypeConfig for Types {
     type D = Proposal;
@@ -36,16 +36,27 @@ impl RaftTypeConfig for Types {
 }
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
-pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
-pub(crate) type LeaderId = openraft::alias::LeaderIdOf<Types>;
-pub(crate) type Vote = openraft::alias::VoteOf<Types>;
-pub(crate) type Entry = <Types as RaftTypeConfig>::Entry;
-pub(crate) type Payload = <Types as RaftTypeConfig>::Payload;
+#[doc(hidden)]
+pub type LogId = openraft::alias::LogIdOf<Types>;
+#[doc(hidden)]
+pub type LeaderId = openraft::alias::LeaderIdOf<Types>;
+#[doc(hidden)]
+pub type Vote = openraft::alias::VoteOf<Types>;
+#[doc(hidden)]
+pub type Entry = <Types as RaftTypeConfig>::Entry;
+#[doc(hidden)]
+pub type Payload = <Types as RaftTypeConfig>::Payload;
 pub(crate) type Membership = openraft::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 
 /// Answers a proposal straight from the state machine, without a task in between.
-pub(crate) struct Reply<T>(Box<dyn FnOnce(T) + Send>);
+pub struct Reply<T>(Box<dyn FnOnce(T) + Send>);
+
+impl<T> std::fmt::Debug for Reply<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Reply").finish_non_exhaustive()
+    }
+}
 
 impl<T> Reply<T> {
     pub(crate) fn new(answer: impl FnOnce(T) + Send + 'static) -> Self {

@@ -25,7 +25,7 @@ const BLOCK_ITEMS: usize = 256;
 
 /// A finished snapshot on disk.
 #[derive(Clone, Debug)]
-pub(crate) struct SnapshotFile(pub(crate) PathBuf);
+pub struct SnapshotFile(pub(crate) PathBuf);
 
 /// One block of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -308,10 +308,16 @@ fn load(file: File, path: &Path, window: HistoryLimits) -> Result<LoadedSnapshot
 }
 
 /// Writes one snapshot of the state that it pinned.
-pub(crate) struct Builder {
+pub struct Builder {
     snapshots: Arc<Snapshots>,
     head: SnapshotHeader,
     pin: Arc<SnapshotPin>,
+}
+
+impl std::fmt::Debug for Builder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Builder").finish_non_exhaustive()
+    }
 }
 
 impl Builder {

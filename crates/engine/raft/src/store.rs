@@ -60,10 +60,7 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<RaftStore>, OpenErr
 }
 
 /// As [`open`], making files durable as `sync` does; tests give one that fails.
-pub(crate) async fn open_with(
-    config: Config,
-    sync: disk::SyncFn,
-) -> Result<Arc<RaftStore>, OpenError> {
+pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftStore>, OpenError> {
     let config = config.fitted();
     let dir = config.dir.clone();
     let failed = |why: String| OpenError::Consensus { dir, why };
@@ -107,15 +104,25 @@ pub(crate) async fn open_with(
 }
 
 /// What was read from disk, before consensus runs.
-pub(crate) struct OpenedStorage {
-    pub(crate) lock: Arc<DirLock>,
-    pub(crate) log: Log,
+pub struct OpenedStorage {
+    #[doc(hidden)]
+    pub lock: Arc<DirLock>,
+    #[doc(hidden)]
+    pub log: Log,
     snapshots: Arc<Snapshots>,
-    pub(crate) machine: StateMachine,
+    #[doc(hidden)]
+    pub machine: StateMachine,
+}
+
+impl std::fmt::Debug for OpenedStorage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OpenedStorage").finish_non_exhaustive()
+    }
 }
 
 impl OpenedStorage {
-    pub(crate) fn read(config: &Config, sync: disk::SyncFn) -> Result<Self, OpenError> {
+    #[doc(hidden)]
+    pub fn read(config: &Config, sync: disk::SyncFn) -> Result<Self, OpenError> {
         let disk = Disk::take(config, sync)?;
         snapshot::sweep(&disk)?;
         disk::prepare(&disk, config.server)?;

@@ -9,3 +9,4 @@ mod crash;
 mod damage;
 mod open;
 mod servers;
+mod unit;

@@ -18,7 +18,7 @@ const SIGKILL_BIT: u64 = 1 << 8;
 
 /// A held lock.
 #[derive(Debug)]
-pub(crate) struct DirLock(File);
+pub struct DirLock(File);
 
 impl DirLock {
     /// Takes the lock, and writes down who holds it.
@@ -57,7 +57,7 @@ impl DirLock {
     }
 
     /// Gives the lock back before the process ends.
-    pub(crate) fn release(&self) {
+    pub fn release(&self) {
         // Closing the file releases it in any case; this is only sooner.
         let _closing = self.0.unlock();
     }

@@ -11,8 +11,8 @@
 
 mod fatal;
 mod format;
-mod lock;
-mod room;
+pub(crate) mod lock;
+pub(crate) mod room;
 mod small;
 
 use std::fs::{self, File, OpenOptions};
@@ -35,7 +35,7 @@ use crate::{Config, OpenError};
 pub(crate) type SyncFn = fn(&File) -> io::Result<()>;
 
 /// The real one: data and the metadata needed to read it back.
-pub(crate) fn sync_file(file: &File) -> io::Result<()> {
+pub fn sync_file(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 

@@ -11,28 +11,24 @@ const AGAIN: Duration = Duration::from_millis(200);
 
 /// Whether there is room.
 #[derive(Debug, Default)]
-pub(crate) struct DiskSpace {
+pub struct DiskSpace {
     full: AtomicBool,
     closing: AtomicBool,
 }
 
 impl DiskSpace {
     /// Whether something waits for room now.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
     /// From now on nothing waits any more.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.closing.store(true, Ordering::Relaxed);
     }
 
     /// Takes a step that begins anew each time, as often as the disk is full.
-    pub(crate) fn wait<T>(
-        &self,
-        path: &Path,
-        mut step: impl FnMut() -> io::Result<T>,
-    ) -> io::Result<T> {
+    pub fn wait<T>(&self, path: &Path, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             let done = step();
             let full = done.as_ref().err().is_some_and(|e| {
@@ -52,36 +48,5 @@ impl DiskSpace {
             }
             std::thread::sleep(AGAIN);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_disk_is_waited_for_and_other_errors_are_not() {
-        let room = DiskSpace::default();
-        let mut tries = 0;
-        let answer = room.wait(Path::new("f"), || {
-            tries += 1;
-            assert_eq!(room.is_full(), tries > 1);
-            if tries < 3 {
-                Err(ErrorKind::StorageFull.into())
-            } else {
-                Ok(tries)
-            }
-        });
-        assert_eq!(answer.unwrap(), 3);
-        assert!(!room.is_full());
-        let answer = room.wait(Path::new("f"), || {
-            Err::<(), _>(ErrorKind::BrokenPipe.into())
-        });
-        assert_eq!(answer.unwrap_err().kind(), ErrorKind::BrokenPipe);
-        room.close();
-        let answer = room.wait(Path::new("f"), || {
-            Err::<(), _>(ErrorKind::StorageFull.into())
-        });
-        assert_eq!(answer.unwrap_err().kind(), ErrorKind::StorageFull);
     }
 }

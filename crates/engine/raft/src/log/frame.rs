@@ -5,7 +5,7 @@ use openraft::vote::RaftLeaderId;
 use crate::raft::{Entry, LeaderId, LogId, Payload};
 
 /// Bytes of a frame before its body.
-pub(super) const FRAME_HEADER: usize = 40;
+pub const FRAME_HEADER: usize = 40;
 /// The first byte of a body; a newer version is refused by number.
 pub(super) const BODY_VERSION: u8 = 1;
 /// Frames begin at multiples of this.
@@ -13,25 +13,25 @@ const ALIGN: usize = 8;
 
 /// What stands before a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Frame {
+pub struct Frame {
     /// The entry.
-    pub(super) id: LogId,
+    pub id: LogId,
     /// Offset in the segment at which the write that this frame is part of began. Everything before that offset was
     /// durable when the frame was written.
-    pub(super) write: u64,
+    pub write: u64,
     /// Bytes of the body.
-    pub(super) len: usize,
+    pub len: usize,
 }
 
 impl Frame {
     /// Bytes from this frame to the next.
-    pub(super) fn stride(&self) -> usize {
+    pub fn stride(&self) -> usize {
         (FRAME_HEADER + self.len).next_multiple_of(ALIGN)
     }
 }
 
 /// Adds an entry to a buffer that will be written at offset `write`.
-pub(super) fn encode(entry: &Entry, write: u64, buffer: &mut Vec<u8>) {
+pub fn encode(entry: &Entry, write: u64, buffer: &mut Vec<u8>) {
     let start = buffer.len();
     buffer.resize(start + FRAME_HEADER, 0);
     buffer.push(BODY_VERSION);
@@ -86,7 +86,7 @@ pub(super) fn peek(bytes: &[u8]) -> Option<Frame> {
 ///
 /// # Errors
 /// Says what is wrong with it.
-pub(super) fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
+pub fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
     let frame = peek(bytes).ok_or("the file ends inside an entry header")?;
     if frame.len == 0 {
         return Err("there is no entry");
@@ -104,7 +104,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<(Frame, &[u8]), &'static str> {
 ///
 /// # Errors
 /// Says what is wrong with its body.
-pub(super) fn entry(frame: &Frame, body: &[u8]) -> Result<Entry, String> {
+pub fn entry(frame: &Frame, body: &[u8]) -> Result<Entry, String> {
     let payload: Payload = match body.split_first() {
         Some((&BODY_VERSION, rest)) => {
             postcard::from_bytes(rest).map_err(|e| format!("cannot decode an entry ({e})"))?
@@ -120,7 +120,7 @@ pub(super) fn entry(frame: &Frame, body: &[u8]) -> Result<Entry, String> {
 
 /// Looks behind a bad frame for one that proves it was durable once: a good frame of a later write, which is only begun
 /// after the earlier one was synced. `rest` is the file from the bad frame's offset `bad` on.
-pub(super) fn proves_durable(rest: &[u8], bad: u64, next_index: u64) -> Option<u64> {
+pub fn proves_durable(rest: &[u8], bad: u64, next_index: u64) -> Option<u64> {
     /// How far ahead of the bad frame's entry a later one may be; more would not fit in a segment.
     const AHEAD: u64 = 1 << 24;
     let mut at = ALIGN;
@@ -137,80 +137,4 @@ pub(super) fn proves_durable(rest: &[u8], bad: u64, next_index: u64) -> Option<u
         at += ALIGN;
     }
     None
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use prism_store::{Batch, Revision};
-    use prism_types::Fence;
-
-    use super::*;
-    use crate::command::{Command, Proposal, Write};
-
-    fn entry_at(index: u64, command: Command) -> Entry {
-        Entry {
-            log_id: LogId {
-                leader_id: LeaderId::new(3, 1),
-                index,
-            },
-            payload: Payload::Normal(Proposal(Arc::new(command))),
-        }
-    }
-
-    #[test]
-    fn entries_survive_the_way_to_bytes_and_back() {
-        let write = Write {
-            fence: Fence(9),
-            batch: Batch::new().put("a", vec![7; 1000]).delete("b"),
-        };
-        let entries = [
-            entry_at(4, Command::Commit(vec![write])),
-            entry_at(5, Command::Grant),
-            entry_at(6, Command::Compact(Revision(8))),
-        ];
-        let mut bytes = Vec::new();
-        for e in &entries {
-            encode(e, 64, &mut bytes);
-        }
-        let mut at = 0;
-        for e in &entries {
-            let (frame, body) = decode(&bytes[at..]).unwrap();
-            assert_eq!((frame.id, frame.write), (e.log_id, 64));
-            let back = entry(&frame, body).unwrap();
-            assert_eq!(format!("{back:?}"), format!("{e:?}"));
-            at += frame.stride();
-        }
-        assert_eq!(at, bytes.len());
-    }
-
-    #[test]
-    fn every_flipped_bit_of_a_frame_shows() {
-        let mut bytes = Vec::new();
-        encode(&entry_at(1, Command::Compact(Revision(77))), 64, &mut bytes);
-        let (frame, _) = decode(&bytes).unwrap();
-        for bit in 0..(FRAME_HEADER + frame.len) * 8 {
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(&bytes).is_err(), "bit {bit}");
-            bytes[bit / 8] ^= 1 << (bit % 8);
-        }
-    }
-
-    #[test]
-    fn only_a_later_write_proves_an_earlier_one() {
-        let mut bytes = vec![0; 64];
-        encode(&entry_at(1, Command::Grant), 64, &mut bytes);
-        let second = bytes.len();
-        encode(&entry_at(2, Command::Grant), 64, &mut bytes);
-        let none = proves_durable(&bytes[64..], 64, 1);
-        assert_eq!(none, None, "the same write proves nothing");
-        let third = bytes.len();
-        encode(&entry_at(3, Command::Grant), third as u64, &mut bytes);
-        for (bad, next) in [(64, 1), (second, 2)] {
-            let proof = proves_durable(&bytes[bad..], bad as u64, next);
-            assert_eq!(proof, Some(third as u64));
-        }
-        assert_eq!(proves_durable(&bytes[third..], third as u64, 3), None);
-    }
 }

@@ -3,12 +3,12 @@
 //! Recovery truncates an unacknowledged torn write. A bad frame counts as corruption instead if it
 //! precedes the recorded tail, another segment follows, or a later frame proves it was durable.
 
-mod frame;
+pub(crate) mod frame;
 mod index;
 mod reader;
 mod recover;
 mod segment;
-mod storage;
+pub(crate) mod storage;
 mod writer;
 
 pub(crate) use recover::recover;

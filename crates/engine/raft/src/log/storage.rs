@@ -28,10 +28,16 @@ const SENT_STEP: u64 = 16;
 
 /// The log of an open store. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Log {
+pub struct Log {
     orders: mpsc::Sender<LogCommand>,
     index: Arc<Mutex<Index>>,
     length: Arc<LengthLimit>,
+}
+
+impl std::fmt::Debug for Log {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Log").finish_non_exhaustive()
+    }
 }
 
 impl Log {
@@ -82,7 +88,7 @@ impl Log {
     }
 
     /// Ends the log thread, after all it was asked to do before.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         // An error means that it has ended already.
         let _ended = self.order(LogCommand::Stop).await;
     }

@@ -6,14 +6,11 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, RaftLogReader, StorageError};
+use prism_raft::Config;
+use prism_raft::internals::{
+    Entry, LeaderId, Log, LogId, OpenedStorage, StateMachine, Types, Vote, sync_file,
+};
 use tempfile::TempDir;
-
-use crate::Config;
-use crate::disk::sync_file;
-use crate::log::Log;
-use crate::machine::StateMachine;
-use crate::raft::{Entry, LeaderId, LogId, Types, Vote};
-use crate::store::OpenedStorage;
 
 struct Fresh {
     segment_bytes: u64,

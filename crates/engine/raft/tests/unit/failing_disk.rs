@@ -1,16 +1,13 @@
 //! Tests disk failures. The store runs in a child process because these failures make it exit.
 
-mod storage;
-
 use std::fs::File;
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use prism_raft::internals::open_with;
+use prism_raft::{Config, open};
 use prism_store::{Batch, Store};
-
-use crate::store::open_with;
-use crate::{Config, open};
 
 const DIR: &str = "PRISM_RAFT_FAILING_DIR";
 
@@ -46,7 +43,11 @@ async fn child_on_a_failing_disk() {
 async fn a_failed_sync_ends_the_process_and_loses_nothing_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "--nocapture", "tests::child_on_a_failing_disk"])
+        .args([
+            "--exact",
+            "--nocapture",
+            "unit::failing_disk::child_on_a_failing_disk",
+        ])
         .env(DIR, dir.path())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

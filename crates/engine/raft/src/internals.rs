@@ -1,0 +1,12 @@
+//! Private items that this crate's tests use. Other crates must not use them.
+
+pub use crate::command::{ApplyResponse, Command, Proposal, Write};
+pub use crate::disk::lock::DirLock;
+pub use crate::disk::room::DiskSpace;
+pub use crate::disk::sync_file;
+pub use crate::log::frame::{FRAME_HEADER, Frame, decode, encode, entry, proves_durable};
+pub use crate::log::storage::Log;
+pub use crate::machine::StateMachine;
+pub use crate::raft::{Entry, LeaderId, LogId, Payload, Reply, Types, Vote};
+pub use crate::snapshot::{Builder, SnapshotFile};
+pub use crate::store::{OpenedStorage, open_with};

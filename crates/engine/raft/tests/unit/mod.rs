@@ -1,0 +1,6 @@
+//! Tests of single modules. They are not inline, so that the crate compiles only once.
+
+mod disk_room;
+mod failing_disk;
+mod log_frame;
+mod storage;

@@ -24,7 +24,8 @@ pub(crate) fn serve(config: &Config, call: BlobCall) -> Result<BlobAnswer, BlobE
     ObjectStore(config.data_dir.join("agent-data")).serve(call)
 }
 
-fn check_reserve(disk: Disk) -> Result<(), BlobError> {
+#[doc(hidden)]
+pub fn check_reserve(disk: Disk) -> Result<(), BlobError> {
     let is_low =
         |capacity: DiskCapacity, reserve: u64| capacity.free < reserve.min(capacity.total / 10);
     let left = if is_low(disk.bytes, RESERVED_BYTES) {
@@ -49,26 +50,4 @@ pub(crate) fn client(shared: &WorkerShared, run: InstanceId) -> BlobClient {
             Err(error) => Err(BlobError::Unavailable(error.to_string())),
         },
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn agent_data_leaves_a_reserve_of_bytes_and_inodes() {
-        let capacity = |(free, total): (u64, u64)| DiskCapacity { total, free };
-        for (bytes, files, accepted) in [
-            ((3 << 30, 1 << 40), (0, 0), true),
-            ((1 << 30, 1 << 40), (0, 0), false),
-            ((1 << 30, 2 << 30), (100, 1000), true),
-            ((1 << 30, 2 << 30), (99, 1000), false),
-        ] {
-            let disk = Disk {
-                bytes: capacity(bytes),
-                files: capacity(files),
-            };
-            assert_eq!(check_reserve(disk).is_ok(), accepted, "{disk:?}");
-        }
-    }
 }

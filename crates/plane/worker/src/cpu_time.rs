@@ -25,7 +25,7 @@ pub(crate) fn quota_of_v1() -> String {
 }
 
 /// Thousandths of a processor, of `QUOTA PERIOD`.
-pub(crate) fn quota_in(text: &str) -> Option<u32> {
+pub fn quota_in(text: &str) -> Option<u32> {
     let mut numbers = text.split_whitespace().map(|n| n.parse::<u64>().ok());
     let share = numbers
         .next()??

@@ -90,7 +90,7 @@ fn quotas(path: &Path) -> Vec<Dqblk> {
 }
 
 /// The one that refuses writes: the soft one once its grace is over. 0 is none.
-fn limit((hard, soft): (Option<u64>, Option<u64>), grace_ends: Option<u64>) -> Option<u64> {
+pub fn limit((hard, soft): (Option<u64>, Option<u64>), grace_ends: Option<u64>) -> Option<u64> {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_secs());
@@ -100,17 +100,4 @@ fn limit((hard, soft): (Option<u64>, Option<u64>), grace_ends: Option<u64>) -> O
         .flatten()
         .filter(|most| *most > 0)
         .min()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_soft_limit_holds_once_its_grace_is_over() {
-        assert_eq!(limit((Some(9), Some(5)), Some(0)), Some(9));
-        assert_eq!(limit((Some(9), Some(5)), Some(u64::MAX)), Some(9));
-        assert_eq!(limit((Some(0), Some(5)), Some(1)), Some(5));
-        assert_eq!(limit((Some(0), Some(0)), Some(0)), None);
-    }
 }

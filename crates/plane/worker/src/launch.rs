@@ -29,7 +29,7 @@ const UNBOUND: &[(&str, &str)] = &[
 ];
 
 /// Where a task's output is kept.
-pub(crate) fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
+pub fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
     data_dir
         .join("logs")
         .join(task.job.to_string())

@@ -15,6 +15,8 @@ mod disk;
 mod facts;
 mod inputs;
 mod instances;
+#[doc(hidden)]
+pub mod internals;
 mod journal;
 mod launch;
 mod lease;

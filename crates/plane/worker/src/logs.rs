@@ -16,7 +16,7 @@ fn prefix(stream: Stream) -> &'static str {
 }
 
 /// The name of the segment that starts at `offset`.
-pub(crate) fn segment_name(stream: Stream, offset: u64) -> String {
+pub fn segment_name(stream: Stream, offset: u64) -> String {
     format!("{}{offset:020}", prefix(stream))
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn segments(dir: &Path, stream: Stream) -> io::Result<Vec<(u64, PathB
 }
 
 /// At most `max` bytes from `offset`; starts later when older output has been dropped. `end` is left false.
-pub(crate) fn read(dir: &Path, stream: Stream, offset: u64, max: usize) -> io::Result<Chunk> {
+pub fn read(dir: &Path, stream: Stream, offset: u64, max: usize) -> io::Result<Chunk> {
     let segments = segments(dir, stream)?;
     let Some((oldest, _)) = segments.first() else {
         return Ok(Chunk {
@@ -97,7 +97,7 @@ pub(crate) fn first_kept(dir: &Path, stream: Stream) -> Option<u64> {
 }
 
 /// The last `max` bytes of a stream.
-pub(crate) fn tail(dir: &Path, stream: Stream, max: usize) -> io::Result<Vec<u8>> {
+pub fn tail(dir: &Path, stream: Stream, max: usize) -> io::Result<Vec<u8>> {
     let Some((base, path)) = segments(dir, stream)?.pop() else {
         return Ok(Vec::new());
     };
@@ -105,40 +105,4 @@ pub(crate) fn tail(dir: &Path, stream: Stream, max: usize) -> io::Result<Vec<u8>
     Ok(read(dir, stream, end.saturating_sub(max as u64), max)?
         .data
         .to_vec())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn output_is_read_across_segments_and_after_rotation() {
-        let dir = tempfile::tempdir().unwrap();
-        let seg = |o: u64| dir.path().join(format!("stdout.{o:020}"));
-        fs::write(seg(0), b"0123456789").unwrap();
-        fs::write(seg(10), b"abcde").unwrap();
-        let all = read(dir.path(), Stream::Stdout, 0, 100).unwrap();
-        assert_eq!(all.data, Bytes::from_static(b"0123456789abcde"));
-        assert_eq!(
-            read(dir.path(), Stream::Stdout, 8, 4).unwrap().data,
-            Bytes::from_static(b"89ab")
-        );
-        assert_eq!(
-            read(dir.path(), Stream::Stdout, 15, 4).unwrap().data.len(),
-            0
-        );
-        assert_eq!(tail(dir.path(), Stream::Stdout, 7).unwrap(), b"89abcde");
-        fs::remove_file(seg(0)).unwrap();
-        let late = read(dir.path(), Stream::Stdout, 3, 100).unwrap();
-        assert_eq!((late.offset, &late.data[..]), (10, &b"abcde"[..]));
-        assert_eq!(
-            read(dir.path(), Stream::Stderr, 0, 9).unwrap().data.len(),
-            0
-        );
-        assert!(
-            tail(&dir.path().join("none"), Stream::Stdout, 9)
-                .unwrap()
-                .is_empty()
-        );
-    }
 }

@@ -18,7 +18,8 @@ const SHOWN_EVERY: Duration = Duration::from_secs(1);
 
 /// What the beams of a sweep are to print.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct ExpectedMetrics {
+#[doc(hidden)]
+pub struct ExpectedMetrics {
     pub objective: Option<String>,
     /// The metric of its early stop, if that is another.
     pub rule: Option<String>,

@@ -8,7 +8,7 @@ use prism_protocol::AssignedTask;
 use prism_types::{JobId, Millis, TaskRef};
 
 /// Tasks wanted in the buffer before anything is known of their length.
-const TARGET_MIN: u32 = 16;
+pub const TARGET_MIN: u32 = 16;
 /// Most tasks wanted in the buffer.
 const TARGET_MAX: u32 = 16_384;
 /// The buffer should last this long, seconds.
@@ -40,7 +40,7 @@ impl JobQueue {
 
 /// What of a job may be handed to the runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MayStart {
+pub enum MayStart {
     /// Nothing now.
     Nothing,
     /// Tasks for its free lanes.
@@ -51,7 +51,7 @@ pub(crate) enum MayStart {
 
 /// The node's queue.
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub struct Queue {
     jobs: BTreeMap<JobId, JobQueue>,
     waiting: u32,
     running: u32,
@@ -62,7 +62,7 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Takes tasks in, and the number of lanes of their job.
-    pub(crate) fn assign(&mut self, job: JobId, lanes: u32, tasks: Vec<AssignedTask>) {
+    pub fn assign(&mut self, job: JobId, lanes: u32, tasks: Vec<AssignedTask>) {
         self.waiting += u32::try_from(tasks.len()).unwrap_or(u32::MAX);
         let q = self.jobs.entry(job).or_default();
         q.lanes = lanes;
@@ -78,7 +78,7 @@ impl Queue {
 
     /// The tasks to hand to the runtime now, at most `limit`, each with the lanes of its job; they count as running from here on.
     /// Those of jobs that may not begin now go on waiting.
-    pub(crate) fn starts(
+    pub fn starts(
         &mut self,
         limit: usize,
         may: impl Fn(&JobId) -> MayStart,
@@ -122,7 +122,7 @@ impl Queue {
     }
 
     /// A task of a job has run for so long.
-    pub(crate) fn took(&mut self, job: JobId, wall: Millis) {
+    pub fn took(&mut self, job: JobId, wall: Millis) {
         let Some(q) = self.jobs.get_mut(&job) else {
             return;
         };
@@ -134,7 +134,7 @@ impl Queue {
     }
 
     /// A running task is over. False if it was not known to run.
-    pub(crate) fn over(&mut self, task: TaskRef) -> bool {
+    pub fn over(&mut self, task: TaskRef) -> bool {
         let known = self.remove_running(task);
         self.finished += u32::from(known);
         known
@@ -161,7 +161,7 @@ impl Queue {
     }
 
     /// Takes a task out that has not started. False if it does not wait here.
-    pub(crate) fn withdraw(&mut self, task: TaskRef) -> bool {
+    pub fn withdraw(&mut self, task: TaskRef) -> bool {
         let Some(q) = self.jobs.get_mut(&task.job) else {
             return false;
         };
@@ -234,12 +234,12 @@ impl Queue {
     }
 
     /// Whether anything of a job is here.
-    pub(crate) fn holds(&self, job: JobId) -> bool {
+    pub fn holds(&self, job: JobId) -> bool {
         self.jobs.contains_key(&job)
     }
 
     /// How many run and wait.
-    pub(crate) fn counts(&self) -> (u32, u32) {
+    pub fn counts(&self) -> (u32, u32) {
         (self.running, self.waiting)
     }
 
@@ -249,7 +249,7 @@ impl Queue {
     }
 
     /// Folds what finished in the last `seconds` into the rate.
-    pub(crate) fn measure(&mut self, seconds: f64) {
+    pub fn measure(&mut self, seconds: f64) {
         if seconds <= 0.0 {
             return;
         }
@@ -264,154 +264,8 @@ impl Queue {
     }
 
     /// How many tasks the buffer should hold.
-    pub(crate) fn target(&self) -> u32 {
+    pub fn target(&self) -> u32 {
         let wanted = (self.rate * TARGET_SECONDS).min(f64::from(TARGET_MAX));
         (wanted as u32).max(TARGET_MIN)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn task(index: u32) -> AssignedTask {
-        AssignedTask {
-            index,
-            attempt: 1,
-            input: None,
-        }
-    }
-
-    #[test]
-    fn no_more_than_the_lanes_run() {
-        let (mut q, job) = (Queue::default(), JobId::new(1, 1));
-        q.assign(job, 2, (0..5).map(task).collect());
-        assert_eq!(q.starts(10, |_| MayStart::GiveAhead).len(), 2);
-        assert_eq!(q.starts(10, |_| MayStart::GiveAhead).len(), 0);
-        assert!(q.over(TaskRef {
-            job,
-            index: 0,
-            attempt: 1
-        }));
-        assert!(
-            !q.over(TaskRef {
-                job,
-                index: 0,
-                attempt: 1
-            }),
-            "over is over"
-        );
-        let next = q.starts(10, |_| MayStart::GiveAhead);
-        assert_eq!(next.len(), 1);
-        assert_eq!(
-            (next[0].1.index, next[0].2),
-            (2, 2),
-            "first come, first served"
-        );
-        assert_eq!(q.counts(), (2, 2));
-    }
-
-    #[test]
-    fn a_waiting_task_can_be_withdrawn_and_a_running_one_cannot() {
-        let (mut q, job) = (Queue::default(), JobId::new(1, 1));
-        q.assign(job, 1, vec![task(0), task(1)]);
-        q.starts(10, |_| MayStart::GiveAhead);
-        assert!(!q.withdraw(TaskRef {
-            job,
-            index: 0,
-            attempt: 1
-        }));
-        assert!(q.withdraw(TaskRef {
-            job,
-            index: 1,
-            attempt: 1
-        }));
-        q.over(TaskRef {
-            job,
-            index: 0,
-            attempt: 1,
-        });
-        assert!(!q.holds(job));
-        assert_eq!(q.counts(), (0, 0));
-    }
-
-    #[test]
-    fn the_buffer_grows_with_the_rate_and_shrinks_slowly() {
-        let (mut q, job) = (Queue::default(), JobId::new(1, 1));
-        assert_eq!(q.target(), TARGET_MIN);
-        q.assign(job, 1000, (0..1000).map(task).collect());
-        q.starts(1000, |_| MayStart::GiveAhead);
-        for i in 0..1000 {
-            q.over(TaskRef {
-                job,
-                index: i,
-                attempt: 1,
-            });
-        }
-        q.measure(0.1);
-        assert_eq!(q.target(), 5000);
-        q.measure(0.1);
-        assert_eq!(q.target(), 4000);
-    }
-
-    #[test]
-    fn short_tasks_are_given_ahead_and_only_while_there_are_lanes() {
-        let (mut q, job) = (Queue::default(), JobId::new(1, 1));
-        q.assign(job, 2, (0..1000).map(task).collect());
-        for _ in 0..100 {
-            for (_, t, _) in q.starts(2, |_| MayStart::GiveAhead) {
-                q.took(job, Millis(12));
-                q.over(TaskRef {
-                    job,
-                    index: t.index,
-                    attempt: t.attempt,
-                });
-            }
-        }
-        let given = q.starts(1000, |_| MayStart::GiveAhead).len();
-        assert_eq!(given, 2 + 40, "two lanes, and what 250 ms take");
-        assert_eq!(q.starts(1000, |_| MayStart::GiveAhead).len(), 0);
-        q.assign(job, 0, Vec::new());
-        for index in 200..242 {
-            q.over(TaskRef {
-                job,
-                index,
-                attempt: 1,
-            });
-        }
-        assert_eq!(
-            q.starts(1000, |_| MayStart::GiveAhead).len(),
-            0,
-            "no lane, no task"
-        );
-    }
-
-    #[test]
-    fn one_short_task_among_long_ones_sends_little_ahead() {
-        let (mut q, job) = (Queue::default(), JobId::new(1, 1));
-        q.assign(job, 2, (0..100).map(task).collect());
-        (0..50).for_each(|_| q.took(job, Millis(1)));
-        q.took(job, Millis(5_000));
-        assert_eq!(q.starts(100, |_| MayStart::GiveAhead).len(), 2);
-        q.took(job, Millis(1));
-        assert_eq!(q.starts(100, |_| MayStart::GiveAhead).len(), 1);
-    }
-
-    #[test]
-    fn a_job_that_may_not_begin_waits_and_holds_up_no_other() {
-        let (mut q, job, other) = (Queue::default(), JobId::new(1, 1), JobId::new(1, 2));
-        q.assign(job, 1, vec![task(0)]);
-        q.assign(other, 1, vec![task(0)]);
-        let begun = q.starts(10, |j| {
-            if *j == job {
-                MayStart::Nothing
-            } else {
-                MayStart::GiveAhead
-            }
-        });
-        assert_eq!(begun.len(), 1);
-        assert_eq!(begun[0].0, other);
-        assert_eq!(q.counts(), (1, 1));
-        assert_eq!(q.starts(10, |_| MayStart::GiveAhead).len(), 1);
     }
 }

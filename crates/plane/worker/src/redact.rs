@@ -14,7 +14,13 @@ const SHORTEST: usize = 6;
 
 /// What is hidden of one job: each line of its secrets.
 #[derive(Default)]
-pub(crate) struct Redactor(Vec<Vec<u8>>);
+pub struct Redactor(pub Vec<Vec<u8>>);
+
+impl std::fmt::Debug for Redactor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Redactor").finish_non_exhaustive()
+    }
+}
 
 /// As JSON has a text, also in ASCII only, as Python shows it, and in a URL.
 fn escaped(text: &str) -> [String; 7] {
@@ -103,13 +109,7 @@ impl Redactor {
     }
 
     /// [`logs::read`] of output that may grow: an end that could be the beginning of a secret is held back.
-    pub(crate) fn read(
-        &self,
-        dir: &Path,
-        stream: Stream,
-        offset: u64,
-        max: usize,
-    ) -> io::Result<Chunk> {
+    pub fn read(&self, dir: &Path, stream: Stream, offset: u64, max: usize) -> io::Result<Chunk> {
         let Some(margin) = self.0.iter().map(Vec::len).max() else {
             return logs::read(dir, stream, offset, max);
         };
@@ -159,29 +159,5 @@ impl Redactor {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_secret_is_hidden_wherever_writes_and_reads_cut_it() {
-        let (dir, redactor) = (
-            tempfile::tempdir().unwrap(),
-            Redactor(vec![b"hunter22".to_vec()]),
-        );
-        let (printed, mut seen) = (b"a hunter22 hunts.", Vec::new());
-        for length in (0..=printed.len()).chain([printed.len(); 9]) {
-            std::fs::write(dir.path().join("stdout.0"), &printed[..length]).unwrap();
-            seen.extend(
-                redactor
-                    .read(dir.path(), Stream::Stdout, seen.len() as u64, 2)
-                    .unwrap()
-                    .data,
-            );
-        }
-        assert_eq!(seen, b"a ******** hunts.");
     }
 }

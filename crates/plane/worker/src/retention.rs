@@ -9,7 +9,7 @@ use prism_faults::point;
 use prism_telemetry::{catalog, global};
 
 /// Removes every entry of `dir` whose name is not in `keep`, directories by `remove`. Leftovers of a crash are found by their names alone.
-pub(crate) fn keep_only(
+pub fn keep_only(
     dir: &Path,
     keep: &BTreeSet<String>,
     remove: impl Fn(&Path) -> io::Result<()>,
@@ -41,24 +41,4 @@ pub(crate) fn keep_only(
         }
     }
     Ok(removed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leftovers_go_and_the_living_stay() {
-        let dir = tempfile::tempdir().unwrap();
-        for name in ["a", "b", "c"] {
-            fs::create_dir(dir.path().join(name)).unwrap();
-            fs::write(dir.path().join(name).join("stdout.0"), vec![0; 1000]).unwrap();
-        }
-        let live: BTreeSet<String> = ["a".to_owned()].into();
-        assert_eq!(
-            keep_only(dir.path(), &live, |dir| fs::remove_dir_all(dir)).unwrap(),
-            2
-        );
-        assert!(dir.path().join("a").exists() && !dir.path().join("c").exists());
-    }
 }

@@ -23,10 +23,10 @@ use crate::session::{WorkerShared, now};
 
 mod changes;
 mod data;
-mod followers;
-mod fork_snapshots;
+pub(crate) mod followers;
+pub(crate) mod fork_snapshots;
 mod instance_calls;
-mod output;
+pub(crate) mod output;
 mod snapshot_bucket;
 mod snapshot_transfer;
 mod snapshots;

@@ -171,7 +171,7 @@ impl std::fmt::Debug for Worker {
 }
 
 /// The time now, for records.
-pub(crate) fn now() -> TimeMs {
+pub fn now() -> TimeMs {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     TimeMs(since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)))
 }

@@ -5,4 +5,5 @@
 mod agents;
 mod recording_driver;
 mod session;
+mod unit;
 mod workloads;

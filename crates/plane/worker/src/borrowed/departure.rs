@@ -59,7 +59,8 @@ impl Departure {
         self.0.subscribe()
     }
 
-    pub(crate) fn notice(&self) -> Option<LeaveNotice> {
+    #[doc(hidden)]
+    pub fn notice(&self) -> Option<LeaveNotice> {
         self.0.borrow().notice.clone()
     }
 

@@ -2,9 +2,9 @@
 //! is reported only after the servers have stored its logs and outputs.
 
 mod departure;
-mod receive;
-mod saver;
-mod upload;
+pub(crate) mod receive;
+pub(crate) mod saver;
+pub(crate) mod upload;
 
 pub use departure::{Departure, DepartureState, LeaveNotice};
 pub(crate) use receive::store_results;

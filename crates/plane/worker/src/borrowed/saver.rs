@@ -36,13 +36,16 @@ pub(crate) struct SavedBatch {
     pub(crate) interrupted: Vec<TaskRef>,
 }
 
-struct UnsavedOutcome {
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct UnsavedOutcome {
     outcome: TaskOutcome,
     settled: Instant,
 }
 
 impl UnsavedOutcome {
-    fn new(outcome: TaskOutcome, ended: Instant) -> Self {
+    #[doc(hidden)]
+    pub fn new(outcome: TaskOutcome, ended: Instant) -> Self {
         let wait = match outcome.report.failure() {
             Some(_) => FAILURE_SETTLES,
             None => SUCCESS_SETTLES,
@@ -57,7 +60,8 @@ impl UnsavedOutcome {
         sleep(self.settled.saturating_duration_since(Instant::now()));
     }
 
-    fn is_interrupted(&self, departure: &Departure) -> bool {
+    #[doc(hidden)]
+    pub fn is_interrupted(&self, departure: &Departure) -> bool {
         departure
             .notice()
             .is_some_and(|notice| notice.since < self.settled)
@@ -164,66 +168,11 @@ fn save(
 }
 
 /// A success whose files will disappear with the machine must not count.
-fn mark_unsaved(outcome: &mut TaskOutcome, error: &io::Error) {
+pub fn mark_unsaved(outcome: &mut TaskOutcome, error: &io::Error) {
     let report = &mut outcome.report;
     let text = format!("the borrowed node could not save the logs and outputs: {error}");
     report.add_note(RunNote::NotSaved, &text);
     if report.exit == ExitStatus::Code(0) {
         report.exit = ExitStatus::Code(1);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prism_types::{RunReport, StopCause, TimeMs};
-
-    use super::*;
-
-    fn outcome(code: u8) -> TaskOutcome {
-        TaskOutcome {
-            task: TaskRef {
-                job: JobId::new(1, 1),
-                index: 0,
-                attempt: 1,
-            },
-            report: RunReport {
-                exit: ExitStatus::Code(code.into()),
-                cause: StopCause::None,
-                ..RunReport::not_started(TimeMs(0), "")
-            },
-            result: None,
-            tail: String::new(),
-            digests: None,
-        }
-    }
-
-    #[test]
-    fn an_exit_shortly_before_the_notice_is_an_interruption() {
-        let departure = Departure::default();
-        assert!(!UnsavedOutcome::new(outcome(143), Instant::now()).is_interrupted(&departure));
-        departure.begin("SIGTERM".to_owned(), Duration::ZERO);
-        let notice = departure.notice().unwrap().since;
-        for (code, ms_before, expected) in [
-            (143, 900, true),
-            (143, 1100, false),
-            (0, 200, true),
-            (0, 300, false),
-        ] {
-            let unsaved =
-                UnsavedOutcome::new(outcome(code), notice - Duration::from_millis(ms_before));
-            assert_eq!(
-                unsaved.is_interrupted(&departure),
-                expected,
-                "{code} {ms_before}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_success_whose_files_were_not_saved_is_a_failure() {
-        let mut outcome = outcome(0);
-        mark_unsaved(&mut outcome, &io::ErrorKind::StorageFull.into());
-        assert!(outcome.report.failure().is_some());
-        assert!(outcome.report.notes.has(RunNote::NotSaved));
     }
 }

@@ -15,7 +15,9 @@ use crate::staging::kept;
 use crate::staging::wants::DataRequester;
 use crate::{Config, launch, logs, outputs};
 
-pub(super) struct Upload {
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct Upload {
     job: JobId,
     slot: u8,
     attempts: Vec<AttemptFiles>,
@@ -24,7 +26,8 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    pub(super) fn new(job: JobId, slot: u8) -> Self {
+    #[doc(hidden)]
+    pub fn new(job: JobId, slot: u8) -> Self {
         Self {
             job,
             slot,
@@ -34,7 +37,7 @@ impl Upload {
     }
 
     /// Adds an attempt's logs, if it has any.
-    pub(super) fn add_logs(&mut self, config: &Config, task: TaskRef) -> io::Result<()> {
+    pub fn add_logs(&mut self, config: &Config, task: TaskRef) -> io::Result<()> {
         let log_dir = launch::task_logs(&config.data_dir, task);
         let mut segments = Vec::new();
         for stream in [Stream::Stdout, Stream::Stderr] {
@@ -88,7 +91,8 @@ impl Upload {
         })
     }
 
-    pub(super) fn for_each_part(
+    #[doc(hidden)]
+    pub fn for_each_part(
         &self,
         mut send: impl FnMut(UploadPart) -> io::Result<()>,
     ) -> io::Result<()> {

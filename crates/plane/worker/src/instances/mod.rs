@@ -1,7 +1,7 @@
 //! Runs this node's instances. The executor carries out the instance manager's effects on its own
 //! thread, so that it needs no session and its journal writes delay nothing else.
 
-mod agents;
+pub(crate) mod agents;
 mod drivers;
 mod execs;
 mod executor;
@@ -11,10 +11,10 @@ mod instrument;
 mod members;
 mod monitor;
 mod operations;
-mod probes;
+pub(crate) mod probes;
 mod readers;
 mod start;
-mod table;
+pub(crate) mod table;
 mod unknown;
 
 use prism_driver::LogTarget;

@@ -113,7 +113,8 @@ pub(super) async fn run(
     }
 }
 
-async fn http_get(
+#[doc(hidden)]
+pub async fn http_get(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     port: u16,
     path: &str,
@@ -174,28 +175,4 @@ pub(super) fn command_result(
         "" => summary,
         tail => format!("{summary}: {tail}"),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn an_http_probe_passes_on_a_final_status_below_400() {
-        for (response, passes) in [
-            ("HTTP/1.0 200 OK\r\n", true),
-            ("HTTP/1.1 302\r\n", true),
-            (
-                "HTTP/1.1 103 Hints\r\nLink: x\r\n\r\nHTTP/1.1 204\r\n",
-                true,
-            ),
-            ("HTTP/1.1 503 Busy\r\n", false),
-            ("SSH 200\r\n", false),
-            ("", false),
-        ] {
-            let mut stream = tokio::io::join(response.as_bytes(), tokio::io::sink());
-            let result = http_get(&mut stream, 80, "/").await;
-            assert_eq!(result.is_ok(), passes, "{response}");
-        }
-    }
 }

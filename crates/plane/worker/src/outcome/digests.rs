@@ -50,7 +50,7 @@ fn digests(outcome: &TaskOutcome, manifest: &Manifest, dir: &Path) -> io::Result
 }
 
 /// Leaves out modification times and modes. A manifest is sorted by path.
-fn files_digest(manifest: &Manifest) -> io::Result<Option<String>> {
+pub fn files_digest(manifest: &Manifest) -> io::Result<Option<String>> {
     if manifest.entries.is_empty() {
         return Ok(None);
     }
@@ -60,7 +60,8 @@ fn files_digest(manifest: &Manifest) -> io::Result<Option<String>> {
     Ok(Some(digest))
 }
 
-fn stdout_digest(dir: &Path, written: u64) -> io::Result<String> {
+#[doc(hidden)]
+pub fn stdout_digest(dir: &Path, written: u64) -> io::Result<String> {
     let mut all: Box<dyn Read> = Box::new(io::empty());
     for (_, path) in logs::segments(dir, Stream::Stdout)? {
         all = Box::new(all.chain(File::open(path)?));
@@ -70,46 +71,5 @@ fn stdout_digest(dir: &Path, written: u64) -> io::Result<String> {
         (_, kept) => Err(io::Error::other(format!(
             "the node kept {kept} of {written} bytes of standard output; write the data to a file in `outputs`"
         ))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prism_spec::ManifestEntry;
-    use prism_types::TimeMs;
-
-    use super::*;
-
-    fn digest_of(path: &str, content: &str, modified: u64) -> Option<String> {
-        let entry = ManifestEntry {
-            path: path.to_owned(),
-            sha256: Some(content.to_owned()),
-            modified: TimeMs(modified),
-            ..ManifestEntry::default()
-        };
-        let manifest = Manifest {
-            entries: vec![entry],
-            ..Manifest::default()
-        };
-        files_digest(&manifest).unwrap()
-    }
-
-    #[test]
-    fn files_are_compared_by_path_and_content_but_not_by_time() {
-        assert_eq!(digest_of("a", "1", 1), digest_of("a", "1", 2));
-        assert_ne!(digest_of("a", "1", 1), digest_of("b", "1", 1));
-        assert_ne!(digest_of("a", "1", 1), digest_of("a", "2", 1));
-    }
-
-    #[test]
-    fn standard_output_has_a_digest_only_if_all_of_it_was_kept() {
-        let dir = tempfile::tempdir().unwrap();
-        let segment = |offset: u64| dir.path().join(format!("stdout.{offset:020}"));
-        std::fs::write(segment(0), "abc").unwrap();
-        std::fs::write(segment(3), "de").unwrap();
-        let (whole, _) = sha256_of(&b"abcde"[..]).unwrap();
-        assert_eq!(stdout_digest(dir.path(), 5).unwrap(), whole);
-        std::fs::remove_file(segment(0)).unwrap();
-        assert!(stdout_digest(dir.path(), 5).is_err());
     }
 }

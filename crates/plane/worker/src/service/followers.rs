@@ -19,7 +19,7 @@ const AGAIN: u64 = 10_000;
 
 /// All of them on this node.
 #[derive(Debug, Default)]
-pub(super) struct LogFollowers(Mutex<HashMap<PathBuf, FollowedStream>>);
+pub struct LogFollowers(Mutex<HashMap<PathBuf, FollowedStream>>);
 
 /// Those of one stream.
 #[derive(Debug, Default)]
@@ -61,12 +61,7 @@ impl FollowedStream {
 
 impl LogFollowers {
     /// The reader at this offset has left.
-    pub(super) fn leaves(
-        &self,
-        (dir, stream): (&Path, &str),
-        at: u64,
-        now: BootMs,
-    ) -> io::Result<()> {
+    pub fn leaves(&self, (dir, stream): (&Path, &str), at: u64, now: BootMs) -> io::Result<()> {
         let path = dir.join(readers_file(stream));
         let mut all = self.0.lock().expect("no holder of this lock panics");
         all.get_mut(&path).map_or(Ok(()), |followed| {
@@ -80,7 +75,7 @@ impl LogFollowers {
 
     /// A reader of a stream in `dir` that wanted output from one offset wants it from another now. Of a log of which `keep` bytes stay
     /// the file is as exact as it needs to be.
-    pub(super) fn moves(
+    pub fn moves(
         &self,
         (dir, stream): (&Path, &str),
         (from, to): (u64, u64),
@@ -96,41 +91,5 @@ impl LogFollowers {
         followed.write(&path, now)?;
         all.retain(|_, followed| followed.readers.values().any(|until| *until > now));
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_file_says_where_the_slowest_is() {
-        let dir = tempfile::tempdir().unwrap();
-        let followers = LogFollowers::default();
-        let moves = |way, now| {
-            let stream = (dir.path(), "stdout");
-            followers.moves(stream, way, (1600, BootMs(now))).unwrap();
-        };
-        let wanted = |now| {
-            let text = fs::read_to_string(dir.path().join("stdout.readers")).unwrap();
-            prism_runtime::first_wanted(&text, BootMs(now))
-        };
-        moves((0, 0), 1);
-        assert_eq!(wanted(2), Some(0));
-        moves((0, 500), 3);
-        assert_eq!(wanted(4), Some(500));
-        // Another one.
-        moves((0, 0), 5);
-        assert_eq!(wanted(6), Some(0));
-        moves((0, 700), 7);
-        assert_eq!(wanted(8), Some(500));
-        // The one at 500 is not heard of any more.
-        moves((700, 900), 40_000);
-        assert_eq!(wanted(40_001), Some(900));
-        assert_eq!(wanted(80_000), None);
-        followers
-            .leaves((dir.path(), "stdout"), 900, BootMs(41_000))
-            .unwrap();
-        assert_eq!([wanted(47_000), wanted(49_000)], [Some(900), None]);
     }
 }

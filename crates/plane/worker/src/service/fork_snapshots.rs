@@ -9,7 +9,7 @@ use crate::session::WorkerShared;
 /// Separate from other snapshots, so that these are never listed or uploaded.
 pub(super) const FORK_DIR: &str = "forks";
 /// How long a snapshot waits for the start orders of its copies.
-const ORDER_WAIT: Duration = Duration::from_secs(600);
+pub const ORDER_WAIT: Duration = Duration::from_secs(600);
 
 /// Blocking.
 pub(crate) fn sweep_forks(shared: &WorkerShared) {
@@ -27,34 +27,14 @@ pub(crate) fn sweep_forks(shared: &WorkerShared) {
     );
 }
 
-fn remove_unused(dir: &Path, now: SystemTime, is_needed: impl Fn(&str) -> bool) {
+#[doc(hidden)]
+pub fn remove_unused(dir: &Path, now: SystemTime, is_needed: impl Fn(&str) -> bool) {
     for file in fs::read_dir(dir).into_iter().flatten().flatten() {
         let modified = file.metadata().and_then(|metadata| metadata.modified());
         let name = file.file_name().to_string_lossy().into_owned();
         let id = name.split('.').next().unwrap_or_default();
         if modified.is_ok_and(|at| at + ORDER_WAIT < now) && !is_needed(id) {
             let _retried_by_the_next_sweep = fs::remove_file(file.path());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_old_snapshots_without_a_starting_copy_are_removed() {
-        let dir = tempfile::tempdir().unwrap();
-        let files = ["a.tar.zst", "b.tar.zst", "b.json"].map(|name| dir.path().join(name));
-        for file in &files {
-            fs::write(file, "").unwrap();
-        }
-        for (age, kept) in [
-            (Duration::ZERO, [true; 3]),
-            (ORDER_WAIT * 2, [true, false, false]),
-        ] {
-            remove_unused(dir.path(), SystemTime::now() + age, |id| id == "a");
-            assert_eq!(files.each_ref().map(|file| file.exists()), kept);
         }
     }
 }

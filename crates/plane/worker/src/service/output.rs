@@ -33,17 +33,19 @@ struct LogSource {
 
 /// How many readers look often: those that do not wait for long yet.
 #[derive(Debug, Default)]
-pub(super) struct FastPollers(AtomicU32);
+pub struct FastPollers(AtomicU32);
 
 impl FastPollers {
     /// One more, until what is returned is dropped; how many did before it.
-    fn one_more(&self) -> (FastPollGuard<'_>, u32) {
+    pub fn one_more(&self) -> (FastPollGuard<'_>, u32) {
         let before = self.0.fetch_add(1, Ordering::Relaxed);
         (FastPollGuard(self), before)
     }
 }
 
-struct FastPollGuard<'a>(&'a FastPollers);
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct FastPollGuard<'a>(&'a FastPollers);
 
 impl Drop for FastPollGuard<'_> {
     fn drop(&mut self) {
@@ -250,22 +252,4 @@ fn read_at(
         chunk.offset = length;
     }
     Ok(chunk)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_reader_counts_until_it_waits_no_more() {
-        let readers = FastPollers::default();
-        let (one, before) = readers.one_more();
-        assert_eq!(before, 0);
-        let (two, before) = readers.one_more();
-        assert_eq!(before, 1);
-        drop(one);
-        assert_eq!(readers.one_more().1, 1);
-        drop(two);
-        assert_eq!(readers.one_more().1, 0);
-    }
 }

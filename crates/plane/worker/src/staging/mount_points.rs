@@ -68,7 +68,8 @@ fn create_directory(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(0o755))
 }
 
-fn copy_with_points(tree: &Path, copy: &Path, points: &[MountPoint]) -> io::Result<()> {
+#[doc(hidden)]
+pub fn copy_with_points(tree: &Path, copy: &Path, points: &[MountPoint]) -> io::Result<()> {
     if_present(fs::remove_dir_all(copy))?;
     let mut pending = vec![(tree.to_owned(), copy.to_owned())];
     while let Some((from, to)) = pending.pop() {
@@ -106,20 +107,4 @@ fn create_point(root: &Path, point: &Path, is_dir: bool) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mount_points_are_created_only_in_the_copy() {
-        let [tree, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let (tree, copy) = (tree.path(), other.path().join("copy"));
-        symlink(tree, tree.join("link")).unwrap();
-        let points = [("a/file".into(), false), ("link/b".into(), true)];
-        copy_with_points(tree, &copy, &points).unwrap();
-        assert!(copy.join("a/file").is_file());
-        assert_eq!(fs::read_dir(tree).unwrap().count(), 1);
-    }
 }

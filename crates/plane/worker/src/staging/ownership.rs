@@ -10,7 +10,8 @@ use prism_spec::InstanceSpec;
 use crate::session::WorkerShared;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(super) enum FileOwner {
+#[doc(hidden)]
+pub enum FileOwner {
     /// The daemon's account, which is root inside a sandbox.
     Daemon,
     /// A user and a group.
@@ -47,7 +48,7 @@ impl FileOwner {
     }
 
     /// Resolves `USER[:GROUP]`. The user's primary group stands in for a group name.
-    fn look_up(user: &str, passwd: &str) -> Self {
+    pub fn look_up(user: &str, passwd: &str) -> Self {
         let (user, group) = user.split_once(':').unwrap_or((user, ""));
         let listed = passwd.lines().chain(["root:x:0:0"]).find_map(|line| {
             let mut fields = line.split(':');
@@ -62,7 +63,7 @@ impl FileOwner {
     }
 
     /// Sets the owner and mode of a file that the daemon owns. Set-ID bits are dropped.
-    pub(super) fn apply(self, file: &File, mode: u32) -> io::Result<()> {
+    pub fn apply(self, file: &File, mode: u32) -> io::Result<()> {
         file.set_permissions(Permissions::from_mode(mode & 0o777))?;
         let is_owned = match self {
             Self::Daemon => true,
@@ -84,32 +85,5 @@ pub(crate) fn program_owner(shared: &WorkerShared, spec: &InstanceSpec) -> Optio
     match FileOwner::of_program(shared, spec) {
         FileOwner::Ids(uid, gid) => Some((uid, gid)),
         FileOwner::Daemon | FileOwner::Unknown => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_resolve_by_name_or_number() {
-        for (user, owner) in [
-            ("app", FileOwner::Ids(70, 71)),
-            ("5:6", FileOwner::Ids(5, 6)),
-            ("root", FileOwner::Daemon),
-            ("other", FileOwner::Unknown),
-        ] {
-            assert_eq!(
-                FileOwner::look_up(user, "broken\napp:x:70:71::/:/bin/sh"),
-                owner
-            );
-        }
-    }
-
-    #[test]
-    fn an_unknown_user_gets_access_through_the_mode() {
-        let file = tempfile::tempfile().unwrap();
-        FileOwner::Unknown.apply(&file, 0o4640).unwrap();
-        assert_eq!(file.metadata().unwrap().mode() & 0o7777, 0o666);
     }
 }

@@ -19,18 +19,19 @@ const WRITTEN_FILE: &str = "written-volumes";
 /// Gives the old instances of a stack that changes its engine time to stop.
 const WAIT_SECONDS: u32 = 60;
 
-type VolumeKeys = BTreeSet<String>;
+#[doc(hidden)]
+pub type VolumeKeys = BTreeSet<String>;
 
 /// A writer becomes visible to [`find_writer`], then passes through the locks of its volumes.
-#[derive(Default)]
-pub(crate) struct SubpathGuard {
+#[derive(Debug, Default)]
+pub struct SubpathGuard {
     locks: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
     staged_jobs: Mutex<BTreeSet<JobId>>,
 }
 
 impl SubpathGuard {
     /// Locks in key order, which prevents deadlocks.
-    async fn lock(&self, keys: &VolumeKeys) -> Vec<OwnedMutexGuard<()>> {
+    pub async fn lock(&self, keys: &VolumeKeys) -> Vec<OwnedMutexGuard<()>> {
         let mut held = Vec::new();
         for key in keys {
             held.push(self.volume_lock(key).lock_owned().await);
@@ -146,51 +147,12 @@ fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option
         .pop())
 }
 
-fn writer_name(record: &SavedInstance, mounted: &VolumeKeys) -> Option<String> {
+#[doc(hidden)]
+pub fn writer_name(record: &SavedInstance, mounted: &VolumeKeys) -> Option<String> {
     let writes = record.is_active() && !written_outside_docker(record).is_disjoint(mounted);
     writes.then(|| match (&record.spec.agent, &record.spec.name) {
         (Some(agent), _) => format!("agent {}", agent.name),
         (_, Some(name)) if !record.spec.is_sandbox() => format!("workload {name}"),
         _ => format!("sandbox {}", record.id),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn only_a_writable_mount_of_the_same_volume_blocks_docker() {
-        let spec = prism_spec::parse_sandbox_wire(b"{}").unwrap();
-        let mounted = VolumeKeys::from(["n.a".to_owned()]);
-        for (key, read_only, blocks) in [
-            ("n.a", false, true),
-            ("n.a", true, false),
-            ("n.b", false, false),
-        ] {
-            let mut record = SavedInstance::from_legacy(prism_types::InstanceId::new(1, 1), &spec);
-            let volume = serde_json::json!({"name": "v", "at": "/v", "managed": key, "read_only": read_only});
-            Arc::make_mut(&mut record.spec)
-                .attached
-                .volumes
-                .push(serde_json::from_value(volume).unwrap());
-            assert_eq!(writer_name(&record, &mounted).is_some(), blocks);
-        }
-    }
-
-    #[test]
-    fn a_start_holds_back_only_its_own_volumes() {
-        let guard = SubpathGuard::default();
-        let lock = |key: &str| {
-            guard
-                .lock(&VolumeKeys::from([key.to_owned()]))
-                .now_or_never()
-        };
-        let held = lock("n.a");
-        assert!(lock("n.a").is_none() && lock("n.b").is_some());
-        drop(held);
-        assert!(lock("n.a").is_some());
-    }
 }

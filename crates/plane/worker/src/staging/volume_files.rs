@@ -82,7 +82,7 @@ pub(super) fn recreate(path: &Path) -> io::Result<File> {
 }
 
 /// The host path of a file or directory in `root`. Refuses links, which the host would resolve.
-pub(super) fn mount_source(root: &Path, path: &str) -> io::Result<PathBuf> {
+pub fn mount_source(root: &Path, path: &str) -> io::Result<PathBuf> {
     if path.is_empty() {
         return Ok(root.to_owned());
     }
@@ -98,7 +98,8 @@ pub(super) fn mount_source(root: &Path, path: &str) -> io::Result<PathBuf> {
 }
 
 /// A managed volume, locked against the staging of other instances.
-pub(super) struct LockedVolume {
+#[derive(Debug)]
+pub struct LockedVolume {
     /// The private directory that contains `data`.
     pub(super) dir: PathBuf,
     /// The modified files that a sync replaced, and where it saved them.
@@ -108,7 +109,8 @@ pub(super) struct LockedVolume {
 }
 
 impl LockedVolume {
-    pub(super) fn open(dir: PathBuf, user: FileOwner) -> io::Result<Self> {
+    #[doc(hidden)]
+    pub fn open(dir: PathBuf, user: FileOwner) -> io::Result<Self> {
         let lock = File::open(&dir)?;
         lock.lock()?;
         Ok(Self {

@@ -21,15 +21,21 @@ const COMMAND: &str = "prepare-volume";
 /// Whether this program handles [`COMMAND`].
 static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
 
-#[derive(Serialize, Deserialize)]
-pub(super) struct VolumeSetup {
-    pub(super) user: FileOwner,
-    pub(super) writable: bool,
-    pub(super) is_restart: bool,
-    pub(super) namespace: String,
+#[derive(Debug, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct VolumeSetup {
+    #[doc(hidden)]
+    pub user: FileOwner,
+    #[doc(hidden)]
+    pub writable: bool,
+    #[doc(hidden)]
+    pub is_restart: bool,
+    #[doc(hidden)]
+    pub namespace: String,
     /// The digest of the tree to sync.
-    pub(super) tree: Option<String>,
-    pub(super) subpath: String,
+    pub tree: Option<String>,
+    #[doc(hidden)]
+    pub subpath: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,7 +73,7 @@ pub fn maybe_prepare_volume() {
 
 impl VolumeSetup {
     /// Prepares the volume in `dir`, in the user namespace `users` if there is one.
-    pub(super) fn run(&self, dir: &Path, store: &Store, users: Option<&Path>) -> io::Result<()> {
+    pub fn run(&self, dir: &Path, store: &Store, users: Option<&Path>) -> io::Result<()> {
         let outcome = match users.filter(|_| HAS_COMMAND.load(Ordering::Relaxed)) {
             Some(users) => self.run_in_child(dir, store, users)?,
             None => self.run_here(dir.to_owned(), store)?,
@@ -115,29 +121,5 @@ impl VolumeSetup {
             mount_source(&volume.dir.join("data"), &self.subpath)?;
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_subpath_cannot_be_a_link() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("data")).unwrap();
-        std::os::unix::fs::symlink("..", dir.path().join("data/link")).unwrap();
-        for (subpath, is_ok) in [("new", true), ("link", false), ("link/data", false)] {
-            let setup = VolumeSetup {
-                user: FileOwner::Daemon,
-                writable: true,
-                is_restart: false,
-                namespace: "default".into(),
-                tree: None,
-                subpath: subpath.into(),
-            };
-            let result = setup.run(dir.path(), &Store(dir.path().into()), None);
-            assert_eq!(result.is_ok(), is_ok, "{subpath}");
-        }
     }
 }

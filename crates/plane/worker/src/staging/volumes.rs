@@ -80,7 +80,7 @@ pub(crate) fn remove(shared: &WorkerShared, key: &str) -> io::Result<()> {
 }
 
 /// Removes `size` last, so that a volume stays listed for as long as it has files.
-fn remove_data(dir: &Path, discard: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+pub fn remove_data(dir: &Path, discard: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let marker = fs::File::open(dir.join("size"))?;
     // A retry that waited for a slow removal could delete a new volume of the same name.
     if matches!(marker.try_lock(), Err(fs::TryLockError::WouldBlock)) {
@@ -249,20 +249,4 @@ pub(super) fn stage(
         );
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_volume_stays_listed_until_its_data_is_removed() {
-        let dir = tempfile::tempdir().unwrap();
-        let marker = dir.path().join("size");
-        fs::write(&marker, "0").unwrap();
-        remove_data(dir.path(), |_| Err(io::ErrorKind::PermissionDenied.into())).unwrap_err();
-        assert!(marker.exists());
-        remove_data(dir.path(), |_| Ok(())).unwrap();
-        assert!(!marker.exists());
-    }
 }

@@ -3,9 +3,7 @@
 //!
 //! Disks are not managed volumes, because other work could then mount one and edit its header.
 
-mod space;
-#[cfg(test)]
-mod tests;
+pub(crate) mod space;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -103,7 +101,8 @@ pub(crate) fn stage(
     dirs
 }
 
-fn open(config: &Config, mut disk: StoredDisk) -> io::Result<PathBuf> {
+#[doc(hidden)]
+pub fn open(config: &Config, mut disk: StoredDisk) -> io::Result<PathBuf> {
     let dir =
         dir_of(config, &disk).ok_or_else(|| io::Error::other("this node has no such pool"))?;
     let path = record_path(&config.data_dir, &disk);
@@ -158,7 +157,7 @@ fn create(dir: &Path) -> io::Result<()> {
 }
 
 /// Deletes the disks of a workload whose instances have stopped. Blocking.
-pub(crate) fn remove(config: &Config, workload: WorkloadId) -> io::Result<()> {
+pub fn remove(config: &Config, workload: WorkloadId) -> io::Result<()> {
     for record in records(&config.data_dir).filter(|record| record.disk.workload == workload) {
         let dir = dir_of(config, &record.disk).unwrap_or(record.dir);
         delete(&config.data_dir, &record.disk, &dir)?;

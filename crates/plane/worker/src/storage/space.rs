@@ -15,7 +15,8 @@ use crate::disk::Disk;
 const CHANGE_DIVISOR: u64 = 32;
 const CHANGE_MIN: u64 = 64 << 20;
 
-pub(super) fn measure(config: &Config) -> NodeStorage {
+#[doc(hidden)]
+pub fn measure(config: &Config) -> NodeStorage {
     let mut disks = Vec::from_iter(records(&config.data_dir).map(|record| record.disk));
     disks.sort_by_cached_key(key);
     // By device, because pools may share a file system.

@@ -79,7 +79,8 @@ pub(super) async fn wait(
         .ok_or_else(interrupted)
 }
 
-fn exit_code(report: &RunReport) -> Result<i32, Rejection> {
+#[doc(hidden)]
+pub fn exit_code(report: &RunReport) -> Result<i32, Rejection> {
     match (report.cause, report.exit) {
         (StopCause::StartFailed, _) => Err(not_started(&report.detail)),
         // The kernel kills the commands of a program that exits, which must not become their result.
@@ -123,26 +124,4 @@ pub(super) fn output(
 pub(super) fn release(shared: &WorkerShared, id: InstanceId, exec: &str) {
     shared.table.forget_exec(id, exec);
     let _may_have_no_output = std::fs::remove_dir_all(log_target(&shared.config, id, exec).dir);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_that_dies_with_its_agent_has_no_result() {
-        for (cause, exit, expected) in [
-            (StopCause::None, ExitStatus::Code(3), Ok(3)),
-            (StopCause::Timeout, ExitStatus::Signal(9), Ok(137)),
-            (StopCause::None, ExitStatus::Signal(9), Err(Reason::Lost)),
-            (StopCause::Requested, ExitStatus::Code(0), Err(Reason::Lost)),
-        ] {
-            let report = RunReport {
-                cause,
-                exit,
-                ..RunReport::not_started(now(), "")
-            };
-            assert_eq!(exit_code(&report).map_err(|e| e.reason), expected);
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! Connects the runs of agents to the agent host, which serves their sockets and saves their
 //! directories.
 
-mod commands;
+pub(crate) mod commands;
 pub(super) mod disk_limit;
 mod lease;
 mod sandbox;

@@ -42,7 +42,8 @@ struct TableEntry {
 }
 
 #[derive(Debug)]
-pub(crate) struct InstanceTable {
+#[doc(hidden)]
+pub struct InstanceTable {
     state: Mutex<TableState>,
     active: Mutex<active::ActiveIndex>,
     /// Whether the journal was written before the last boot.
@@ -50,7 +51,8 @@ pub(crate) struct InstanceTable {
 }
 
 #[derive(Debug)]
-struct TableState {
+#[doc(hidden)]
+pub struct TableState {
     instances: BTreeMap<InstanceId, TableEntry>,
     removed: BTreeMap<InstanceId, (Instant, TableEntry)>,
     journal: Journal,
@@ -82,7 +84,8 @@ impl TableState {
         self.journal.add(record)
     }
 
-    fn compact(&mut self) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn compact(&mut self) -> io::Result<()> {
         let mut all = Vec::new();
         for (id, entry) in &self.instances {
             if entry.record.needs_write(None) {
@@ -113,7 +116,8 @@ impl TableState {
 }
 
 impl InstanceTable {
-    pub(crate) fn load(dir: &Path) -> io::Result<Self> {
+    #[doc(hidden)]
+    pub fn load(dir: &Path) -> io::Result<Self> {
         let (journal, records) = Journal::open::<JournalRecord>(&dir.join("journal"))?;
         let mut state = TableState {
             instances: BTreeMap::new(),
@@ -148,7 +152,8 @@ impl InstanceTable {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, TableState> {
+    #[doc(hidden)]
+    pub fn lock(&self) -> MutexGuard<'_, TableState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -210,7 +215,8 @@ impl InstanceTable {
         }
     }
 
-    pub(crate) fn get(&self, id: InstanceId) -> Option<SavedInstance> {
+    #[doc(hidden)]
+    pub fn get(&self, id: InstanceId) -> Option<SavedInstance> {
         Some(self.lock().instances.get(&id)?.record.clone())
     }
 
@@ -221,25 +227,5 @@ impl InstanceTable {
             .values()
             .filter_map(|entry| pick(&entry.record))
             .collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_released_record_is_read_and_survives_compaction() {
-        let (dir, id) = (tempfile::tempdir().unwrap(), InstanceId::new(1, 1));
-        let spec = prism_spec::parse_sandbox_wire(b"{}").unwrap();
-        let (mut journal, _) = Journal::open::<String>(&dir.path().join("journal")).unwrap();
-        journal
-            .add(&BTreeMap::from([("Sandbox", (id, &spec))]))
-            .unwrap();
-        for _ in 0..2 {
-            let table = InstanceTable::load(dir.path()).unwrap();
-            assert_eq!(table.get(id), Some(SavedInstance::from_legacy(id, &spec)));
-            table.lock().compact().unwrap();
-        }
     }
 }

@@ -2,7 +2,7 @@
 //! they survive daemon restarts and are shared by all of a user's nodes, including `prismctl run`.
 
 mod cdi;
-mod driver_files;
+pub(crate) mod driver_files;
 mod find;
 
 use std::fs::{self, File};
@@ -21,7 +21,7 @@ use super::StagedInputs;
 use crate::Config;
 
 /// Where NVIDIA's own images look for the driver.
-const DRIVER: &str = "/usr/local/nvidia";
+pub const DRIVER: &str = "/usr/local/nvidia";
 /// The search paths that get a subdirectory of [`DRIVER`].
 const SEARCH_PATHS: [(&str, &str); 2] = [("LD_LIBRARY_PATH", "lib64"), ("PATH", "bin")];
 

@@ -4,8 +4,6 @@
 //! one. `replaced` keeps the last version of each file that both a program and the tree changed.
 
 mod entry;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -64,7 +62,8 @@ impl LockedVolume {
         self.dir.join(COMPLETE).exists() && !self.dir.join(PENDING).exists()
     }
 
-    pub(super) fn sync(&self, manifest: Manifest, open: ContentOpener<'_>) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn sync(&self, manifest: Manifest, open: ContentOpener<'_>) -> io::Result<()> {
         let (old, new) = (self.recover_listing()?, listing(manifest)?);
         if old == new && self.was_synced() {
             return Ok(());
@@ -91,7 +90,7 @@ impl LockedVolume {
     }
 
     /// Creates a missing subpath as a directory, unless the tree has a file there.
-    pub(super) fn create_subpath(&self, path: &str) -> io::Result<()> {
+    pub fn create_subpath(&self, path: &str) -> io::Result<()> {
         let at = self.create_parents(path)?;
         if at.metadata()?.is_none()
             && self

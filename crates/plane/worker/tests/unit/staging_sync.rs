@@ -7,9 +7,7 @@ use std::path::PathBuf;
 
 use prism_content::{entries, sha256_of};
 use prism_spec::{Manifest, ManifestEntry};
-
-use crate::staging::ownership::FileOwner;
-use crate::staging::volume_files::{LockedVolume, mount_source};
+use prism_worker::internals::{FileOwner, LockedVolume, mount_source};
 
 /// Content that cannot be opened, which interrupts a sync.
 const MISSING: &str = "missing";

@@ -1,9 +1,12 @@
 //! Tests of disk directories in a temporary pool.
 
-use prism_types::{Bytes, DiskOrigin, NodeId};
-use tempfile::TempDir;
+use std::fs;
 
-use super::*;
+use prism_content::entries;
+use prism_types::{Bytes, DiskOrigin, NodeId, StoredDisk, WorkloadId};
+use prism_worker::internals::{measure, open, remove};
+use prism_worker::{Config, remove_all_disks};
+use tempfile::TempDir;
 
 fn node() -> (TempDir, Config) {
     let dir = tempfile::tempdir().unwrap();
@@ -38,7 +41,7 @@ fn a_disk_keeps_its_files_and_its_largest_size() {
     fs::write(open(&config, disk(1, 10)).unwrap().join("image"), "x").unwrap();
     for size in [20, 10] {
         assert!(open(&config, disk(1, size)).unwrap().join("image").exists());
-        assert_eq!(space::measure(&config).disks, [disk(1, 20)]);
+        assert_eq!(measure(&config).disks, [disk(1, 20)]);
     }
 }
 
@@ -56,21 +59,14 @@ fn a_missing_pool_is_neither_offered_nor_created() {
     let (dir, config) = node();
     fs::remove_dir(dir.path().join("fast")).unwrap();
     open(&config, disk(1, 10)).unwrap_err();
-    let storage = space::measure(&config);
+    let storage = measure(&config);
     assert_eq!((storage.pools.len(), storage.disks.len()), (1, 0));
 }
 
 #[test]
 fn an_empty_disk_takes_its_size_from_all_pools_on_its_file_system() {
     let (_dir, config) = node();
-    let has_space = || {
-        Vec::from_iter(
-            space::measure(&config)
-                .pools
-                .values()
-                .map(|pool| pool.free.0 > 0),
-        )
-    };
+    let has_space = || Vec::from_iter(measure(&config).pools.values().map(|pool| pool.free.0 > 0));
     assert_eq!(has_space(), [true, true]);
     open(&config, disk(1, 1 << 60)).unwrap();
     assert_eq!(has_space(), [false, false]);
@@ -82,7 +78,7 @@ fn removal_spares_other_workloads() {
     let paths = [1, 2].map(|n| open(&config, disk(n, 10)).unwrap());
     remove(&config, WorkloadId::new(1, 0)).unwrap();
     assert_eq!(paths.map(|path| path.exists()), [false, true]);
-    assert_eq!(space::measure(&config).disks, [disk(2, 10)]);
+    assert_eq!(measure(&config).disks, [disk(2, 10)]);
 }
 
 #[test]
@@ -104,7 +100,7 @@ fn a_disk_reports_the_origin_that_its_driver_wrote() {
     let origin = prism_spec::DiskFormat::Raw.origin(None);
     let file = open(&config, disk(1, 10)).unwrap().join(DiskOrigin::FILE);
     fs::write(file, serde_json::to_vec(&origin).unwrap()).unwrap();
-    assert_eq!(space::measure(&config).disks[0].origin, Some(origin));
+    assert_eq!(measure(&config).disks[0].origin, Some(origin));
 }
 
 #[test]

@@ -1,0 +1,37 @@
+//! Private items that this crate's tests use. Other crates must not use them.
+
+pub use crate::blobs::check_reserve;
+pub use crate::borrowed::receive::store_results;
+pub use crate::borrowed::saver::{UnsavedOutcome, mark_unsaved};
+pub use crate::borrowed::upload::Upload;
+pub use crate::cpu_time::quota_in;
+pub use crate::disk::{DiskCapacity, limit};
+pub use crate::facts::{cache_in, keeps_files_on_disk, scarcer};
+pub use crate::instances::agents::commands::exit_code;
+pub use crate::instances::probes::http_get;
+pub use crate::instances::table::{InstanceTable, TableState};
+pub use crate::journal::{Journal, START};
+pub use crate::launch::task_logs;
+pub use crate::lease::Lease;
+pub use crate::log_budget::{LEAST, LogSizes};
+pub use crate::logs::{read, segment_name, tail};
+pub use crate::metrics::ExpectedMetrics;
+pub use crate::outcome::digests::{files_digest, stdout_digest};
+pub use crate::outcome::{TAIL_MAX, collect, last_words};
+pub use crate::queue::{MayStart, Queue, TARGET_MIN};
+pub use crate::redact::Redactor;
+pub use crate::retention::keep_only;
+pub use crate::service::followers::LogFollowers;
+pub use crate::service::fork_snapshots::{ORDER_WAIT, remove_unused};
+pub use crate::service::output::{FastPollGuard, FastPollers};
+pub use crate::session::now;
+pub use crate::staging::gpus::DRIVER;
+pub use crate::staging::gpus::driver_files::find;
+pub use crate::staging::mount_points::copy_with_points;
+pub use crate::staging::ownership::FileOwner;
+pub use crate::staging::subpath_guard::{SubpathGuard, VolumeKeys, writer_name};
+pub use crate::staging::volume_files::{LockedVolume, mount_source};
+pub use crate::staging::volume_setup::VolumeSetup;
+pub use crate::staging::volumes::remove_data;
+pub use crate::storage::space::measure;
+pub use crate::storage::{open, remove};

@@ -1,0 +1,30 @@
+//! Tests of single modules. They are not inline, so that the crate compiles only once.
+
+mod blobs;
+mod borrowed_receive;
+mod borrowed_saver;
+mod disk;
+mod facts;
+mod instances_agents_commands;
+mod instances_probes;
+mod instances_table;
+mod journal;
+mod lease;
+mod log_budget;
+mod logs;
+mod outcome;
+mod outcome_digests;
+mod queue;
+mod redact;
+mod retention;
+mod service_followers;
+mod service_fork_snapshots;
+mod service_output;
+mod staging_gpus_driver_files;
+mod staging_mount_points;
+mod staging_ownership;
+mod staging_subpath_guard;
+mod staging_sync;
+mod staging_volume_setup;
+mod staging_volumes;
+mod storage;

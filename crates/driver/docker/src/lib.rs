@@ -13,6 +13,8 @@ mod engine;
 mod exec;
 mod files;
 mod images;
+#[doc(hidden)]
+pub mod internals;
 mod labels;
 mod logs;
 mod mounts;

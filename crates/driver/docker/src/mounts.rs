@@ -11,7 +11,9 @@ use prism_spec::InstanceSpec;
 use crate::engine::{optional, request};
 
 /// Where this process runs, relative to the engine.
-pub(crate) enum DaemonLocation {
+#[derive(Debug)]
+#[doc(hidden)]
+pub enum DaemonLocation {
     Host,
     EngineContainer {
         /// Each mount's path in the container and on the host.
@@ -23,7 +25,7 @@ pub(crate) enum DaemonLocation {
 }
 
 impl DaemonLocation {
-    pub async fn detect(api: &Docker) -> DriverResult<Self> {
+    pub(crate) async fn detect(api: &Docker) -> DriverResult<Self> {
         let mountinfo = tokio::fs::read_to_string("/proc/self/mountinfo")
             .await
             .unwrap_or_default();
@@ -94,14 +96,17 @@ fn mount_source<'a>(mountinfo: &'a str, target: &str) -> Option<&'a str> {
     })
 }
 
-#[derive(Default)]
-pub(crate) struct MountPlan {
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct MountPlan {
+    #[doc(hidden)]
     pub mounts: Vec<Mount>,
     /// Secret files that the engine cannot see.
     pub copied_secrets: Vec<Volume>,
 }
 
 impl MountPlan {
+    #[doc(hidden)]
     pub fn new(
         location: &DaemonLocation,
         spec: &InstanceSpec,

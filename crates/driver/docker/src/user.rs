@@ -11,8 +11,11 @@ const MAX_TABLE_BYTES: u64 = 4 << 20;
 const MAX_LINKS: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FileOwner {
+#[doc(hidden)]
+pub struct FileOwner {
+    #[doc(hidden)]
     pub uid: u32,
+    #[doc(hidden)]
     pub gid: u32,
 }
 
@@ -70,7 +73,8 @@ impl DockerHost {
     }
 }
 
-fn look_up(text: &str, users: &str, groups: &str) -> Option<FileOwner> {
+#[doc(hidden)]
+pub fn look_up(text: &str, users: &str, groups: &str) -> Option<FileOwner> {
     let field = |table: &str, key: &str, column: usize| {
         let key_column = if key.parse::<u32>().is_ok() { 2 } else { 0 };
         let line = table
@@ -87,27 +91,4 @@ fn look_up(text: &str, users: &str, groups: &str) -> Option<FileOwner> {
             _ => group.parse().ok().or_else(|| field(groups, group, 2))?,
         },
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_and_groups_resolve_by_name_or_number() {
-        for (text, expected) in [
-            ("app", Some((5, 6))),
-            ("5", Some((5, 6))),
-            ("9", Some((9, 0))),
-            ("app:staff", Some((5, 7))),
-            ("web", None),
-        ] {
-            let found = look_up(text, "app:x:5:6::/:/bin/sh\n", "staff:x:7:\n");
-            assert_eq!(
-                found.map(|owner| (owner.uid, owner.gid)),
-                expected,
-                "{text}"
-            );
-        }
-    }
 }

@@ -9,3 +9,4 @@ mod fixture;
 mod images;
 mod network;
 mod subpaths;
+mod unit;

@@ -6,19 +6,21 @@
 
 use serde::{Deserialize, Serialize};
 
-const SECOND_NS: u64 = 1_000_000_000;
+#[doc(hidden)]
+pub const SECOND_NS: u64 = 1_000_000_000;
 /// Timestamps are ordered only within a stream. One stream is assumed to lag by less than this.
 const MAX_LAG_NS: u64 = 60 * SECOND_NS;
 
 /// The first entry at or after `time` starts at `offset`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct StreamAnchor {
+pub struct StreamAnchor {
     time: u64,
     offset: u64,
     /// Whether an entry has exactly this time. If that entry is missing, rotation has dropped it.
     is_entry: bool,
 }
 
+#[derive(Debug)]
 struct StreamCursor {
     anchor: StreamAnchor,
     /// The offset of the next entry, once the replay has reached the anchor.
@@ -26,7 +28,9 @@ struct StreamCursor {
     end: u64,
 }
 
-pub(super) struct LogCursor([StreamCursor; 2]);
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct LogCursor([StreamCursor; 2]);
 
 impl LogCursor {
     /// `ends` are the lengths of the copies of stdout and stderr.
@@ -43,11 +47,13 @@ impl LogCursor {
         }))
     }
 
+    #[doc(hidden)]
     pub fn since_seconds(&self) -> i32 {
         let oldest = self.0[0].anchor.time.min(self.0[1].anchor.time);
         i32::try_from(oldest / SECOND_NS).unwrap_or(i32::MAX)
     }
 
+    #[doc(hidden)]
     pub fn anchors(&self) -> [StreamAnchor; 2] {
         [self.0[0].anchor, self.0[1].anchor]
     }
@@ -85,64 +91,5 @@ impl LogCursor {
             };
         }
         text.get(copied..).unwrap_or_default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    type LogEntry = (usize, u64, &'static str);
-    const LOG: [LogEntry; 7] = [
-        (0, 1, "ab"),
-        (1, 2, "x"),
-        (0, 1, "cd"),
-        (0, 200, "e"),
-        (0, 200, "f"),
-        (1, 199, "yz"),
-        (0, 400, "g"),
-    ];
-
-    fn copy(
-        log: &[LogEntry],
-        saved: Option<[StreamAnchor; 2]>,
-        output: &mut [Vec<u8>; 2],
-    ) -> Option<[StreamAnchor; 2]> {
-        let mut cursor =
-            LogCursor::resume(saved, output.each_ref().map(|bytes| bytes.len() as u64));
-        let since = u64::try_from(cursor.since_seconds()).unwrap();
-        for &(stream, second, text) in log.iter().filter(|entry| entry.1 >= since) {
-            output[stream].extend_from_slice(cursor.accept(
-                stream,
-                second * SECOND_NS,
-                text.as_bytes(),
-            ));
-        }
-        Some(cursor.anchors())
-    }
-
-    #[test]
-    fn a_crash_at_any_point_neither_loses_nor_repeats_output() {
-        for written in 0..=LOG.len() {
-            for saved in 0..=written {
-                let mut output = [Vec::new(), Vec::new()];
-                let anchors = copy(&LOG[..saved], None, &mut output);
-                copy(&LOG[..written], anchors, &mut output);
-                copy(&LOG, anchors, &mut output);
-                assert_eq!(
-                    output,
-                    [b"abcdefg".to_vec(), b"xyz".to_vec()],
-                    "{saved} {written}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn nothing_is_skipped_after_rotation_dropped_the_anchor() {
-        let mut output = [Vec::new(), Vec::new()];
-        let anchors = copy(&LOG[..1], None, &mut output);
-        copy(&LOG[3..], anchors, &mut output);
-        assert_eq!(output[0], b"abefg");
     }
 }

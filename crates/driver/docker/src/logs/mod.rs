@@ -1,8 +1,8 @@
 //! Copies the engine's log of a container to the worker's segment files.
 
-mod cursor;
+pub(crate) mod cursor;
 mod output;
-mod terminal;
+pub(crate) mod terminal;
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;

@@ -4,8 +4,9 @@
 const STAMP_BYTES: usize = 31;
 const MAX_ENTRY_BYTES: usize = 128 << 10;
 
-#[derive(Default)]
-pub(super) struct TerminalEntries {
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct TerminalEntries {
     /// The incomplete last entry.
     pub pending: Vec<u8>,
 }
@@ -32,26 +33,5 @@ impl TerminalEntries {
             entries.push(std::mem::replace(&mut self.pending, next));
         }
         entries
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn entries_do_not_depend_on_chunk_boundaries() {
-        let log = ["a\r\n", "long", "line\r\n", "last"]
-            .map(|text| format!("2026-01-01T00:00:00.000000000Z {text}").into_bytes());
-        for size in 1..150 {
-            let mut terminal = TerminalEntries::default();
-            let mut entries: Vec<_> = log
-                .concat()
-                .chunks(size)
-                .flat_map(|chunk| terminal.push(chunk))
-                .collect();
-            entries.push(terminal.pending);
-            assert_eq!(entries, log);
-        }
     }
 }

@@ -10,8 +10,8 @@ mod container;
 mod program;
 mod proxy;
 mod repair;
-mod resolver;
-mod sockets;
+pub(crate) mod resolver;
+pub(crate) mod sockets;
 
 use std::net::Ipv4Addr;
 

@@ -62,7 +62,8 @@ fn serve(path: &Path) -> io::Result<()> {
     }
 }
 
-fn send_socket(mut stream: UnixStream) -> io::Result<()> {
+#[doc(hidden)]
+pub fn send_socket(mut stream: UnixStream) -> io::Result<()> {
     let mut is_ipv6 = [0];
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.read_exact(&mut is_ipv6)?;
@@ -85,7 +86,7 @@ fn send_socket(mut stream: UnixStream) -> io::Result<()> {
 }
 
 /// Returns `None` if the namespace does not support the address family.
-fn receive_socket(mut stream: UnixStream, address: IpAddr) -> io::Result<Option<TcpSocket>> {
+pub fn receive_socket(mut stream: UnixStream, address: IpAddr) -> io::Result<Option<TcpSocket>> {
     let mut byte = [u8::from(address.is_ipv6())];
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(&byte)?;
@@ -157,21 +158,5 @@ impl DockerHost {
                 other => return other,
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_server_sends_a_socket_of_the_requested_family() {
-        let (client, server) = UnixStream::pair().unwrap();
-        let server = std::thread::spawn(move || send_socket(server));
-        let socket = receive_socket(client, IpAddr::from([127, 0, 0, 1]))
-            .unwrap()
-            .unwrap();
-        assert!(socket.local_addr().unwrap().is_ipv4());
-        server.join().unwrap().unwrap();
     }
 }

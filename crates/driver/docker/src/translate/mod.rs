@@ -1,8 +1,6 @@
 //! Translates a spec to the engine's container settings. Pure.
 
 mod options;
-#[cfg(test)]
-mod tests;
 
 use std::collections::HashMap;
 
@@ -25,7 +23,7 @@ const MIN_CPU_QUOTA_US: i64 = 1_000;
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Refuses settings that the operator forbids or that the engine would ignore.
-pub(crate) fn check<'a>(
+pub fn check<'a>(
     spec: &'a InstanceSpec,
     staged: &StagedInstance,
     engine: &SystemInfo,
@@ -85,7 +83,7 @@ pub(crate) fn check<'a>(
 }
 
 /// The main container, without its network.
-pub(crate) fn container(
+pub fn container(
     spec: &InstanceSpec,
     docker: &DockerSpec,
     staged: &StagedInstance,
@@ -174,7 +172,7 @@ fn cpu_limit(spec: &InstanceSpec) -> i64 {
 }
 
 /// Identifies the settings without storing the secrets among them.
-pub(crate) fn digest(body: &ContainerCreateBody) -> String {
+pub fn digest(body: &ContainerCreateBody) -> String {
     let mut json = serde_json::to_value(body).expect("the settings are valid JSON");
     json.sort_all_objects();
     crate::sha256(json.to_string().as_bytes())

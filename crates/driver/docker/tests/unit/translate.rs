@@ -1,12 +1,12 @@
 //! Tests the translation of specs and mounts.
 
-use prism_driver::{LogTarget, Volume};
+use bollard::models::{ContainerCreateBody, ImageInspect, SystemInfo};
+use prism_driver::{DiskSource, LogTarget, StagedInstance, Volume};
+use prism_driver_docker::internals::{DaemonLocation, MountPlan, check, container, digest};
 use prism_driver_kit::docker::docker_spec;
+use prism_spec::{InstanceSpec, KindSpec};
 use prism_types::{Bytes, MilliCpu, Millis};
 use serde_json::{Value, json};
-
-use super::*;
-use crate::mounts::{DaemonLocation, MountPlan};
 
 fn inputs() -> (InstanceSpec, StagedInstance) {
     let logs = LogTarget {

@@ -1,0 +1,8 @@
+//! Tests of single modules. They are not inline, so that the crate compiles only once.
+
+mod logs_cursor;
+mod logs_terminal;
+mod network_resolver;
+mod network_sockets;
+mod translate;
+mod user;

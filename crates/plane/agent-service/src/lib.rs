@@ -8,6 +8,8 @@ mod actions;
 mod background;
 mod calls;
 mod hosts;
+#[doc(hidden)]
+pub mod internals;
 mod job_steps;
 mod journal;
 mod long_poll;

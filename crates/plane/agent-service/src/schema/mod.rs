@@ -18,7 +18,7 @@ const STACK_BYTES: usize = 32 << 20;
 static THREADS: Semaphore = Semaphore::const_new(2);
 
 /// Checks a schema, and a value against it. The inner error describes the first problem.
-pub(crate) async fn check(schema: Json, value: Option<Json>) -> Result<Result<(), String>> {
+pub async fn check(schema: Json, value: Option<Json>) -> Result<Result<(), String>> {
     let permit = THREADS.acquire().await.map_err(internal)?;
     let (sender, receiver) = oneshot::channel();
     let work = move || {
@@ -73,63 +73,5 @@ fn first_problem(mut error: &ValidationError<'_, '_>) -> String {
     match error.instance_location.to_string().as_str() {
         "" => error.kind.to_string(),
         path => format!("at {path}: {}", error.kind),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    async fn problem(schema: &Value, value: Value) -> Option<String> {
-        check(Json::of(schema), Some(Json::of(&value)))
-            .await
-            .unwrap()
-            .err()
-    }
-
-    #[tokio::test]
-    async fn a_violation_names_its_path_in_a_recursive_value() {
-        let schema = json!({"properties": {"n": {"type": "integer"}, "next": {"$ref": "#"}}});
-        assert_eq!(problem(&schema, json!({"next": {"n": 1}})).await, None);
-        assert!(
-            problem(&schema, json!({"next": {"n": "x"}}))
-                .await
-                .unwrap()
-                .contains("/next/n")
-        );
-    }
-
-    #[tokio::test]
-    async fn references_cannot_leave_the_schema() {
-        assert!(
-            problem(&json!({"$ref": "other.json"}), json!(1))
-                .await
-                .unwrap()
-                .contains("$ref")
-        );
-    }
-
-    #[tokio::test]
-    async fn an_invalid_schema_is_refused() {
-        assert!(
-            problem(&json!({"type": "text"}), json!(1))
-                .await
-                .unwrap()
-                .contains("/type")
-        );
-    }
-
-    #[tokio::test]
-    async fn exponential_work_is_refused() {
-        let schema = json!({"items": {"allOf": [{"$ref": "#"}, {"$ref": "#"}]}});
-        let value = (0..60).fold(json!([]), |inner, _| json!([inner]));
-        assert!(
-            problem(&schema, value)
-                .await
-                .unwrap()
-                .contains("too much work")
-        );
     }
 }

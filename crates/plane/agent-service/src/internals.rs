@@ -1,0 +1,3 @@
+//! Private items that this crate's tests use. Other crates must not use them.
+
+pub use crate::schema::check;

@@ -1,0 +1,3 @@
+//! Tests of single modules. They are not inline, so that the crate compiles only once.
+
+mod schema;

@@ -7,6 +7,8 @@
 mod config;
 mod error;
 mod gossip;
+#[doc(hidden)]
+pub mod internals;
 mod keyring;
 pub mod mdns;
 pub mod protocol;

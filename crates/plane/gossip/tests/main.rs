@@ -8,3 +8,4 @@ mod hostile;
 mod mdns;
 mod network;
 mod sockets;
+mod unit;

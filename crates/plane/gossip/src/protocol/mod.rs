@@ -12,12 +12,12 @@ mod peer;
 mod profile;
 mod refusal;
 mod ring;
-mod seal;
+pub(crate) mod seal;
 mod swim;
 mod timers;
 mod view;
-mod window;
-mod wire;
+pub(crate) mod window;
+pub(crate) mod wire;
 
 pub use ask::{KeyRefusal, NodeAnswer, Op, QueryOutcome};
 pub use engine::{Engine, Event, Setup, Timing};

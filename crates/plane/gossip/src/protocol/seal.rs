@@ -31,7 +31,7 @@ pub const TAG: usize = 16;
 pub const MAX_BODY: usize = MAX_DATAGRAM - HEAD - TAG;
 
 /// Where the fields of the head begin.
-const CLUSTER: usize = 1;
+pub const CLUSTER: usize = 1;
 const KEY: usize = 5;
 const BOOT: usize = 9;
 const COUNTER: usize = 25;
@@ -45,7 +45,8 @@ pub struct BootNonce(pub [u8; 16]);
 pub struct Sealer {
     cluster: Id,
     boot: BootNonce,
-    counter: u64,
+    #[doc(hidden)]
+    pub counter: u64,
     derived: (KeyId, LessSafeKey),
 }
 
@@ -152,7 +153,8 @@ fn additional(head: &[u8], cluster: Id) -> [u8; HEAD + 16] {
     aad
 }
 
-fn cluster_hint(cluster: Id) -> [u8; 4] {
+#[doc(hidden)]
+pub fn cluster_hint(cluster: Id) -> [u8; 4] {
     let mut digest = Sha256::new();
     digest.update(b"prism gossip cluster 1");
     digest.update(cluster.0.to_be_bytes());
@@ -170,52 +172,4 @@ fn derive(key: &GossipKey, cluster: Id, boot: BootNonce) -> LessSafeKey {
     let derived = context.sign();
     let key = UnboundKey::new(&AES_256_GCM, derived.as_ref()).expect("a hash of 32 bytes");
     LessSafeKey::new(key)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ring() -> KeyRing {
-        KeyRing::new(GossipKey::from_bytes([9; 32]))
-    }
-
-    #[test]
-    fn what_is_sealed_is_opened_by_those_of_the_same_cluster_and_key() {
-        let mut sealer = Sealer::new(Id(5), BootNonce([1; 16]), &ring());
-        for body in [&b"x"[..], &[7; MAX_BODY]] {
-            let mut datagram = sealer.seal(&ring(), body);
-            assert!(datagram.len() <= MAX_DATAGRAM);
-            let (boot, counter, opened) = open(Id(5), &ring(), &mut datagram).unwrap();
-            assert_eq!(
-                (boot, counter, opened),
-                (sealer.boot(), sealer.counter, body)
-            );
-        }
-    }
-
-    #[test]
-    fn two_processes_and_two_datagrams_never_share_key_and_nonce() {
-        let mut one = Sealer::new(Id(5), BootNonce([1; 16]), &ring());
-        let mut two = Sealer::new(Id(5), BootNonce([2; 16]), &ring());
-        let (a, b, c) = (
-            one.seal(&ring(), &[0; 64]),
-            one.seal(&ring(), &[0; 64]),
-            two.seal(&ring(), &[0; 64]),
-        );
-        assert_ne!(a[HEAD..], b[HEAD..]);
-        assert_ne!(a[HEAD..], c[HEAD..]);
-        assert_ne!(b[HEAD..], c[HEAD..]);
-    }
-
-    #[test]
-    fn the_whole_cluster_id_is_bound() {
-        // Same head, same key: only the bound id differs.
-        let mut datagram = Sealer::new(Id(5), BootNonce([1; 16]), &ring()).seal(&ring(), b"x");
-        datagram[CLUSTER..CLUSTER + 4].copy_from_slice(&cluster_hint(Id(6)));
-        assert_eq!(
-            open(Id(6), &ring(), &mut datagram).unwrap_err(),
-            DropReason::Seal
-        );
-    }
 }

@@ -16,7 +16,7 @@ pub(crate) const SWIM: u8 = 0;
 pub(crate) const LETTER: u8 = 1;
 
 /// Most entries of a digest: they fit a datagram at their longest.
-pub(crate) const MAX_HAVES: usize = 30;
+pub const MAX_HAVES: usize = 30;
 /// Most profiles in one letter.
 pub(crate) const MAX_PROFILES: usize = 16;
 
@@ -128,13 +128,15 @@ pub fn letter_body(letter: &GossipEnvelope) -> Vec<u8> {
 }
 
 /// What a body is.
-pub(crate) enum Body<'b> {
+#[derive(Debug)]
+#[doc(hidden)]
+pub enum Body<'b> {
     Swim(&'b [u8]),
     Letter(Box<GossipEnvelope>),
 }
 
 /// Reads a body; nothing may be left over.
-pub(crate) fn read(body: &[u8]) -> Result<Body<'_>, DropReason> {
+pub fn read(body: &[u8]) -> Result<Body<'_>, DropReason> {
     match body.split_first() {
         Some((&SWIM, packet)) => Ok(Body::Swim(packet)),
         Some((&LETTER, text)) => {
@@ -172,81 +174,5 @@ fn check(letter: &GossipEnvelope) -> Result<(), DropReason> {
         Ok(())
     } else {
         Err(DropReason::Malformed)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-    use std::net::SocketAddr;
-
-    use prism_types::Id;
-
-    use super::*;
-    use crate::protocol::profile::{MemberIdentity, Tags};
-
-    /// The longest profile that there can be.
-    fn longest() -> Profile {
-        let tags: BTreeMap<String, String> = (0..Tags::MAX_ENTRIES)
-            .map(|n| (format!("{n:04}"), "v".repeat(4)))
-            .collect();
-        let far: SocketAddr = "[fd00:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535"
-            .parse()
-            .unwrap();
-        Profile {
-            who: MemberIdentity {
-                id: NodeId(Id(u128::MAX)),
-                name: "n".repeat(63).parse().unwrap(),
-                addresses: vec![far; MemberIdentity::MAX_ADDRESSES],
-                raft: u64::MAX,
-                roles: vec![
-                    "r".repeat(MemberIdentity::MAX_ROLE).parse().unwrap();
-                    MemberIdentity::MAX_ROLES
-                ],
-            },
-            incarnation: (1 << 60) - 1,
-            version: (1 << 60) - 1,
-            left: true,
-            tags: Tags::new(tags).unwrap(),
-        }
-    }
-
-    #[test]
-    fn the_longest_letters_fit_a_datagram() {
-        let profile = longest();
-        profile.check().unwrap();
-        let from = Peer::new(
-            profile.who.id,
-            profile.incarnation,
-            profile.who.addresses[0],
-        )
-        .unwrap();
-        let have = ProfileVersion {
-            id: profile.who.id,
-            age: (u64::MAX, u64::MAX),
-        };
-        for say in [
-            PeerMsg::Profiles(vec![profile.clone()]),
-            PeerMsg::Digest(vec![have; MAX_HAVES]),
-            PeerMsg::Ask {
-                request: u64::MAX,
-                op: Op::Left(Box::new(profile)),
-            },
-            PeerMsg::Answer {
-                request: u64::MAX,
-                reply: Reply::Keys(vec![KeyId([255; 4]); MAX_KEYS]),
-            },
-        ] {
-            let to = Some(MessageTarget {
-                id: from.id,
-                incarnation: u64::MAX,
-            });
-            let letter = GossipEnvelope { from, to, say };
-            let body = letter_body(&letter);
-            match read(&body) {
-                Ok(Body::Letter(read)) => assert_eq!(*read, letter),
-                _ => panic!("{letter:?}"),
-            }
-        }
     }
 }

@@ -43,18 +43,20 @@ pub(crate) fn is_tls_hint(body: &[u8]) -> bool {
 }
 
 /// Fills in the cause that an older server omits from an error.
-pub(crate) fn with_error_cause(mut body: ErrorBody) -> ErrorBody {
+pub fn with_error_cause(mut body: ErrorBody) -> ErrorBody {
     body.cause = body.cause.or_else(|| error_cause(&body.message));
     body
 }
 
-fn candidate_cause(reason: &str) -> Option<FailureCause> {
+#[doc(hidden)]
+pub fn candidate_cause(reason: &str) -> Option<FailureCause> {
     CANDIDATE_PREFIXES
         .iter()
         .find_map(|&(prefix, cause)| reason.starts_with(prefix).then_some(cause))
 }
 
-fn error_cause(message: &str) -> Option<FailureCause> {
+#[doc(hidden)]
+pub fn error_cause(message: &str) -> Option<FailureCause> {
     let has = |phrase: &str| message.contains(phrase);
     if message.starts_with("there is no namespace") {
         Some(FailureCause::NamespaceMissing)
@@ -73,56 +75,5 @@ fn error_cause(message: &str) -> Option<FailureCause> {
         Some(FailureCause::DigestMismatch)
     } else {
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_released_node_explanation_gains_its_recent_trouble() {
-        let released = serde_json::json!({
-            "subject": "vm",
-            "kind": "node",
-            "status": "HEALTHY",
-            "summary": "it takes work; it was gone 2 times in the last hour",
-            "advice": "",
-            "candidates": [],
-            "details": {},
-        });
-        let view = with_candidate_causes(serde_json::from_value(released).unwrap());
-        let expected = serde_json::json!(["it was gone 2 times in the last hour"]);
-        assert_eq!(view.details[RECENT_TROUBLE], expected);
-    }
-
-    #[test]
-    fn a_released_error_body_gains_its_cause() {
-        let released = serde_json::json!({
-            "code": "PRISM-R001",
-            "message": "no machine that is there can run it: vm has only 2 cpu in all",
-            "reason": "invalid",
-            "retryable": false,
-            "outcome": "not_applied",
-            "request_id": "r1",
-            "details": {},
-        });
-        let body = with_error_cause(serde_json::from_value(released).unwrap());
-        assert_eq!(body.cause, Some(FailureCause::NodeTooSmall));
-        assert_eq!(error_cause("there is no job x"), None);
-    }
-
-    #[test]
-    fn released_placement_reasons_gain_their_causes() {
-        for (reason, cause) in [
-            (
-                "can make no sandbox",
-                Some(FailureCause::SandboxUnavailable),
-            ),
-            ("lacks the image debian", Some(FailureCause::ImageMissing)),
-            ("has 1 cpu free", None),
-        ] {
-            assert_eq!(candidate_cause(reason), cause, "{reason}");
-        }
     }
 }

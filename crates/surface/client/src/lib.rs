@@ -9,6 +9,8 @@ mod backups;
 mod channel;
 mod error;
 mod exec;
+#[doc(hidden)]
+pub mod internals;
 mod jobs;
 mod legacy;
 mod list;

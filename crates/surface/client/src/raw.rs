@@ -119,7 +119,8 @@ impl RawRequest {
             .patient(wait)
     }
 
-    fn call(self) -> Call {
+    #[doc(hidden)]
+    pub fn call(self) -> Call {
         let route = Route::of(self.op);
         let mut parts = self.path.iter();
         let mut target = Target::new("");
@@ -186,31 +187,5 @@ impl Client {
             false => String::from_utf8_lossy(&bytes),
         };
         read(&text).map_err(|e| self.protocol(format!("cannot parse the response: {e}")))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_question_becomes_the_route_of_the_table() {
-        let ask = RawRequest::new(Op::ExecOutput)
-            .at("../x")
-            .at("e 1")
-            .query("follow", true);
-        assert_eq!(
-            ask.call().target.as_str(),
-            "/api/v1/sandboxes/..%2Fx/execs/e%201/output?follow=true"
-        );
-        assert!(
-            RawRequest::new(Op::TokenRevoke)
-                .at("t")
-                .call()
-                .key
-                .is_some()
-        );
-        let call = RawRequest::new(Op::JobSubmit).key("k").call();
-        assert_eq!(call.key.as_deref(), Some("k"));
     }
 }

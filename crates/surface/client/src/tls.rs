@@ -55,7 +55,8 @@ pub fn pin(text: &str) -> Result<[u8; 32], String> {
 
 impl TlsOptions {
     /// What rustls is told.
-    pub(crate) fn config(&self) -> Result<ClientConfig, String> {
+    #[doc(hidden)]
+    pub fn config(&self) -> Result<ClientConfig, String> {
         let anchor = match (&self.pin, &self.authorities) {
             (Some(text), _) => Anchor::Pin(KeyPin(pin(text)?)),
             (None, Some(pem)) => {
@@ -299,52 +300,5 @@ fn certificate(why: &rustls::CertificateError) -> String {
             None => why.to_string(),
         },
         other => other.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pins_are_read_in_each_of_their_forms() {
-        let hex = "07".repeat(32);
-        let colons = vec!["07"; 32].join(":");
-        let url = "BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc";
-        for good in [
-            &hex,
-            &colons,
-            &format!("sha256:{hex}"),
-            &format!(" {hex}\n"),
-            url,
-            &format!("{url}="),
-        ] {
-            assert_eq!(pin(good), Ok([7; 32]), "{good:?}");
-        }
-        for bad in [
-            "",
-            "07",
-            &hex[1..],
-            &hex.replace("07", "0g"),
-            &url[1..],
-            &format!("{hex}07"),
-        ] {
-            assert!(pin(bad).is_err(), "{bad:?}");
-        }
-    }
-
-    #[test]
-    fn without_a_pin_or_an_authority_no_server_is_believed() {
-        assert!(
-            TlsOptions::default()
-                .config()
-                .unwrap_err()
-                .contains("--pin")
-        );
-        let security = TlsOptions {
-            authorities: Some(b"no certificate".to_vec()),
-            ..TlsOptions::default()
-        };
-        assert!(security.config().unwrap_err().contains("no certificate"));
     }
 }

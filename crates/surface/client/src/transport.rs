@@ -1,7 +1,7 @@
 //! The connection pool for one server, and buffered responses.
 
 mod attempt;
-mod call;
+pub(crate) mod call;
 mod retry;
 
 use std::sync::Arc;

@@ -17,14 +17,14 @@ fn encode(out: &mut String, text: &str) {
 
 /// A path with its query, built piece by piece.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
+pub struct Target {
     text: String,
     queried: bool,
 }
 
 impl Target {
     /// Starts at a fixed path such as `/api/v1/jobs`.
-    pub(crate) fn new(path: &str) -> Self {
+    pub fn new(path: &str) -> Self {
         Self {
             text: path.to_owned(),
             queried: false,
@@ -32,7 +32,7 @@ impl Target {
     }
 
     /// Adds one path segment.
-    pub(crate) fn push(mut self, segment: impl std::fmt::Display) -> Self {
+    pub fn push(mut self, segment: impl std::fmt::Display) -> Self {
         self.text.push('/');
         let segment = segment.to_string();
         // A segment of dots would be resolved away on the way.
@@ -44,7 +44,7 @@ impl Target {
     }
 
     /// Adds a query parameter.
-    pub(crate) fn query(mut self, name: &str, value: impl std::fmt::Display) -> Self {
+    pub fn query(mut self, name: &str, value: impl std::fmt::Display) -> Self {
         self.text.push(if self.queried { '&' } else { '?' });
         self.queried = true;
         encode(&mut self.text, name);
@@ -74,7 +74,7 @@ impl Target {
     }
 
     /// Says in which namespace the name in the path is looked up, where there is one and nothing is said yet.
-    pub(crate) fn within(self, namespace: &str) -> Self {
+    pub fn within(self, namespace: &str) -> Self {
         const NAMED: &[&str] = &[
             "jobs",
             "sweeps",
@@ -96,43 +96,8 @@ impl Target {
         }
     }
 
-    pub(crate) fn as_str(&self) -> &str {
+    #[doc(hidden)]
+    pub fn as_str(&self) -> &str {
         &self.text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_namespace_goes_where_a_name_is_looked_up_and_nothing_is_said() {
-        let plain = |path: &str| Target::new(path).within("lab").as_str().to_owned();
-        assert_eq!(
-            plain("/api/v1/jobs/x/logs"),
-            "/api/v1/jobs/x/logs?namespace=lab"
-        );
-        for other in ["/api/v1/jobs", "/api/v1/nodes/x", "/api/v1/tokens/x"] {
-            assert_eq!(plain(other), other);
-        }
-        let said = Target::new("/api/v1/sandboxes")
-            .push("b")
-            .query("namespace", "z");
-        assert_eq!(
-            said.within("lab").as_str(),
-            "/api/v1/sandboxes/b?namespace=z"
-        );
-    }
-
-    #[test]
-    fn nothing_leaves_its_place() {
-        let target = Target::new("/api/v1/jobs")
-            .push("../tokens?x=1")
-            .push("..")
-            .query("path", "a b&c=d/ä");
-        assert_eq!(
-            target.as_str(),
-            "/api/v1/jobs/..%2Ftokens%3Fx%3D1/%2E..?path=a%20b%26c%3Dd%2F%C3%A4"
-        );
     }
 }

@@ -7,4 +7,5 @@ mod harness;
 mod lossy;
 
 mod client;
+mod unit;
 mod workloads;

@@ -38,28 +38,3 @@ fn inferred(message: &str) -> RunNotes {
     notes.insert(RunNotes::from_legacy_tail(message));
     notes
 }
-
-#[cfg(test)]
-mod tests {
-    use prism_api::Described;
-
-    use super::*;
-
-    fn beam(notes: Option<RunNotes>) -> BeamView {
-        BeamView {
-            message: Some("it lagged behind others".to_owned()),
-            notes,
-            ..BeamView::sample()
-        }
-    }
-
-    #[test]
-    fn a_released_view_gains_its_notes() {
-        assert!(beam(None).run_notes().has(RunNote::BeamLagged));
-    }
-
-    #[test]
-    fn sent_notes_override_the_text() {
-        assert!(beam(Some(RunNotes::NONE)).run_notes().is_empty());
-    }
-}

@@ -11,13 +11,14 @@ use crate::{ClientError, Result};
 
 /// A request before it is sent.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub struct Call {
     pub(crate) method: Method,
-    pub(crate) target: Target,
+    #[doc(hidden)]
+    pub target: Target,
     pub(crate) body: Bytes,
     pub(crate) content_type: Option<&'static str>,
     /// Whether to send an idempotency key (made here unless given).
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// Whether doing it twice is the same as once.
     pub(crate) repeatable: bool,
     /// How long the server may think, on top of the client's timeout.

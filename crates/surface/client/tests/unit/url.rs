@@ -1,0 +1,34 @@
+//! Tests of the `url` module.
+
+use prism_client::internals::Target;
+
+#[test]
+fn a_namespace_goes_where_a_name_is_looked_up_and_nothing_is_said() {
+    let plain = |path: &str| Target::new(path).within("lab").as_str().to_owned();
+    assert_eq!(
+        plain("/api/v1/jobs/x/logs"),
+        "/api/v1/jobs/x/logs?namespace=lab"
+    );
+    for other in ["/api/v1/jobs", "/api/v1/nodes/x", "/api/v1/tokens/x"] {
+        assert_eq!(plain(other), other);
+    }
+    let said = Target::new("/api/v1/sandboxes")
+        .push("b")
+        .query("namespace", "z");
+    assert_eq!(
+        said.within("lab").as_str(),
+        "/api/v1/sandboxes/b?namespace=z"
+    );
+}
+
+#[test]
+fn nothing_leaves_its_place() {
+    let target = Target::new("/api/v1/jobs")
+        .push("../tokens?x=1")
+        .push("..")
+        .query("path", "a b&c=d/ä");
+    assert_eq!(
+        target.as_str(),
+        "/api/v1/jobs/..%2Ftokens%3Fx%3D1/%2E..?path=a%20b%26c%3Dd%2F%C3%A4"
+    );
+}

@@ -37,7 +37,7 @@ struct Member {
 
 /// A client of one cluster.
 #[derive(Debug)]
-pub(crate) struct Client {
+pub struct Client {
     members: Vec<Member>,
     /// Which member is asked first: the last that answered.
     first: AtomicUsize,
@@ -57,7 +57,8 @@ fn held<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 impl Client {
-    pub(crate) fn new(config: &Config) -> Result<Self, OpenError> {
+    #[doc(hidden)]
+    pub fn new(config: &Config) -> Result<Self, OpenError> {
         let wrong = |what, why: &str| OpenError::Config {
             what,
             why: why.to_owned(),

@@ -36,7 +36,7 @@ pub struct LeaderRecord {
 
 /// A leadership that this server has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct HeldLeadership {
+pub struct HeldLeadership {
     pub(crate) fence: u64,
     /// The revision of etcd that made `leader` what it is: whoever else sits down changes it.
     pub(crate) seated: i64,
@@ -62,7 +62,7 @@ pub(crate) struct LeaderTerm {
 
 /// What the feed watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FeedMode {
+pub enum FeedMode {
     /// All that others write.
     Follow,
     /// Nobody else writes: only whether that stays so.
@@ -71,16 +71,18 @@ pub(crate) enum FeedMode {
 
 /// What the tasks share.
 #[derive(Debug)]
-pub(crate) struct Engine {
+pub struct Engine {
     pub(crate) client: Client,
-    pub(crate) layout: Layout,
+    #[doc(hidden)]
+    pub layout: Layout,
     pub(crate) mirror: Mirror,
     pub(crate) config: Config,
     /// This process, among all that ever wrote.
     pub(crate) writer: u64,
     numbers: AtomicU64,
     pub(crate) leader_term: Mutex<LeaderTerm>,
-    pub(crate) mode: watch::Sender<FeedMode>,
+    #[doc(hidden)]
+    pub mode: watch::Sender<FeedMode>,
     pub(crate) seat: watch::Sender<Option<LeaderRecord>>,
     /// Proposals sent, and of these answered: between the two others may know more than this server.
     pub(crate) sent: AtomicU64,
@@ -118,12 +120,8 @@ pub(crate) fn unavailable(fault: &CallError) -> StoreError {
 }
 
 impl Engine {
-    pub(crate) fn new(
-        client: Client,
-        config: Config,
-        mirror: Mirror,
-        seat: Option<LeaderRecord>,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn new(client: Client, config: Config, mirror: Mirror, seat: Option<LeaderRecord>) -> Self {
         let mut writer = [0; 8];
         // Without randomness the process would have no name of its own; there is none that starts without it.
         getrandom::fill(&mut writer).expect("the kernel gives random bytes");
@@ -183,7 +181,7 @@ impl Engine {
     }
 
     /// Whether a write may be sent, and under what.
-    pub(crate) fn may_write(&self, given: Fence) -> Result<HeldLeadership, StoreError> {
+    pub fn may_write(&self, given: Fence) -> Result<HeldLeadership, StoreError> {
         self.mirror.table.running()?;
         let held = self.held();
         match held {

@@ -70,7 +70,7 @@ pub enum OpenError {
 
 /// What kind of no an etcd member said, when its words say for sure that nothing was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RejectionKind {
+pub enum RejectionKind {
     /// No connection came about, so nothing was sent.
     Unreachable,
     /// Its quota is used up.
@@ -93,7 +93,7 @@ pub(crate) enum RejectionKind {
 
 /// How a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CallError {
+pub enum CallError {
     /// It was certainly not done.
     Not(RejectionKind, String),
     /// It may have been done, or may be yet.
@@ -102,7 +102,7 @@ pub(crate) enum CallError {
 
 impl CallError {
     /// What a member's error says.
-    pub(crate) fn of(status: u16, said: &str) -> Self {
+    pub fn of(status: u16, said: &str) -> Self {
         const KNOWN: &[(&str, RejectionKind)] = &[
             ("database space exceeded", RejectionKind::NoSpace),
             ("request is too large", RejectionKind::TooLarge),
@@ -136,7 +136,8 @@ impl CallError {
         }
     }
 
-    pub(crate) fn kind(&self) -> Option<RejectionKind> {
+    #[doc(hidden)]
+    pub fn kind(&self) -> Option<RejectionKind> {
         match self {
             Self::Not(kind, _) => Some(*kind),
             Self::Lost(_) => None,
@@ -159,7 +160,7 @@ impl CallError {
     }
 
     /// What a person can do about it.
-    pub(crate) fn advice(&self) -> &'static str {
+    pub fn advice(&self) -> &'static str {
         match self.kind() {
             Some(RejectionKind::NoSpace) => {
                 "free up space in etcd: compact, run `etcdctl defrag` on each member, raise \
@@ -198,26 +199,6 @@ impl From<CallError> for OpenError {
             Some(_) => Self::Refused {
                 why: format!("{fault}; {}", fault.advice()),
             },
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_words_that_are_known_say_that_nothing_was_done() {
-        let full = CallError::of(429, "etcdserver: mvcc: database space exceeded");
-        assert_eq!(full.kind(), Some(RejectionKind::NoSpace));
-        assert!(full.advice().contains("alarm disarm"));
-        for unsure in [
-            "etcdserver: request timed out",
-            "etcdserver: leader changed",
-            "etcdserver: request timed out, possibly due to previous leader failure",
-            "",
-        ] {
-            assert_eq!(CallError::of(503, unsure).kind(), None, "{unsure}");
         }
     }
 }

@@ -15,12 +15,14 @@ const COST: usize = 64;
 
 /// One entry's worth of commits.
 #[derive(Debug)]
-pub(crate) struct CommitGroup {
+pub struct CommitGroup {
     first: u64,
     pub(crate) batches: Vec<Batch>,
     pub(crate) parted: Vec<(Key, ChunkSet)>,
-    latest: BTreeMap<Key, (u64, KeyContent)>,
-    pub(crate) hidden: Vec<HiddenChange>,
+    #[doc(hidden)]
+    pub latest: BTreeMap<Key, (u64, KeyContent)>,
+    #[doc(hidden)]
+    pub hidden: Vec<HiddenChange>,
     bytes: usize,
 }
 
@@ -57,7 +59,7 @@ pub(crate) fn merged(batch: &Batch, parted: &[(Key, ChunkSet)]) -> BTreeMap<Key,
 
 impl CommitGroup {
     /// An empty one, after a revision.
-    pub(crate) fn after(revision: u64) -> Self {
+    pub fn after(revision: u64) -> Self {
         Self {
             first: revision + 1,
             batches: Vec::new(),
@@ -75,12 +77,13 @@ impl CommitGroup {
         self.batches.is_empty() || (self.batches.len() < BATCHES && fits)
     }
 
-    pub(crate) fn revision(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn revision(&self) -> u64 {
         self.first + self.batches.len() as u64 - 1
     }
 
     /// Adds a commit; what of it lies in pieces is named beside it.
-    pub(crate) fn add(&mut self, batch: Batch, parted: Vec<(Key, ChunkSet)>) {
+    pub fn add(&mut self, batch: Batch, parted: Vec<(Key, ChunkSet)>) {
         self.bytes += cost(&batch);
         let changes = merged(&batch, &parted);
         self.batches.push(batch);
@@ -133,40 +136,5 @@ pub(crate) fn write(
         KeyContent::Value(value) => operations.put(&name, &[&before_value(revision), value], 0),
         KeyContent::Parts(parts) => operations.put(&name, &[&parted_value(revision, parts)], 0),
         KeyContent::Gone => operations.delete(&(name, Vec::new())),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_of_several_commits_is_written_once_and_hides_nothing() {
-        let mut group = CommitGroup::after(10);
-        group.add(
-            Batch::new().put("a", "1").put("a", "2").put("b", "1"),
-            Vec::new(),
-        );
-        group.add(Batch::new().delete("a").delete("none"), Vec::new());
-        group.add(Batch::new().put("a", "3"), Vec::new());
-        assert_eq!(group.revision(), 13);
-        let hidden: Vec<_> = group
-            .hidden
-            .iter()
-            .map(|h| (h.revision, h.key.to_string(), h.value.clone()))
-            .collect();
-        let expected = [
-            (12, "a".to_owned(), None),
-            (11, "a".to_owned(), Some("2".into())),
-            (12, "none".to_owned(), None),
-        ];
-        assert_eq!(hidden, expected);
-        let latest: Vec<_> = group.latest.values().cloned().collect();
-        let expected = [
-            (13, KeyContent::Value("3".into())),
-            (11, KeyContent::Value("1".into())),
-            (12, KeyContent::Gone),
-        ];
-        assert_eq!(latest, expected);
     }
 }

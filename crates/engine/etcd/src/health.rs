@@ -39,7 +39,7 @@ fn parse(version: &str) -> Option<(u32, u32, u32)> {
 }
 
 /// What is wrong with a version.
-fn faults(version: &str) -> Vec<String> {
+pub fn faults(version: &str) -> Vec<String> {
     let mut found = Vec::new();
     let Some(is) = parse(version) else {
         return vec![format!(
@@ -76,7 +76,7 @@ pub(crate) async fn version(client: &Client) -> Result<String, CallError> {
 }
 
 /// Whether a version is one to begin with.
-pub(crate) fn usable(found: &str) -> Result<(), OpenError> {
+pub fn usable(found: &str) -> Result<(), OpenError> {
     match parse(found) {
         Some(version) if version < (3, 4, 0) => Err(OpenError::TooOld {
             found: found.to_owned(),
@@ -215,25 +215,5 @@ impl Engine {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bad_versions_are_named_and_good_ones_are_not() {
-        let count = |version| faults(version).len();
-        assert_eq!(count("3.4.19"), 0);
-        assert_eq!(count("3.4.23"), 1);
-        assert_eq!(count("3.4.42"), 0);
-        assert_eq!(count("3.5.1"), 2);
-        assert_eq!(count("3.5.28"), 0);
-        assert_eq!(count("3.6.8"), 1);
-        assert_eq!(count("3.6.9"), 0);
-        assert_eq!(count("3.7.0-alpha.0"), 0);
-        assert!(faults("odd")[0].contains("unrecognized version"));
-        assert!(usable("3.3.25").is_err() && usable("3.4.0").is_ok());
     }
 }

@@ -20,7 +20,7 @@ pub(crate) type Connection = SendRequest<Full<Bytes>>;
 
 /// A member's client URL, taken apart.
 #[derive(Clone, Debug)]
-pub(crate) struct Address {
+pub struct Address {
     /// As it was given.
     pub(crate) url: String,
     secure: bool,
@@ -29,7 +29,8 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    pub(crate) fn parse(url: &str) -> Result<Self, OpenError> {
+    #[doc(hidden)]
+    pub fn parse(url: &str) -> Result<Self, OpenError> {
         let wrong = |why: &str| OpenError::Config {
             what: "an etcd endpoint",
             why: format!("{url:?} {why}"),
@@ -58,7 +59,7 @@ impl Address {
     }
 
     /// As the `Host` of requests.
-    pub(crate) fn authority(&self) -> String {
+    pub fn authority(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') {
             format!("[{host}]:{port}")
@@ -142,19 +143,4 @@ where
         let _ended = connection.await;
     });
     Ok(sender)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_urls() {
-        let authority = |url: &str| Address::parse(url).map(|a| a.authority()).ok();
-        assert_eq!(authority("http://a:1").as_deref(), Some("a:1"));
-        assert_eq!(authority("https://[::1]/").as_deref(), Some("[::1]:2379"));
-        assert_eq!(authority("a:1"), None);
-        assert_eq!(authority("ftp://a:1"), None);
-        assert_eq!(authority("http://a:1/v3"), None);
-    }
 }

@@ -8,9 +8,9 @@ use serde::{Deserialize, Deserializer, de};
 
 /// Operations of one level of a transaction. etcd allows 128 by default, and takes what a level uses off what the level
 /// below it may use: 62 transactions of 62 operations each fit beneath one with room to spare.
-const LEVEL: usize = 62;
+pub const LEVEL: usize = 62;
 /// Operations of a transaction at most.
-pub(crate) const OPERATIONS: usize = LEVEL * LEVEL;
+pub const OPERATIONS: usize = LEVEL * LEVEL;
 
 fn base64(text: &mut String, bytes: &[u8]) {
     STANDARD.encode_string(bytes, text);
@@ -67,10 +67,11 @@ pub(crate) fn watch(span: &(Vec<u8>, Vec<u8>), from: i64) -> String {
 
 /// What a transaction does, in its order.
 #[derive(Debug, Default)]
-pub(crate) struct Operations(Vec<String>);
+pub struct Operations(Vec<String>);
 
 impl Operations {
-    pub(crate) fn put(&mut self, key: &[u8], value: &[&[u8]], lease: i64) {
+    #[doc(hidden)]
+    pub fn put(&mut self, key: &[u8], value: &[&[u8]], lease: i64) {
         let size: usize = value.iter().map(|part| part.len()).sum();
         let mut text = String::with_capacity(64 + (key.len() + size) * 4 / 3);
         text.push_str("{\"request_put\":{");
@@ -117,7 +118,7 @@ impl Operations {
 
 /// What must hold for a transaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum TxnCondition<'a> {
+pub enum TxnCondition<'a> {
     /// A key was put so many times since it was made; 0: it is not there.
     Version(&'a [u8], i64),
     /// A key was last changed at this revision; 0: it is not there.
@@ -125,7 +126,7 @@ pub(crate) enum TxnCondition<'a> {
 }
 
 /// A transaction: when all of it holds, the operations and then one put more; or else the keys that are named are read.
-pub(crate) fn transaction(
+pub fn transaction(
     holds: &[TxnCondition<'_>],
     operations: Operations,
     last: Option<(&[u8], &[u8])>,
@@ -332,36 +333,5 @@ pub(crate) fn problem(body: &[u8]) -> String {
         Ok(found) if !found.message.is_empty() => found.message,
         Ok(found) => found.error,
         Err(_) => String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn many_operations_are_nested_as_deep_as_they_must() {
-        let with = |count: usize| {
-            let mut operations = Operations::default();
-            for n in 0..count {
-                operations.put(format!("k{n}").as_bytes(), &[b"a", b"b"], 0);
-            }
-            let holds = [
-                TxnCondition::Version(b"h", 3),
-                TxnCondition::Changed(b"l", 4),
-            ];
-            let body = transaction(&holds, operations, Some((b"h", b"v")), &[b"h", b"l"]);
-            let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
-            assert_eq!(value["compare"][1]["mod_revision"], "4");
-            assert_eq!(value["failure"].as_array().unwrap().len(), 2);
-            value["success"].as_array().unwrap().clone()
-        };
-        assert_eq!(with(0).len(), 1);
-        assert_eq!(with(LEVEL).len(), LEVEL + 1);
-        let nested = with(OPERATIONS);
-        assert_eq!(nested.len(), LEVEL + 1);
-        let inner = nested[0]["request_txn"]["success"].as_array().unwrap();
-        assert_eq!(inner.len(), LEVEL);
-        assert_eq!(inner[0]["request_put"]["value"], "YWI=");
     }
 }

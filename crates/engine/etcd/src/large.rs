@@ -20,7 +20,7 @@ use crate::mirror::Entry;
 
 /// How a batch gets into etcd.
 #[derive(Debug)]
-pub(crate) enum BatchEncoding {
+pub enum BatchEncoding {
     /// In one transaction, also together with others.
     Whole,
     /// In one transaction that refers to pieces.
@@ -31,11 +31,7 @@ pub(crate) enum BatchEncoding {
 
 impl Engine {
     /// Brings what is too large of a batch to etcd, where nobody sees it yet.
-    pub(crate) async fn prepare(
-        &self,
-        fence: Fence,
-        batch: &Batch,
-    ) -> Result<BatchEncoding, StoreError> {
+    pub async fn prepare(&self, fence: Fence, batch: &Batch) -> Result<BatchEncoding, StoreError> {
         let limit = self.config.request_bytes;
         if fits(batch, limit) {
             return Ok(BatchEncoding::Whole);
@@ -152,7 +148,7 @@ impl Engine {
     }
 
     /// One step of it; `None` after the last.
-    pub(crate) async fn step(
+    pub async fn step(
         &self,
         held: HeldLeadership,
         mut stage: StagedCommit,

@@ -12,13 +12,13 @@ use prism_store::{Key, KeyRange, Value};
 use serde::{Deserialize, Serialize};
 
 /// The format of `head` and of values; a newer one is refused.
-pub(crate) const FORMAT: u8 = 1;
+pub const FORMAT: u8 = 1;
 const WHOLE: u8 = 1;
 const PARTED: u8 = 2;
 
 /// Names of keys in etcd.
 #[derive(Debug)]
-pub(crate) struct Layout {
+pub struct Layout {
     prefix: Vec<u8>,
     pub(crate) head: Vec<u8>,
     pub(crate) leader: Vec<u8>,
@@ -27,7 +27,8 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    pub(crate) fn new(prefix: &str) -> Self {
+    #[doc(hidden)]
+    pub fn new(prefix: &str) -> Self {
         let under = |name: &str| [prefix.as_bytes(), name.as_bytes()].concat();
         Self {
             prefix: prefix.as_bytes().to_vec(),
@@ -39,17 +40,17 @@ impl Layout {
     }
 
     /// A key of the store.
-    pub(crate) fn key(&self, key: &[u8]) -> Vec<u8> {
+    pub fn key(&self, key: &[u8]) -> Vec<u8> {
         [&self.keys, key].concat()
     }
 
     /// The store's key that a key of etcd is, if it is one.
-    pub(crate) fn name_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+    pub fn name_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         key.strip_prefix(self.keys.as_slice())
     }
 
     /// One piece.
-    pub(crate) fn part(&self, parts: &ChunkSet, nth: u32) -> Vec<u8> {
+    pub fn part(&self, parts: &ChunkSet, nth: u32) -> Vec<u8> {
         [&self.parts_of(parts), format!("{nth:08x}").as_bytes()].concat()
     }
 
@@ -59,7 +60,7 @@ impl Layout {
     }
 
     /// The id in the name of a piece.
-    pub(crate) fn id_of<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
+    pub fn id_of<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
         let rest = std::str::from_utf8(key.strip_prefix(self.parts.as_slice())?).ok()?;
         rest.split_once('/').map(|(id, _)| id)
     }
@@ -88,19 +89,20 @@ pub(crate) fn span(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
 
 /// Something in pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct ChunkSet {
+pub struct ChunkSet {
     /// The leadership that wrote it: pieces of older ones that nothing refers to are left-overs.
-    pub(crate) fence: u64,
+    pub fence: u64,
     /// Who wrote it, and its how-manyth.
-    pub(crate) stamp: WriteId,
+    pub stamp: WriteId,
     /// How many pieces.
-    pub(crate) count: u32,
+    pub count: u32,
     /// Bytes of all.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 impl ChunkSet {
-    pub(crate) fn id(&self) -> String {
+    #[doc(hidden)]
+    pub fn id(&self) -> String {
         let WriteId { writer, number } = self.stamp;
         format!("{:016x}-{writer:016x}-{number:x}", self.fence)
     }
@@ -108,30 +110,34 @@ impl ChunkSet {
 
 /// Names one thing that one process wrote; never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-pub(crate) struct WriteId {
-    pub(crate) writer: u64,
-    pub(crate) number: u64,
+pub struct WriteId {
+    #[doc(hidden)]
+    pub writer: u64,
+    #[doc(hidden)]
+    pub number: u64,
 }
 
 /// The last entry. Its key's version in etcd counts the entries, so that no entry is written twice and a reader sees
 /// that it has all.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct HeadRecord {
-    pub(crate) stamp: WriteId,
+pub struct HeadRecord {
+    #[doc(hidden)]
+    pub stamp: WriteId,
     /// The latest revision.
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// The latest fence.
-    pub(crate) fence: u64,
+    pub fence: u64,
     /// Revisions before it were compacted.
-    pub(crate) floor: u64,
+    pub floor: u64,
     /// A commit that is durable but not yet in its keys.
-    pub(crate) pending: Option<StagedCommit>,
-    pub(crate) what: HeadOperation,
+    pub pending: Option<StagedCommit>,
+    #[doc(hidden)]
+    pub what: HeadOperation,
 }
 
 /// What an entry did.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) enum HeadOperation {
+pub enum HeadOperation {
     /// Nothing that a reader must know: a step of bringing a stage into its keys.
     #[default]
     Step,
@@ -148,45 +154,52 @@ pub(crate) enum HeadOperation {
 
 /// A change that the keys' events do not show.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HiddenChange {
-    pub(crate) revision: u64,
-    pub(crate) key: Key,
-    pub(crate) value: Option<Value>,
+pub struct HiddenChange {
+    #[doc(hidden)]
+    pub revision: u64,
+    #[doc(hidden)]
+    pub key: Key,
+    #[doc(hidden)]
+    pub value: Option<Value>,
 }
 
 /// A commit too large for one transaction: in pieces first, then in its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StagedCommit {
-    pub(crate) parts: ChunkSet,
-    pub(crate) revision: u64,
+pub struct StagedCommit {
+    #[doc(hidden)]
+    pub parts: ChunkSet,
+    #[doc(hidden)]
+    pub revision: u64,
     /// Changes that are in their keys already.
-    pub(crate) done: u64,
+    pub done: u64,
 }
 
 /// One change of a stage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Change {
+pub struct Change {
     pub(crate) key: Key,
     pub(crate) to: KeyContent,
 }
 
 /// What becomes of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum KeyContent {
+#[doc(hidden)]
+pub enum KeyContent {
     Value(Value),
     Parts(ChunkSet),
     Gone,
 }
 
 impl HeadRecord {
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    #[doc(hidden)]
+    pub fn encode(&self) -> Vec<u8> {
         let body = postcard::to_extend(self, vec![FORMAT]);
         body.expect("a vector takes all that is written to it")
     }
 
     /// # Errors
     /// The format, when it is a newer one, or what is wrong.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Result<u8, String>> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, Result<u8, String>> {
         match bytes.split_first() {
             Some((&FORMAT, body)) => postcard::from_bytes(body).map_err(|e| Err(e.to_string())),
             Some((&format, _)) if format > FORMAT => Err(Ok(format)),
@@ -197,27 +210,29 @@ impl HeadRecord {
 
 /// What lies at a key of the store: its revision, and its value or where that is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredValue {
-    pub(crate) revision: u64,
-    pub(crate) to: KeyContent,
+pub struct StoredValue {
+    #[doc(hidden)]
+    pub revision: u64,
+    #[doc(hidden)]
+    pub to: KeyContent,
 }
 
 /// The bytes before a whole value.
-pub(crate) fn before_value(revision: u64) -> [u8; 9] {
+pub fn before_value(revision: u64) -> [u8; 9] {
     let mut head = [WHOLE; 9];
     head[1..].copy_from_slice(&revision.to_le_bytes());
     head
 }
 
 /// The bytes of a value in pieces.
-pub(crate) fn parted_value(revision: u64, parts: &ChunkSet) -> Vec<u8> {
+pub fn parted_value(revision: u64, parts: &ChunkSet) -> Vec<u8> {
     let mut head = before_value(revision);
     head[0] = PARTED;
     postcard::to_extend(parts, head.to_vec()).expect("a vector takes all that is written to it")
 }
 
 /// Reads what lies at a key of the store.
-pub(crate) fn stored(bytes: &Bytes) -> Result<StoredValue, String> {
+pub fn stored(bytes: &Bytes) -> Result<StoredValue, String> {
     let (Some(kind), Some(revision)) = (bytes.first(), bytes.get(1..9)) else {
         return Err("it is too short".to_owned());
     };
@@ -229,49 +244,4 @@ pub(crate) fn stored(bytes: &Bytes) -> Result<StoredValue, String> {
         other => return Err(format!("its kind {other} is unknown")),
     };
     Ok(StoredValue { revision, to })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_written_reads_back() {
-        let parts = ChunkSet {
-            fence: 3,
-            stamp: WriteId {
-                writer: 7,
-                number: 9,
-            },
-            count: 2,
-            bytes: 5,
-        };
-        let hidden = HiddenChange {
-            revision: 8,
-            key: "a".into(),
-            value: None,
-        };
-        let head = HeadRecord {
-            revision: 9,
-            what: HeadOperation::Commits(2, vec![hidden]),
-            ..HeadRecord::default()
-        };
-        assert_eq!(HeadRecord::decode(&head.encode()), Ok(head));
-        assert_eq!(HeadRecord::decode(&[FORMAT + 1, 0]), Err(Ok(FORMAT + 1)));
-        let found = stored(&parted_value(4, &parts).into()).unwrap();
-        assert_eq!((found.revision, found.to), (4, KeyContent::Parts(parts)));
-        let whole = [before_value(6).as_slice(), b"value"].concat();
-        let found = stored(&whole.into()).unwrap();
-        assert_eq!(
-            (found.revision, found.to),
-            (6, KeyContent::Value("value".into()))
-        );
-        assert!(stored(&Bytes::from_static(b"plain value")).is_err());
-        let layout = Layout::new("/p/");
-        assert_eq!(
-            layout.id_of(&layout.part(&parts, 1)),
-            Some(parts.id().as_str())
-        );
-        assert_eq!(layout.name_of(&layout.key(b"a/b")), Some(&b"a/b"[..]));
-    }
 }

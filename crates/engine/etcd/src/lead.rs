@@ -34,7 +34,7 @@ fn seat_of(pair: &EtcdPair) -> Option<LeaderRecord> {
 
 impl Engine {
     /// Takes the leadership, unless another process has it.
-    pub(crate) async fn take(self: &Arc<Self>) -> Result<Leadership, StoreError> {
+    pub async fn take(self: &Arc<Self>) -> Result<Leadership, StoreError> {
         self.mirror.table.running()?;
         for _ in 0..TRIES {
             let seated = self.vacancy().await?;
@@ -219,7 +219,7 @@ impl Engine {
     }
 
     /// Gives the leadership up, so that others need not wait for its lease to end.
-    pub(crate) async fn resign(&self) {
+    pub async fn resign(&self) {
         let lease = {
             let mut leader_term = self.leader_term();
             let held = leader_term.held;

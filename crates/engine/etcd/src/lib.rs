@@ -14,6 +14,8 @@ mod feed;
 mod group;
 mod health;
 mod http;
+#[doc(hidden)]
+pub mod internals;
 mod json;
 mod large;
 mod layout;
@@ -23,10 +25,6 @@ mod mirror;
 mod propose;
 mod queue;
 mod store;
-#[cfg(test)]
-extern crate self as prism_etcd;
-#[cfg(test)]
-mod tests;
 
 pub use config::{Config, Login, Tls};
 pub use engine::LeaderRecord;

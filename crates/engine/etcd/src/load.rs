@@ -25,7 +25,8 @@ const TRIES: u32 = 5;
 
 /// Why the state cannot be read.
 #[derive(Debug)]
-pub(crate) enum LoadError {
+#[doc(hidden)]
+pub enum LoadError {
     Fault(CallError),
     Open(OpenError),
 }
@@ -72,7 +73,7 @@ pub(crate) async fn one(client: &Client, key: &[u8]) -> Result<(i64, Option<Etcd
 }
 
 /// Reads everything.
-pub(crate) async fn state(
+pub async fn state(
     client: &Client,
     layout: &Layout,
     window: HistoryLimits,

@@ -19,32 +19,33 @@ const RECENT: usize = 256;
 
 /// How far the mirror is, and what else of the state has no place in the table.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Position {
+pub struct Position {
     /// Entries applied: the version of `head`.
-    pub(crate) version: i64,
+    pub version: i64,
     /// The revision of etcd up to which nothing is missing.
-    pub(crate) etcd: i64,
+    pub etcd: i64,
     /// The last entry.
-    pub(crate) head: HeadRecord,
+    pub head: HeadRecord,
     /// Keys whose value lies in pieces.
-    pub(crate) parted: BTreeMap<Key, ChunkSet>,
+    pub parted: BTreeMap<Key, ChunkSet>,
 }
 
 /// One entry, ready to be applied.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// Its place: the version that `head` has with it.
-    pub(crate) version: i64,
-    pub(crate) head: HeadRecord,
+    pub version: i64,
+    #[doc(hidden)]
+    pub head: HeadRecord,
     /// Its commits, in order.
-    pub(crate) batches: Vec<Batch>,
+    pub batches: Vec<Batch>,
     /// Which of their keys lie in pieces.
-    pub(crate) parted: Vec<(Key, ChunkSet)>,
+    pub parted: Vec<(Key, ChunkSet)>,
 }
 
 /// What became of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ApplyOutcome {
+pub enum ApplyOutcome {
     /// It is in the table now, or was.
     Yes,
     /// Entries before it are missing.
@@ -53,8 +54,9 @@ pub(crate) enum ApplyOutcome {
 
 /// The mirror.
 #[derive(Debug)]
-pub(crate) struct Mirror {
-    pub(crate) table: Arc<SharedTable>,
+pub struct Mirror {
+    #[doc(hidden)]
+    pub table: Arc<SharedTable>,
     position: Mutex<Position>,
     recent: Mutex<VecDeque<(i64, WriteId)>>,
     /// Entries applied, for who waits for one.
@@ -65,7 +67,8 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    pub(crate) fn new(window: HistoryLimits, table: Table, position: Position) -> Self {
+    #[doc(hidden)]
+    pub fn new(window: HistoryLimits, table: Table, position: Position) -> Self {
         Self {
             applied: watch::Sender::new(position.version),
             fences: watch::Sender::new(table.fence().0),
@@ -81,11 +84,12 @@ impl Mirror {
     }
 
     /// How far it is.
-    pub(crate) fn version(&self) -> i64 {
+    pub fn version(&self) -> i64 {
         self.lock().version
     }
 
-    pub(crate) fn etcd(&self) -> i64 {
+    #[doc(hidden)]
+    pub fn etcd(&self) -> i64 {
         self.lock().etcd
     }
 
@@ -123,7 +127,7 @@ impl Mirror {
     }
 
     /// Applies an entry that etcd holds since its revision `etcd`.
-    pub(crate) fn apply(&self, etcd: i64, entry: &Entry) -> ApplyOutcome {
+    pub fn apply(&self, etcd: i64, entry: &Entry) -> ApplyOutcome {
         let mut at = self.lock();
         if entry.version <= at.version {
             return ApplyOutcome::Yes;
@@ -178,7 +182,7 @@ impl Mirror {
     }
 
     /// Takes a state that was read anew in place of what is here. An older one is refused: etcd was set back.
-    pub(crate) fn replace(&self, fresh: Table, position: Position) -> Result<(), String> {
+    pub fn replace(&self, fresh: Table, position: Position) -> Result<(), String> {
         let mut at = self.lock();
         let (now, new) = (at.head.revision, position.head.revision);
         if position.version < at.version || new < now || position.head.fence < at.head.fence {
@@ -200,7 +204,7 @@ impl Mirror {
     }
 
     /// Notes that nothing was missing at this revision of etcd, which had `version` entries.
-    pub(crate) fn current(&self, version: i64, etcd: i64) {
+    pub fn current(&self, version: i64, etcd: i64) {
         let mut at = self.lock();
         if at.version == version {
             at.etcd = at.etcd.max(etcd);
@@ -217,75 +221,5 @@ impl Mirror {
     /// The latest fence granted, as far as is known.
     pub(crate) fn fence(&self) -> Fence {
         Fence(self.lock().head.fence)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn entry(version: i64, revision: u64, what: HeadOperation) -> Entry {
-        let batches = match what {
-            HeadOperation::Commits(..) => vec![Batch::new().put("k", version.to_string())],
-            _ => Vec::new(),
-        };
-        Entry {
-            version,
-            head: HeadRecord {
-                revision,
-                fence: 1,
-                what,
-                ..HeadRecord::default()
-            },
-            batches,
-            parted: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn entries_are_applied_in_order_and_once_and_a_gap_is_seen() {
-        let window = HistoryLimits::default();
-        let mirror = Mirror::new(window, Table::new(window), Position::default());
-        assert_eq!(
-            mirror.apply(5, &entry(1, 0, HeadOperation::Granted)),
-            ApplyOutcome::Yes
-        );
-        let commits = || HeadOperation::Commits(1, Vec::new());
-        assert_eq!(mirror.apply(7, &entry(2, 1, commits())), ApplyOutcome::Yes);
-        assert_eq!(mirror.apply(7, &entry(2, 1, commits())), ApplyOutcome::Yes);
-        assert_eq!(
-            mirror.table.status(true).revision,
-            Revision(1),
-            "applied once"
-        );
-        assert_eq!(mirror.apply(9, &entry(4, 3, commits())), ApplyOutcome::Gap);
-        assert_eq!((mirror.version(), mirror.etcd()), (2, 7));
-        mirror.current(3, 20);
-        assert_eq!(mirror.etcd(), 7, "it is not current with what it has not");
-        mirror.current(2, 20);
-        assert_eq!(mirror.etcd(), 20);
-    }
-
-    #[test]
-    fn an_etcd_that_was_set_back_is_noticed() {
-        let window = HistoryLimits::default();
-        let at = |version, revision| Position {
-            version,
-            head: HeadRecord {
-                revision,
-                ..HeadRecord::default()
-            },
-            ..Position::default()
-        };
-        let mirror = Mirror::new(window, Table::new(window), at(9, 8));
-        let older = mirror.replace(Table::new(window), at(7, 6)).unwrap_err();
-        assert!(older.contains("older backup"), "{older}");
-        assert!(
-            mirror
-                .replace(Table::new(window), Position::default())
-                .is_err()
-        );
-        assert!(mirror.replace(Table::new(window), at(11, 10)).is_ok());
-        assert_eq!(mirror.version(), 11);
     }
 }

@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_secs(3);
 
 impl Engine {
     /// What the next entry's head has in common with the last one's.
-    pub(crate) fn next_head(&self) -> (i64, HeadRecord) {
+    pub fn next_head(&self) -> (i64, HeadRecord) {
         let (version, mut head) = self.mirror.head();
         head.stamp = self.stamp();
         head.what = crate::layout::HeadOperation::Step;
@@ -32,7 +32,7 @@ impl Engine {
     ///
     /// # Errors
     /// What became of it, when it is not there.
-    pub(crate) async fn propose(
+    pub async fn propose(
         &self,
         held: HeldLeadership,
         operations: Operations,

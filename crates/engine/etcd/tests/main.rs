@@ -10,3 +10,4 @@ mod large;
 mod leaders;
 mod limits;
 mod secure;
+mod unit;

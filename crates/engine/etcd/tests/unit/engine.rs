@@ -2,27 +2,22 @@
 
 use std::sync::Arc;
 
+use prism_etcd::internals::{
+    BatchEncoding, Change, ChunkSet, Client, Engine, Entry, FeedMode, HeadOperation, Layout,
+    Mirror, Operations, Position, StagedCommit, before_value, state as load_state,
+};
+use prism_etcd::{Config, open};
 use prism_store::{Batch, KeyRange, Revision, Table};
 use prism_types::Fence;
 
-use crate::client::Client;
-use crate::config::Config;
-use crate::engine::{Engine, FeedMode};
-use crate::json::Operations;
-use crate::large::BatchEncoding;
-use crate::layout::{Change, ChunkSet, HeadOperation, Layout, StagedCommit};
-use crate::mirror::{Entry, Mirror, Position};
-use crate::{load, open};
-
-#[path = "../tests/kit/mod.rs"]
-mod kit;
+use crate::kit;
 
 /// An engine without its tasks: nothing goes on by itself.
 async fn engine(config: &Config) -> Arc<Engine> {
     let client = Client::new(config).unwrap();
     let layout = Layout::new(&config.prefix);
     let (table, position): (Table, Position) =
-        load::state(&client, &layout, config.window).await.unwrap();
+        load_state(&client, &layout, config.window).await.unwrap();
     let mirror = Mirror::new(config.window, table, position);
     Arc::new(Engine::new(client, config.clone(), mirror, None))
 }
@@ -152,11 +147,7 @@ async fn a_write_of_who_does_not_sit_there_any_more_is_refused_by_etcd_itself() 
     etcd.ctl(&["del", "/p/leader"]);
     assert!(engine.may_write(leadership.fence).is_ok());
     let mut operations = Operations::default();
-    operations.put(
-        &engine.layout.key(b"a"),
-        &[&crate::layout::before_value(1), b"x"],
-        0,
-    );
+    operations.put(&engine.layout.key(b"a"), &[&before_value(1), b"x"], 0);
     let (version, mut head) = engine.next_head();
     head.revision += 1;
     let entry = Entry {

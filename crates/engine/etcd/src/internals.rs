@@ -1,0 +1,16 @@
+//! Private items that this crate's tests use. Other crates must not use them.
+
+pub use crate::client::Client;
+pub use crate::engine::{Engine, FeedMode, HeldLeadership};
+pub use crate::error::{CallError, RejectionKind};
+pub use crate::group::CommitGroup;
+pub use crate::health::{faults, usable};
+pub use crate::http::Address;
+pub use crate::json::{LEVEL, OPERATIONS, Operations, TxnCondition, transaction};
+pub use crate::large::BatchEncoding;
+pub use crate::layout::{
+    Change, ChunkSet, FORMAT, HeadOperation, HeadRecord, HiddenChange, KeyContent, Layout,
+    StagedCommit, StoredValue, WriteId, before_value, parted_value, stored,
+};
+pub use crate::load::{LoadError, state};
+pub use crate::mirror::{ApplyOutcome, Entry, Mirror, Position};

@@ -1,0 +1,47 @@
+//! Tests of the `layout` module.
+
+use bytes::Bytes;
+use prism_etcd::internals::{
+    ChunkSet, FORMAT, HeadOperation, HeadRecord, HiddenChange, KeyContent, Layout, WriteId,
+    before_value, parted_value, stored,
+};
+
+#[test]
+fn what_is_written_reads_back() {
+    let parts = ChunkSet {
+        fence: 3,
+        stamp: WriteId {
+            writer: 7,
+            number: 9,
+        },
+        count: 2,
+        bytes: 5,
+    };
+    let hidden = HiddenChange {
+        revision: 8,
+        key: "a".into(),
+        value: None,
+    };
+    let head = HeadRecord {
+        revision: 9,
+        what: HeadOperation::Commits(2, vec![hidden]),
+        ..HeadRecord::default()
+    };
+    assert_eq!(HeadRecord::decode(&head.encode()), Ok(head));
+    assert_eq!(HeadRecord::decode(&[FORMAT + 1, 0]), Err(Ok(FORMAT + 1)));
+    let found = stored(&parted_value(4, &parts).into()).unwrap();
+    assert_eq!((found.revision, found.to), (4, KeyContent::Parts(parts)));
+    let whole = [before_value(6).as_slice(), b"value"].concat();
+    let found = stored(&whole.into()).unwrap();
+    assert_eq!(
+        (found.revision, found.to),
+        (6, KeyContent::Value("value".into()))
+    );
+    assert!(stored(&Bytes::from_static(b"plain value")).is_err());
+    let layout = Layout::new("/p/");
+    assert_eq!(
+        layout.id_of(&layout.part(&parts, 1)),
+        Some(parts.id().as_str())
+    );
+    assert_eq!(layout.name_of(&layout.key(b"a/b")), Some(&b"a/b"[..]));
+}

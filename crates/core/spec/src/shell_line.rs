@@ -141,7 +141,7 @@ pub(crate) fn command_of(text: &str) -> Vec<String> {
     }
 }
 
-/// The first of [`lines_in`].
+/// The first of `lines_in`.
 pub fn line_in(command: &[String]) -> Option<usize> {
     lines_in(command).next()
 }

@@ -22,7 +22,7 @@ const WAIT_SECONDS: u32 = 60;
 #[doc(hidden)]
 pub type VolumeKeys = BTreeSet<String>;
 
-/// A writer becomes visible to [`find_writer`], then passes through the locks of its volumes.
+/// A writer becomes visible to `find_writer`, then passes through the locks of its volumes.
 #[derive(Debug, Default)]
 pub struct SubpathGuard {
     locks: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,

@@ -1,4 +1,4 @@
-//! `prism-bench NAME`: runs one bench on this machine and prints one JSON object, `{name, metrics, host}`.
+//! `prism-bench NAME`: runs one bench on this machine and prints one JSON object, `{name, metrics, host, profile}`.
 //!
 //! Both sides of a comparison are measured in the same run. Progress goes to standard error. `cargo xtask bench` calls it.
 
@@ -24,6 +24,7 @@ mod plane;
 mod played;
 mod pools;
 mod procs;
+mod profile;
 mod proxy;
 mod sandbox_start;
 mod searches;
@@ -45,7 +46,10 @@ use anyhow::{Context, Result, bail};
 use prism_types::nearest;
 use serde_json::{Value, json};
 
-const USAGE: &str = "usage: prism-bench NAME [--quick] [--json], or prism-bench --list";
+const USAGE: &str =
+    "usage: prism-bench NAME [--quick] [--json] [--allow-unoptimised], or prism-bench --list";
+const NOT_OPTIMISED: &str = "not every program is a release build; run `cargo xtask bench`, \
+    with PRISM_BIN_DIR unset or set to a directory named release";
 
 /// How large a bench runs.
 #[derive(Clone, Copy, Debug)]
@@ -189,7 +193,7 @@ const BENCHES: &[Bench] = &[
 fn main() -> ExitCode {
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_sandbox::maybe_supervise();
-    prism_daemon::maybe_service_process();
+    prism_server::maybe_service_process();
     match real_main() {
         Ok(code) => code,
         Err(e) => {
@@ -202,9 +206,11 @@ fn main() -> ExitCode {
 fn real_main() -> Result<ExitCode> {
     let mut names = Vec::new();
     let mut scale = Scale { quick: false };
+    let mut allow_unoptimised = false;
     for arg in std::env::args().skip(1) {
         match arg.as_str() {
             "--quick" => scale.quick = true,
+            "--allow-unoptimised" => allow_unoptimised = true,
             // The only form there is.
             "--json" => {}
             "--list" => {
@@ -229,12 +235,17 @@ fn real_main() -> Result<ExitCode> {
         let hint = near.map_or_else(String::new, |n| format!("; did you mean {n:?}?"));
         return Ok(usage(&format!("no bench {name:?}{hint}")));
     };
+    let profiles = profile::BuildProfiles::detect(&servers::programs()?);
+    eprintln!("build profile: {profiles}");
+    if !profiles.is_optimised() && !allow_unoptimised {
+        return Ok(usage(NOT_OPTIMISED));
+    }
     logging()?;
     let metrics = (bench.run)(scale).with_context(|| format!("{name} did not finish"))?;
     let host = host::describe();
     println!(
         "{}",
-        json!({"name": bench.name, "metrics": metrics, "host": host})
+        json!({"name": bench.name, "metrics": metrics, "host": host, "profile": profiles.json()})
     );
     Ok(ExitCode::SUCCESS)
 }

@@ -2,4 +2,5 @@
 
 mod e2b;
 mod guests;
+mod profile;
 mod quick;

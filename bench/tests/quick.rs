@@ -12,7 +12,7 @@ fn bench(args: &[&str]) -> Output {
 /// Runs a bench and checks its object; `may_be_null` are metrics of things that a machine may lack.
 #[track_caller]
 pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value {
-    let out = bench(&[name, "--quick"]);
+    let out = bench(&[name, "--quick", "--allow-unoptimised"]);
     let (text, said) = (
         String::from_utf8_lossy(&out.stdout),
         String::from_utf8_lossy(&out.stderr),
@@ -21,6 +21,7 @@ pub(crate) fn check(name: &str, metrics: &[&str], may_be_null: &[&str]) -> Value
     let object: Value =
         serde_json::from_str(&text).unwrap_or_else(|e| panic!("{name}: {e}: {text}\n{said}"));
     assert_eq!(object["name"], name);
+    assert!(object["profile"]["prism-bench"].is_string(), "{text}");
     for metric in metrics {
         let value = object["metrics"][metric].as_f64();
         assert!(

@@ -85,12 +85,30 @@ macro_rules! all_and {
     };
 }
 
+/// The kinds that fit into one minute.
+macro_rules! sample_and {
+    ($store:ident) => {
+        &[
+            Self::KillLeader,
+            Self::KillWorker,
+            Self::PauseLeader,
+            Self::Partition,
+            Self::IsolateLeader,
+            Self::FullDisk,
+            Self::$store,
+        ]
+    };
+}
+
 impl Fault {
-    /// The kinds that make sense with what keeps the state. An etcd syncs its own log, and the servers have none.
-    pub const fn of(keeper: Keeper) -> &'static [Self] {
-        match keeper {
-            Keeper::Raft => all_and![SyncFails],
-            Keeper::Etcd => all_and![KillEtcd, KillEtcds, PauseEtcd, PauseEtcds, CutEtcd],
+    /// The kinds that a run must inject. A fault takes about eight seconds, so a one-minute run has a fixed sample.
+    /// With etcd, the servers have no log whose sync could fail.
+    pub const fn of(keeper: Keeper, minutes: u64) -> &'static [Self] {
+        match (keeper, minutes) {
+            (Keeper::Raft, 1) => sample_and![SyncFails],
+            (Keeper::Etcd, 1) => sample_and![KillEtcd],
+            (Keeper::Raft, _) => all_and![SyncFails],
+            (Keeper::Etcd, _) => all_and![KillEtcd, KillEtcds, PauseEtcd, PauseEtcds, CutEtcd],
         }
     }
 

@@ -37,7 +37,7 @@ pub fn run(wanted: &Wanted, keeper: Keeper) -> Result<bool> {
     let minutes = wanted.minutes;
     println!("chaos: {minutes} minutes on {}, seed {seed}", keeper.name());
     let began = Instant::now();
-    let counts = Mutex::new(Counts::new(seed, Fault::of(keeper)));
+    let counts = Mutex::new(Counts::new(seed, Fault::of(keeper, minutes)));
     let mut site = Site::new(keeper).context("the cluster does not come about")?;
     println!("{:>4} s  all are there", began.elapsed().as_secs());
     let done = catch_unwind(AssertUnwindSafe(|| {
@@ -125,7 +125,7 @@ fn faults(
     counts: &Mutex<Counts>,
 ) -> Result<()> {
     let began = Instant::now();
-    let all = Fault::of(site.keeper());
+    let all = Fault::of(site.keeper(), wanted.minutes);
     let mut first: Vec<Fault> = all.to_vec();
     while !first.is_empty() || began.elapsed() < Duration::from_secs(wanted.minutes * 60) {
         let fault = match first.len() as u64 {

@@ -1,13 +1,14 @@
 //! Tests that acknowledged work is recovered exactly once after a failure at any step.
 //!
-//! A small workload hits each `prism-faults` failpoint with a panic, abort, `kill -9` or disk error: one of the four by default,
-//! all with `--long`. Results go to `failpoints.json` in the target directory.
+//! A small workload hits each `prism-faults` failpoint with a panic, abort, `kill -9` or disk error: all four with `--long`, and
+//! otherwise one. Results go to `failpoints.json` in the target directory. The default tier runs only the cases in `sample`.
 
 mod case;
 mod grown;
 mod image;
 mod plan;
 mod report;
+mod sample;
 mod work;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

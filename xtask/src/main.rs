@@ -29,7 +29,9 @@ usage: cargo xtask COMMAND
   test -p CRATE [FILTER...]         build and run one crate's tests, or those whose name contains a filter
        --long                       add the long tier, at full size and optimised
        --release, --dev             choose the profile
-       --require all                fail if this host cannot run a group
+       --shard K/N                  run only the Kth of N disjoint shares, counting from 1
+       --no-run                     only build
+       --require all                fail if a group or a required test is skipped
        --times                      list the tests that took a second or more
        --list                       list the groups
   tidy                              only the checks of the tree: rings, sizes, purity, licences, docs

@@ -24,6 +24,11 @@ pub struct TextFile {
     pub text: String,
 }
 
+/// Whether builds compile the workspace's crates with clippy.
+pub fn lints_in_build() -> bool {
+    std::env::var_os("PRISM_LINT_IN_BUILD").is_some_and(|value| value == "1")
+}
+
 fn cargo_program() -> std::ffi::OsString {
     std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
 }
@@ -55,6 +60,12 @@ impl Repo {
         command
             .current_dir(&self.root)
             .env("CARGO_TERM_COLOR", "never");
+        if lints_in_build() {
+            command.env(
+                "RUSTC_WORKSPACE_WRAPPER",
+                self.root.join("scripts/rustc-clippy"),
+            );
+        }
         // Set by `cargo run` for xtask itself; a nested cargo and the tests must not see xtask's.
         for name in [
             "CARGO_MANIFEST_DIR",

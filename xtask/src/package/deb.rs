@@ -1,6 +1,7 @@
 //! Writes the Debian package (an `ar` archive of two `tar` archives) directly, so no Debian tools are needed.
 
 use anyhow::{Result, bail};
+use flate2::Compression;
 
 use super::{DirEntries, PackageFile, tar};
 use crate::repo::Repo;
@@ -9,7 +10,12 @@ use crate::repo::Repo;
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// The file's name and what is in it.
-pub fn package(repo: &Repo, version: &str, files: &[PackageFile]) -> Result<(String, Vec<u8>)> {
+pub fn package(
+    repo: &Repo,
+    version: &str,
+    files: &[PackageFile],
+    level: Compression,
+) -> Result<(String, Vec<u8>)> {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -42,9 +48,13 @@ pub fn package(repo: &Repo, version: &str, files: &[PackageFile]) -> Result<(Str
     member(
         &mut content,
         "control.tar.gz",
-        &tar(&control, DirEntries::Implied)?,
+        &tar(&control, DirEntries::Implied, level)?,
     );
-    member(&mut content, "data.tar.gz", &tar(files, DirEntries::Told)?);
+    member(
+        &mut content,
+        "data.tar.gz",
+        &tar(files, DirEntries::Told, level)?,
+    );
     Ok((format!("prism_{version}_{architecture}.deb"), content))
 }
 

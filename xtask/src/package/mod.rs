@@ -32,7 +32,9 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
 }
 
 /// Creates the Debian package and the archive in `out`, by default `target/package`.
-pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<[PathBuf; 2]> {
+///
+/// An unoptimised build is only for the test VM. It gets no archive, and no compression, which is slow to emulate.
+pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<Vec<PathBuf>> {
     let home = repo.root.join("target/package");
     let out = out.unwrap_or_else(|| home.clone());
     for directory in [&home, &out] {
@@ -41,13 +43,20 @@ pub fn create(repo: &Repo, profile: Profile, out: Option<PathBuf>) -> Result<[Pa
     let programs = link::programs(repo, profile, &home)?;
     let files = tree::files(repo, &programs)?;
     let version = version(repo)?;
-    let architecture = std::env::consts::ARCH;
-    let archive = out.join(format!("prism-{version}-{architecture}-linux.tar.gz"));
-    put(&archive, &tar(&files, DirEntries::Implied)?)?;
-    let (name, content) = deb::package(repo, &version, &files)?;
+    let level = match profile {
+        Profile::Dev => Compression::none(),
+        Profile::Release => Compression::default(),
+    };
+    let (name, content) = deb::package(repo, &version, &files, level)?;
     let package = out.join(name);
     put(&package, &content)?;
-    Ok([package, archive])
+    if profile == Profile::Dev {
+        return Ok(vec![package]);
+    }
+    let architecture = std::env::consts::ARCH;
+    let archive = out.join(format!("prism-{version}-{architecture}-linux.tar.gz"));
+    put(&archive, &tar(&files, DirEntries::Implied, level)?)?;
+    Ok(vec![package, archive])
 }
 
 /// The version that all crates have.
@@ -113,10 +122,10 @@ pub enum DirEntries {
 }
 
 /// A compressed archive in which all belongs to root.
-pub fn tar(files: &[PackageFile], folders: DirEntries) -> Result<Vec<u8>> {
+pub fn tar(files: &[PackageFile], folders: DirEntries, level: Compression) -> Result<Vec<u8>> {
     let now = std::time::SystemTime::now();
     let now = now.duration_since(std::time::UNIX_EPOCH)?.as_secs();
-    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), level));
     let mut add = |path: PathBuf, kind, mode, content: &[u8]| {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
@@ -156,7 +165,7 @@ mod tests {
             PackageFile::new("etc/prism/b", "2").program(),
         ];
         let names = |folders| -> Vec<(String, u32)> {
-            let bytes = tar(&files, folders).expect("it is written");
+            let bytes = tar(&files, folders, Compression::default()).expect("it is written");
             let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&bytes[..]));
             let entries = archive.entries().expect("it is an archive");
             let read = |e: std::io::Result<tar::Entry<'_, _>>| {

@@ -11,6 +11,8 @@ use crate::repo::Repo;
 
 /// The name of each crate's one integration test program.
 pub const INTEGRATION: &str = "integration";
+/// The targets to build and lint. `--all-targets` would add a benchmark harness for each library and binary.
+pub const TARGETS: [&str; 5] = ["--workspace", "--lib", "--bins", "--tests", "--examples"];
 /// Crates whose tests start Prism's programs.
 const NEED_BINARIES: &[&str] = &[
     "prism-bench",
@@ -41,6 +43,8 @@ pub struct BuildArtifacts {
     pub tests: Vec<TestProgram>,
     /// Directory of `prismd` and `prismctl`.
     pub binaries: PathBuf,
+    /// The compiler's warnings and errors. Cargo repeats those of crates that were already built.
+    pub diagnostics: Vec<String>,
 }
 
 /// The cargo commands that build what the options select.
@@ -52,12 +56,14 @@ pub fn commands(repo: &Repo, options: &TestOptions) -> Result<Vec<Command>> {
             "--quiet",
             // Tests only check that the benchmarks run; `cargo xtask bench` optimises them.
             "--config=profile.release.package.prism-bench.opt-level=0",
-            "--message-format=json-render-diagnostics",
+            "--message-format=json",
         ]);
         command
     };
     let Some(name) = &options.package else {
-        return Ok(vec![cargo(&["build", "--workspace", "--bins", "--tests"])]);
+        let mut command = cargo(&["build"]);
+        command.args(TARGETS);
+        return Ok(vec![command]);
     };
     let metadata = repo.metadata(&["--no-deps"])?;
     let package = metadata["packages"]
@@ -97,6 +103,12 @@ pub fn read(output: &str) -> Result<BuildArtifacts> {
     let mut built = BuildArtifacts::default();
     for line in output.lines().filter(|l| l.starts_with('{')) {
         let message: Value = serde_json::from_str(line).context("cargo printed broken JSON")?;
+        // A library and its unit tests report the same problems.
+        if let Some(text) = message["message"]["rendered"].as_str()
+            && !built.diagnostics.iter().any(|known| known == text)
+        {
+            built.diagnostics.push(text.to_owned());
+        }
         let Some(path) = message["executable"].as_str().map(PathBuf::from) else {
             continue;
         };
@@ -132,6 +144,14 @@ fn package(id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_diagnostic_is_kept_once() {
+        let warning = r#"{"reason":"compiler-message","message":{"rendered":"warning: unused"}}"#;
+        let finished = r#"{"reason":"build-finished","success":true}"#;
+        let built = read(&[warning, warning, finished].join("\n")).unwrap();
+        assert_eq!(built.diagnostics, ["warning: unused"]);
+    }
 
     #[test]
     fn names_are_read_from_both_forms_of_a_package_id() {

@@ -66,7 +66,7 @@ impl TestRun {
             (_, "guests") => Suite::Guests,
             ("prism-e2e", "etcd") | ("prism-etcd", _) => Suite::Etcd,
             ("prism-e2e", "docker") => Suite::Docker,
-            ("prism-driver-docker", _) if self.is_integration() => Suite::Docker,
+            ("prism-driver-docker", module) if module != "unit" => Suite::Docker,
             ("prism-e2e", "agents") => Suite::Agents,
             ("prism-e2e" | "prism-bench", "e2b") => Suite::E2b,
             ("prism-e2e", "grpc") => Suite::Grpc,
@@ -149,6 +149,7 @@ pub fn select(
         options.package.is_none() || programs.iter().any(|p| p.package == package)
     })?;
     ensure!(!runs.is_empty(), "no test matches {:?}", options.filters);
+    runs.retain(|run| options.shard.has_test(&run.label()));
     Ok(runs)
 }
 

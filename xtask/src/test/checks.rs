@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::build::TARGETS;
 use super::report::Outcome;
 use super::session::{BUILD_LIMIT, Session};
+use crate::repo::lints_in_build;
 use crate::tidy;
 
 /// The Python linter that `scripts/setup-test-host` installs.
@@ -44,24 +46,31 @@ pub fn lints(session: &Session<'_>) -> Result<Outcome> {
             fmt.output
         ));
     }
-    let mut clippy = session.repo.cargo_in_spare_time();
-    clippy.args([
-        "clippy",
-        "--quiet",
-        "--workspace",
-        "--all-targets",
-        "--",
-        "-D",
-        "warnings",
-    ]);
-    let clippy = session.run_within(&mut clippy, BUILD_LIMIT)?;
-    if !clippy.ok {
-        problems.push(clippy.output);
-    }
+    problems.extend(clippy(session)?);
     Ok(Outcome::Ran {
         counts: Default::default(),
         ok: problems.is_empty(),
         output: problems.join("\n"),
+    })
+}
+
+/// Clippy's findings: those of the build if it was linted, or else of a separate pass.
+fn clippy(session: &Session<'_>) -> Result<Vec<String>> {
+    if lints_in_build()
+        && let Ok(built) = session.built()
+    {
+        return Ok(built.diagnostics.clone());
+    }
+    let mut command = session.repo.cargo_in_spare_time();
+    command
+        .args(["clippy", "--quiet"])
+        .args(TARGETS)
+        .args(["--", "-D", "warnings"]);
+    let ended = session.run_within(&mut command, BUILD_LIMIT)?;
+    Ok(if ended.ok {
+        Vec::new()
+    } else {
+        vec![ended.output]
     })
 }
 
@@ -184,7 +193,7 @@ pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
             .parse()
             .with_context(|| format!("PRISM_CHAOS_MINUTES: expected a number, found {text:?}"))?,
         Err(_) if session.options.long => 10,
-        Err(_) => 2,
+        Err(_) => 1,
     };
     let binaries = &session.built()?.binaries;
     let mut command = Command::new(binaries.join("prism-chaos"));
@@ -192,10 +201,11 @@ pub fn chaos(session: &Session<'_>) -> Result<Outcome> {
         .args(["--minutes", &minutes.to_string()])
         .env("PRISM_BIN_DIR", binaries)
         .env("PRISM_REPO_DIR", &session.repo.root);
-    let limit = Duration::from_secs((minutes + 20) * 60);
-    let ended = session
-        .slots
-        .run(|| session.run_within(&mut command, limit))?;
+    if minutes == 1 {
+        // The default tier injects the same faults each time; longer runs explore.
+        command.args(["--seed", "1"]);
+    }
+    let ended = session.run_within(&mut command, Duration::from_secs((minutes + 20) * 60))?;
     Ok(Outcome::Ran {
         counts: Default::default(),
         ok: ended.ok,

@@ -28,11 +28,13 @@ pub struct Group {
 pub enum GroupPhase {
     /// At low priority beside everything else. Needs no build.
     Lint,
+    /// Before the lints, on the CPU that the serial groups leave idle. For checks that CPU load cannot disturb.
+    Background,
     /// First, one group at a time: these measure the host or use every CPU.
     Serial,
     /// Next, all groups at once, sharing the test slots.
     Concurrent,
-    /// Last, one group at a time: an emulated guest misses its timeouts on busy CPUs.
+    /// Last, with one guest per CPU: an emulated guest misses its timeouts on busy CPUs.
     Emulated,
 }
 
@@ -97,7 +99,7 @@ pub const GROUPS: &[Group] = &[
     Group {
         name: "sim",
         about: "the simulated control plane; with --long also bugs planted in it",
-        phase: GroupPhase::Serial,
+        phase: GroupPhase::Background,
         long_only: false,
         skip_reason: |_| None,
         work: GroupWork::Check(checks::sim),
@@ -117,6 +119,14 @@ pub const GROUPS: &[Group] = &[
         long_only: true,
         skip_reason: host::programs,
         work: GroupWork::Tests(Suite::Programs, RunAs::Caller),
+    },
+    Group {
+        name: "chaos",
+        about: "a cluster under faults: 1 minute, 10 with --long, or PRISM_CHAOS_MINUTES",
+        phase: GroupPhase::Serial,
+        long_only: false,
+        skip_reason: |session| host::root(session).or_else(|| host::networks(session)),
+        work: GroupWork::Check(checks::chaos),
     },
     Group {
         name: "dashboard",
@@ -277,13 +287,5 @@ pub const GROUPS: &[Group] = &[
         long_only: true,
         skip_reason: |_| machines::unavailable().or_else(|| host::missing(&["docker", "dockerd"])),
         work: GroupWork::Check(machines::containers),
-    },
-    Group {
-        name: "chaos",
-        about: "a cluster under faults: 2 minutes, 10 with --long, or PRISM_CHAOS_MINUTES",
-        phase: GroupPhase::Concurrent,
-        long_only: true,
-        skip_reason: host::networks,
-        work: GroupWork::Check(checks::chaos),
     },
 ];

@@ -93,22 +93,21 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             .arg(&files)
             .arg(scripts.join("check.sh"))
             .env("TMPDIR", &scratch);
-        counted(session, suite, &mut command)
+        session
+            .guest_slots
+            .run(|| counted(session, suite, &mut command))
     };
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut outcome = Outcome::empty();
-    for batch in suites(session).chunks(cpus) {
-        outcome = std::thread::scope(|scope| {
-            let threads: Vec<_> = batch
-                .iter()
-                .map(|suite| scope.spawn(move || check(suite)))
-                .collect();
-            threads.into_iter().try_fold(outcome, |sum, thread| {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = suites(session)
+            .iter()
+            .map(|suite| scope.spawn(move || check(suite)))
+            .collect();
+        threads
+            .into_iter()
+            .try_fold(Outcome::empty(), |sum, thread| {
                 anyhow::Ok(sum.and(thread.join().expect("the runner does not panic")?))
             })
-        })?;
-    }
-    Ok(outcome)
+    })
 }
 
 /// Runs the programs in containers of a Docker engine, the one that is there or one for this alone.

@@ -12,8 +12,11 @@ mod released;
 mod report;
 mod runner;
 mod session;
+mod shard;
+mod skips;
 mod slots;
 mod tiers;
+mod timing;
 
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
@@ -26,6 +29,8 @@ use groups::{GROUPS, Group, GroupPhase, GroupWork};
 use options::TestOptions;
 use report::{Outcome, Report};
 use session::{RunAs, Session};
+use shard::Shard;
+use timing::PhaseStart;
 
 /// Runs the tests that the arguments select.
 pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
@@ -38,21 +43,35 @@ pub fn main(repo: &Repo, args: &[String]) -> Result<ExitCode> {
     }
     let options = TestOptions::parse(args)?;
     let mut session = Session::new(repo, &options)?;
+    if options.no_run {
+        return match session.build()? {
+            Outcome::Ran {
+                ok: false, output, ..
+            } => {
+                eprintln!("{output}");
+                Ok(ExitCode::FAILURE)
+            }
+            _ => Ok(ExitCode::SUCCESS),
+        };
+    }
     let mut report = Report::new(options.require_all);
     if options.groups.iter().any(|g| g.phase != GroupPhase::Lint) {
-        let started = Instant::now();
+        let start = PhaseStart::now();
         let built = session.build()?;
-        report.add("build", started.elapsed(), built);
+        report.add("build", session.timings.end_phase("build", &start), built);
         if session.built().is_err() {
-            return Ok(report.finish());
+            return Ok(report.finish(&[]));
         }
     }
     if options.has_group("machines") && machines::unavailable().is_none() {
-        let started = Instant::now();
+        let start = PhaseStart::now();
         let packaged = machines::package(&session)?;
-        report.add("package", started.elapsed(), packaged);
+        let took = session.timings.end_phase("package", &start);
+        report.add("package", took, packaged);
     }
-    Ok(run_phases(&session, report).finish())
+    let report = run_phases(&session, report);
+    session.timings.print(options.times);
+    Ok(report.finish(&session.skips.sorted()))
 }
 
 fn run_phases(session: &Session<'_>, report: Report) -> Report {
@@ -73,27 +92,42 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
             report.add(group.name, started.elapsed(), outcome);
         }
     };
-    std::thread::scope(|scope| {
+    let run_together = |name: &str, phase: GroupPhase| {
+        let start = PhaseStart::now();
+        std::thread::scope(|scope| {
+            for group in in_phase(phase) {
+                scope.spawn(move || run(group));
+            }
+        });
+        session.timings.end_phase(name, &start);
+    };
+    let waiting = std::thread::scope(|scope| {
+        scope.spawn(|| machines::make_disks(session));
         scope.spawn(|| {
-            machines::make_disks(session);
+            in_phase(GroupPhase::Background).for_each(run);
             in_phase(GroupPhase::Lint).for_each(run);
         });
+        let start = PhaseStart::now();
         in_phase(GroupPhase::Serial).for_each(run);
-        for group in in_phase(GroupPhase::Concurrent) {
-            scope.spawn(move || run(group));
-        }
+        session.timings.end_phase("serial", &start);
+        run_together("concurrent", GroupPhase::Concurrent);
+        PhaseStart::now()
     });
-    in_phase(GroupPhase::Emulated).for_each(run);
+    session
+        .timings
+        .end_phase("remaining lints and VM disks", &waiting);
+    run_together("emulated", GroupPhase::Emulated);
     report.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns `None` if `-p` selected none of the group's tests.
+/// Returns `None` if `-p` or `--shard` selected none of the group's tests.
 fn run_group(group: &Group, session: &Session<'_>) -> Option<Result<Outcome>> {
     let mut runs = Vec::new();
     if let GroupWork::Tests(suite, who) = group.work {
         runs.extend(session.runs.iter().filter(|run| run.suite() == suite));
         runs.retain(|run| who == RunAs::Caller || run.depends_on_account());
-        if runs.is_empty() && session.options.package.is_some() {
+        let is_partial = session.options.package.is_some() || session.options.shard != Shard::WHOLE;
+        if runs.is_empty() && is_partial {
             return None;
         }
     }

@@ -3,16 +3,21 @@
 use anyhow::{Context, Result, bail};
 
 use super::groups::{GROUPS, Group, GroupWork};
+use super::shard::Shard;
 use crate::profile::Profile;
 
 /// What to build and run.
 pub struct TestOptions {
-    /// Treat a skipped group as a failure.
+    /// Treat a skipped group or required test as a failure.
     pub require_all: bool,
     /// Print the duration of each slow test.
     pub times: bool,
     /// Run the long tier too.
     pub long: bool,
+    /// Stop after the build.
+    pub no_run: bool,
+    /// The share of the tests and checks to run.
+    pub shard: Shard,
     /// The profile to build with.
     pub profile: Profile,
     /// Test only this crate.
@@ -28,6 +33,7 @@ impl TestOptions {
     pub fn parse(args: &[String]) -> Result<Self> {
         let (mut require_all, mut times, mut long) = (false, false, false);
         let (mut profile, mut package, mut words) = (None, None, Vec::new());
+        let (mut no_run, mut shard) = (false, Shard::WHOLE);
         let mut args = args.iter().map(String::as_str);
         while let Some(arg) = args.next() {
             match arg {
@@ -38,6 +44,8 @@ impl TestOptions {
                 "--require=all" => require_all = true,
                 "--times" => times = true,
                 "--long" => long = true,
+                "--no-run" => no_run = true,
+                "--shard" => shard = Shard::parse(args.next().unwrap_or_default())?,
                 "--release" => profile = Some(Profile::Release),
                 "--dev" => profile = Some(Profile::Dev),
                 "-p" | "--package" if package.is_some() => bail!("{arg} can be given only once"),
@@ -67,10 +75,12 @@ impl TestOptions {
             require_all,
             times,
             long,
+            no_run,
+            shard,
             profile: profile.unwrap_or(default),
             package,
             filters: words,
-            groups,
+            groups: in_shard(groups, shard),
         })
     }
 
@@ -78,6 +88,17 @@ impl TestOptions {
     pub fn has_group(&self, name: &str) -> bool {
         self.groups.iter().any(|group| group.name == name)
     }
+}
+
+/// Gives each check to one shard. Groups of tests stay, because their tests are divided after the build.
+fn in_shard(mut groups: Vec<&'static Group>, shard: Shard) -> Vec<&'static Group> {
+    let checks = GROUPS
+        .iter()
+        .filter(|g| matches!(g.work, GroupWork::Check(_)));
+    for (position, check) in checks.enumerate() {
+        groups.retain(|group| group.name != check.name || shard.has_position(position));
+    }
+    groups
 }
 
 fn group(name: &str) -> Result<&'static Group> {
@@ -109,14 +130,31 @@ mod tests {
     }
 
     #[test]
+    fn each_check_is_in_one_shard_and_each_group_of_tests_in_all() {
+        for count in [1, 2, 3, 50] {
+            let shards: Vec<_> = (1..=count)
+                .map(|number| parse(&format!("--long --shard {number}/{count}")).unwrap())
+                .collect();
+            for group in GROUPS {
+                let expected: usize = match group.work {
+                    GroupWork::Check(_) => 1,
+                    GroupWork::Tests(..) => count,
+                };
+                let found = shards.iter().filter(|s| s.has_group(group.name)).count();
+                assert_eq!(found, expected, "{}", group.name);
+            }
+        }
+    }
+
+    #[test]
     fn the_long_tier_adds_groups_and_optimises() {
         let (default, long) = (parse("").unwrap(), parse("--long").unwrap());
         assert_eq!(
-            (default.profile, default.has_group("chaos")),
+            (default.profile, default.has_group("containers")),
             (Profile::Dev, false)
         );
         assert_eq!(
-            (long.profile, long.has_group("chaos")),
+            (long.profile, long.has_group("containers")),
             (Profile::Release, true)
         );
     }

@@ -1,7 +1,7 @@
 //! Runs the `sh` blocks of the README and the manual: one script for each page, in its own home directory.
 //!
 //! Pages run as an ordinary user, and with `--long` also as root. An indented `prismd dev` line starts a server in the
-//! background. A `yaml` block whose first line is `# NAME.yaml` is written to that file. `cargo run --release --` runs
+//! background. A `yaml` block whose first line is `# NAME.yaml` is written to that file. `cargo run --` runs
 //! the `prismctl` that is already built.
 
 use std::fs;
@@ -12,12 +12,14 @@ use anyhow::{Context, Result};
 use super::host;
 use super::report::{Counts, Outcome};
 use super::session::{RunAs, Session, at_home, command_as};
+use super::skips::SkippedTest;
 
 /// The pages whose commands are tested.
 const PAGES: &[&str] = &["README.md", "docs/getting-started/", "docs/how-to/"];
 
 const CARGO: &str = r#"#!/bin/sh
 case "$*" in
+    "run -- "*) shift 2; exec prismctl "$@" ;;
     "run --release -- "*) shift 3; exec prismctl "$@" ;;
     "xtask "* | "build --release") exit 0 ;;
     *) echo "cargo $*: not a command that the README may show" >&2; exit 2 ;;
@@ -57,14 +59,19 @@ pub fn run(session: &Session<'_>) -> Result<Outcome> {
             if blocks
                 .iter()
                 .any(|b| b.lines().any(|l| l.starts_with("etcd ")))
-                && host::etcd(session).is_some()
+                && let Some(reason) = host::etcd(session)
             {
+                session.skips.add(SkippedTest {
+                    label: document.clone(),
+                    reason,
+                    optional: false,
+                });
                 counts.skipped += 1;
                 continue;
             }
             let started = std::time::Instant::now();
             let ended = script(session, &blocks.join("\n"), session.account(*who))?;
-            session.record_time(started.elapsed(), document);
+            session.timings.add_test(started.elapsed(), document);
             match ended {
                 None => counts.passed += 1,
                 Some(output) => {

@@ -49,7 +49,9 @@ fn build(session: &Session<'_>) -> Result<PathBuf> {
         .current_dir(&source)
         .args(["-xf", "source.tar"]))?;
     let mut cargo = session.repo.cargo();
-    cargo.current_dir(&source);
+    cargo
+        .current_dir(&source)
+        .env_remove("RUSTC_WORKSPACE_WRAPPER");
     run(cargo.args([
         "build",
         "--release",

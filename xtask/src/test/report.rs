@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use super::skips::SkippedTest;
+
 /// Sums of libtest's `test result:` lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -99,6 +101,16 @@ impl Counts {
         counts
     }
 
+    /// Counts as skipped this many tests that returned early and so were reported as passed.
+    #[must_use]
+    pub fn with_skips(self, skipped: u64) -> Self {
+        Self {
+            passed: self.passed.saturating_sub(skipped),
+            failed: self.failed,
+            skipped: self.skipped + skipped,
+        }
+    }
+
     /// Both together.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
@@ -170,16 +182,21 @@ impl Report {
     }
 
     /// Prints the reasons and the sum.
-    pub fn finish(self) -> ExitCode {
+    pub fn finish(self, skips: &[SkippedTest]) -> ExitCode {
+        for skip in skips {
+            let kind = if skip.optional { " (optional)" } else { "" };
+            println!("{}: skipped{kind}, {}", skip.label, skip.reason);
+        }
         for line in &self.skipped {
             println!("{line}");
         }
         if !self.failed.is_empty() {
             println!("failed: {}", self.failed.join(", "));
         }
-        let short = self.require_all && self.sum.skipped > 0;
+        let optional = skips.iter().filter(|skip| skip.optional).count() as u64;
+        let short = self.require_all && self.sum.skipped > optional;
         if short {
-            println!("failed: --require all, and something was skipped");
+            println!("failed: --require all, and a group or a required test was skipped");
         }
         let Counts {
             passed,
@@ -198,6 +215,32 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn require_all_tolerates_only_optional_skips() {
+        let finish = |require_all, optional| {
+            let counts = Counts::of("test a ... ok").with_skips(1);
+            assert_eq!((counts.passed, counts.skipped), (0, 1));
+            let mut report = Report::new(require_all);
+            report.add(
+                "unit",
+                Duration::ZERO,
+                Outcome::Ran {
+                    counts,
+                    ok: true,
+                    output: String::new(),
+                },
+            );
+            report.finish(&[SkippedTest {
+                label: "a".to_owned(),
+                reason: "no KVM".to_owned(),
+                optional,
+            }])
+        };
+        assert_eq!(finish(true, false), ExitCode::FAILURE);
+        assert_eq!(finish(true, true), ExitCode::SUCCESS);
+        assert_eq!(finish(false, false), ExitCode::SUCCESS);
+    }
 
     #[test]
     fn result_lines_are_summed_and_others_are_not() {

@@ -1,28 +1,30 @@
 //! Runs test programs concurrently, each process with its own home directory.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::catalog::{Suite, TestRun};
 use super::report::{Counts, Outcome};
 use super::session::{RunAs, Session, at_home, command_as};
+use super::skips;
 
 /// Runs all of `runs` and sums their results.
 pub fn run_all(session: &Session<'_>, runs: &[&TestRun], who: RunAs) -> Result<Outcome> {
-    let threads = match runs.first().map(|run| run.suite()) {
+    let (slots, threads) = match runs.first().map(|run| run.suite()) {
         // These count the host's cgroups, mounts and memory.
-        Some(Suite::Sandbox) => 1,
-        // An emulated guest keeps a CPU busy.
-        Some(Suite::Guests) => std::thread::available_parallelism().map_or(1, usize::from),
-        _ => session.slots.capacity,
+        Some(Suite::Sandbox) => (&session.slots, 1),
+        Some(Suite::Guests) => (&session.guest_slots, session.guest_slots.capacity),
+        _ => (&session.slots, session.slots.capacity),
     };
     let next = AtomicUsize::new(0);
     let work = || -> Result<Outcome> {
         let mut outcome = Outcome::empty();
         while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            outcome = outcome.and(session.slots.run(|| run_one(session, run, who))?);
+            outcome = outcome.and(slots.run(|| run_one(session, run, who))?);
         }
         Ok(outcome)
     };
@@ -50,8 +52,16 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> 
         command.env("PROPTEST_CASES", "16");
     }
     at_home(&mut command, &session.home(uid)?);
-    let ended = session.run(&mut command)?;
-    let label = run.label() + if uid.is_some() { " (user)" } else { "" };
+    let skip_file = session.directory()?.join("skips");
+    fs::write(&skip_file, "")?;
+    // A test may change to another account before it skips.
+    fs::set_permissions(&skip_file, fs::Permissions::from_mode(0o666))?;
+    let ended = session.run(command.env(skips::VARIABLE, &skip_file))?;
+    let account = if uid.is_some() { " (user)" } else { "" };
+    let label = run.label() + account;
+    let skips = fs::read_to_string(&skip_file).with_context(|| format!("reading {skip_file:?}"))?;
+    let origin = format!("{}{account}", run.program.package);
+    let skipped = session.skips.add_file(&origin, &skips);
     let output = match ended.ok {
         true => String::new(),
         false => format!(
@@ -60,9 +70,9 @@ fn run_one(session: &Session<'_>, run: &TestRun, who: RunAs) -> Result<Outcome> 
             ended.output
         ),
     };
-    session.record_time(ended.took, &label);
+    session.timings.add_test(ended.took, &label);
     Ok(Outcome::Ran {
-        counts: Counts::of(&ended.output),
+        counts: Counts::of(&ended.output).with_skips(skipped),
         ok: ended.ok,
         output,
     })

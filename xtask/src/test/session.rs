@@ -14,7 +14,9 @@ use super::build::{self, BuildArtifacts};
 use super::catalog::{self, TestRun};
 use super::options::TestOptions;
 use super::report::{Counts, Outcome};
+use super::skips::SkipLog;
 use super::slots::TestSlots;
+use super::timing::Timings;
 use crate::process::{self, CommandOutcome};
 use crate::repo::Repo;
 
@@ -46,6 +48,12 @@ pub struct Session<'a> {
     pub runs: Vec<TestRun>,
     /// Limits concurrency across groups.
     pub slots: TestSlots,
+    /// Limits emulated guests, each of which keeps a CPU busy.
+    pub guest_slots: TestSlots,
+    /// The tests that reported a skip.
+    pub skips: SkipLog,
+    /// The durations of phases and tests.
+    pub timings: Timings,
     /// Copies of the programs and examples that every account can read.
     pub stage: PathBuf,
     /// The directory of the released binaries, if a selected test needs them.
@@ -66,6 +74,9 @@ impl<'a> Session<'a> {
             options,
             runs: Vec::new(),
             slots: TestSlots::for_host(),
+            guest_slots: TestSlots::per_cpu(),
+            skips: SkipLog::default(),
+            timings: Timings::default(),
             stage: scratch.join("stage"),
             released: None,
             built: None,
@@ -80,18 +91,18 @@ impl<'a> Session<'a> {
         for mut command in build::commands(self.repo, self.options)? {
             let ended = self.run_within(&mut command, BUILD_LIMIT)?;
             if !ended.ok {
-                let errors: Vec<&str> = ended
-                    .output
-                    .lines()
-                    .filter(|l| !l.starts_with('{'))
-                    .collect();
+                let mut errors = build::read(&ended.output)?.diagnostics;
+                let from_cargo = ended.output.lines().filter(|l| !l.starts_with('{'));
+                errors.extend(from_cargo.map(str::to_owned));
                 return Ok(Outcome::broken(errors.join("\n")));
             }
             output += &ended.output;
         }
         let built = build::read(&output)?;
         self.runs = catalog::select(self.repo, &built.tests, self.options)?;
-        self.fill_stage(&built)?;
+        if !self.options.no_run {
+            self.fill_stage(&built)?;
+        }
         if self.options.has_group("cluster") && self.runs.iter().any(TestRun::needs_released) {
             self.released = Some(super::released::binaries(self)?);
         }
@@ -137,13 +148,6 @@ impl<'a> Session<'a> {
             ok: ended.ok,
             output: ended.output,
         })
-    }
-
-    /// Prints the duration of a slow test if `--times` is set.
-    pub fn record_time(&self, took: Duration, label: &str) {
-        if self.options.times && took.as_secs() > 0 {
-            println!("{:>8.1} s  {label}", took.as_secs_f64());
-        }
     }
 
     /// Creates an empty scratch directory.

@@ -19,9 +19,17 @@ struct Tickets {
 impl TestSlots {
     /// Sizes the limit for this machine. Most tests wait more than they compute, so it exceeds the CPU count.
     pub fn for_host() -> Self {
-        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        Self::new((Self::per_cpu().capacity + 3).min(16))
+    }
+
+    /// One slot for each CPU.
+    pub fn per_cpu() -> Self {
+        Self::new(std::thread::available_parallelism().map_or(1, usize::from))
+    }
+
+    fn new(capacity: usize) -> Self {
         Self {
-            capacity: (cpus + 3).min(16),
+            capacity,
             tickets: Mutex::default(),
             released: Condvar::new(),
         }

@@ -8,11 +8,19 @@ use crate::repo::Repo;
 
 /// Names each crate that the programs alone would build with other features.
 pub fn check(repo: &Repo) -> Result<Vec<String>> {
-    let programs = crates(repo, &["--edges=normal,build"])?;
-    let all = crates(repo, &["--edges=normal,build,dev", "--workspace"])?;
     let advice = "has more features in the tests; ask for the same in the root Cargo.toml";
-    let other = programs.difference(&all);
-    Ok(other.map(|line| format!("{line}: {advice}")).collect())
+    let mut problems = BTreeSet::new();
+    // The second view omits the copies built for macros and build scripts, which could hide a difference.
+    for edges in ["--edges=normal,build", "--edges=normal,no-proc-macro"] {
+        let programs = crates(repo, &[edges])?;
+        let all = crates(repo, &[&format!("{edges},dev"), "--workspace"])?;
+        problems.extend(
+            programs
+                .difference(&all)
+                .map(|line| format!("{line}: {advice}")),
+        );
+    }
+    Ok(problems.into_iter().collect())
 }
 
 /// A line for each crate with its features.

@@ -1,6 +1,7 @@
 //! An in-process node, accessed through the HTTP API.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
@@ -35,6 +36,7 @@ impl Bed {
         let dir = tempfile::tempdir()?;
         let mut config = NodeConfig::new(dir.path().join("node"));
         config.name = Some("bench".parse()?);
+        config.extension = Some(Arc::new(prism_server::ServerExtension::default()));
         config.allow_plain = true;
         config.capacity = capacity;
         // What else this machine does must not stop the bench.

@@ -11,7 +11,7 @@ fn main() -> ExitCode {
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
-    prism_daemon::maybe_service_process();
+    prism_daemon::maybe_helper_process();
     prism_sys::init::stand_in_front();
     let _the_old_one_holds = prism_sys::creds::raise_open_files();
     match armed {

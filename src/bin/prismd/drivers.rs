@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 
 use clap::builder::BoolishValueParser;
-use prism_daemon::{DockerConfig, DriverSettings};
+use prism_daemon::DriverSettings;
+use prism_server::DockerConfig;
 use prism_types::Millis;
 
 use crate::{help, timeouts};

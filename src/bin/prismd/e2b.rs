@@ -1,6 +1,6 @@
 //! Settings for the E2B-compatible API.
 
-use prism_daemon::{E2bConfig, parse_e2b_domain};
+use prism_server::{E2bConfig, parse_e2b_domain};
 
 use crate::help;
 

@@ -58,9 +58,9 @@ pub(crate) fn end(
             let _ = files.run(users.as_deref(), &nothing);
         }
         // A VM needs its sidecar to flush its volumes.
-        let vms = prism_daemon::end_libvirt_vms(data, removes);
+        let vms = prism_server::end_libvirt_vms(data, removes);
         runtime.shutdown();
-        let containers = prism_daemon::end_containers(data, removes);
+        let containers = prism_server::end_containers(data, removes);
         // The proxy stops last, but also when the Docker engine is unreachable.
         prism_daemon::end_proxy(data)?;
         let (containers, vms) = (containers?, vms?);
@@ -91,10 +91,10 @@ pub(crate) fn after_removal(data: &Path) {
 
 /// Stops the node's Docker containers, libvirt VMs and proxy, which do not end with its supervisor.
 pub(crate) fn stop_external_work(data: &Path) {
-    if let Err(why) = prism_daemon::end_containers(data, false) {
+    if let Err(why) = prism_server::end_containers(data, false) {
         tracing::warn!("{why}");
     }
-    if let Err(why) = prism_daemon::end_libvirt_vms(data, false) {
+    if let Err(why) = prism_server::end_libvirt_vms(data, false) {
         tracing::warn!("{why}");
     }
     if let Err(why) = prism_daemon::end_proxy(data) {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use prism_daemon::HistorySettings;
+use prism_server::HistorySettings;
 
 use crate::help;
 use crate::settings::Mode;

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 mod addresses;
 mod announce;
@@ -36,6 +37,7 @@ mod timeouts;
 use args::Args;
 use clap::CommandFactory;
 use prism_daemon::{NodeConfig, NodeError};
+use prism_server::ServerExtension;
 use prism_telemetry::trace;
 use prism_types::{Fault, Reason};
 use settings::{Mode, Settings};
@@ -53,7 +55,7 @@ fn main() -> ExitCode {
     // Before any thread or runtime exists: a supervisor is single-threaded.
     prism_network::maybe_relay();
     prism_sandbox::maybe_supervise();
-    prism_daemon::maybe_service_process();
+    prism_server::maybe_service_process();
     container_init::stand_in_front();
     prism_sys::memory::give_back_early();
     let _the_old_one_holds = prism_sys::creds::raise_open_files();
@@ -248,15 +250,18 @@ fn node_config(settings: &Settings) -> NodeConfig {
     config.tls = settings.tls.clone();
     config.grpc = settings.grpc;
     config.drivers = settings.drivers.clone();
-    config.e2b = settings.e2b.clone();
     config.guests = settings.guests.clone();
-    config.services = settings.services.clone();
-    config.history = settings.history.clone();
+    config.services = settings.services.proxy.clone();
+    config.extension = Some(Arc::new(ServerExtension {
+        public_url: settings.public_url.clone(),
+        e2b: settings.e2b.clone(),
+        history: settings.history.clone(),
+        acme: settings.services.acme.clone(),
+    }));
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
     config.offers = settings.offers.clone();
     config.cors_origins = settings.cors_origins.clone();
-    config.public_url = settings.public_url.clone();
     config.allow_plain = settings.allow_plain;
     config.pressure_threshold = settings.pressure_threshold;
     config.serf = settings.serf;

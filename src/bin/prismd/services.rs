@@ -5,7 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::builder::BoolishValueParser;
-use prism_daemon::{AcmeSettings, ServiceSettings};
+use prism_daemon::ServiceSettings;
+use prism_server::AcmeSettings;
 
 use crate::help;
 use crate::settings::Mode;
@@ -77,11 +78,17 @@ pub(crate) struct ServiceArgs {
     pub(crate) acme_ca: Option<PathBuf>,
 }
 
+#[derive(Debug)]
+pub(crate) struct ServiceOptions {
+    pub(crate) proxy: ServiceSettings,
+    pub(crate) acme: Option<AcmeSettings>,
+}
+
 pub(crate) fn read(
     flags: ServiceArgs,
     file: ServiceArgs,
     mode: Mode,
-) -> Result<ServiceSettings, String> {
+) -> Result<ServiceOptions, String> {
     let email = flags.acme_email.or(file.acme_email);
     let directory = flags.acme_directory.or(file.acme_directory);
     let ca = flags.acme_ca.or(file.acme_ca);
@@ -98,7 +105,7 @@ pub(crate) fn read(
             "--http-listen and --https-listen are both {http_listen}; use two ports"
         ));
     }
-    Ok(ServiceSettings {
+    let proxy = ServiceSettings {
         proxy_listen: address("--proxy-listen", flags.proxy_listen.or(file.proxy_listen))?,
         proxy_advertise: list(flags.proxy_advertise.or(file.proxy_advertise), advertised)?,
         ingress: flags.no_ingress.or(file.no_ingress) != Some(true),
@@ -108,6 +115,9 @@ pub(crate) fn read(
             text.parse::<prism_types::IpRange>()
                 .map_err(|why| format!("--trusted-proxy: {why}"))
         })?,
+    };
+    Ok(ServiceOptions {
+        proxy,
         acme: AcmeSettings::new(email, directory, ca.as_deref().map(read_ca).transpose()?)?,
     })
 }
@@ -162,7 +172,7 @@ mod tests {
     use super::*;
     use crate::args::Args;
 
-    fn settings(file: &str, line: &str, mode: Mode) -> Result<ServiceSettings, String> {
+    fn settings(file: &str, line: &str, mode: Mode) -> Result<ServiceOptions, String> {
         let args = Args::try_parse_from(format!("prismd {line}").split_whitespace()).unwrap();
         read(args.services, toml::from_str(file).unwrap(), mode)
     }
@@ -171,7 +181,7 @@ mod tests {
     fn flags_override_the_file() {
         let file = "no_ingress = true\ntrusted_proxy = ['::1']\nhttp_listen = '127.0.0.1:81'";
         let line = "--no-ingress=false --trusted-proxy=10.0.0.0/8,fd00::/8";
-        let merged = settings(file, line, Mode::Dev).unwrap();
+        let merged = settings(file, line, Mode::Dev).unwrap().proxy;
         assert!(merged.ingress);
         assert_eq!(
             (merged.trusted_proxies.len(), merged.http_listen.port()),

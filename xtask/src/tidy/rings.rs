@@ -1,5 +1,7 @@
 //! Checks dependency layers (rings): a crate may use any lower ring, its own ring only where listed, and never a higher one.
 
+mod server_only;
+
 use anyhow::Result;
 use serde_json::Value;
 
@@ -15,11 +17,11 @@ const RINGS: &[&str] = &[
     "crates/surface/",
 ];
 
-/// Who may use whom within a ring. Wiring is left to `prism-daemon`.
+/// Who may use whom within a ring. Wiring is left to `prism-daemon` and `prism-server`.
 const WITHIN: &[(&str, &[&str])] = &[
     ("prism-agents", &["prism-types"]),
     ("prism-diagnostics", &["prism-types"]),
-    ("prism-spec", &["prism-types", "prism-agents"]),
+    ("prism-spec", &["prism-types"]),
     (
         "prism-state",
         &[
@@ -56,13 +58,17 @@ const WITHIN: &[(&str, &[&str])] = &[
     ("prism-acme", &["prism-control"]),
     ("prism-providers", &["prism-http"]),
     ("prism-pools", &["prism-control", "prism-pki"]),
-    ("prism-federation", &["prism-control", "prism-pki"]),
+    (
+        "prism-federation",
+        &["prism-control", "prism-gateway", "prism-pki"],
+    ),
     ("prism-protocol", &["prism-api", "prism-blobs"]),
     ("prism-worker", &["prism-agent-host"]),
+    ("prism-frontend", &["prism-api"]),
     ("prism-charts", &["prism-api"]),
     ("prism-runtime-kit", &["prism-runtime"]),
     ("prism-driver", &["prism-runtime"]),
-    ("prism-driver-kit", &["prism-driver"]),
+    ("prism-driver-kit", &["prism-driver", "prism-test-kit"]),
     ("prism-store-kit", &["prism-store"]),
     ("prism-image", &["prism-sys", "prism-faults"]),
     (
@@ -110,14 +116,11 @@ const WITHIN: &[(&str, &[&str])] = &[
         &[
             "prism-agent-service",
             "prism-control",
+            // Only in tests.
             "prism-federation",
             "prism-pki",
         ],
     ),
-    ("prism-dashboard", &["prism-gateway"]),
-    ("prism-e2b", &["prism-gateway"]),
-    ("prism-mcp", &["prism-gateway"]),
-    ("prism-grpc", &["prism-gateway"]),
     (
         "prism-cluster",
         &["prism-control", "prism-pki", "prism-transport"],
@@ -131,15 +134,23 @@ const WITHIN: &[(&str, &[&str])] = &[
             "prism-pki",
             "prism-cluster",
             "prism-gossip",
-            "prism-grpc",
+            "prism-transport",
+        ],
+    ),
+    (
+        "prism-server",
+        &[
+            "prism-acme",
+            "prism-control",
+            "prism-daemon",
             "prism-dashboard",
             "prism-e2b",
-            "prism-mcp",
-            "prism-acme",
-            "prism-pools",
             "prism-federation",
+            "prism-gateway",
+            "prism-grpc",
             "prism-history",
-            "prism-transport",
+            "prism-mcp",
+            "prism-pools",
         ],
     ),
     ("prism-local", &["prism-client"]),
@@ -235,7 +246,7 @@ const PURE: &[&str] = &[
     "jiff",
     "postcard",
     "proptest",
-    "rmp-serde",
+    "rmp",
     "serde",
     "serde_json",
     "sha2",
@@ -269,7 +280,7 @@ pub fn check(repo: &Repo) -> Result<Vec<String>> {
             .find(|(n, ..)| *n == name)
             .map(|(_, path, _)| path)
     };
-    let mut problems = Vec::new();
+    let mut problems = server_only::check(&metadata);
     for (name, path, dependencies) in &packages {
         for dependency in dependencies.as_array().into_iter().flatten() {
             let other = dependency["name"].as_str().unwrap_or_default();
@@ -294,6 +305,10 @@ fn ring(path: &str) -> usize {
 
 /// Why one crate of ours may not use another, if so. Tests may use everything below.
 fn edge((name, path): (&str, &str), (other, there): (&str, &str), dev: bool) -> Option<String> {
+    // It has no dependencies, and tests in every ring report skips.
+    if dev && other == "prism-test-kit" {
+        return None;
+    }
     let never = NEVER
         .iter()
         .find(|(who, whom, _)| !dev && path.starts_with(who) && whom.contains(&other));

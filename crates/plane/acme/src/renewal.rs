@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use prism_control::{AcmeHost, LeaderWatch, ValidityPeriod};
 use tokio::task::JoinSet;
 
@@ -19,21 +20,23 @@ const CONCURRENT_ORDERS: usize = 4;
 type OrderOutcome = (String, Result<ValidityPeriod, OrderError>);
 
 /// Manages certificates whenever this server is the leader. Runs until it is dropped.
-pub async fn run(mut leaders: LeaderWatch, settings: AcmeSettings) {
-    loop {
-        let control = leaders.control().await;
-        control.enable_acme();
-        let renewals = RenewalLoop {
-            client: Arc::new(AcmeClient::new(control.clone(), settings.clone())),
-            histories: BTreeMap::new(),
-            ordering: BTreeSet::new(),
-            orders: JoinSet::new(),
-        };
-        tokio::select! {
-            () = leaders.over(&control) => {}
-            () = renewals.run() => {}
+pub fn run(mut leaders: LeaderWatch, settings: AcmeSettings) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let control = leaders.control().await;
+            control.enable_acme();
+            let renewals = RenewalLoop {
+                client: Arc::new(AcmeClient::new(control.clone(), settings.clone())),
+                histories: BTreeMap::new(),
+                ordering: BTreeSet::new(),
+                orders: JoinSet::new(),
+            };
+            tokio::select! {
+                () = leaders.over(&control) => {}
+                () = renewals.run() => {}
+            }
         }
-    }
+    })
 }
 
 struct RenewalLoop {

@@ -23,7 +23,7 @@ use crate::joining::{JoiningServer, enter, joining_key};
 use crate::{JoinConfig, NodeConfig};
 
 /// What is kept until this server is a member, or has founded.
-const FILE: &str = "cohort.json";
+pub const FILE: &str = "cohort.json";
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(300);
 /// A promise that has not come about for so long is given up by its founder.
@@ -57,7 +57,7 @@ fn broken(data: &Path, e: io::Error) -> NodeError {
 }
 
 /// What a directory says of an attempt to found a cluster.
-fn load(data: &Path) -> Result<Option<BootstrapState>, NodeError> {
+pub fn load(data: &Path) -> Result<Option<BootstrapState>, NodeError> {
     let path = data.join(FILE);
     let read = || match fs::read(&path) {
         Ok(bytes) => {
@@ -72,12 +72,12 @@ fn load(data: &Path) -> Result<Option<BootstrapState>, NodeError> {
 }
 
 /// Whether this directory is of a server that has decided to found a cluster.
-pub(crate) fn founds(data: &Path) -> Result<bool, NodeError> {
+pub fn founds(data: &Path) -> Result<bool, NodeError> {
     Ok(load(data)?.is_some_and(|kept| kept.founds))
 }
 
 /// Keeps it: on disk before anybody is told.
-fn save(data: &Path, kept: &BootstrapState) -> Result<(), NodeError> {
+pub fn save(data: &Path, kept: &BootstrapState) -> Result<(), NodeError> {
     let write = || {
         let bytes = sealed::seal(serde_json::to_vec_pretty(kept)?);
         prism_cluster::replace_private(&data.join(FILE), &bytes)
@@ -85,7 +85,8 @@ fn save(data: &Path, kept: &BootstrapState) -> Result<(), NodeError> {
     write().map_err(|e| broken(data, e))
 }
 
-fn forget(data: &Path) -> Result<(), NodeError> {
+/// Deletes the saved bootstrap state, if any.
+pub fn forget(data: &Path) -> Result<(), NodeError> {
     match fs::remove_file(data.join(FILE)) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(broken(data, e)),
         _ => Ok(()),
@@ -244,42 +245,4 @@ pub(crate) async fn admit(
         }
     }
     forget(data)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use prism_cluster::bootstrap::Promise;
-    use prism_types::NodeId;
-
-    #[test]
-    fn what_was_promised_comes_back_and_damage_is_refused_by_name() {
-        let dir = tempfile::tempdir().unwrap();
-        let data = dir.path();
-        assert_eq!(load(data).unwrap(), None);
-        let set = [NodeId::new(1, 1), NodeId::new(1, 2)].into();
-        let mut kept = BootstrapState {
-            epoch: 3,
-            promise: Some(Promise { set, epoch: 2 }),
-            peers: vec!["h:1".to_owned()],
-            founds: false,
-        };
-        save(data, &kept).unwrap();
-        assert_eq!(load(data).unwrap(), Some(kept.clone()));
-        assert!(!founds(data).unwrap());
-        kept.founds = true;
-        save(data, &kept).unwrap();
-        assert!(founds(data).unwrap());
-        let good = fs::read(data.join(FILE)).unwrap();
-        for at in 0..good.len() {
-            let mut bad = good.clone();
-            bad[at] ^= 1;
-            fs::write(data.join(FILE), &bad).unwrap();
-            let why = load(data).unwrap_err().to_string();
-            assert!(why.contains(FILE), "{why}");
-        }
-        forget(data).unwrap();
-        forget(data).unwrap();
-        assert_eq!(load(data).unwrap(), None);
-    }
 }

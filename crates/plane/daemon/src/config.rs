@@ -58,20 +58,17 @@ pub struct NodeConfig {
     pub allow_plain: bool,
     /// Pages of these origins may ask the API.
     pub cors_origins: Vec<crate::CorsOrigin>,
-    /// The dashboard's address behind a proxy.
-    pub public_url: Option<crate::PublicUrl>,
-    /// Settings of the E2B-compatible API.
-    pub e2b: crate::E2bConfig,
     /// Volumes, devices, registries and bucket.
     pub offers: prism_worker::OfferConfig,
     /// Settings of the built-in drivers.
     pub drivers: crate::DriverSettings,
     /// VMs, microVMs and storage pools.
     pub guests: crate::GuestSettings,
-    /// Settings of the service proxy and ACME.
+    /// Settings of the service proxy.
     pub services: crate::ServiceSettings,
-    /// The PostgreSQL database to which this server exports history while it leads.
-    pub history: Option<crate::HistorySettings>,
+    /// Without an extension, the node has no Docker or VM driver, service proxy, frontends, gRPC
+    /// service, Vault secrets, pools or federation, whatever the other settings say.
+    pub extension: Option<std::sync::Arc<dyn crate::NodeExtension>>,
     /// Additional drivers. They override the built-in drivers of the same kinds.
     pub extra_drivers: Vec<std::sync::Arc<dyn prism_driver::Driver>>,
     /// Where images, contents and kept volumes are, if it shares them with other nodes of this account.
@@ -131,13 +128,11 @@ impl NodeConfig {
             sandboxes_in_memory: false,
             allow_plain: false,
             cors_origins: Vec::new(),
-            public_url: None,
-            e2b: crate::E2bConfig::default(),
             offers: prism_worker::OfferConfig::default(),
             drivers: crate::DriverSettings::default(),
             guests: crate::GuestSettings::default(),
             services: crate::ServiceSettings::default(),
-            history: None,
+            extension: None,
             extra_drivers: Vec::new(),
             cache_dir: None,
             plain_instead: false,

@@ -8,7 +8,8 @@ use prism_store::BoxFuture;
 use prism_types::Resources;
 use prism_worker::PlainInstead;
 
-use crate::{Node, NodeConfig, NodeError, start};
+use crate::node::standalone;
+use crate::{Node, NodeConfig, NodeError};
 
 /// Settings of an embedded node.
 #[derive(Clone, Debug)]
@@ -43,11 +44,10 @@ pub struct EmbeddedNode {
 /// Starts an embedded node on loopback.
 ///
 /// # Errors
-/// As [`start`].
+/// As [`crate::start`].
 pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, NodeError>> {
     Box::pin(async move {
         let mut settings = NodeConfig::new(config.data_dir.clone());
-        settings.token_name = Some("embedded");
         settings.api.set_port(config.port);
         settings.plain_instead = true;
         settings.cache_dir = Some(config.cache_dir);
@@ -62,7 +62,7 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
         settings.pressure_disk = 1.0;
         settings.capacity = Some(config.capacity);
         let granted = settings.granted.clone();
-        let node = start(settings).await?;
+        let node = standalone::start(&settings).await?;
         node.ready().await;
         if config.capacity == Resources::default() {
             node.reported().await;

@@ -10,9 +10,9 @@ use prism_sandbox::ProcessRuntime;
 use prism_types::NodeId;
 use prism_worker::PlainInstead;
 
-use crate::NodeConfig;
-use crate::guests::{self, GuestDrivers};
+use crate::guests::GuestDrivers;
 use crate::host_files::EngineFiles;
+use crate::{DriverContext, NodeConfig};
 
 pub(crate) struct NodeEngines {
     pub(crate) supervisor: Arc<ProcessRuntime>,
@@ -59,9 +59,16 @@ pub(crate) fn open(
     };
     let native = NativeDriver::open(native, runtime.clone(), files.clone(), router.clone())?;
     let mut drivers: Vec<Arc<dyn Driver>> = vec![Arc::new(native)];
-    if selected.vm {
-        let driver = guests::open_vm(config, node, runtime.clone(), files.clone(), &router)?;
-        drivers.push(Arc::new(driver));
+    if selected.vm
+        && let Some(extension) = &config.extension
+    {
+        let context = DriverContext {
+            node,
+            runtime: runtime.clone(),
+            files: files.clone(),
+            router: &router,
+        };
+        drivers.push(extension.vm_driver(config, context)?);
     }
     if let Some((settings, tasks)) = microvm {
         let driver = MicroVmDriver::open(settings, runtime, files.clone(), &router)?;

@@ -9,12 +9,14 @@ use crate::error::NodeError;
 
 /// Raised by any change after which earlier releases cannot use the directory.
 const VERSION: u32 = 2;
-const NAME: &str = "prism-data";
+/// The first word of the format file.
+pub const NAME: &str = "prism-data";
 
 /// What only servers keep in theirs.
-pub(crate) const OF_SERVERS: &[&str] = &["add-context", "port", "stored", "token"];
+pub const OF_SERVERS: &[&str] = &["add-context", "port", "stored", "token"];
 
-fn path(data: &Path) -> std::path::PathBuf {
+/// The format file of a data directory.
+pub fn path(data: &Path) -> std::path::PathBuf {
     data.join("format")
 }
 
@@ -22,7 +24,7 @@ fn path(data: &Path) -> std::path::PathBuf {
 ///
 /// # Errors
 /// When it is of a newer version, damaged, or cannot be read.
-pub(crate) fn read(data: &Path) -> Result<Option<u32>, NodeError> {
+pub fn read(data: &Path) -> Result<Option<u32>, NodeError> {
     let path = path(data);
     let failed = |e| NodeError::Directory(data.display().to_string(), e);
     let text = match fs::read(&path) {
@@ -75,7 +77,7 @@ fn of_somebody_else(data: &Path, more: &[&'static str]) -> Option<&'static str> 
 ///
 /// # Errors
 /// As of [`read`], when somebody else has something there under a name that nodes use or one of `more`, or when it cannot be written.
-pub(crate) fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError> {
+pub fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError> {
     if read(data)?.is_some() {
         return Ok(());
     }
@@ -90,7 +92,7 @@ pub(crate) fn check(data: &Path, more: &[&'static str]) -> Result<(), NodeError>
 
 /// Makes earlier releases refuse the directory, whose journals they would report as damaged. Call it
 /// with the directory locked, before the journals are opened.
-pub(crate) fn raise(data: &Path) -> Result<(), NodeError> {
+pub fn raise(data: &Path) -> Result<(), NodeError> {
     match read(data)? {
         Some(VERSION) => Ok(()),
         _ => write_version(data),
@@ -107,63 +109,4 @@ fn write_version(data: &Path) -> Result<(), NodeError> {
         fs::File::open(data)?.sync_all()
     };
     write().map_err(|e| NodeError::Directory(data.display().to_string(), e))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn folders_of_somebody_else_are_not_taken_over() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let data = dir.path();
-        fs::create_dir_all(data.join("worker/lost+found")).expect("made");
-        fs::create_dir_all(data.join("images/cats")).expect("made");
-        let why = check(data, &[]).expect_err("not ours").to_string();
-        assert!(why.contains("contains `images`"), "{why}");
-        assert_eq!(read(data).expect("it reads"), None);
-        fs::rename(data.join("images"), data.join("photos")).expect("renamed");
-        fs::write(data.join("token"), "mine").expect("written");
-        check(data, OF_SERVERS).expect_err("a server would replace it");
-        check(data, &[]).expect("other names are no hindrance");
-    }
-
-    #[test]
-    fn a_raised_version_survives_the_next_start() {
-        let dir = tempfile::tempdir().expect("a directory");
-        fs::write(path(dir.path()), "prism-data 1\n").expect("written");
-        raise(dir.path()).expect("raised");
-        check(dir.path(), &[]).expect("second start");
-        assert_eq!(read(dir.path()).expect("readable"), Some(2));
-    }
-
-    #[test]
-    fn older_directories_open_and_newer_ones_are_refused_by_name() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let data = dir.path();
-        assert_eq!(read(data).expect("it is of before"), None);
-        check(data, &[]).expect("it is written");
-        check(data, &[]).expect("and read");
-        assert_eq!(read(data).expect("it reads"), Some(2));
-        for newer in [3, 77, u32::MAX] {
-            fs::write(path(data), format!("{NAME} {newer}\n")).expect("written");
-            let why = check(data, &[]).expect_err("newer").to_string();
-            let said =
-                format!("format specifies format {newer}, but this version of Prism reads up to 2");
-            assert!(why.contains(&said), "{why}");
-        }
-        for bad in [
-            "",
-            "prism-data",
-            "prism-data 1",
-            "prism-data 0\n",
-            "other 1\n",
-            "prism-data x\n",
-        ] {
-            fs::write(path(data), bad).expect("written");
-            let why = check(data, &[]).expect_err("damaged").to_string();
-            assert!(why.contains("is damaged"), "{bad:?}: {why}");
-            assert_eq!(fs::read_to_string(path(data)).expect("it reads"), bad);
-        }
-    }
 }

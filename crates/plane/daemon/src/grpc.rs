@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use prism_gateway::{Gateway, TlsProvider};
-use prism_grpc::LocalNode;
 use prism_types::NodeId;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -15,7 +14,6 @@ use crate::{NodeConfig, NodeError};
 pub(crate) struct GrpcListener {
     socket: Option<TcpListener>,
     pub(crate) address: Option<SocketAddr>,
-    has_docker: bool,
 }
 
 impl GrpcListener {
@@ -23,9 +21,8 @@ impl GrpcListener {
         let mut listener = Self {
             socket: None,
             address: None,
-            has_docker: config.drivers.docker_host.is_some(),
         };
-        if let Some(address) = config.grpc {
+        if let Some(address) = config.grpc.filter(|_| config.extension.is_some()) {
             let failed = |e| NodeError::Grpc(address, e);
             let socket = TcpListener::bind(address).await.map_err(failed)?;
             listener.address = Some(socket.local_addr().map_err(failed)?);
@@ -37,16 +34,14 @@ impl GrpcListener {
     /// Returns `None` if the service is disabled.
     pub(crate) fn serve(
         &mut self,
+        config: &NodeConfig,
         id: NodeId,
         gateway: &Gateway,
         tls: Option<TlsProvider>,
     ) -> Option<JoinHandle<()>> {
         let (socket, tls) = self.socket.take().zip(tls)?;
-        let routes = prism_grpc::routes(LocalNode {
-            id,
-            has_docker: self.has_docker,
-        });
-        let serving = prism_gateway::serve_http2(socket, gateway.clone(), tls, routes);
+        let extension = config.extension.as_ref()?;
+        let serving = extension.serve_grpc(config, id, socket, gateway.clone(), tls);
         Some(tokio::spawn(async move {
             let _vital = PanicGuard("the gRPC service");
             serving.await;

@@ -30,6 +30,14 @@ pub(crate) fn kept(dir: &Path) -> io::Result<Option<Identity>> {
     }
 }
 
+/// Returns the ID of the node that owns a data directory, if any.
+///
+/// # Errors
+/// If `node.json` is unreadable or damaged.
+pub fn stored_node_id(data: &Path) -> io::Result<Option<NodeId>> {
+    Ok(kept(data)?.map(|identity| identity.id))
+}
+
 /// Reads the identity of a directory, or makes one. A given name replaces the kept one.
 pub(crate) fn load(dir: &Path, name: Option<&Name>, fresh: NodeId) -> io::Result<Identity> {
     let path = dir.join("node.json");

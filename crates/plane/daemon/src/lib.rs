@@ -15,6 +15,7 @@ mod drivers;
 mod embed;
 mod engines;
 mod error;
+mod extension;
 mod forget;
 mod format;
 mod format_upgrade;
@@ -24,6 +25,8 @@ mod guests;
 mod handover;
 mod host_files;
 mod identity;
+#[doc(hidden)]
+pub mod internals;
 mod introduction;
 mod join_check;
 mod joining;
@@ -47,7 +50,6 @@ mod session;
 mod store_backend;
 mod timeouts;
 mod unused;
-mod vault_secrets;
 mod worker_dialer;
 mod worker_node;
 mod worker_status;
@@ -58,21 +60,18 @@ pub use bootstrap::ExpectConfig;
 pub use borrowed::{Allocation, BorrowedExit, BorrowedSettings, SpotNoticeUrl, run_borrowed};
 pub use config::NodeConfig;
 pub use credentials::Credentials;
-pub use drivers::{DriverSettings, end_containers};
+pub use drivers::DriverSettings;
 pub use embed::{EmbedConfig, EmbeddedNode, embed, remove_scratch, still_runs, take_survivors};
 pub use error::{JOIN_ANEW, NodeError};
-pub use guests::{GuestSettings, end_libvirt_vms};
+pub use extension::{DriverContext, NodeExtension, ServiceTask};
+pub use guests::{GuestSettings, LIBVIRT_URI_FILE, VM_DIR, libvirt_backend, storage_roots};
 pub use host_files::EngineFiles;
+pub use identity::stored_node_id;
 pub use joining::JoinConfig;
 pub use node::{Node, start};
-pub use prism_acme::AcmeSettings;
 pub use prism_control::ControlError;
-pub use prism_dashboard::PublicUrl;
-pub use prism_driver_docker::DockerConfig;
-pub use prism_e2b::{Config as E2bConfig, parse_domain as parse_e2b_domain};
 pub use prism_etcd::{Config as EtcdConfig, Login as EtcdLogin, Tls as EtcdTls};
 pub use prism_gateway::CorsOrigin;
-pub use prism_history::HistorySettings;
 pub use prism_pki::{ClusterId, CommonToken, JoinToken};
 pub use prism_state::Retention;
 pub use prism_vault::Config as VaultConfig;
@@ -80,7 +79,14 @@ pub use prism_worker::remove_all_disks;
 pub use prism_worker::{Disk, OfferConfig, PlainInstead, capacity, memory};
 pub use recover::{LeftBehind, RecoverySurvey, SurvivingServer, survey};
 pub use saved_addresses::{StartedAs, started_as};
-pub use services::{ServiceSettings, end_proxy, maybe_service_process};
+pub use services::{ServiceSettings, end_proxy};
 pub use timeouts::ClusterTimeouts;
 pub use worker_node::{WorkerNode, start_worker};
 pub use worker_status::{is_running, worker_capabilities, worker_without_session};
+
+/// Runs one of the worker's helpers and never returns, if a node started this program as one.
+/// A program that embeds a node must call this in `main` before it starts threads.
+pub fn maybe_helper_process() {
+    prism_worker::maybe_prepare_volume();
+    prism_worker::maybe_directory_helper();
+}

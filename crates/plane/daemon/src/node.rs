@@ -1,5 +1,7 @@
 //! Starts the leader loop, worker session and gateway in order, and stops them in reverse.
 
+pub(crate) mod standalone;
+
 use std::fs;
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -26,12 +28,14 @@ use tokio_util::sync::CancellationToken;
 use crate::NodeConfig;
 use crate::credentials::{self, Credentials};
 use crate::error::NodeError;
+use crate::extension::ServiceTask;
 use crate::grpc::GrpcListener;
 use crate::host_files::EngineFiles;
 use crate::introduction::ServerAnnouncer;
 use crate::members::{self, StartingServer};
 use crate::peer_dialer::PeerDialer;
 use crate::services::{self, CredentialSource};
+use crate::session::RemoteLeader;
 use crate::store_backend::{self, StoreBackend};
 use crate::{
     bootstrap, disk, forget, format, format_upgrade, gossip, identity, leadership, open_files,
@@ -106,16 +110,7 @@ pub struct Node {
 pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
     Box::pin(async move {
         let data = &config.data_dir;
-        let directory = |e| NodeError::Directory(data.display().to_string(), e);
-        let mut private = fs::DirBuilder::new();
-        private.recursive(true).mode(0o700);
-        point!("node.dir.before_make")
-            .and_then(|()| private.create(data))
-            .and_then(|()| point!("node.dir.after_make"))
-            .map_err(directory)?;
-        format::check(data, format::OF_SERVERS)?;
-        prism_sandbox::drop_default_acl(data);
-        store_backend::fits(data, &config)?;
+        prepare_directory(&config)?;
         let kept =
             crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;
         let mut opening = members::prepare(&config, kept).await?;
@@ -135,6 +130,21 @@ pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> 
     })
 }
 
+/// Creates the data directory, and checks that this server can use it.
+fn prepare_directory(config: &NodeConfig) -> Result<(), NodeError> {
+    let data = &config.data_dir;
+    let directory = |e| NodeError::Directory(data.display().to_string(), e);
+    let mut private = fs::DirBuilder::new();
+    private.recursive(true).mode(0o700);
+    point!("node.dir.before_make")
+        .and_then(|()| private.create(data))
+        .and_then(|()| point!("node.dir.after_make"))
+        .map_err(directory)?;
+    format::check(data, format::OF_SERVERS)?;
+    prism_sandbox::drop_default_acl(data);
+    store_backend::fits(data, config)
+}
+
 /// What a node consists of while it is put together.
 struct NodeParts {
     seats: LeaderWatch,
@@ -142,6 +152,41 @@ struct NodeParts {
     stop_leading: CancellationToken,
     leading: JoinHandle<Result<(), ControlError>>,
     serving: Vec<JoinHandle<()>>,
+}
+
+impl NodeParts {
+    /// The caller adds the directory's lock and any cluster addresses.
+    fn into_node(
+        self,
+        config: &NodeConfig,
+        identity: identity::Identity,
+        api: SocketAddr,
+        credentials: watch::Receiver<Credentials>,
+        store: StoreBackend,
+        runtime: Arc<ProcessRuntime>,
+    ) -> Node {
+        Node {
+            api,
+            tls: config.api_tls,
+            grpc: None,
+            guessed_address: None,
+            serf: None,
+            credentials,
+            name: identity.name,
+            id: identity.id,
+            seats: self.seats,
+            store,
+            runtime,
+            runs_end: config.runs_end_with_node,
+            data_dir: config.data_dir.clone(),
+            stop_serving: self.stop_serving,
+            stop_leading: self.stop_leading,
+            serving: self.serving,
+            leading: self.leading,
+            _lock: None,
+            _announced: None,
+        }
+    }
 }
 
 async fn start_on(
@@ -190,34 +235,21 @@ async fn start_on(
     store.began(data, &parts.seats).await?;
     let (server, issuer) = ((api, &parts.seats, &store), (&mut opening, known, &*desk));
     let served = crate::api::serve(config, server, issuer, (&mut *tasks, &stop)).await?;
-    tasks.extend(grpc.serve(identity.id, &gateway, served.face.clone()));
+    tasks.extend(grpc.serve(config, identity.id, &gateway, served.face.clone()));
     let face = served.face.filter(|_| config.api_tls);
     let follow = |pin| tokio::spawn(credentials::follow_pin(told, pin, stop.clone()));
     tasks.extend(served.pin.filter(|_| config.api_tls).map(follow));
-    let serve = tokio::spawn(serve_api(listener, gateway, face));
-    let session = session::keep(parts.seats.clone(), dialer, worker, stop);
-    tasks.extend([serve, tokio::spawn(session)]);
-    Ok(Node {
-        api,
-        tls: config.api_tls,
-        grpc: grpc.address,
-        guessed_address: opening.remembered.chosen.filter(|_| serf.is_some()),
-        serf,
-        credentials,
-        name: identity.name,
-        id: identity.id,
-        seats: parts.seats,
-        store,
-        runtime,
-        runs_end: config.runs_end_with_node,
-        data_dir: data.clone(),
-        stop_serving: parts.stop_serving,
-        stop_leading: parts.stop_leading,
-        serving: parts.serving,
-        leading: parts.leading,
-        _lock: opening.lock,
-        _announced: announced,
-    })
+    tasks.push(tokio::spawn(serve_api(listener, gateway, face)));
+    let remote = Some(RemoteLeader::new(dialer));
+    let session = session::keep(parts.seats.clone(), remote, worker, stop);
+    tasks.push(tokio::spawn(session));
+    let mut node = parts.into_node(config, identity, api, credentials, store, runtime);
+    node.grpc = grpc.address;
+    node.guessed_address = opening.remembered.chosen.filter(|_| serf.is_some());
+    node.serf = serf;
+    node._lock = opening.lock;
+    node._announced = announced;
+    Ok(node)
 }
 
 /// Begins what a server does once members can come to it.
@@ -262,21 +294,19 @@ async fn listen(api: SocketAddr, data: &Path) -> Result<(TcpListener, SocketAddr
     Ok((listener, listens))
 }
 
-/// What the gateway is told of this server; begins the gossip that it tells of, if this server has any.
-fn gateway_config(
+/// The gateway settings that do not depend on cluster membership.
+fn base_gateway_config(
     config: &NodeConfig,
     store: &StoreBackend,
     identity: &identity::Identity,
-    parts: &mut NodeParts,
-    (opening, desk): (&StartingServer, &Arc<crate::api::AuthorityHandle>),
-) -> Result<GatewayConfig, NodeError> {
+    seats: &LeaderWatch,
+) -> GatewayConfig {
     let name = identity.name.to_string();
     let mut gateway = GatewayConfig::new(name.clone(), env!("CARGO_PKG_VERSION"));
     gateway.token_hint =
         "restart this server: it creates an administrator token if it has none".to_owned();
     gateway.disk = Some(disk::gauge(&config.data_dir, store, &name));
-    gateway.joining = opening.joining()?;
-    gateway.peers = Some(store.peers(&parts.seats));
+    gateway.peers = Some(store.peers(seats));
     gateway.store = store.gauge();
     gateway.spool = config.data_dir.clone();
     gateway.allow_plain = config.allow_plain;
@@ -285,23 +315,22 @@ fn gateway_config(
     // A killed server leaves its checkouts and image archives behind.
     let _usually_missing = fs::remove_dir_all(&gateway.checkout_dir);
     gateway.cors_origins = config.cors_origins.clone();
-    if !config.is_brief {
-        gateway
-            .frontends
-            .push(prism_e2b::frontend(config.e2b.clone()));
-        gateway
-            .frontends
-            .push(prism_dashboard::frontend(config.public_url.clone()));
-        let public_url = config.public_url.as_ref().map(ToString::to_string);
-        let names = [Some(name.clone()), config.advertise.clone(), public_url];
-        gateway
-            .frontends
-            .push(prism_mcp::frontend(names.into_iter().flatten()));
-    }
-    gateway.secret_reader = crate::vault_secrets::reader(config)?;
     gateway.tls = config.api_tls;
     gateway.memory = (!config.is_brief).then(retention::memory);
     gateway.connections_max = open_files::for_api();
+    gateway
+}
+
+/// What the gateway is told of this server; begins the gossip that it tells of, if this server has any.
+fn gateway_config(
+    config: &NodeConfig,
+    store: &StoreBackend,
+    identity: &identity::Identity,
+    parts: &mut NodeParts,
+    (opening, desk): (&StartingServer, &Arc<crate::api::AuthorityHandle>),
+) -> Result<GatewayConfig, NodeError> {
+    let mut gateway = base_gateway_config(config, store, identity, &parts.seats);
+    gateway.joining = opening.joining()?;
     gateway.authority = Some(desk.clone());
     // Beneath an etcd servers need not know each other.
     if let StoreBackend::Raft(raft) = store
@@ -312,23 +341,24 @@ fn gateway_config(
         let keep = gossip::keep(gossip_service, raft.clone(), seats, stop);
         parts.serving.push(tokio::spawn(keep));
     }
-    spawn_pools(&gateway, parts);
+    if let Some(extension) = &config.extension {
+        let services = extension.extend_gateway(config, &mut gateway, &parts.seats)?;
+        spawn_services(services, &parts.stop_serving, &mut parts.serving);
+    }
     Ok(gateway)
 }
 
-/// Calls the providers of pools whenever this server leads.
-fn spawn_pools(gateway: &GatewayConfig, parts: &mut NodeParts) {
-    let config = gateway.clone();
-    let settings = prism_pools::PoolSettings {
-        allow_plain: gateway.allow_plain,
-        address: gateway.joining.as_ref().map(|own| own.address.clone()),
-        pin: Box::new(move || config.pin()),
-    };
-    let run = prism_pools::run(parts.seats.clone(), settings);
-    let stop = parts.stop_serving.clone();
-    parts.serving.push(tokio::spawn(async move {
-        stop.run_until_cancelled(run).await;
-    }));
+fn spawn_services(
+    services: Vec<ServiceTask>,
+    stop: &CancellationToken,
+    tasks: &mut Vec<JoinHandle<()>>,
+) {
+    for service in services {
+        let stop = stop.clone();
+        tasks.push(tokio::spawn(async move {
+            stop.run_until_cancelled(service).await;
+        }));
+    }
 }
 
 /// Serves the API until its end.
@@ -376,15 +406,9 @@ async fn lead(
     tokio::spawn(session::hold_lease_until_session(seats.clone(), own));
     format_upgrade::await_first_round(&seats).await;
     let mut serving = vec![tend];
-    serving.extend(services::spawn_acme(config, &seats, &stop_serving));
-    if let Some(settings) = config.history.clone() {
-        let (export, stop) = (
-            prism_history::run(seats.clone(), settings),
-            stop_serving.clone(),
-        );
-        serving.push(tokio::spawn(async move {
-            stop.run_until_cancelled(export).await;
-        }));
+    if let Some(extension) = &config.extension {
+        let services = extension.leader_services(&seats);
+        spawn_services(services, &stop_serving, &mut serving);
     }
     // `prismctl run` bounds what its runs leave by itself.
     if !config.is_brief {
@@ -447,7 +471,10 @@ fn open_worker(
         // Workloads of both native kinds require `process`. Sandboxes need only `container`.
         settings.disabled_kinds.push("process".to_owned());
     }
-    let docker = crate::drivers::docker(config, identity.id)?;
+    let docker = match &config.extension {
+        Some(extension) => extension.docker_driver(config, identity.id)?,
+        None => None,
+    };
     let guests = crate::guests::select(config, &mut settings)?;
     let mut opened = None;
     let worker = Worker::open_with_drivers(settings, files.clone(), |sink| {

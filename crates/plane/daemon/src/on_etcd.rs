@@ -36,30 +36,32 @@ const LOOK: Duration = Duration::from_secs(2);
 /// Between two words of a server's worker; one that is not overdue counts as heard of now.
 const BEAT: Duration = Duration::from_secs(2);
 /// Where a directory says which state is its own.
-pub(crate) const RECORD: &str = "store.json";
+pub const RECORD: &str = "store.json";
 
 /// Which state is a directory's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct BackendMarker {
+pub struct BackendMarker {
     /// What keeps it.
-    store: BackendKind,
+    pub store: BackendKind,
     /// Beneath what it lies there.
-    pub(crate) prefix: String,
+    pub prefix: String,
     /// The cluster.
-    cluster: ClusterId,
+    pub cluster: ClusterId,
     /// Whether the cluster has its id in etcd since.
-    begun: bool,
+    pub begun: bool,
 }
 
+/// An external store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum BackendKind {
+pub enum BackendKind {
+    /// An etcd cluster.
     Etcd,
 }
 
 /// What a directory says of it, if it is of a server whose state an etcd keeps.
-pub(crate) fn kept(data: &Path) -> Result<Option<BackendMarker>, NodeError> {
+pub fn kept(data: &Path) -> Result<Option<BackendMarker>, NodeError> {
     let path = data.join(RECORD);
     let failed = |e| NodeError::Directory(path.display().to_string(), e);
     let bytes = match fs::read(&path) {
@@ -73,7 +75,8 @@ pub(crate) fn kept(data: &Path) -> Result<Option<BackendMarker>, NodeError> {
         .map_err(|e| failed(sealed::damaged(&path, e.column(), &e.to_string())))
 }
 
-fn keep(data: &Path, kept: &BackendMarker) -> Result<(), NodeError> {
+/// Writes the marker to a data directory.
+pub fn keep(data: &Path, kept: &BackendMarker) -> Result<(), NodeError> {
     let path = data.join(RECORD);
     let written = serde_json::to_vec_pretty(kept)
         .map_err(io::Error::other)
@@ -91,7 +94,7 @@ fn replace(data: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Which state is this server's, when this one lies beneath the prefix.
-fn own_state(
+pub fn own_state(
     data: &Path,
     kept: Option<BackendMarker>,
     prefix: &str,
@@ -528,88 +531,6 @@ impl EtcdTurns {
             changed = self.retired.changed() => changed.is_ok(),
             // Whether the store still runs nobody tells.
             () = tokio::time::sleep(LOOK) => true,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
-    use super::*;
-
-    fn cluster(n: u128) -> ClusterId {
-        ClusterId(prism_types::Id::new(1, n))
-    }
-
-    fn before(n: u128, begun: bool) -> Option<BackendMarker> {
-        Some(BackendMarker {
-            store: BackendKind::Etcd,
-            prefix: "/p/".to_owned(),
-            cluster: cluster(n),
-            begun,
-        })
-    }
-
-    #[test]
-    fn a_directory_takes_up_its_own_state_and_no_other() {
-        let own = |kept, joined: Option<u128>, found: Option<u128>| {
-            let (joined, found) = (joined.map(cluster), found.map(cluster));
-            own_state(Path::new("/d"), kept, "/p/", joined, found)
-        };
-        let fresh = own(None, None, None).unwrap();
-        assert!(!fresh.begun);
-        // A crash before, and after, its first write.
-        assert_eq!(own(Some(fresh.clone()), None, None).unwrap(), fresh);
-        let going = own(before(1, false), None, Some(1)).unwrap();
-        assert_eq!(Some(going.clone()), before(1, true));
-        assert_eq!(own(before(1, true), Some(1), Some(1)).unwrap(), going);
-        // One that has joined.
-        assert_eq!(own(None, Some(1), Some(1)).unwrap(), going);
-        for (kept, joined, found, says) in [
-            (None, None, Some(2), "--join"),
-            (None, Some(1), Some(2), "holds the state of cluster"),
-            (None, Some(1), None, "no cluster state"),
-            (
-                before(1, false),
-                None,
-                Some(2),
-                "holds the state of cluster",
-            ),
-            (before(1, true), None, None, "no cluster state"),
-            (
-                before(1, true),
-                Some(1),
-                Some(2),
-                "holds the state of cluster",
-            ),
-        ] {
-            let why = own(kept, joined, found).unwrap_err();
-            assert!(matches!(why, NodeError::ForeignState(_)), "{why}");
-            assert!(why.to_string().contains(says), "{why}");
-        }
-        let why = own_state(Path::new("/d"), before(1, true), "/q/", None, None).unwrap_err();
-        assert!(why.to_string().contains("prefix is /p/"), "{why}");
-    }
-
-    #[test]
-    fn what_is_kept_reads_back_and_damage_is_told() {
-        let dir = tempfile::tempdir().unwrap();
-        assert_eq!(kept(dir.path()).unwrap(), None);
-        let record = before(3, true).unwrap();
-        keep(dir.path(), &record).unwrap();
-        assert_eq!(kept(dir.path()).unwrap(), Some(record));
-        let path = dir.path().join(RECORD);
-        let good = fs::read(&path).unwrap();
-        for at in 0..good.len() {
-            let mut turned = good.clone();
-            turned[at] ^= 4;
-            fs::write(&path, &turned).unwrap();
-            let why = kept(dir.path()).unwrap_err();
-            assert_eq!(
-                why.code(),
-                prism_types::Fault::DataDamaged.as_code(),
-                "{at}"
-            );
         }
     }
 }

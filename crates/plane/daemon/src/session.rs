@@ -6,6 +6,7 @@ use std::time::Duration;
 use prism_cluster::ClusterListener;
 use prism_control::{Control, LeaderState, LeaderWatch};
 use prism_protocol::NodeRpc;
+use prism_store::BoxFuture;
 use prism_transport::{carry_greeted, greet_control};
 use prism_types::NodeId;
 use prism_worker::Worker;
@@ -19,24 +20,55 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How often a worker that opens is said to be there.
 const BEAT: Duration = Duration::from_secs(1);
 
+type RemoteSession = for<'a> fn(
+    &'a LeaderWatch,
+    &'a ClusterListener,
+    &'a str,
+    &'a mut Worker,
+    Arc<dyn NodeRpc>,
+    &'a CancellationToken,
+) -> BoxFuture<'a, ()>;
+
+/// Reaches a leader on another server.
+pub(crate) struct RemoteLeader {
+    dialer: PeerDialer,
+    /// A pointer, so that a program with only standalone nodes does not link the wire protocol.
+    session: RemoteSession,
+}
+
+impl RemoteLeader {
+    pub(crate) fn new(dialer: PeerDialer) -> Self {
+        Self {
+            dialer,
+            session: |seats, listener, leader, worker, service, stop| {
+                Box::pin(there(seats, listener, leader, worker, service, stop))
+            },
+        }
+    }
+}
+
 /// Joins worker and leader, again and again until the node stops: a session may end because one end did not keep up, or because
 /// another server leads.
 pub(crate) async fn keep(
     mut seats: LeaderWatch,
-    peer_dialer: PeerDialer,
+    remote: Option<RemoteLeader>,
     mut worker: Worker,
     stop: CancellationToken,
 ) {
     let _vital = PanicGuard("the worker's session");
     let service = worker.service();
     while !stop.is_cancelled() {
-        let pause = match (seats.look(), peer_dialer.listener()) {
+        let seat = seats.look();
+        let link = remote
+            .as_ref()
+            .and_then(|remote| Some((remote.dialer.listener()?, remote.session)));
+        let pause = match (seat, link) {
             (LeaderState::Here(control), _) => {
                 here(&seats, control, &mut worker, service.clone(), &stop).await;
                 PAUSE
             }
-            (LeaderState::There(leader), Some(listener)) => {
-                there(
+            (LeaderState::There(leader), Some((listener, session))) => {
+                session(
                     &seats,
                     &listener,
                     &leader,

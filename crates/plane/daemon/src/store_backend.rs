@@ -108,12 +108,22 @@ impl StoreBackend {
             etcd.lease = config.timeouts.etcd_lease().unwrap_or(etcd.lease);
             return Ok(Self::Etcd(OnEtcd::open(config, &etcd, opening).await?));
         }
+        Self::open_raft(config, opening.number(), opening.founds, peer_dialer).await
+    }
+
+    /// Opens the built-in store. With `bootstrap`, an empty store starts a new cluster.
+    pub(crate) async fn open_raft(
+        config: &NodeConfig,
+        number: u64,
+        bootstrap: bool,
+        peer_dialer: &PeerDialer,
+    ) -> Result<Self, NodeError> {
         let mut settings = prism_raft::Config::new(config.data_dir.join("store"));
-        settings.server = opening.number();
+        settings.server = number;
         if let Some(timeout) = config.timeouts.election {
             settings.election_timeout_ms = timeout.0;
         }
-        settings.bootstrap = opening.founds;
+        settings.bootstrap = bootstrap;
         settings.dial = Some(Arc::new(peer_dialer.clone()));
         // Its lock keeps a second node out of the directory before anything else is touched.
         let store = prism_raft::open(settings).await.map_err(NodeError::Store)?;

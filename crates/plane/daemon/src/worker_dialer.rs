@@ -259,7 +259,7 @@ impl Dialer {
 
 /// Takes over which servers there are. The leader knows; what another says may be of long ago, before those came that are left now, so
 /// nobody is forgotten for its word.
-fn take_over(known: &mut Vec<String>, said: Vec<String>, by_leader: bool) {
+pub fn take_over(known: &mut Vec<String>, said: Vec<String>, by_leader: bool) {
     if said.is_empty() {
         return;
     }
@@ -271,29 +271,5 @@ fn take_over(known: &mut Vec<String>, said: Vec<String>, by_leader: bool) {
         if !known.contains(&server) {
             known.push(server);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(of: &[&str]) -> Vec<String> {
-        of.iter().map(|s| (*s).to_owned()).collect()
-    }
-
-    #[test]
-    fn only_the_leader_makes_a_worker_forget_servers() {
-        let mut known = names(&["a", "b", "c"]);
-        take_over(&mut known, names(&["a", "d"]), false);
-        assert_eq!(known, names(&["a", "b", "c", "d"]));
-        take_over(&mut known, Vec::new(), true);
-        assert_eq!(known.len(), 4);
-        take_over(&mut known, names(&["b", "c"]), true);
-        assert_eq!(known, names(&["b", "c"]));
-        let many: Vec<String> = (0..100).map(|n| n.to_string()).collect();
-        take_over(&mut known, many, false);
-        take_over(&mut known, names(&["a"]), false);
-        assert_eq!(known, names(&["a"]), "not more and more of them");
     }
 }

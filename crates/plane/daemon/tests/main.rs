@@ -7,3 +7,4 @@ mod net;
 
 mod labels;
 mod resume;
+mod unit;

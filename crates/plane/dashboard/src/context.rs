@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use prism_api::{CallerView, NamespaceView, Op, Page};
-use prism_gateway::ApiConnection;
+use prism_frontend::ApiConnection;
 use prism_types::{Name, TimeMs};
 
 use crate::auth::{BasePath, Session};

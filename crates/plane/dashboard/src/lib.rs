@@ -24,6 +24,6 @@ use error::{PageError, PageResult};
 use form::FormData;
 
 /// Returns the dashboard, for the gateway to serve at `/` and under `/ui/`.
-pub fn frontend(public_url: Option<PublicUrl>) -> Arc<dyn prism_gateway::Frontend> {
+pub fn frontend(public_url: Option<PublicUrl>) -> Arc<dyn prism_frontend::Frontend> {
     auth::protect(router::router(), public_url)
 }

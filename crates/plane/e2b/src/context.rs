@@ -10,7 +10,7 @@ use axum::http::request::{Builder, Parts};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use prism_gateway::ApiConnection;
+use prism_frontend::ApiConnection;
 use prism_types::TimeMs;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -34,6 +34,6 @@ pub struct Config {
 }
 
 /// Creates the frontend that serves the E2B API on the API port.
-pub fn frontend(config: Config) -> Arc<dyn prism_gateway::Frontend> {
+pub fn frontend(config: Config) -> Arc<dyn prism_frontend::Frontend> {
     Arc::new(router::E2bFrontend::new(config))
 }

@@ -12,7 +12,7 @@ use axum::routing::get;
 use futures::future::BoxFuture;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use prism_gateway::{ApiConnection, Frontend};
+use prism_frontend::{ApiConnection, Frontend};
 
 use crate::address::{self, ENVD_PORT, INTERPRETER_PORT};
 use crate::auth::Sandbox;

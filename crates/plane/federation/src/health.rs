@@ -2,49 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use prism_state::{ClusterRecord, Reachability};
-use prism_types::{Name, Resources, TimeMs};
-use serde::Deserialize;
+use prism_gateway::remote::{ClusterHealth, ClusterSummary};
+use prism_state::ClusterRecord;
+use prism_types::Name;
 
 use crate::error::bounded;
 use crate::{ClusterLink, Federation, LinkError};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// The fields of `GET /cluster` that are used.
-#[derive(Clone, Debug, Deserialize)]
-pub struct ClusterSummary {
-    /// Prism version.
-    pub version: String,
-    /// Nodes by state.
-    pub nodes: prism_api::NodeCounts,
-    /// Capacity of the nodes that are not offline.
-    pub capacity: Resources,
-    /// Resources allocated to work.
-    pub allocated: Resources,
-}
-
-/// Another cluster's latest capacity and failure, kept in the leader's memory.
-#[derive(Clone, Debug, Default)]
-pub struct ClusterHealth {
-    /// The latest answer and its time.
-    pub answer: Option<(TimeMs, ClusterSummary)>,
-    /// Since when checks fail, and the latest error.
-    pub failure: Option<(TimeMs, String)>,
-    /// When the latest finished check began.
-    pub(crate) checked: Option<Instant>,
-}
-
-impl ClusterHealth {
-    /// The result of the latest check.
-    pub fn reachability(&self) -> Reachability {
-        match (&self.failure, &self.answer) {
-            (Some((since, why)), _) => Reachability::Silent(*since, why.clone()),
-            (None, Some(_)) => Reachability::Reachable,
-            (None, None) => Reachability::Unchecked,
-        }
-    }
-}
 
 impl ClusterLink {
     /// Reads the cluster's capacity.

@@ -7,6 +7,7 @@
 
 mod cleanup;
 mod error;
+mod gateway;
 mod health;
 mod link;
 mod send;
@@ -18,12 +19,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use prism_control::Control;
+use prism_gateway::remote::{ClusterHealth, LinkError, RemoteRequest};
 use prism_state::{ClusterRecord, Command, FederationCommand};
 use prism_types::{Name, TimeMs};
 
-pub use error::LinkError;
-pub use health::{ClusterHealth, ClusterSummary};
-pub use link::{ClusterLink, RemoteRequest};
+pub use gateway::remote_clusters;
+pub use link::ClusterLink;
 
 /// One leader's connections to the other clusters, and what it last heard from each.
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
-use hyper::{HeaderMap, Method, Request, Response};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use prism_api::{ErrorBody, PREFIX};
 use prism_pki::{Anchor, Pin, connect_api};
@@ -20,7 +20,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use url::Url;
 
-use crate::error::{LinkError, bounded};
+use crate::error::bounded;
+use crate::{LinkError, RemoteRequest};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit of a call without a body. Each 64 KiB of a body adds a second.
@@ -29,56 +30,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 const KEPT_MAX: usize = 16;
 /// Largest answer that [`ClusterLink::call`] reads, in bytes.
 const ANSWER_MAX: usize = 32 << 20;
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 type Connection = SendRequest<Full<Bytes>>;
-
-/// A request to another cluster.
-#[derive(Clone)]
-pub struct RemoteRequest {
-    /// HTTP method.
-    pub method: Method,
-    /// Encoded path and query, without `/api/v1`.
-    pub target: String,
-    /// Headers other than `Host` and `Authorization`.
-    pub headers: HeaderMap,
-    /// Request body.
-    pub body: Bytes,
-}
-
-/// Omits the body, which may be a secret.
-impl std::fmt::Debug for RemoteRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {}", self.method, self.target)
-    }
-}
-
-impl RemoteRequest {
-    /// A request without headers or body.
-    pub fn new(method: Method, target: impl Into<String>) -> Self {
-        Self {
-            method,
-            target: target.into(),
-            headers: HeaderMap::new(),
-            body: Bytes::new(),
-        }
-    }
-
-    pub(crate) fn with_body(mut self, kind: &'static str, body: impl Into<Bytes>) -> Self {
-        let kind = HeaderValue::from_static(kind);
-        self.headers.insert(CONTENT_TYPE, kind);
-        self.body = body.into();
-        self
-    }
-
-    /// Adds an idempotency key, which must be ASCII.
-    #[must_use]
-    pub fn with_key(mut self, key: &str) -> Self {
-        let key = HeaderValue::from_str(key).ok();
-        self.headers.extend(key.map(|key| (IDEMPOTENCY_KEY, key)));
-        self
-    }
-}
 
 /// The address and credentials of another cluster, with its open connections.
 pub struct ClusterLink {
@@ -145,7 +98,7 @@ impl ClusterLink {
     /// If there is no answer, or its status is an error.
     pub async fn send(&self, request: &RemoteRequest) -> Result<Response<Incoming>, LinkError> {
         // The peer may have closed a kept connection, so only a repeatable request uses one.
-        let can_repeat = request.method.is_safe() || request.headers.contains_key(IDEMPOTENCY_KEY);
+        let can_repeat = request.can_repeat();
         let mut response = None;
         if let Some(connection) = can_repeat.then(|| self.take_connection()).flatten() {
             response = self.exchange(connection, request).await.ok();

@@ -8,16 +8,18 @@ use serde_json::{Map, Value};
 
 /// Why a request is not answered with success.
 #[derive(Clone, Debug)]
-pub(crate) struct ApiError {
-    pub(crate) rejection: Rejection,
+pub struct ApiError {
+    /// The reason, message and outcome.
+    pub rejection: Rejection,
     pub(crate) status: u16,
-    pub(crate) details: Box<Map<String, Value>>,
+    /// The `details` object of the response.
+    pub details: Box<Map<String, Value>>,
     /// Value of the `allow` header, for 405.
     pub(crate) allow: Option<Box<str>>,
 }
 
 /// What a handler answers with.
-pub(crate) type ApiResult<T> = Result<T, ApiError>;
+pub type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
     pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
@@ -34,11 +36,13 @@ impl ApiError {
         ))
     }
 
-    pub(crate) fn not_found(message: impl Into<String>) -> Self {
+    /// An error for a missing resource.
+    pub fn not_found(message: impl Into<String>) -> Self {
         Self::new(Reason::NotFound, message)
     }
 
-    pub(crate) fn with_cause(mut self, cause: FailureCause) -> Self {
+    /// Adds a cause that clients can branch on.
+    pub fn with_cause(mut self, cause: FailureCause) -> Self {
         self.rejection.cause = Some(cause);
         self
     }

@@ -22,6 +22,7 @@ use crate::idempotency::ReplayCache;
 use crate::leader_router::{self, LeaderRouter};
 use crate::memory_budget::MemoryBudget;
 use crate::metrics::Metrics;
+use crate::remote::{NoRemoteClusters, RemoteClusters};
 use crate::stream::StreamCounter;
 use crate::{
     GatewayConfig, agents, answer, backups, ca, cluster, events, execs, explain, files,
@@ -71,7 +72,7 @@ pub(crate) struct GatewayShared {
 pub(crate) struct App {
     pub(crate) control: Control,
     pub(crate) agents: Arc<AgentService>,
-    pub(crate) federation: Arc<prism_federation::Federation>,
+    pub(crate) federation: Arc<dyn RemoteClusters>,
     common: Arc<GatewayShared>,
     /// Ends open streams when the server stops, or leads no more.
     pub(crate) stop: CancellationToken,
@@ -93,9 +94,13 @@ impl App {
         common: Arc<GatewayShared>,
         stop: CancellationToken,
     ) -> Arc<Self> {
+        let federation: Arc<dyn RemoteClusters> = match common.config.federation {
+            Some(create) => create(control.clone()),
+            None => Arc::new(NoRemoteClusters),
+        };
         Arc::new_cyclic(|app| Self {
             agents: Arc::new(AgentService::new(control.clone(), Weak::<Self>::clone(app))),
-            federation: prism_federation::Federation::new(control.clone()),
+            federation,
             control,
             common,
             stop,

@@ -15,11 +15,15 @@ const CHAIN_MAX: usize = 8;
 
 /// Whom a certificate names, its key, and what may be denied of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Client {
-    pub(crate) id: TokenId,
-    key: [u8; 32],
-    certificates: Vec<[u8; 32]>,
-    nodes: Vec<NodeId>,
+pub struct Client {
+    /// The token that the certificate stands for.
+    pub id: TokenId,
+    /// The pin of the public key.
+    pub key: [u8; 32],
+    /// The fingerprints of the chain.
+    pub certificates: Vec<[u8; 32]>,
+    /// The nodes that the chain names.
+    pub nodes: Vec<NodeId>,
 }
 
 impl From<&VerifiedClient> for Client {
@@ -111,34 +115,5 @@ impl FromStr for Client {
             certificates: certificates.into_iter().collect::<Option<_>>().ok_or(())?,
             nodes: nodes.into_iter().collect::<Option<_>>().ok_or(())?,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn it_comes_back_and_nothing_else_is_one() {
-        let client = Client {
-            id: TokenId::new(1, 2),
-            key: [7; 32],
-            certificates: vec![[1; 32], [2; 32]],
-            nodes: vec![NodeId::new(1, 3), NodeId::new(1, 4)],
-        };
-        let text = client.to_string();
-        assert_eq!(text.parse(), Ok(client));
-        for bad in [
-            String::new(),
-            text.replace(' ', "  "),
-            text.replace(',', ",,"),
-            text.replacen("07", "0g", 1),
-            text.replacen("07", "", 1),
-            format!("{text} x"),
-            format!("{text},x"),
-            text.replacen(',', &",".repeat(20), 1),
-        ] {
-            assert_eq!(bad.parse::<Client>(), Err(()), "{bad:?}");
-        }
     }
 }

@@ -138,7 +138,9 @@ pub struct GatewayConfig {
     /// Pages of these origins may ask.
     pub cors_origins: Vec<crate::CorsOrigin>,
     /// Other services on the API port, such as the dashboard. The first match serves a request.
-    pub frontends: Vec<Arc<dyn crate::Frontend>>,
+    pub frontends: Vec<Arc<dyn prism_frontend::Frontend>>,
+    /// Creates each leader's connections to other clusters. Without it, no cluster can be added.
+    pub federation: Option<crate::remote::RemoteClustersFactory>,
     /// Bytes of disk that request bodies may take in all while they come in.
     pub spool_max: usize,
     /// Longest silence within a request body.
@@ -205,6 +207,7 @@ impl GatewayConfig {
             idle_timeout: Duration::from_secs(620),
             cors_origins: Vec::new(),
             frontends: Vec::new(),
+            federation: None,
             spool_max: 1 << 30,
             body_timeout: Duration::from_secs(60),
             write_timeout: Duration::from_secs(60),

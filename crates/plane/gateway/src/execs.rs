@@ -22,7 +22,7 @@ use crate::{answer, list, output, sandboxes, workloads};
 
 mod control;
 mod legacy;
-mod streaming;
+pub(crate) mod streaming;
 mod validate;
 
 pub(crate) use self::control::{input, resize, signal, signal_all};

@@ -46,7 +46,7 @@ pub(crate) async fn hand_on(
     }
     // From outside nobody says by a header who they are.
     LoginSecret::write_header(&mut request);
-    crate::SandboxCredential::write_header(&mut request);
+    crate::sandbox_credential::write_header(&mut request);
     request.headers_mut().remove(X_CLIENT);
     if let Some(client) = Client::of(&request)
         && let Ok(value) = HeaderValue::from_str(&client.to_string())

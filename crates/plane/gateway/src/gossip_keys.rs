@@ -104,7 +104,8 @@ pub(crate) fn key_text(name: &KeyName) -> String {
     name.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn parse(given: &str) -> Option<KeyName> {
+/// Parses a key's name of eight hexadecimal digits.
+pub fn parse(given: &str) -> Option<KeyName> {
     let fits = given.len() == 8 && given.bytes().all(|b| b.is_ascii_hexdigit());
     let number = u32::from_str_radix(given, 16).ok().filter(|_| fits)?;
     Some(number.to_be_bytes())
@@ -139,7 +140,8 @@ async fn holders(app: &App, gossip: &dyn Gossip) -> KeyHolders {
     app.control.read(with).await
 }
 
-fn view(record: &GossipRecord, holders: KeyHolders) -> GossipKeysView {
+/// Describes the keys and the servers that have them.
+pub fn view(record: &GossipRecord, holders: KeyHolders) -> GossipKeysView {
     let key = |(at, id): (usize, &KeyName)| {
         let has = |keys: &Option<Vec<KeyName>>| keys.as_ref().is_some_and(|k| k.contains(id));
         let have = holders.iter().filter(|(_, _, keys)| has(keys)).count();
@@ -164,7 +166,7 @@ fn view(record: &GossipRecord, holders: KeyHolders) -> GossipKeysView {
 }
 
 /// The servers of which something is not so, by their names.
-fn lacking(holders: &KeyHolders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<String> {
+pub fn lacking(holders: &KeyHolders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<String> {
     let bad = holders
         .iter()
         .filter(|(_, _, keys)| !keys.as_ref().is_some_and(|keys| fine(keys)));
@@ -181,7 +183,7 @@ fn lacking(holders: &KeyHolders, fine: impl Fn(&[KeyName]) -> bool) -> Vec<Strin
 }
 
 /// Refuses a step while a server has not followed the one before.
-fn ready(holders: &KeyHolders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> ApiResult<()> {
+pub fn ready(holders: &KeyHolders, what: &str, fine: impl Fn(&[KeyName]) -> bool) -> ApiResult<()> {
     let bad = lacking(holders, fine);
     if bad.is_empty() {
         return Ok(());
@@ -301,51 +303,4 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
     change(app, &request, KeyChange::Remove(id)).await?;
     followed(app, &*gossip).await?;
     Ok(answer::nothing())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_step_waits_for_every_server_and_names_those_that_lack_it() {
-        let (old, new) = ([1; 4], [2; 4]);
-        let holder = |n: u128, name: &str, keys: Option<Vec<KeyName>>| {
-            (NodeId::new(1, n), Some(name.parse().unwrap()), keys)
-        };
-        let all = vec![
-            holder(1, "s1", Some(vec![old, new])),
-            holder(2, "s2", Some(vec![old])),
-            holder(3, "s3", None),
-        ];
-        let has = |keys: &[KeyName]| keys.contains(&new);
-        assert_eq!(lacking(&all, has), ["s2", "s3 (no answer)"]);
-        assert!(ready(&all, "no", has).is_err());
-        assert!(ready(&all[..1].to_vec(), "no", has).is_ok());
-        let record = GossipRecord {
-            revision: 4,
-            keys: vec![old, new],
-            sealed: vec![1],
-        };
-        let shown = view(&record, all);
-        assert_eq!((shown.keys[0].have, shown.keys[1].have), (2, 1));
-        assert!(shown.keys[0].primary && !shown.keys[1].primary);
-        assert_eq!(shown.keys[1].id, "02020202");
-    }
-
-    #[test]
-    fn names_of_keys_are_eight_digits() {
-        assert_eq!(parse("0a0B0c0d"), Some([10, 11, 12, 13]));
-        for bad in [
-            "",
-            "0a0b0c0",
-            "0a0b0c0d0",
-            "+a0b0c0d",
-            "0x0b0c0d",
-            "zzzzzzzz",
-            "ａ0a0b0c",
-        ] {
-            assert_eq!(parse(bad), None, "{bad}");
-        }
-    }
 }

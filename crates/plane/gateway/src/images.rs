@@ -102,7 +102,7 @@ pub(crate) async fn load(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
 }
 
 /// The refusal of the first node that did not load it, with those that did and those that did not.
-fn not_everywhere(done: &[String], failed: Vec<(String, ApiError)>) -> Option<ApiError> {
+pub fn not_everywhere(done: &[String], failed: Vec<(String, ApiError)>) -> Option<ApiError> {
     let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
     let (first, mut refusal) = failed.into_iter().next()?;
     let is_unread = refusal.rejection.cause == Some(FailureCause::ImageUnreadable);
@@ -157,31 +157,4 @@ pub(crate) async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         .map(|(name, nodes)| ImageView { name, nodes })
         .collect();
     answer::json(&list::slice(request, views, "i", |i| i.name.clone())?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_load_that_some_nodes_refuse_names_both_kinds() {
-        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded")
-            .with_cause(FailureCause::ImageUnreadable);
-        let told = not_everywhere(&["s1".into()], vec![("w1".into(), missing)]).unwrap();
-        let said = told.rejection.message;
-        assert!(said.contains("loaded on s1, but not on w1"), "{said}");
-        assert!(
-            said.ends_with("w1 reported: /x.tar: cannot open it"),
-            "{said}"
-        );
-    }
-
-    #[test]
-    fn a_file_that_no_node_has_is_said_to_be_looked_for_on_the_nodes() {
-        let missing = ApiError::not_found("/x.tar: cannot open it; nothing was loaded")
-            .with_cause(FailureCause::ImageUnreadable);
-        let told = not_everywhere(&[], vec![("s1".into(), missing)]).unwrap();
-        let said = told.rejection.message;
-        assert!(said.contains("docker cp); s1 reported: /x.tar"), "{said}");
-    }
 }

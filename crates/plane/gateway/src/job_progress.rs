@@ -69,7 +69,7 @@ fn progress(state: &State, job: &Job) -> JobProgress {
 }
 
 /// The smallest of 1, 2, 5, 10, 20, … that keeps the ranges within the limit.
-fn range_size(tasks: u32) -> u32 {
+pub fn range_size(tasks: u32) -> u32 {
     (0..8)
         .flat_map(|power| [1, 2, 5].map(|digit: u32| digit * 10_u32.pow(power)))
         .find(|size| tasks.div_ceil(*size) <= RANGES_MAX)
@@ -86,18 +86,5 @@ fn count(counts: &mut TaskCounts, state: TaskState) {
         TaskState::Failed => counts.failed += 1,
         TaskState::Retrying => counts.retrying += 1,
         TaskState::Cancelled => counts.cancelled += 1,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ranges_have_round_sizes() {
-        assert_eq!(
-            [0, 400, 401, 100_000, u32::MAX].map(range_size),
-            [1, 1, 2, 500, 20_000_000]
-        );
     }
 }

@@ -42,6 +42,8 @@ mod heartbeat;
 mod history;
 mod idempotency;
 mod images;
+#[doc(hidden)]
+pub mod internals;
 mod job_list;
 mod job_progress;
 mod jobs;
@@ -65,6 +67,7 @@ mod pipeline;
 mod pools;
 mod pulls;
 mod query;
+pub mod remote;
 mod request_digest;
 mod request_span;
 mod resubmit;
@@ -93,7 +96,6 @@ mod webhooks;
 mod workloads;
 mod write_timeout;
 
-pub use auth::{NewToken, new_token, read_token};
 pub use certificates::Authority;
 pub use config::{
     DiskGauge, DiskRoom, GatewayConfig, Peer, Peers, StoreGauge, StoreHealth, StoreTrouble,
@@ -102,11 +104,8 @@ pub use cors::CorsOrigin;
 pub use gossip_keys::{Gossip, GossipHint, GossipStats, HintState, KeyChange, KeyName};
 pub use join_tokens::JoinEndpoint;
 pub use leader_router::{GatewayDeps, ServerDialer, ServerStream};
+pub use prism_frontend::{new_token, read_token};
 pub use query::check_query;
-pub use sandbox_credential::keys::{SandboxTokenIssuer, TokenPurpose};
-pub use sandbox_credential::{SandboxCredential, SandboxProof};
-pub use server::api_connection::ApiConnection;
-pub use server::frontend::Frontend;
 pub use server::http2::serve_http2;
 pub use server::{Gateway, serve, serve_tls};
 pub use tls::TlsProvider;

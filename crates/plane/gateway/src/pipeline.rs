@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, request}
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prism_api::{Access, Op, Payload, ROUTES, Role, Route};
+use prism_frontend::SandboxCredential;
 use prism_types::{Id, Millis, Outcome, Reason, nearest};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -28,7 +29,7 @@ use crate::leader_router::RouteTarget;
 use crate::logins::LoginSecret;
 use crate::query::Query;
 use crate::request_span;
-use crate::sandbox_credential::SandboxCredential;
+use crate::sandbox_credential;
 use crate::server::Peer;
 use crate::{answer, auth, body, connections, health, idempotency, leader_router, list, watch};
 
@@ -59,7 +60,7 @@ pub(crate) async fn run(
     let is_handed_on = entry.handed_on;
     if is_handed_on {
         LoginSecret::read_header(&mut request);
-        SandboxCredential::read_header(&mut request);
+        sandbox_credential::read_header(&mut request);
     }
     // Signs of life are for the server to give that the client has asked.
     let heartbeat = Heartbeat::of(
@@ -369,7 +370,7 @@ async fn caller(
         return Ok(None);
     }
     if let Some(credential) = parts.extensions.get::<SandboxCredential>() {
-        let (sandbox, caller) = credential.check(app, route).await?;
+        let (sandbox, caller) = sandbox_credential::check(credential, app, route).await?;
         for (_, id) in params.iter_mut().flatten().filter(|(name, _)| name == "id") {
             *id = sandbox.to_string();
         }

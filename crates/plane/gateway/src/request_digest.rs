@@ -5,7 +5,7 @@ use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use sha2::{Digest, Sha256};
 
 /// `None` if it is no JSON.
-pub(crate) fn of_json(text: &[u8]) -> Option<[u8; 32]> {
+pub fn of_json(text: &[u8]) -> Option<[u8; 32]> {
     let (mut digest, mut json) = (Sha256::new(), serde_json::Deserializer::from_slice(text));
     RequestHasher(&mut digest).deserialize(&mut json).ok()?;
     json.end().ok().map(|()| digest.finalize().into())
@@ -79,26 +79,5 @@ impl<'de> Visitor<'de> for RequestHasher<'_> {
             );
         }
         self.put(b'{', sum.to_be_bytes())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::of_json;
-
-    #[test]
-    fn only_the_meaning_counts() {
-        let first = of_json(br#"{"a":[1,"x"],"b":{"c":1,"d":2}}"#).unwrap();
-        assert_eq!(
-            of_json(br#"{ "b": {"d": 2.0, "c": 1}, "a": [1, "\u0078"] }"#),
-            Some(first)
-        );
-        for other in [
-            r#"{"a":["x",1],"b":{"c":1,"d":2}}"#,
-            r#"{"a":[1,"x"],"b":{"c":2,"d":1}}"#,
-            r#"{"a":[[1],"x"],"b":{"c":1,"d":2}}"#,
-        ] {
-            assert_ne!(of_json(other.as_bytes()), Some(first));
-        }
     }
 }

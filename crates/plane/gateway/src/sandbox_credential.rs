@@ -12,144 +12,119 @@ use axum::http::{HeaderValue, Request};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use prism_api::{Op, Route};
+use prism_frontend::{SandboxCredential, SandboxProof};
 use prism_state::State;
 use prism_types::{InstanceId, Reason, TokenId};
-use serde::{Deserialize, Serialize};
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 use crate::auth::{self, Caller};
-use keys::{ClusterKey, TokenPurpose};
+use keys::ClusterKey;
 
 /// Carries the credential of a forwarded request to the leader.
 const HEADER: &str = "x-prism-sandbox";
 /// The path segments after a sandbox's ID that a credential can use.
 const RESOURCES: [&str; 6] = ["exec", "execs", "files", "entries", "archive", "channels"];
 
-/// The evidence that a client may use a sandbox.
-#[derive(Clone, Serialize, Deserialize)]
-pub enum SandboxProof {
-    /// A token from [`crate::SandboxTokenIssuer`].
-    Token(TokenPurpose, String),
-    /// A digest of a text that contains an access token.
-    Signature {
-        /// The text before the token.
-        before: String,
-        /// The text after the token.
-        after: String,
-        /// The SHA-256 of the whole text.
-        digest: [u8; 32],
-    },
-    /// No evidence: the frontend acts for the sandbox's creator, to serve a public port.
-    Owner,
-}
-
-impl std::fmt::Debug for SandboxProof {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SandboxProof")
+/// Prepares a request for forwarding, and drops the header if a client sent it.
+pub fn write_header(request: &mut Request<Body>) {
+    request.headers_mut().remove(HEADER);
+    let json = request
+        .extensions()
+        .get::<SandboxCredential>()
+        .and_then(|own| serde_json::to_vec(own).ok());
+    if let Some(value) =
+        json.and_then(|json| HeaderValue::try_from(BASE64_URL_SAFE_NO_PAD.encode(json)).ok())
+    {
+        request.headers_mut().insert(HEADER, value);
     }
 }
 
-/// A claim to one sandbox, which overrides the ID in a request's path.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SandboxCredential {
-    /// Only a signature can omit the sandbox.
-    pub sandbox: Option<InstanceId>,
-    /// The evidence for the claim.
-    pub proof: SandboxProof,
+/// Restores the extension of a request that another server forwarded.
+pub fn read_header(request: &mut Request<Body>) {
+    let json = request
+        .headers_mut()
+        .remove(HEADER)
+        .and_then(|value| BASE64_URL_SAFE_NO_PAD.decode(value).ok());
+    if let Some(own) = json.and_then(|json| serde_json::from_slice::<SandboxCredential>(&json).ok())
+    {
+        request.extensions_mut().insert(own);
+    }
 }
 
-impl SandboxCredential {
-    /// Prepares a request for forwarding, and drops the header if a client sent it.
-    pub(crate) fn write_header(request: &mut Request<Body>) {
-        request.headers_mut().remove(HEADER);
-        let json = request
-            .extensions()
-            .get::<Self>()
-            .and_then(|own| serde_json::to_vec(own).ok());
-        if let Some(value) =
-            json.and_then(|json| HeaderValue::try_from(BASE64_URL_SAFE_NO_PAD.encode(json)).ok())
-        {
-            request.headers_mut().insert(HEADER, value);
+/// Authorises a request, and returns the sandbox that it applies to.
+pub(crate) async fn check(
+    credential: &SandboxCredential,
+    app: &App,
+    route: &Route,
+) -> ApiResult<(InstanceId, Caller)> {
+    if !covers(route) && !covers_restart(credential, app, route).await {
+        return Err(ApiError::new(
+            Reason::Forbidden,
+            "a sandbox token allows only commands, files and ports",
+        ));
+    }
+    let control = &app.control;
+    let found = match (
+        &credential.proof,
+        credential.sandbox,
+        ClusterKey::load(app).await?,
+    ) {
+        (SandboxProof::Token(purpose, text), Some(id), Some(key)) => {
+            let token = text
+                .split_once('_')
+                .and_then(|(token, _)| token.parse::<TokenId>().ok());
+            token
+                .filter(|token| {
+                    equal(
+                        key.issuer(*token).issue(*purpose, id).as_bytes(),
+                        text.as_bytes(),
+                    )
+                })
+                .map(|token| (id, token))
         }
-    }
-
-    /// Restores the extension of a request that another server forwarded.
-    pub(crate) fn read_header(request: &mut Request<Body>) {
-        let json = request
-            .headers_mut()
-            .remove(HEADER)
-            .and_then(|value| BASE64_URL_SAFE_NO_PAD.decode(value).ok());
-        if let Some(own) = json.and_then(|json| serde_json::from_slice::<Self>(&json).ok()) {
-            request.extensions_mut().insert(own);
+        (SandboxProof::Owner, Some(id), _) => {
+            let owner = control
+                .read(|s| s.owner(id.0).map(|owner| owner.token))
+                .await;
+            let missing = || ApiError::not_found(format!("there is no sandbox {id}"));
+            Some((id, owner.ok_or_else(missing)?))
         }
-    }
-
-    /// Authorises a request, and returns the sandbox that it applies to.
-    pub(crate) async fn check(&self, app: &App, route: &Route) -> ApiResult<(InstanceId, Caller)> {
-        if !covers(route) && !self.covers_restart(app, route).await {
-            return Err(ApiError::new(
-                Reason::Forbidden,
-                "a sandbox token allows only commands, files and ports",
-            ));
-        }
-        let control = &app.control;
-        let found = match (&self.proof, self.sandbox, ClusterKey::load(app).await?) {
-            (SandboxProof::Token(purpose, text), Some(id), Some(key)) => {
-                let token = text
-                    .split_once('_')
-                    .and_then(|(token, _)| token.parse::<TokenId>().ok());
-                token
-                    .filter(|token| {
-                        equal(
-                            key.issuer(*token).issue(*purpose, id).as_bytes(),
-                            text.as_bytes(),
-                        )
-                    })
-                    .map(|token| (id, token))
-            }
-            (SandboxProof::Owner, Some(id), _) => {
-                let owner = control
-                    .read(|s| s.owner(id.0).map(|owner| owner.token))
-                    .await;
-                let missing = || ApiError::not_found(format!("there is no sandbox {id}"));
-                Some((id, owner.ok_or_else(missing)?))
-            }
-            (
-                SandboxProof::Signature {
-                    before,
-                    after,
-                    digest,
-                },
-                only,
-                Some(key),
-            ) => signature::find_signer(control, key, only, (before, after), *digest).await,
-            _ => None,
-        };
-        let (id, token) = found.ok_or_else(|| {
-            ApiError::new(
-                Reason::Unauthenticated,
-                "the token does not match this sandbox",
-            )
-        })?;
-        Ok((id, auth::recall(control, token, None, route).await?))
-    }
-
-    /// Waking a sandbox that failed during a pause needs a restart and its template's start command.
-    async fn covers_restart(&self, app: &App, route: &Route) -> bool {
-        let may_wake = |state: &State| {
-            let record = self.sandbox.and_then(|id| state.sandbox(id));
-            record.is_some_and(|record| {
-                // A concurrent request may have restarted it already.
-                let is_resumable = record.pause.is_some() || !record.state.is_final();
-                record.spec.pause.wake && is_resumable && !record.is_parked()
-            })
-        };
-        matches!(route.op, Op::SandboxStart | Op::TemplateGet) && app.control.read(may_wake).await
-    }
+        (
+            SandboxProof::Signature {
+                before,
+                after,
+                digest,
+            },
+            only,
+            Some(key),
+        ) => signature::find_signer(control, key, only, (before, after), *digest).await,
+        _ => None,
+    };
+    let (id, token) = found.ok_or_else(|| {
+        ApiError::new(
+            Reason::Unauthenticated,
+            "the token does not match this sandbox",
+        )
+    })?;
+    Ok((id, auth::recall(control, token, None, route).await?))
 }
 
-fn covers(route: &Route) -> bool {
+/// Waking a sandbox that failed during a pause needs a restart and its template's start command.
+async fn covers_restart(credential: &SandboxCredential, app: &App, route: &Route) -> bool {
+    let may_wake = |state: &State| {
+        let record = credential.sandbox.and_then(|id| state.sandbox(id));
+        record.is_some_and(|record| {
+            // A concurrent request may have restarted it already.
+            let is_resumable = record.pause.is_some() || !record.state.is_final();
+            record.spec.pause.wake && is_resumable && !record.is_parked()
+        })
+    };
+    matches!(route.op, Op::SandboxStart | Op::TemplateGet) && app.control.read(may_wake).await
+}
+
+/// Whether every sandbox credential may use a route.
+pub fn covers(route: &Route) -> bool {
     let rest = route.path.strip_prefix("/api/v1/sandboxes/{id}/");
     route.op == Op::SandboxGet
         || rest
@@ -159,45 +134,4 @@ fn covers(route: &Route) -> bool {
 
 fn equal(a: &[u8], b: &[u8]) -> bool {
     constant_time::verify_slices_are_equal(a, b).is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_credential_cannot_manage_sandboxes() {
-        assert!(covers(Route::of(Op::ExecInput)));
-        for op in [
-            Op::SandboxDelete,
-            Op::SandboxFork,
-            Op::SandboxTimeout,
-            Op::SandboxList,
-            Op::JobSubmit,
-        ] {
-            assert!(!covers(Route::of(op)), "{op:?}");
-        }
-    }
-
-    #[test]
-    fn only_a_frontends_credential_is_forwarded() {
-        let mut own = Request::new(Body::empty());
-        own.extensions_mut().insert(SandboxCredential {
-            sandbox: None,
-            proof: SandboxProof::Owner,
-        });
-        SandboxCredential::write_header(&mut own);
-        for is_from_client in [false, true] {
-            let mut request = Request::new(Body::empty());
-            *request.headers_mut() = own.headers().clone();
-            if is_from_client {
-                SandboxCredential::write_header(&mut request);
-            }
-            SandboxCredential::read_header(&mut request);
-            assert_eq!(
-                request.extensions().get::<SandboxCredential>().is_none(),
-                is_from_client
-            );
-        }
-    }
 }

@@ -1,7 +1,7 @@
 //! The HTTP listener: limits connections, disconnects slow clients and drains on shutdown.
 
-pub(crate) mod api_connection;
-pub(crate) mod frontend;
+mod api_connection;
+mod frontend;
 pub(crate) mod http2;
 
 use std::io;

@@ -24,7 +24,7 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// The type of a record that begins a handshake.
 const RECORD: u8 = 22;
 /// What is sent to whoever speaks HTTP without TLS.
-const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nx-prism-tls-required: 1\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
+pub const HINT: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nx-prism-tls-required: 1\r\nconnection: close\r\ncontent-length: 71\r\n\r\nthis port speaks TLS only; nothing was read: use https:// and its pin.\n";
 
 /// A connection whose other end is known as far as it has shown itself.
 pub(crate) struct TlsConnection {
@@ -112,20 +112,4 @@ async fn hint(stream: &mut TcpStream) -> io::Result<()> {
     let _bytes = stream.read(&mut sent).await?;
     stream.write_all(HINT).await?;
     stream.shutdown().await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_hint_is_as_long_as_it_says() {
-        let text = String::from_utf8(HINT.to_vec()).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        assert!(
-            head.contains(&format!("content-length: {}", body.len())),
-            "{}",
-            body.len()
-        );
-    }
 }

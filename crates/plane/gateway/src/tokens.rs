@@ -68,7 +68,7 @@ fn scope_of(body: &TokenCreate) -> ApiResult<Scope> {
 }
 
 /// Refuses a scope that would prevent a server of an earlier release from loading the state.
-pub(crate) fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()> {
+pub fn check_storable(format: DataFormat, scope: &Scope) -> ApiResult<()> {
     let names_new_noun = scope
         .nouns
         .iter()
@@ -184,21 +184,4 @@ pub(crate) async fn revoke(app: &Arc<App>, request: ApiRequest) -> ApiResult<Res
     };
     app.propose(&request, command).await?;
     Ok(answer::nothing())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_scope_that_names_workloads_needs_the_named_format() {
-        let only = |noun: Noun| Scope {
-            nouns: Some([noun].into()),
-            ..Scope::default()
-        };
-        assert!(check_storable(DataFormat::Legacy, &only(Noun::Workloads)).is_err());
-        assert!(check_storable(DataFormat::Named, &only(Noun::Workloads)).is_ok());
-        assert!(check_storable(DataFormat::Legacy, &only(Noun::Webhooks)).is_ok());
-        assert!(check_storable(DataFormat::Legacy, &Scope::default()).is_ok());
-    }
 }

@@ -18,5 +18,6 @@ mod sandboxes;
 mod schedules;
 mod slow;
 mod tls;
+mod unit;
 mod vault_secrets;
 mod workloads;

@@ -6,7 +6,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Builder;
 use axum::http::{HeaderValue, Method};
-use prism_gateway::ApiConnection;
+use prism_frontend::ApiConnection;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
-use prism_gateway::ApiConnection;
+use prism_frontend::ApiConnection;
 use prism_spec::{ContainerSpec, DockerSpec};
 use prism_types::NodeId;
 use tonic::Status;
@@ -49,7 +49,7 @@ impl LocalNode {
     }
 }
 
-/// Returns the node service and reflection, for [`prism_gateway::serve_http2`].
+/// Returns the node service and reflection, for the gateway's HTTP/2 listener.
 pub fn routes(node: LocalNode) -> axum::Router {
     const VALID: &str = "the generated descriptor is valid";
     let reflection = || {

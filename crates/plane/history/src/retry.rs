@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use prism_control::{Control, LeaderWatch};
+use prism_store::BoxFuture;
 use prism_telemetry::{catalog, global};
 use tokio::time::{sleep, timeout};
 
@@ -24,15 +25,17 @@ struct Outage {
 }
 
 /// Exports the history whenever this server is the leader. Runs until it is dropped.
-pub async fn run(mut leaders: LeaderWatch, settings: HistorySettings) {
-    loop {
-        let control = leaders.control().await;
-        tokio::select! {
-            () = leaders.over(&control) => {}
-            () = export_with_retries(&control, &settings) => {}
+pub fn run(mut leaders: LeaderWatch, settings: HistorySettings) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let control = leaders.control().await;
+            tokio::select! {
+                () = leaders.over(&control) => {}
+                () = export_with_retries(&control, &settings) => {}
+            }
+            global().clear(&catalog::HISTORY_UP);
         }
-        global().clear(&catalog::HISTORY_UP);
-    }
+    })
 }
 
 async fn export_with_retries(control: &Control, settings: &HistorySettings) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use prism_control::{Control, LeaderWatch};
 use prism_controllers::ProviderSchedule;
 use prism_state::Visibility;
+use prism_store::BoxFuture;
 use prism_types::Noun;
 use tokio::task::JoinSet;
 
@@ -16,19 +17,21 @@ use crate::calls::ProviderCaller;
 const COALESCE: Duration = Duration::from_millis(20);
 
 /// Calls providers whenever this server is the leader. Runs until it is dropped.
-pub async fn run(mut leaders: LeaderWatch, settings: PoolSettings) {
-    let settings = Arc::new(settings);
-    loop {
-        let control = leaders.control().await;
-        let caller = ProviderCaller {
-            control: control.clone(),
-            settings: Arc::clone(&settings),
-        };
-        tokio::select! {
-            () = leaders.over(&control) => {}
-            () = serve(&caller) => {}
+pub fn run(mut leaders: LeaderWatch, settings: PoolSettings) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let settings = Arc::new(settings);
+        loop {
+            let control = leaders.control().await;
+            let caller = ProviderCaller {
+                control: control.clone(),
+                settings: Arc::clone(&settings),
+            };
+            tokio::select! {
+                () = leaders.over(&control) => {}
+                () = serve(&caller) => {}
+            }
         }
-    }
+    })
 }
 
 async fn serve(caller: &ProviderCaller) {

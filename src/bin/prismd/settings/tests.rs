@@ -63,7 +63,7 @@ fn a_syntax_error_does_not_quote_a_password() {
 
 #[test]
 fn docker_is_off_unless_a_setting_enables_it() {
-    let usual = prism_daemon::DockerConfig::DEFAULT_HOST;
+    let usual = prism_server::DockerConfig::DEFAULT_HOST;
     for (file, line, host) in [
         ("", "dev", None),
         ("", "--docker-driver dev", Some(usual)),

@@ -34,7 +34,7 @@ pub(super) fn expect_config(
     }))
 }
 
-pub(super) fn public_url(given: Option<String>) -> Result<Option<prism_daemon::PublicUrl>, String> {
+pub(super) fn public_url(given: Option<String>) -> Result<Option<prism_server::PublicUrl>, String> {
     let given = given.filter(|text| !text.trim().is_empty());
     given
         .map(|text| text.parse().map_err(|why| format!("--public-url: {why}")))

@@ -48,11 +48,11 @@ impl GuestSettings {
     }
 
     /// Has no default URI, because a connection can start libvirtd.
-    fn check_libvirt(&self) -> Result<String, String> {
+    pub fn check_libvirt(&self) -> Result<String, String> {
         let uri = self.libvirt_uri.as_deref();
         let uri = uri.ok_or("not selected; set PRISM_LIBVIRT_URI to check it")?;
         // A probe uses neither the node's ID nor its directory.
-        let found = super::libvirt::backend(
+        let found = super::libvirt_backend(
             uri,
             NodeId::new(1, 1),
             Path::new("/"),
@@ -64,7 +64,8 @@ impl GuestSettings {
         Ok(summary(found.name, &found.version, found.emulated))
     }
 
-    fn check_vm(&self, libvirt: Result<String, String>) -> Result<String, String> {
+    /// Describes the backend that can run VMs, given the result of [`Self::check_libvirt`].
+    pub fn check_vm(&self, libvirt: Result<String, String>) -> Result<String, String> {
         let backend = if self.libvirt_uri.is_some() {
             libvirt?
         } else {
@@ -84,23 +85,4 @@ fn describe(monitor: &InstalledMonitor) -> String {
 fn summary(name: &str, version: &str, emulated: bool) -> String {
     let cpu = if emulated { "emulated" } else { "KVM" };
     format!("{name} {version} ({cpu})")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn vms_are_unavailable_if_the_selected_libvirt_is_down() {
-        let dir = tempfile::tempdir().unwrap();
-        let settings = GuestSettings {
-            libvirt_uri: Some(format!(
-                "qemu:///system?socket={}/absent",
-                dir.path().display()
-            )),
-            ..GuestSettings::default()
-        };
-        let problem = settings.check_vm(settings.check_libvirt()).unwrap_err();
-        assert!(problem.contains("libvirt"), "{problem}");
-    }
 }

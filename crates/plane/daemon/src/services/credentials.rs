@@ -54,7 +54,8 @@ impl CredentialSource {
     }
 }
 
-fn credentials(me: &Membership, denied: &DenyList) -> TunnelCredentials {
+/// Converts a member's identity and deny list for the proxy.
+pub fn credentials(me: &Membership, denied: &DenyList) -> TunnelCredentials {
     // `holders` is omitted, because the certificates that a removed server issued stay valid.
     let nodes = denied.nodes.iter().map(ToString::to_string);
     TunnelCredentials {
@@ -64,41 +65,5 @@ fn credentials(me: &Membership, denied: &DenyList) -> TunnelCredentials {
         denied: nodes
             .chain(denied.certificates.iter().map(ToString::to_string))
             .collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prism_pki::{ClusterId, Fingerprint};
-    use prism_types::{Id, NodeId};
-
-    use super::*;
-
-    fn member() -> Membership {
-        Membership::found(ClusterId(Id::new(1, 2)), NodeId::new(1, 1), 1_000_000).unwrap()
-    }
-
-    #[test]
-    fn credentials_stay_equal_until_a_renewal() {
-        let (mut me, denied) = (member(), DenyList::default());
-        let before = credentials(&me, &denied);
-        assert_eq!(credentials(&me, &denied), before);
-        me.renew_own(2_000_000).unwrap();
-        assert_ne!(credentials(&me, &denied), before);
-    }
-
-    #[test]
-    fn denials_are_passed_on_but_removed_servers_remain_issuers() {
-        let (node, certificate) = (NodeId::new(1, 2), Fingerprint([7; 32]));
-        let denied = DenyList {
-            nodes: [node].into(),
-            certificates: [certificate].into(),
-            holders: [NodeId::new(1, 3)].into(),
-            all_but: None,
-        };
-        assert_eq!(
-            credentials(&member(), &denied).denied,
-            [node.to_string(), certificate.to_string()]
-        );
     }
 }

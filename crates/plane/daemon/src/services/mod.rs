@@ -1,18 +1,14 @@
-//! Connects a node to its service proxy, and a server to ACME.
+//! Connects a node to its service proxy.
 
 mod container;
-mod credentials;
-mod tunnel;
+pub(crate) mod credentials;
+pub(crate) mod tunnel;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use prism_acme::AcmeSettings;
-use prism_control::LeaderWatch;
 use prism_proxy::{ProxyClient, ProxySettings};
 use prism_types::{IpRange, NodeId};
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 
 use crate::{NodeConfig, NodeError};
 pub(crate) use credentials::CredentialSource;
@@ -20,7 +16,7 @@ pub(crate) use tunnel::ClusterExposure;
 
 const PROXY_DIR: &str = "proxy";
 
-/// Settings of the service proxy and of certificates for routes.
+/// Settings of the service proxy.
 #[derive(Clone, Debug)]
 pub struct ServiceSettings {
     /// The listener for other nodes' service traffic. By default only servers with a cluster listener have one.
@@ -35,8 +31,6 @@ pub struct ServiceSettings {
     pub https_listen: SocketAddr,
     /// Clients whose forwarded headers are accepted.
     pub trusted_proxies: Vec<IpRange>,
-    /// The ACME account, which only the leader uses.
-    pub acme: Option<AcmeSettings>,
 }
 
 impl Default for ServiceSettings {
@@ -48,31 +42,19 @@ impl Default for ServiceSettings {
             http_listen: (Ipv4Addr::UNSPECIFIED, 80).into(),
             https_listen: (Ipv4Addr::UNSPECIFIED, 443).into(),
             trusted_proxies: Vec::new(),
-            acme: None,
         }
     }
 }
 
-/// Runs a process of the service network and never returns, if a node started this program as one.
-/// A program that embeds a node must call this in `main` before it starts threads.
-pub fn maybe_service_process() {
-    prism_proxy::maybe_proxy(prism_sandbox::leave_service);
-    prism_router::maybe_holder();
-    prism_router::maybe_join_network();
-    prism_driver_docker::maybe_share_sockets();
-    prism_worker::maybe_prepare_volume();
-    prism_worker::maybe_directory_helper();
-}
-
-/// Creates the proxy's client. The node of a local run has none.
+/// Creates the proxy's client. A node without an extension has none.
 pub(crate) async fn proxy_client(
     config: &NodeConfig,
     node: NodeId,
     exposure: ClusterExposure<'_>,
 ) -> Result<Option<ProxyClient>, NodeError> {
-    if config.is_brief {
+    let Some(extension) = &config.extension else {
         return Ok(None);
-    }
+    };
     let services = &config.services;
     let (tunnel_listen, advertise) = tunnel::addresses(config, exposure).await?.unzip();
     let settings = ProxySettings {
@@ -84,24 +66,13 @@ pub(crate) async fn proxy_client(
         advertise: advertise.unwrap_or_default(),
         trusted_proxies: services.trusted_proxies.clone(),
     };
+    let launcher = extension.proxy_launcher(config, node);
+    container::record(&config.data_dir, launcher.is_some())?;
     Ok(Some(ProxyClient::with_launcher(
         config.data_dir.join(PROXY_DIR),
         settings,
-        container::launcher(config, node)?,
+        launcher,
     )))
-}
-
-/// Obtains certificates for routes whenever this server leads.
-pub(crate) fn spawn_acme(
-    config: &NodeConfig,
-    leaders: &LeaderWatch,
-    stop: &CancellationToken,
-) -> Option<JoinHandle<()>> {
-    let run = prism_acme::run(leaders.clone(), config.services.acme.clone()?);
-    let stop = stop.clone();
-    Some(tokio::spawn(async move {
-        stop.run_until_cancelled(run).await;
-    }))
 }
 
 /// Stops the service proxy and router of a data directory, if they run. Blocks.

@@ -13,12 +13,15 @@ const PORT_FILE: &str = "proxy-port";
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The node's listener for other nodes. By default the tunnel listener is never more exposed.
-#[derive(Clone, Copy)]
-pub(crate) enum ClusterExposure<'a> {
+#[derive(Clone, Copy, Debug)]
+pub enum ClusterExposure<'a> {
     /// A server that no other node can join.
     Standalone,
+    /// A server with a cluster listener.
     Server {
+        /// The listener's local address.
         listen: SocketAddr,
+        /// The address at which other nodes reach it.
         advertised: &'a str,
     },
     /// A worker, which only makes outgoing connections.
@@ -26,7 +29,7 @@ pub(crate) enum ClusterExposure<'a> {
 }
 
 /// Returns the listen address and the advertised addresses, unless the node accepts no tunnels.
-pub(super) async fn addresses(
+pub async fn addresses(
     config: &NodeConfig,
     exposure: ClusterExposure<'_>,
 ) -> Result<Option<(SocketAddr, Vec<String>)>, NodeError> {
@@ -76,7 +79,7 @@ fn needs(flag: &str) -> NodeError {
 
 /// Replaces port 0 with the saved port, or at the first start with `preferred` or any free port.
 /// The saved port is not probed: the running proxy may hold it, and a change restarts the proxy.
-fn stable_port(data: &Path, listen: SocketAddr, preferred: u16) -> u16 {
+pub fn stable_port(data: &Path, listen: SocketAddr, preferred: u16) -> u16 {
     let path = data.join(PORT_FILE);
     let saved: Option<u16> = fs::read_to_string(&path)
         .ok()
@@ -120,68 +123,4 @@ async fn server_addresses(config: &NodeConfig) -> Vec<SocketAddr> {
     };
     let _a_partial_list_is_enough = tokio::time::timeout(RESOLVE_TIMEOUT, resolve).await;
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn loopback(port: u16) -> SocketAddr {
-        ([127, 0, 0, 1], port).into()
-    }
-
-    async fn chosen(
-        listen: Option<SocketAddr>,
-        exposure: ClusterExposure<'_>,
-    ) -> Result<Option<(SocketAddr, Vec<String>)>, NodeError> {
-        let dir = tempfile::tempdir().unwrap();
-        let mut config = NodeConfig::new(dir.path().to_owned());
-        config.services.proxy_listen = listen;
-        addresses(&config, exposure).await
-    }
-
-    #[tokio::test]
-    async fn a_server_accepts_tunnels_on_its_cluster_address() {
-        let server = ClusterExposure::Server {
-            listen: loopback(4200),
-            advertised: "first-node:4200",
-        };
-        let (listen, advertised) = chosen(None, server).await.unwrap().unwrap();
-        assert!(listen.ip().is_loopback() && listen.port() != 0);
-        assert_eq!(advertised, ["first-node"]);
-    }
-
-    #[tokio::test]
-    async fn a_worker_accepts_tunnels_only_on_request() {
-        assert_eq!(chosen(None, ClusterExposure::Worker).await.unwrap(), None);
-        let requested = chosen(Some(loopback(7000)), ClusterExposure::Worker).await;
-        assert_eq!(
-            requested.unwrap(),
-            Some((loopback(7000), vec!["127.0.0.1".to_owned()]))
-        );
-    }
-
-    #[tokio::test]
-    async fn a_standalone_server_never_accepts_tunnels() {
-        assert_eq!(
-            chosen(None, ClusterExposure::Standalone).await.unwrap(),
-            None
-        );
-        assert!(
-            chosen(Some(loopback(0)), ClusterExposure::Standalone)
-                .await
-                .is_err()
-        );
-    }
-
-    #[test]
-    fn the_replacement_for_a_taken_port_is_remembered() {
-        let dir = tempfile::tempdir().unwrap();
-        let other = TcpListener::bind(loopback(0)).unwrap();
-        let taken = other.local_addr().unwrap().port();
-        let port = stable_port(dir.path(), loopback(0), taken);
-        assert!(port != taken && port != 0);
-        drop(other);
-        assert_eq!(stable_port(dir.path(), loopback(0), taken), port);
-    }
 }

@@ -41,7 +41,7 @@ const CASES: &[support::Case] = cases![
 
 fn main() -> std::process::ExitCode {
     prism_sandbox::maybe_supervise();
-    prism_daemon::maybe_service_process();
+    prism_daemon::maybe_helper_process();
     harness::run(&[("custom_kind", CASES), ("facets", facets::CASES)], &[])
 }
 

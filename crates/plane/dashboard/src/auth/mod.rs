@@ -20,7 +20,7 @@ use futures::future::BoxFuture;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use prism_api::LOGIN_PATH;
-use prism_gateway::{ApiConnection, Frontend};
+use prism_frontend::{ApiConnection, Frontend};
 
 use address::Address;
 pub(crate) use headers::AllowInlineStyles;

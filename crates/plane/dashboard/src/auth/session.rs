@@ -4,7 +4,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{Request, StatusCode};
 use prism_api::{BODY_MAX, CallerView, ErrorBody, Op, Route, SessionCreated};
-use prism_gateway::ApiConnection;
+use prism_frontend::ApiConnection;
 
 use super::{Refusal, Visit, cookie};
 
@@ -40,7 +40,7 @@ pub(super) async fn start_with_token(
     token: &str,
 ) -> Result<SessionCreated, Refusal> {
     let token = token.trim_start_matches('\u{feff}').trim();
-    if prism_gateway::read_token(token).is_none() {
+    if prism_frontend::read_token(token).is_none() {
         let message = "This token is incomplete or mistyped. Paste all of it, starting with pt_.";
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, message));
     }

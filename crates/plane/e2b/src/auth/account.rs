@@ -6,7 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use prism_api::{CallerView, E2bKey};
-use prism_gateway::SandboxTokenIssuer;
+use prism_frontend::SandboxTokenIssuer;
 
 use crate::context::{Api, Context, header};
 use crate::error::{Error, Result};
@@ -40,7 +40,7 @@ impl<S: Sync> FromRequestParts<S> for Account {
             .or_else(|| header(&parts.headers, "authorization")?.strip_prefix("Bearer "));
         let key = text
             .and_then(E2bKey::decode)
-            .filter(|key| prism_gateway::read_token(&key.token).is_some())
+            .filter(|key| prism_frontend::read_token(&key.token).is_some())
             .ok_or_else(invalid)?;
 
         let mut bearer =

@@ -4,7 +4,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use prism_api::SandboxView;
-use prism_gateway::{SandboxCredential, SandboxProof, TokenPurpose};
+use prism_frontend::{SandboxCredential, SandboxProof, TokenPurpose};
 use prism_types::{InstanceId, Reason, TokenId};
 
 use crate::context::{Api, Context, header, rfc3339};

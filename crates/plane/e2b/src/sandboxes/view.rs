@@ -3,7 +3,7 @@
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use prism_api::{SandboxUsage, SandboxView};
-use prism_gateway::TokenPurpose;
+use prism_frontend::TokenPurpose;
 use prism_types::TimeMs;
 use serde_json::{Value, json};
 

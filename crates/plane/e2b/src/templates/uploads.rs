@@ -9,7 +9,7 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use prism_api::{ChannelView, SandboxView};
-use prism_gateway::TokenPurpose;
+use prism_frontend::TokenPurpose;
 use prism_types::InstanceState;
 use serde_json::json;
 

@@ -3,13 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use prism_federation::{ClusterLink, LinkError};
 use prism_state::State;
 use prism_types::{JobId, Name, Reason};
-use serde::de::IgnoredAny;
 
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
+use crate::remote::{LinkError, RemoteLink};
 
 /// Active jobs to try in each namespace. Some may have been deleted on the other cluster.
 const SAMPLES: usize = 8;
@@ -32,23 +31,21 @@ fn samples(state: &State, cluster: &Name) -> BTreeMap<Name, Vec<JobId>> {
 }
 
 async fn reaches_any(
-    link: &ClusterLink,
+    link: &dyn RemoteLink,
     namespace: &Name,
     jobs: &[JobId],
 ) -> Result<(), LinkError> {
-    let mut outcome = link
-        .get::<IgnoredAny>(&format!("/namespaces/{namespace}"))
-        .await;
+    let mut outcome = link.probe(&format!("/namespaces/{namespace}")).await;
     for job in jobs {
-        outcome = link.get(&format!("/jobs/{job}")).await;
+        outcome = link.probe(&format!("/jobs/{job}")).await;
         if outcome.is_ok() {
             break;
         }
     }
-    outcome.map(drop)
+    outcome
 }
 
-pub(super) async fn check(app: &App, cluster: &Name, link: &ClusterLink) -> ApiResult<()> {
+pub(super) async fn check(app: &App, cluster: &Name, link: &dyn RemoteLink) -> ApiResult<()> {
     for (namespace, jobs) in app.control.read(|s| samples(s, cluster)).await {
         reaches_any(link, &namespace, &jobs).await.map_err(|error| {
             let message = format!(

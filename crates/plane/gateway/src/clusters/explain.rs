@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use prism_api::ExplainView;
-use prism_federation::RemoteRequest;
 use prism_state::{Job, State};
 use prism_types::{JobId, Millis, Reason, TimeMs};
 
 use super::jobs::SentJob;
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
+use crate::remote::RemoteRequest;
 
 /// Says where a job runs, or when it moves to another cluster.
 pub(crate) fn explain_job(state: &State, job: &Job, now: TimeMs) -> Option<String> {

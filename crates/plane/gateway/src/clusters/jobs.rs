@@ -8,7 +8,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::Op;
-use prism_federation::RemoteRequest;
 use prism_state::{Command, CopyKey, FederationCommand, State, Subject};
 use prism_types::{JobId, Name, Reason};
 
@@ -17,6 +16,7 @@ use super::sweep::sweep;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, to_the_end};
+use crate::remote::RemoteRequest;
 use crate::{jobs, sweeps, watch};
 
 /// A job that another cluster has accepted.

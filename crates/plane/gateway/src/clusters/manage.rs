@@ -2,8 +2,7 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{CallerView, RemoteClusterBody, Role};
-use prism_federation::{ClusterLink, LinkError};
+use prism_api::{RemoteClusterBody, Role};
 use prism_state::{ClusterRecord, Command, FederationCommand};
 use prism_types::{Name, Reason};
 
@@ -11,6 +10,7 @@ use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::remote::{LinkError, RemoteLink};
 
 fn name_of(request: &ApiRequest) -> ApiResult<Name> {
     let parsed = request.param("name")?.parse();
@@ -20,13 +20,16 @@ fn name_of(request: &ApiRequest) -> ApiResult<Name> {
 pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     let (name, body) = (name_of(request)?, request.json::<RemoteClusterBody>()?);
     let (pin, token) = (body.pin.as_deref().map(str::trim), body.token.trim());
-    let link = ClusterLink::new(&body.url, pin, token.as_bytes()).map_err(ApiError::invalid)?;
+    let link = app
+        .federation
+        .new_link(&body.url, pin, token.as_bytes())
+        .map_err(ApiError::invalid)?;
     // Replacing a token must not lift a restriction by omission.
     let old = app.control.read(|s| s.remote_cluster(&name).cloned()).await;
     let (old_namespace, old_namespaces) = old.map(|old| (old.namespace, old.namespaces)).unzip();
     let remote_namespace = body.namespace.or(old_namespace.flatten());
-    verify(app, &link, remote_namespace.as_ref()).await?;
-    super::continuity::check(app, &name, &link).await?;
+    verify(app, &*link, remote_namespace.as_ref()).await?;
+    super::continuity::check(app, &name, &*link).await?;
     let (namespace, secret) = ClusterRecord::token_secret(&name);
     let sealed_token = app
         .control
@@ -58,7 +61,7 @@ pub(super) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<B
 }
 
 /// Checks that the settings lead to another Prism cluster that accepts jobs from the token.
-async fn verify(app: &App, link: &ClusterLink, namespace: Option<&Name>) -> ApiResult<()> {
+async fn verify(app: &App, link: &dyn RemoteLink, namespace: Option<&Name>) -> ApiResult<()> {
     let url = link.url();
     let refuse = |field: &str, why: String| {
         ApiError::invalid(format!("{field}: {why}; nothing was changed")).detail("field", field)
@@ -74,7 +77,7 @@ async fn verify(app: &App, link: &ClusterLink, namespace: Option<&Name>) -> ApiR
         None => refuse("url", error.to_string()),
     };
     link.summary().await.map_err(failed)?;
-    let caller: CallerView = link.get("/caller").await.map_err(failed)?;
+    let caller = link.caller().await.map_err(failed)?;
     if app.control.read(|s| s.token(caller.token).is_some()).await {
         let why = format!("{url} is this cluster, or shares its tokens");
         return Err(refuse("url", why));
@@ -88,7 +91,7 @@ async fn verify(app: &App, link: &ClusterLink, namespace: Option<&Name>) -> ApiR
     }
     if let Some(namespace) = namespace {
         let target = format!("/namespaces/{namespace}");
-        let found = link.get::<serde::de::IgnoredAny>(&target).await;
+        let found = link.probe(&target).await;
         found.map_err(|error| refuse("namespace", format!("{url} answered: {error}")))?;
     }
     Ok(())

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{HeaderValue, Method, Response, header};
 use futures::StreamExt;
-use prism_federation::{LinkError, RemoteRequest};
 use prism_state::Subject;
 use prism_types::{FailureCause, Millis, Name, Outcome, Reason, Rejection};
 use sha2::{Digest, Sha256};
@@ -13,6 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::remote::{LinkError, RemoteRequest};
 
 /// Only these headers cross to the other cluster, so the caller's credentials never do.
 const REQUEST_HEADERS: [&str; 8] = [
@@ -69,7 +69,7 @@ pub(super) async fn relay(
     request: &RemoteRequest,
 ) -> ApiResult<Response<Body>> {
     let mut interrupted = Box::pin(interruption(Arc::clone(app), cluster.clone()));
-    let sent = async { app.federation.link(cluster).await?.send(request).await };
+    let sent = app.federation.relay(cluster, request);
     let answer = tokio::select! {
         answer = sent => answer,
         error = &mut interrupted => Err(error),

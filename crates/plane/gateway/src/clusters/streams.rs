@@ -7,7 +7,6 @@ use axum::http::Response;
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use prism_api::Op;
-use prism_federation::RemoteRequest;
 use prism_state::State;
 use prism_types::JobId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
@@ -17,6 +16,7 @@ use super::jobs::{SentJob, unaddressed};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::remote::RemoteRequest;
 use crate::{accept, answer, jobs};
 
 /// A longer line of an event stream is passed on in parts.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Method, Response};
-use prism_federation::RemoteRequest;
 use prism_state::State;
 use prism_types::{FailureCause, JobId, Reason};
 use serde_json::value::RawValue;
@@ -14,6 +13,7 @@ use serde_json::value::RawValue;
 use super::jobs::SentJob;
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
+use crate::remote::RemoteRequest;
 use crate::{answer, sweeps};
 
 /// Largest sweep with all its beams that is relayed, in bytes.

@@ -205,7 +205,7 @@ impl Streamer {
 }
 
 /// The length of `data` without a trailing incomplete UTF-8 character. Binary data is kept whole.
-fn whole_characters(data: &[u8]) -> usize {
+pub fn whole_characters(data: &[u8]) -> usize {
     match std::str::from_utf8(data) {
         Err(e) if e.error_len().is_none() && e.valid_up_to() > 0 => e.valid_up_to(),
         _ => data.len(),
@@ -232,18 +232,4 @@ pub(crate) fn line(stream: Stream, offset: u64, data: &[u8], as_bytes: bool) -> 
     [fields, b",\"base64\":\"", coded.as_bytes(), b"\"", end]
         .concat()
         .into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_character_is_not_cut_in_two() {
-        let text = "a\u{20ac}".as_bytes();
-        assert_eq!(whole_characters(text), 4);
-        assert_eq!(whole_characters(&text[..3]), 1);
-        assert_eq!(whole_characters(&text[1..3]), 2);
-        assert_eq!(whole_characters(&[0xff, b'a']), 2);
-    }
 }

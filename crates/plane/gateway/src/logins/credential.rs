@@ -7,11 +7,12 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Request};
 use prism_api::{Op, Route};
 use prism_control::Control;
+use prism_frontend::{NewToken, read_token};
 use prism_state::{LoginKind, State};
 use prism_types::{Reason, TokenId};
 
 use crate::api_error::{ApiError, ApiResult};
-use crate::auth::{self, Caller, NewToken};
+use crate::auth::{self, Caller};
 
 /// Carries the secret of a forwarded request to the leader.
 const HEADER: &str = "x-prism-login";
@@ -35,7 +36,7 @@ impl LoginSecret {
     }
 
     fn parse(&self) -> Option<(TokenId, [u8; 32])> {
-        auth::read_token(&format!("pt_{}", self.0.strip_prefix("ps_")?))
+        read_token(&format!("pt_{}", self.0.strip_prefix("ps_")?))
     }
 
     /// Prepares a request for forwarding, and drops the header if a client sent it.

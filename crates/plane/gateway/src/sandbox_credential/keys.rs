@@ -4,12 +4,10 @@
 use aws_lc_rs::hmac;
 use axum::body::Body;
 use axum::http::Response;
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use prism_api::SandboxKey;
+use prism_frontend::{SandboxTokenIssuer, derive_sandbox_key};
 use prism_state::{Command, DataFormat, SecretRecord, State};
-use prism_types::{InstanceId, Name, Reason, TokenId};
-use serde::{Deserialize, Serialize};
+use prism_types::{Name, Reason, TokenId};
 use tokio::sync::Mutex;
 
 use crate::answer;
@@ -19,65 +17,26 @@ use crate::app::App;
 
 const SECRET_NAME: &str = ".sandbox-tokens";
 
-/// Keeps the token for a sandbox's ports from being accepted for its commands.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum TokenPurpose {
-    /// Commands and files.
-    Access,
-    /// Ports.
-    Traffic,
-}
-
-/// Derives the sandbox tokens of one API token.
+/// The key from which all sandbox tokens derive.
 #[derive(Clone, Debug)]
-pub struct SandboxTokenIssuer {
-    token: TokenId,
-    key: std::sync::Arc<hmac::Key>,
-}
-
-impl SandboxTokenIssuer {
-    /// Creates the issuer for a key from the API.
-    pub fn new(key: &SandboxKey) -> Self {
-        Self {
-            token: key.token,
-            key: hmac::Key::new(hmac::HMAC_SHA256, key.key.as_bytes()).into(),
-        }
-    }
-
-    /// Returns the token for a sandbox, which is always the same.
-    pub fn issue(&self, purpose: TokenPurpose, sandbox: InstanceId) -> String {
-        let message = match purpose {
-            TokenPurpose::Access => format!("access {sandbox}"),
-            TokenPurpose::Traffic => format!("traffic {sandbox}"),
-        };
-        format!("{}_{}", self.token, sign(&self.key, &message))
-    }
-}
-
-fn sign(key: &hmac::Key, message: &str) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(key, message.as_bytes()))
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct ClusterKey(std::sync::Arc<hmac::Key>);
+pub struct ClusterKey(std::sync::Arc<hmac::Key>);
 
 /// The decrypted key, with the ciphertext that it came from.
 #[derive(Debug, Default)]
 pub(crate) struct KeyCache(Mutex<Option<(Vec<u8>, ClusterKey)>>);
 
 impl ClusterKey {
-    fn new(bytes: &[u8]) -> Self {
+    /// Creates the key from the decrypted secret.
+    pub fn new(bytes: &[u8]) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, bytes).into())
     }
 
     fn derive(&self, token: TokenId) -> SandboxKey {
-        SandboxKey {
-            token,
-            key: sign(&self.0, &token.to_string()),
-        }
+        derive_sandbox_key(&self.0, token)
     }
 
-    pub(super) fn issuer(&self, token: TokenId) -> SandboxTokenIssuer {
+    /// Returns the issuer for one API token.
+    pub fn issuer(&self, token: TokenId) -> SandboxTokenIssuer {
         SandboxTokenIssuer::new(&self.derive(token))
     }
 
@@ -149,25 +108,4 @@ pub(crate) async fn get_key(app: &App, request: &ApiRequest) -> ApiResult<Respon
             .await?
             .derive(caller.token),
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_secret_part_of_a_token_depends_on_every_input() {
-        let secret = |cluster: u8, token, purpose, sandbox| {
-            let text = ClusterKey::new(&[cluster; 32])
-                .issuer(TokenId::new(1, token))
-                .issue(purpose, InstanceId::new(1, sandbox));
-            text.split_once('_').unwrap().1.to_owned()
-        };
-        let first = secret(0, 0, TokenPurpose::Access, 0);
-        assert_eq!(first, secret(0, 0, TokenPurpose::Access, 0));
-        assert_ne!(first, secret(1, 0, TokenPurpose::Access, 0));
-        assert_ne!(first, secret(0, 1, TokenPurpose::Access, 0));
-        assert_ne!(first, secret(0, 0, TokenPurpose::Traffic, 0));
-        assert_ne!(first, secret(0, 0, TokenPurpose::Access, 1));
-    }
 }

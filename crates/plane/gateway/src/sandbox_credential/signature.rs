@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use prism_control::Control;
+use prism_frontend::TokenPurpose;
 use prism_state::State;
 use prism_types::{InstanceId, InstanceState, TokenId};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-use super::keys::{ClusterKey, TokenPurpose};
+use super::keys::ClusterKey;
 
 /// The most pairs of sandbox and API token that one signature is tried against.
 const CANDIDATES_MAX: usize = 20_000;

@@ -12,32 +12,8 @@ use prism_pki::VerifiedClient;
 use prism_store::BoxFuture;
 use serde_json::json;
 
-use super::api_connection::ApiConnection;
+use super::api_connection::connect;
 use crate::{GatewayConfig, accept, answer, body};
-
-/// A service that shares the API port and is itself a client of the API.
-pub trait Frontend: std::fmt::Debug + Send + Sync {
-    /// Whether a path belongs to the frontend instead of the API.
-    fn handles(&self, path: &str) -> bool;
-
-    /// Whether all paths of a `Host` belong to the frontend.
-    fn handles_host(&self, _host: &str) -> bool {
-        false
-    }
-
-    /// The configured address for browsers, without a trailing slash.
-    fn public_url(&self) -> Option<String> {
-        None
-    }
-
-    /// Responds to a request. `api` has no credentials, and `tls` describes the listener.
-    fn serve(
-        &self,
-        request: Request<Body>,
-        api: ApiConnection,
-        tls: bool,
-    ) -> BoxFuture<'_, Response<Body>>;
-}
 
 pub(super) fn route(
     config: &GatewayConfig,
@@ -69,10 +45,10 @@ pub(super) fn route(
         return Box::pin(std::future::ready(index(&config.version)));
     }
     let Some(frontend) = frontend.cloned() else {
-        return ApiConnection::new(api, peer, certificate).send(request);
+        return connect(api, peer, certificate).send(request);
     };
     // Browsers present certificates unprompted, so a certificate would defeat logging out.
-    let (api, tls) = (ApiConnection::new(api, peer, None), config.tls);
+    let (api, tls) = (connect(api, peer, None), config.tls);
     Box::pin(async move {
         let request = body::drained(request).await;
         frontend.serve(request, api, tls).await

@@ -13,7 +13,7 @@ use prism_pki::VerifiedClient;
 use prism_store::BoxFuture;
 use tokio::net::TcpListener;
 
-use super::api_connection::ApiConnection;
+use super::api_connection::connect;
 use super::{AcceptedClient, Gateway};
 use crate::connections;
 use crate::tls::TlsProvider;
@@ -21,8 +21,8 @@ use crate::tls::TlsProvider;
 /// Concurrent requests per connection.
 const STREAMS_MAX: u32 = 64;
 
-/// Serves `service` over HTTP/2 and TLS until shutdown. A request has an [`ApiConnection`]
-/// extension only if its client presented a certificate.
+/// Serves `service` over HTTP/2 and TLS until shutdown. A request has an
+/// [`prism_frontend::ApiConnection`] extension only if its client presented a certificate.
 pub fn serve_http2(
     listener: TcpListener,
     gateway: Gateway,
@@ -49,7 +49,7 @@ impl AcceptedClient {
     {
         let (api, peer, slot) = (self.service, self.peer, self.place.clone());
         let is_anonymous = client.is_none();
-        let api = client.map(|client| ApiConnection::new(api, peer, Some(client)));
+        let api = client.map(|client| connect(api, peer, Some(client)));
         let service = service_fn(move |mut request: Request<Incoming>| {
             if let Some(api) = &api {
                 request.extensions_mut().insert(api.clone());

@@ -9,13 +9,13 @@ mod images;
 mod load;
 mod plan;
 mod prepare;
-mod push;
+pub(crate) mod push;
 mod quota;
-mod request;
+pub(crate) mod request;
 mod secrets;
 mod sources;
-mod trees;
-mod view;
+pub(crate) mod trees;
+pub(crate) mod view;
 
 use std::sync::Arc;
 use std::time::Duration;

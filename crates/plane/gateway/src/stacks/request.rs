@@ -11,9 +11,12 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::conditions::failed;
 
+/// Identifies a stack.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StackKey {
+pub struct StackKey {
+    /// The stack's namespace.
     pub namespace: Name,
+    /// The name, which is unique in the namespace.
     pub name: Name,
 }
 

@@ -20,21 +20,22 @@ use crate::api_error::{ApiError, ApiResult};
 
 const DIGESTS_PER_CALL: usize = 8_000;
 
+#[derive(Debug)]
 enum ContentPlace {
     Memory(Bytes),
     Disk(PathBuf),
 }
 
 /// The files and manifests of a stack's trees.
-#[derive(Default)]
-pub(super) struct TreeContents {
+#[derive(Debug, Default)]
+pub struct TreeContents {
     by_digest: BTreeMap<String, (u64, ContentPlace)>,
     entries: usize,
 }
 
 impl TreeContents {
     /// `None` if the request has no file at or below `source`.
-    pub(super) fn add_inline(
+    pub fn add_inline(
         &mut self,
         files: &BTreeMap<String, Bytes>,
         source: &str,
@@ -72,7 +73,7 @@ impl TreeContents {
     }
 
     /// Symbolic links below `root` are stored as links, and never followed.
-    pub(super) fn add_from_disk(&mut self, root: &Path) -> ApiResult<SourceTree> {
+    pub fn add_from_disk(&mut self, root: &Path) -> ApiResult<SourceTree> {
         let file = root
             .file_name()
             .and_then(|name| name.to_str())
@@ -87,7 +88,8 @@ impl TreeContents {
         )
     }
 
-    fn walk(&mut self, root: &Path) -> io::Result<Vec<ManifestEntry>> {
+    /// Lists a directory recursively, without following links.
+    pub fn walk(&mut self, root: &Path) -> io::Result<Vec<ManifestEntry>> {
         let (mut entries, mut directories) = (Vec::new(), vec![PathBuf::new()]);
         while let Some(directory) = directories.pop() {
             for child in fs::read_dir(root.join(&directory))? {
@@ -209,32 +211,4 @@ pub(super) fn store(task: &LoadTask, contents: &TreeContents, runtime: &Handle) 
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_digest_depends_only_on_names_and_contents() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("a")).unwrap();
-        fs::write(dir.path().join("a/b"), "text").unwrap();
-        let files = BTreeMap::from([("a/b".to_owned(), Bytes::from("text"))]);
-        let mut contents = TreeContents::default();
-        for source in [".", "a", "a/b"] {
-            let tree = contents.add_from_disk(&dir.path().join(source)).unwrap();
-            assert_eq!(tree.file.is_some(), source == "a/b");
-            assert_eq!(contents.add_inline(&files, source).unwrap(), Some(tree));
-        }
-    }
-
-    #[test]
-    fn links_are_not_followed() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        fs::write(other.path().join("file"), "text").unwrap();
-        std::os::unix::fs::symlink(other.path(), dir.path().join("link")).unwrap();
-        let entries = TreeContents::default().walk(dir.path()).unwrap();
-        assert!(matches!(&entries[..], [entry] if entry.link.is_some()));
-    }
 }

@@ -84,7 +84,8 @@ fn effective_state(service: &ServiceView) -> WorkloadState {
     }
 }
 
-fn summarize(services: &[WorkloadState]) -> WorkloadState {
+/// Derives a stack's state from those of its services.
+pub fn summarize(services: &[WorkloadState]) -> WorkloadState {
     use WorkloadState::{Degraded, Failed, Pending, Running, Starting, Stopped, Updating};
     let active = [Degraded, Pending, Updating, Starting, Running]
         .into_iter()
@@ -135,17 +136,4 @@ pub(super) fn change_token(app: &App, state: &State, stack: &StackRecord) -> Str
         wait::change_token(state, workload).hash(&mut hasher);
     }
     format!("{:016x}", hasher.finish())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::WorkloadState::{Degraded, Failed, Running, Stopped};
-    use super::summarize;
-
-    #[test]
-    fn a_stack_has_failed_only_if_no_service_is_active() {
-        assert_eq!(summarize(&[Stopped, Running]), Running);
-        assert_eq!(summarize(&[Failed, Running]), Degraded);
-        assert_eq!(summarize(&[Failed, Stopped]), Failed);
-    }
 }

@@ -36,7 +36,7 @@ impl Default for SweepCaches {
 
 /// A map that evicts the least recently used entries when their total weight exceeds a limit.
 #[derive(Debug)]
-pub(super) struct BoundedCache<K, V> {
+pub struct BoundedCache<K, V> {
     limit: usize,
     contents: Mutex<Contents<K, V>>,
 }
@@ -56,7 +56,8 @@ struct Entry<V> {
 }
 
 impl<K: Clone + Ord, V: Clone> BoundedCache<K, V> {
-    fn new(limit: usize) -> Self {
+    /// Creates a cache whose entries weigh at most `limit` together.
+    pub fn new(limit: usize) -> Self {
         let contents = Mutex::new(Contents {
             entries: BTreeMap::new(),
             weight: 0,
@@ -65,7 +66,8 @@ impl<K: Clone + Ord, V: Clone> BoundedCache<K, V> {
         Self { limit, contents }
     }
 
-    pub(super) fn get(&self, key: &K) -> Option<V> {
+    /// Returns an entry and marks it as used.
+    pub fn get(&self, key: &K) -> Option<V> {
         let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
         contents.clock += 1;
         let used = contents.clock;
@@ -74,7 +76,8 @@ impl<K: Clone + Ord, V: Clone> BoundedCache<K, V> {
         Some(entry.value.clone())
     }
 
-    pub(super) fn insert(&self, key: K, value: V, weight: usize) {
+    /// Adds an entry, and evicts the least recently used ones to make space.
+    pub fn insert(&self, key: K, value: V, weight: usize) {
         let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
         contents.clock += 1;
         let used = contents.clock;
@@ -96,24 +99,5 @@ impl<K: Clone + Ord, V: Clone> BoundedCache<K, V> {
             let evicted = contents.entries.remove(&key);
             contents.weight -= evicted.map_or(0, |entry| entry.weight);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_least_recently_used_entry_is_evicted() {
-        let cache = BoundedCache::new(10);
-        for key in ['a', 'b', 'b'] {
-            cache.insert(key, (), 5);
-        }
-        assert!(cache.get(&'a').is_some());
-        cache.insert('c', (), 5);
-        assert_eq!(
-            ['a', 'b', 'c'].map(|key| cache.get(&key).is_some()),
-            [true, false, true]
-        );
     }
 }

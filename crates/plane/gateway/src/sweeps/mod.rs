@@ -2,12 +2,12 @@
 //! tasks and results.
 
 mod analysis;
-mod cache;
+pub(crate) mod cache;
 mod column;
-mod curve;
+pub(crate) mod curve;
 mod curves;
 mod extend;
-mod ranking;
+pub(crate) mod ranking;
 mod table;
 mod whole;
 

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 /// Beams with an objective value.
-pub(super) struct Ranking {
+#[derive(Debug)]
+pub struct Ranking {
     /// Beam indexes, best first. Ties go to the lowest index.
-    pub(super) beams: Vec<u32>,
+    pub beams: Vec<u32>,
 }
 
 impl Ranking {
-    pub(super) fn new(mut values: Vec<(u32, f64)>, maximize: bool) -> Self {
+    /// Ranks pairs of beam index and objective value.
+    pub fn new(mut values: Vec<(u32, f64)>, maximize: bool) -> Self {
         let sign: f64 = if maximize { -1.0 } else { 1.0 };
         values.sort_unstable_by(|a, b| (sign * a.1).total_cmp(&(sign * b.1)).then(a.0.cmp(&b.0)));
         Self {
@@ -17,13 +19,14 @@ impl Ranking {
         }
     }
 
-    pub(super) fn keep_best_percent(&mut self, percent: usize) {
+    /// Drops all but the best `percent` of the beams.
+    pub fn keep_best_percent(&mut self, percent: usize) {
         self.beams
             .truncate((self.beams.len() * percent).div_ceil(100));
     }
 
     /// Up to `limit` beams: the best ones, those that beat all earlier beams, and a sample of the rest.
-    pub(super) fn thinned(&self, limit: usize) -> BTreeSet<u32> {
+    pub fn thinned(&self, limit: usize) -> BTreeSet<u32> {
         let mut improvements: Vec<u32> = Vec::new();
         for &index in &self.beams {
             if improvements.last().is_none_or(|&better| index < better) {
@@ -54,49 +57,4 @@ pub(super) fn first_distinct(candidates: impl Iterator<Item = u32>, limit: usize
         .filter(|index| seen.insert(*index))
         .take(limit)
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn scattered(count: u32) -> Vec<(u32, f64)> {
-        (0..count)
-            .map(|index| (index, f64::from(index * 7919 % 46_021)))
-            .collect()
-    }
-
-    #[test]
-    fn thinning_keeps_the_best_beams_and_each_improvement() {
-        let ranking = Ranking::new(scattered(46_000), true);
-        let shown = ranking.thinned(500);
-        assert_eq!(shown.len(), 500);
-        assert!(
-            ranking.beams[..50]
-                .iter()
-                .all(|index| shown.contains(index))
-        );
-        let mut best = f64::MIN;
-        for (index, value) in scattered(46_000) {
-            assert!(value <= best || shown.contains(&index), "{index}");
-            best = best.max(value);
-        }
-    }
-
-    #[test]
-    fn a_small_sweep_is_not_thinned() {
-        for count in [0, 1, 500] {
-            assert_eq!(
-                Ranking::new(scattered(count), false).thinned(500).len(),
-                count as usize
-            );
-        }
-    }
-
-    #[test]
-    fn the_best_tenth_of_few_beams_is_the_best_beam() {
-        let mut ranking = Ranking::new(vec![(0, 3.0), (1, -2.0), (2, -2.0)], false);
-        ranking.keep_best_percent(10);
-        assert_eq!(ranking.beams, [1]);
-    }
 }

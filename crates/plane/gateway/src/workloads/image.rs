@@ -132,7 +132,7 @@ async fn candidates(app: &App, spec: &WorkloadSpec, name: &str) -> Vec<DataNode>
 }
 
 /// If some nodes have loaded `name`, drops the others, which would find a registry's image instead.
-fn restrict_to_loaded<'a, N>(
+pub fn restrict_to_loaded<'a, N>(
     nodes: &mut Vec<N>,
     name: &str,
     images: impl Fn(&N) -> Option<&'a BTreeSet<String>>,
@@ -237,24 +237,4 @@ fn lookup_error(
     ApiError::invalid(message)
         .with_cause(FailureCause::NoSuitableNode)
         .detail("field", "kind")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_loaded_image_is_resolved_only_by_nodes_that_have_it() {
-        let images =
-            ["web:1@sha256:ab", "app:latest"].map(|name| BTreeSet::from([name.to_owned()]));
-        for (name, asked) in [
-            ("app", vec![1_usize]),
-            ("web:1", vec![0, 1]),
-            ("web:1@sha256:ab", vec![0, 1]),
-        ] {
-            let mut nodes = vec![0_usize, 1];
-            restrict_to_loaded(&mut nodes, name, |node| images.get(*node));
-            assert_eq!(nodes, asked, "{name}");
-        }
-    }
 }

@@ -18,7 +18,8 @@ use crate::watch;
 /// Each millisecond between two checks pays for reading this many instance records.
 const RECORDS_PER_MS: usize = 100;
 
-fn scan_interval(records: usize) -> Duration {
+/// The pause between checks of a workload with this many records.
+pub fn scan_interval(records: usize) -> Duration {
     Duration::from_millis((records / RECORDS_PER_MS) as u64)
 }
 
@@ -102,15 +103,4 @@ pub(super) async fn as_requested(
         (Some(w), None) => settling(s, w),
     };
     watch::until_paced(app, request, (id.0, limit), check).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_large_workloads_pause_between_checks() {
-        assert_eq!(scan_interval(99), Duration::ZERO);
-        assert_eq!(scan_interval(10_000), Duration::from_millis(100));
-    }
 }

@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use prism_api::{BODY_MAX, ErrorBody, Route};
-use prism_gateway::ApiConnection;
+use prism_frontend::ApiConnection;
 
 use crate::error::ToolResult;
 use crate::{ApiCall, ApiResponse, NativeApi, ToolError};

@@ -13,7 +13,7 @@ use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 use prism_api::Op;
-use prism_gateway::{ApiConnection, Frontend};
+use prism_frontend::{ApiConnection, Frontend};
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
 use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! Handlers for `/stacks/{name}/webhook`: push to deploy.
 
-mod delivery;
-mod queue;
+pub(crate) mod delivery;
+pub(crate) mod queue;
 
 use std::sync::Arc;
 

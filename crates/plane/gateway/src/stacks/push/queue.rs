@@ -23,14 +23,14 @@ const MARKER_PREFIX: &str = ".push.";
 
 /// The delivery that the audit event names.
 #[derive(Debug, Default)]
-struct PushOrigin {
+pub struct PushOrigin {
     from: String,
     request_id: String,
 }
 
 /// The stacks that are being redeployed, each with its latest waiting push.
 #[derive(Debug, Default)]
-pub(crate) struct PushQueue(Mutex<BTreeMap<StackKey, Option<PushOrigin>>>);
+pub struct PushQueue(Mutex<BTreeMap<StackKey, Option<PushOrigin>>>);
 
 impl PushQueue {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StackKey, Option<PushOrigin>>> {
@@ -45,12 +45,12 @@ impl PushQueue {
     }
 
     /// Returns whether the stack needs a task.
-    fn add(&self, key: &StackKey, origin: PushOrigin) -> bool {
+    pub fn add(&self, key: &StackKey, origin: PushOrigin) -> bool {
         self.lock().insert(key.clone(), Some(origin)).is_none()
     }
 
     /// After `None`, the stack's task must end.
-    fn take(&self, key: &StackKey) -> Option<PushOrigin> {
+    pub fn take(&self, key: &StackKey) -> Option<PushOrigin> {
         let mut all = self.lock();
         let next = all.get_mut(key)?.take();
         if next.is_none() {
@@ -198,24 +198,4 @@ async fn deploy_as_author(app: &Arc<App>, key: &StackKey, origin: &PushOrigin) -
     apply::deploy(app, request, key.clone(), saved.body)
         .await
         .map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pushes_during_a_redeploy_share_one_more() {
-        let queue = PushQueue::default();
-        let key = StackKey {
-            namespace: "a".parse().unwrap(),
-            name: "b".parse().unwrap(),
-        };
-        let push = || queue.add(&key, PushOrigin::default());
-        assert!(push() && queue.take(&key).is_some());
-        assert_eq!([push(), push()], [false, false]);
-        assert!(queue.take(&key).is_some());
-        assert!(queue.take(&key).is_none());
-        assert!(push());
-    }
 }

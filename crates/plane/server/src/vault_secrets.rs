@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use prism_daemon::{NodeConfig, NodeError};
 use prism_gateway::SecretReader;
 use prism_store::BoxFuture;
 use prism_types::{Reason, Rejection};
 use prism_vault::{Vault, VaultError};
-
-use crate::{NodeConfig, NodeError};
 
 #[derive(Debug)]
 struct VaultReader(Vault);

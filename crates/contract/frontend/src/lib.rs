@@ -1,0 +1,16 @@
+//! The interface between the gateway and its frontends: the dashboard, E2B, MCP and gRPC. A
+//! frontend translates its own protocol into API requests, which carry the client's credentials.
+
+#![forbid(unsafe_code)]
+
+mod connection;
+mod frontend;
+mod sandbox_credential;
+mod token;
+
+pub use connection::{ApiConnection, ApiHandler};
+pub use frontend::Frontend;
+pub use sandbox_credential::{
+    SandboxCredential, SandboxProof, SandboxTokenIssuer, TokenPurpose, derive_sandbox_key,
+};
+pub use token::{NewToken, new_token, read_token};

@@ -1,0 +1,12 @@
+//! Tests of `execs::streaming`.
+
+use prism_gateway::internals::whole_characters;
+
+#[test]
+fn a_character_is_not_cut_in_two() {
+    let text = "a\u{20ac}".as_bytes();
+    assert_eq!(whole_characters(text), 4);
+    assert_eq!(whole_characters(&text[..3]), 1);
+    assert_eq!(whole_characters(&text[1..3]), 2);
+    assert_eq!(whole_characters(&[0xff, b'a']), 2);
+}

@@ -1,0 +1,23 @@
+//! Tests of single modules. They are not inline, so that the crate compiles only once.
+
+mod accept;
+mod client;
+mod execs_streaming;
+mod gossip_keys;
+mod images;
+mod job_progress;
+mod request_digest;
+mod sandbox_credential;
+mod sandbox_credential_keys;
+mod snapshot_settings;
+mod stacks_push_delivery;
+mod stacks_push_queue;
+mod stacks_trees;
+mod stacks_view;
+mod sweeps_cache;
+mod sweeps_curve;
+mod sweeps_ranking;
+mod tls;
+mod tokens;
+mod workloads_image;
+mod workloads_wait;

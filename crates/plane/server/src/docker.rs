@@ -1,0 +1,92 @@
+//! Sets up the Docker driver, and stops its containers.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use prism_daemon::{NodeConfig, NodeError, stored_node_id};
+use prism_driver::Driver;
+use prism_driver_docker::{DockerConfig, DockerDriver};
+use prism_proxy::ProxyLauncher;
+use prism_types::NodeId;
+
+use crate::end::{EndResult, block_on, destroy_runs, stop_runs};
+
+const DOCKER_DIR: &str = "worker/docker";
+/// Records the engine for `prismd end`, which runs without the node's settings.
+const DOCKER_HOST_FILE: &str = "worker/docker-host";
+
+/// Creates the Docker driver if it is enabled, even while its engine is down.
+pub(crate) fn driver(
+    config: &NodeConfig,
+    node: NodeId,
+) -> Result<Option<Arc<dyn Driver>>, NodeError> {
+    let data = &config.data_dir;
+    let Some(host) = &config.drivers.docker_host else {
+        if has_containers(data) {
+            tracing::warn!(
+                "this node has Docker containers that it no longer manages; restart prismd with --docker-driver or --docker-host"
+            );
+        }
+        return Ok(None);
+    };
+    let path = data.join(DOCKER_HOST_FILE);
+    if fs::read_to_string(&path).ok().as_ref() != Some(host) {
+        prism_runtime::make_own(&data.join("worker"))
+            .and_then(|()| fs::write(&path, host))
+            .map_err(|e| NodeError::Directory(path.display().to_string(), e))?;
+    }
+    let mut settings = DockerConfig::new(host, node, data.join(DOCKER_DIR));
+    settings.allow_privileged = config.drivers.allow_privileged;
+    settings.registries = config.offers.registries.clone();
+    Ok(Some(Arc::new(DockerDriver::new(settings))))
+}
+
+/// Moves the proxy of a containerised node to its Docker engine, whose workloads outlive the node.
+pub(crate) fn proxy_launcher(config: &NodeConfig, node: NodeId) -> Option<ProxyLauncher> {
+    let (Some(host), true) = (&config.drivers.docker_host, config.is_container_main) else {
+        return None;
+    };
+    let settings = DockerConfig::new(host, node, config.data_dir.join(DOCKER_DIR));
+    let launcher: ProxyLauncher = Box::new(move |dir: PathBuf, arguments| {
+        let driver = DockerDriver::new(settings.clone());
+        Box::pin(async move {
+            driver
+                .start_proxy_container(&dir, arguments)
+                .await
+                .map_err(io::Error::other)
+        })
+    });
+    Some(launcher)
+}
+
+fn has_containers(data: &Path) -> bool {
+    fs::read_dir(data.join(DOCKER_DIR).join("instances"))
+        .is_ok_and(|mut records| records.next().is_some())
+}
+
+/// Stops the Docker containers of a stopped node, and deletes them if `remove` is set. Returns how
+/// many were running. Blocks.
+///
+/// # Errors
+/// If the node has containers and their engine is unreachable or does not stop them.
+pub fn end_containers(data: &Path, remove: bool) -> Result<usize, String> {
+    if !has_containers(data) {
+        return Ok(0);
+    }
+    block_on(stop_all(data, remove)).map_err(|e| {
+        format!("cannot stop this node's Docker containers: {e}; if the engine no longer exists, delete {}", data.join(DOCKER_DIR).display())
+    })
+}
+
+async fn stop_all(data: &Path, remove: bool) -> EndResult {
+    let host = fs::read_to_string(data.join(DOCKER_HOST_FILE))?;
+    let node = stored_node_id(data)?.ok_or("node.json is missing")?;
+    let driver = DockerDriver::new(DockerConfig::new(host, node, data.join(DOCKER_DIR)));
+    let (ids, running) = stop_runs(&driver).await?;
+    driver.stop_network_containers().await?;
+    if remove {
+        destroy_runs(&driver, &ids).await?;
+    }
+    Ok(running)
+}

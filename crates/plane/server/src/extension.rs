@@ -1,0 +1,106 @@
+//! Registers the services and drivers with a node.
+
+use std::sync::Arc;
+
+use prism_control::LeaderWatch;
+use prism_daemon::{DriverContext, NodeConfig, NodeError, NodeExtension, ServiceTask};
+use prism_driver::{Driver, DriverResult};
+use prism_gateway::{Gateway, GatewayConfig, TlsProvider};
+use prism_proxy::ProxyLauncher;
+use prism_types::NodeId;
+use tokio::net::TcpListener;
+
+use crate::{AcmeSettings, E2bConfig, HistorySettings, PublicUrl, docker, vault_secrets, vm};
+
+/// The [`NodeConfig::extension`] of servers and workers. Workers use only its drivers and proxy.
+#[derive(Clone, Debug, Default)]
+pub struct ServerExtension {
+    /// The dashboard's address behind a proxy.
+    pub public_url: Option<PublicUrl>,
+    /// Settings of the E2B-compatible API.
+    pub e2b: E2bConfig,
+    /// The PostgreSQL database to which this server exports history while it leads.
+    pub history: Option<HistorySettings>,
+    /// The ACME account, which only the leader uses.
+    pub acme: Option<AcmeSettings>,
+}
+
+impl NodeExtension for ServerExtension {
+    fn docker_driver(
+        &self,
+        config: &NodeConfig,
+        node: NodeId,
+    ) -> Result<Option<Arc<dyn Driver>>, NodeError> {
+        docker::driver(config, node)
+    }
+
+    fn vm_driver(
+        &self,
+        config: &NodeConfig,
+        context: DriverContext<'_>,
+    ) -> DriverResult<Arc<dyn Driver>> {
+        vm::driver(config, context)
+    }
+
+    fn proxy_launcher(&self, config: &NodeConfig, node: NodeId) -> Option<ProxyLauncher> {
+        docker::proxy_launcher(config, node)
+    }
+
+    fn leader_services(&self, leaders: &LeaderWatch) -> Vec<ServiceTask> {
+        let mut services: Vec<ServiceTask> = Vec::new();
+        if let Some(settings) = self.acme.clone() {
+            services.push(prism_acme::run(leaders.clone(), settings));
+        }
+        if let Some(settings) = self.history.clone() {
+            services.push(prism_history::run(leaders.clone(), settings));
+        }
+        services
+    }
+
+    fn extend_gateway(
+        &self,
+        config: &NodeConfig,
+        gateway: &mut GatewayConfig,
+        leaders: &LeaderWatch,
+    ) -> Result<Vec<ServiceTask>, NodeError> {
+        let public_url = self.public_url.as_ref().map(ToString::to_string);
+        let names = [
+            Some(gateway.server.clone()),
+            config.advertise.clone(),
+            public_url,
+        ];
+        gateway.frontends.extend([
+            prism_e2b::frontend(self.e2b.clone()),
+            prism_dashboard::frontend(self.public_url.clone()),
+            prism_mcp::frontend(names.into_iter().flatten()),
+        ]);
+        gateway.federation = Some(prism_federation::remote_clusters);
+        gateway.secret_reader = vault_secrets::reader(config)?;
+        Ok(vec![pool_service(gateway.clone(), leaders)])
+    }
+
+    fn serve_grpc(
+        &self,
+        config: &NodeConfig,
+        node: NodeId,
+        socket: TcpListener,
+        gateway: Gateway,
+        tls: TlsProvider,
+    ) -> ServiceTask {
+        let routes = prism_grpc::routes(prism_grpc::LocalNode {
+            id: node,
+            has_docker: config.drivers.docker_host.is_some(),
+        });
+        prism_gateway::serve_http2(socket, gateway, tls, routes)
+    }
+}
+
+/// Calls the providers of pools whenever this server leads.
+fn pool_service(gateway: GatewayConfig, leaders: &LeaderWatch) -> ServiceTask {
+    let settings = prism_pools::PoolSettings {
+        allow_plain: gateway.allow_plain,
+        address: gateway.joining.as_ref().map(|own| own.address.clone()),
+        pin: Box::new(move || gateway.pin()),
+    };
+    prism_pools::run(leaders.clone(), settings)
+}

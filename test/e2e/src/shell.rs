@@ -3,17 +3,25 @@
 use std::process::Command;
 use std::time::Duration;
 
+use prism_test_kit::{Requirement, report_skip};
+
 use crate::{Place, Server};
 
 /// Stops at the first line that fails, and has a few words for what is expected.
-pub const SHELL_WORDS: &str = r#"set -Eeu
-trap 'echo "failed: $BASH_COMMAND" >&2' ERR
+///
+/// Every command of a pipeline must succeed, so write an expected failure as `ends 1 a | b`. Avoid
+/// readers that exit early, such as `grep -q` and `head`, or wrap the writer in `may_be_cut`.
+pub const SHELL_WORDS: &str = r#"set -Eeuo pipefail
+trap 'echo "failed with ${PIPESTATUS[*]}: $BASH_COMMAND" >&2' ERR
 trap 'kill $(jobs -p) 2> /dev/null || true' EXIT
 sb() { prismctl sandbox "$@"; }
 inside() { sb exec box -- bash -ec "$1"; }
 same() { [ "$1" = "$2" ] || { echo "expected '$2', got '$1'" >&2; return 1; }; }
 ends() { local code=0; "${@:2}" || code=$?; same "$code" "$1"; }
 fails() { local said; if said=$("${@:2}" 2>&1); then same "$said" "a failure"; else [[ $(echo $said) = *"$1"* ]] || same "$said" "$1"; fi; }
+may_be_cut() { "$@" || same $? 141; }
+skip() { echo "$1" > "$SKIP_NOTE.required"; exit 0; }
+skip_optional() { echo "$1" > "$SKIP_NOTE.optional"; exit 0; }
 soon() { for _ in $(seq 600); do "$@" > /dev/null 2>&1 && return; sleep 0.1; done; "$@"; }
 "#;
 
@@ -34,9 +42,11 @@ impl Place {
     /// When one of them fails.
     pub fn bash(&self, lines: &str) {
         let prismctl = self.command("prismctl");
+        let note = self.path().join("skipped");
         let mut bash = Command::new("bash");
         bash.env_clear()
             .env("PRISM_REGISTRIES", "127.0.0.1,localhost")
+            .env("SKIP_NOTE", &note)
             .envs(
                 prismctl
                     .get_envs()
@@ -47,5 +57,13 @@ impl Place {
             .args(["-c", &format!("PATH=${{0%/*}}:$PATH\n{SHELL_WORDS}{lines}")])
             .arg(prismctl.get_program());
         self.launch(bash).wait(Duration::from_secs(900)).expect(0);
+        for (extension, requirement) in [
+            ("required", Requirement::Required),
+            ("optional", Requirement::Optional),
+        ] {
+            if let Ok(reason) = std::fs::read_to_string(note.with_extension(extension)) {
+                report_skip(requirement, reason);
+            }
+        }
     }
 }

@@ -85,13 +85,13 @@ prismctl run "${words[@]}"; same "$(xargs <v/rows)" '0 1 2'"#);
 #[test]
 fn a_command_that_is_cancelled_before_it_begins_is_over() {
     Place::new().bash(
-        r#"most=$(prismctl run --memory 1000Gi -- true 2>&1 | sed -nE 's/.*machine has .* and ([0-9.]+) ([MG]i)B.*/\1 \2/p' | awk '{print int($1 * ($2 == "Gi" ? 1024 : 1) * 0.7) "Mi"}')
+        r#"most=$({ prismctl run --memory 1000Gi -- true 2>&1 || true; } | sed -nE 's/.*machine has .* and ([0-9.]+) ([MG]i)B.*/\1 \2/p' | awk '{print int($1 * ($2 == "Gi" ? 1024 : 1) * 0.7) "Mi"}')
 prismctl run --name a --memory $most -- 'echo begun; sleep 60' > a.out &
 soon grep begun a.out
 prismctl run --name b --memory $most -- true 2> b.err &
 soon grep 'waiting for memory' b.err
 prismctl job cancel b; ends 1 wait $!
-prismctl job wait b -o json | grep CANCELLED
+ends 1 prismctl job wait b -o json | grep CANCELLED
 prismctl job cancel a; wait"#,
     );
 }

@@ -97,7 +97,7 @@ same "$(grep -oE '^end .|dropped.*task .' all | sed 's/:.*task//' | xargs)" 'dro
 
 #[test]
 fn streams_that_another_program_made_non_blocking_lose_nothing() {
-    Server::start().bash(r#"set -o pipefail
+    Server::start().bash(r#"
 under() { python3 -c 'import os, sys; [os.set_blocking(n, False) for n in (0, 1)]; os.execvp("prismctl", sys.argv)' "$@"; }
 count() { { sleep 1; grep -cE '^[0-9]+$'; }; }
 same "$(under run -- 'seq 300000 >&2' 2>&1 </dev/null | count)" 300000

@@ -327,7 +327,7 @@ done"#);
 fn a_wait_for_a_group_takes_in_who_joins_it_meanwhile() {
     Server::start().place.bash(r#"step() { prismctl job submit --cpu 100m --memory 32Mi --group all --name "$@"; }
 step over --wait -- true; step first -- sleep 600
-prismctl job wait --group all -o ndjson | { read -r _; step late -- true; prismctl job cancel first; grep '"name":"late"'; }"#);
+ends 1 prismctl job wait --group all -o ndjson | { read -r _; step late -- true; prismctl job cancel first; grep '"name":"late"'; }"#);
 }
 
 #[test]

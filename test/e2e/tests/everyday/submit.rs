@@ -197,6 +197,6 @@ fn cancelled_tasks_are_not_counted_as_done() {
     Server::start().bash(
         r#"prismctl job submit --name a --array 50 -- sleep 600; prismctl job cancel a
 fails '0/50, 50 cancelled' prismctl job wait a
-prismctl job wait a 2>&1 | ends 1 grep 50/50; prismctl job ls | grep -w 0/50"#,
+ends 1 prismctl job wait a 2>&1 | ends 1 grep 50/50; prismctl job ls | grep -w 0/50"#,
     );
 }

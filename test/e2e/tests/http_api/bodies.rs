@@ -10,8 +10,8 @@ gzip < sent | answers 200 $file -T - -H 'content-encoding: gzip'
 answers 415 $file -X PUT -F file=@sent
 answers 415 $file -T sent -H 'content-encoding: br'
 answers 400 $file -T sent -C 10
-gzip < sent | head -c 999 | answers 400 $file -T - -H 'content-encoding: gzip'
-head -c 99M /dev/zero | gzip -1 | answers 413 $file -T - -H 'content-encoding: gzip'
+may_be_cut gzip < sent | head -c 999 | answers 400 $file -T - -H 'content-encoding: gzip'
+may_be_cut head -c 99M /dev/zero | may_be_cut gzip -1 | answers 413 $file -T - -H 'content-encoding: gzip'
 ask $file | cmp - sent
 answers 415 jobs -d 'job=a&command=true'
 for charset in iso-8859-1 utf-16 utf-16be; do

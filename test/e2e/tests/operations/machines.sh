@@ -2,7 +2,7 @@
 export PRISM_TIMEOUT=8s
 declare -A pid
 store=()
-trap 'code=$?; [ $code = 0 ] || for log in *.log; do echo "-- $log"; grep -vE "openraft|gossip" "$log" | tail -n 8; done >&2; kill $(jobs -p) 2> /dev/null || true; wait; exit $code' EXIT
+trap 'code=$?; [ $code = 0 ] || for log in *.log; do echo "-- $log"; grep -vE "openraft|gossip" "$log" | tail -n 8 || true; done >&2; kill $(jobs -p) 2> /dev/null || true; wait; exit $code' EXIT
 
 # By the time that has passed: a try may take seconds itself.
 soon() { local end=$((SECONDS + 90)); while [ $SECONDS -lt $end ]; do "$@" > /dev/null 2>&1 && return; sleep 0.3; done; "$@"; }

@@ -58,6 +58,6 @@ fn in_own_network(lines: &str) {
     let all = format!("ip link set lo up\n{}{lines}", include_str!("machines.sh"));
     let file = place.write("lines.sh", all);
     place.bash(&format!(
-        "export -f $(compgen -A function); unshare -n -m bash -eu {file}"
+        "export -f $(compgen -A function); unshare -n -m bash -euo pipefail {file}"
     ));
 }

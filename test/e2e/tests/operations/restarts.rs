@@ -119,7 +119,7 @@ soon grep HEALTHY seen; lacks $'\e' cat seen"#);
 #[test]
 fn input_that_a_crash_cuts_arrives_whole_or_ends_with_an_error() {
     run(r#"first; on s1 sandbox create --name box
-head -c 100M /dev/zero | on s1 sandbox exec -i box -- sh -c 'echo begun; wc -c' > counted 2> said & fed=$!
+may_be_cut head -c 100M /dev/zero | on s1 sandbox exec -i box -- sh -c 'echo begun; wc -c' > counted 2> said & fed=$!
 soon grep begun counted; crash s1; serve s1
 if wait $fed; then grep 104857600 counted; else grep 'only part of the input' said; fi"#);
 }
@@ -220,7 +220,7 @@ fails 'choose the intended directory' prismd --bootstrap --api=127.0.0.1:0"#,
 #[test]
 fn a_wait_behind_a_proxy_goes_on_through_a_restart() {
     run(
-        r#"command -v nginx > /dev/null || PATH=$PATH:/usr/sbin; command -v nginx || exit 0
+        r#"command -v nginx > /dev/null || PATH=$PATH:/usr/sbin; command -v nginx || skip 'nginx is not installed'
 api=$(address) proxy=$(address); start s1 --bootstrap --api="$api"
 echo "daemon off; master_process off; pid pid; events {} http { access_log off; $(printf '%s_temp_path tmp; ' client_body proxy fastcgi uwsgi scgi)
 server { listen $proxy; location / { proxy_pass http://$api; } } }" > nginx.conf; nginx -p "$PWD" -c nginx.conf -e proxy.txt &

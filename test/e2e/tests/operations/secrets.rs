@@ -18,8 +18,8 @@ fn no_token_goes_to_another_machine_in_clear_text_unless_that_is_asked_for() {
         r#"ip addr add 192.0.2.1/32 dev lo; echo '192.0.2.1 lab' > hosts; mount --bind hosts /etc/hosts
 python3 -u -m http.server --bind 192.0.2.1 8008 > began 2> asked & soon test -s began
 export PRISM_TOKEN=secret
-for host in 192.0.2.1 lab; do on laptop --api http://$host:8008 job ls 2>&1 | grep 'in clear text'; done
-on laptop context add lab --api http://192.0.2.1:8008 2>&1 | grep 'in clear text'
+for host in 192.0.2.1 lab; do fails 'in clear text' on laptop --api http://$host:8008 job ls; done
+fails 'in clear text' on laptop context add lab --api http://192.0.2.1:8008
 lacks GET cat asked
 PRISM_CLEAR_TEXT=1 ends 2 on laptop --api http://lab:8008 job ls; soon grep GET asked"#,
     );

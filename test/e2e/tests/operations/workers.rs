@@ -79,7 +79,7 @@ soon grep 'belongs to a worker of another' new.log"#);
 fn a_worker_that_is_sent_to_the_api_is_told_so() {
     run(
         r#"start s1 --bootstrap --serf="$(address)" --api=0.0.0.0:0; on s1 server join-token > token
-api=$(grep -o -m 1 'https://[0-9.:]*' s1.out | head -n 1)
+api=$(grep -o -m 1 'https://[0-9.:]*' s1.out | sed -n 1p)
 fails 'the API port' prismd --role=worker --data-dir=w --token-file=token --join="${api#https://}"
 fails 'is not HOST:PORT' prismd --role=worker --data-dir=w --token-file=token --join="$api""#,
     );

@@ -172,7 +172,7 @@ fn a_working_directory_may_begin_at_the_home() {
 fn a_user_works_in_what_was_copied_in_before_and_has_sudo_with_any_path() {
     with_box(
         r#"
-inside 'touch f; chown nobody f' || exit 0
+inside 'touch f; chown nobody f' || { [ $UID != 0 ]; skip_optional 'the sandbox has only one user'; }
 mkdir project; touch project/a; sb cp project box:; sb exec -u nobody box -- true
 sb exec -u user -w '~/fresh/er' box -- sh -ec 'test -O .; echo more >> /work/project/a; touch /work/project/b'
 same "$(sb exec -u user -e PATH=/usr/bin:/bin box -- sudo id -u)" 0
@@ -270,7 +270,7 @@ fn input_for_a_command_that_is_over_is_refused() {
     with_box(
         r#"
 id=$(sb exec -d -i box -- cat); same "$(echo one | sb attach -i box $id)" one
-echo two | fails 'accepts no input' sb attach -i box $id; same "$(sb logs box --exec ${id::-2})" one
+fails 'accepts no input' sb attach -i box $id <<< two; same "$(sb logs box --exec ${id::-2})" one
 "#,
     );
 }
@@ -279,7 +279,7 @@ echo two | fails 'accepts no input' sb attach -i box $id; same "$(sb logs box --
 fn a_login_has_an_encoding_and_does_not_read_the_passwords() {
     with_box(
         r#"
-inside 'touch f; chown nobody f' || exit 0
+inside 'touch f; chown nobody f' || { [ $UID != 0 ]; skip_optional 'the sandbox has only one user'; }
 inside 'echo user:secret | chpasswd'
 same "$(inside "su - user -c 'echo \$LANG; test -r /etc/shadow || echo closed'" | xargs)" 'C.UTF-8 closed'
 same "$(sb exec -u user box -- sudo grep -c ^root: /etc/shadow)" 1
@@ -291,7 +291,7 @@ same "$(sb exec -u user box -- sudo grep -c ^root: /etc/shadow)" 1
 fn a_command_whose_reader_has_left_is_no_success() {
     with_box(
         r#"
-set -o pipefail; first() { inside 'for _ in {1..600}; do echo line; sleep 0.1; done' | head -n 1; }
+first() { inside 'for _ in {1..600}; do echo line; sleep 0.1; done' | head -n 1; }
 ends 141 first
 "#,
     );

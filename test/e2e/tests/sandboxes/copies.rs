@@ -47,7 +47,7 @@ done
 fn a_file_that_is_written_over_meanwhile_is_an_error_and_one_that_grows_is_none() {
     with_box(
         r#"
-set -o pipefail; inside 'head -c 60000000 /dev/zero > f'
+inside 'head -c 60000000 /dev/zero > f'
 meanwhile() { sb cp box:f - | { head -c 1 > /dev/null; inside "$1"; cat > /dev/null; }; }
 meanwhile 'echo more >> f'
 fails 'changed while it was being read' meanwhile 'echo other 1<> f'
@@ -205,7 +205,7 @@ same "$(cat out/mod/f) $(stat -c %a out/mod)" '22 555'; chmod u+w out/mod"#,
 #[test]
 fn a_reader_that_pauses_gets_all() {
     with_box(
-        r#"set -o pipefail; inside 'head -c 60000000 /dev/zero > f'
+        r#"inside 'head -c 60000000 /dev/zero > f'
 same "$(sb cp box:f - | { sleep 63; wc -c; })" 60000000"#,
     );
 }

@@ -13,7 +13,7 @@ web_servers() {
 }
 healed() { soon has instances.0.restarts "$1"; soon has status RUNNING; serves hello; }
 remember_instance() { get instances.0.id >> instances; }
-no_instance_files() { ! find "$XDG_DATA_HOME" /sys/fs/cgroup 2> /dev/null | grep -Ff instances; }
+no_instance_files() { { find "$XDG_DATA_HOME" /sys/fs/cgroup 2> /dev/null || true; } | ends 1 grep -Ff instances; }
 
 wl apply web.yaml; has kind "$kind"; serves hello; remember_instance
 says unchanged wl apply web.yaml

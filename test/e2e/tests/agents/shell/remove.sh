@@ -9,7 +9,7 @@ program() {
 start_server; echo written-by-the-agent > outside/mark
 launch doomed 'grace: 1s'; held_at doomed; held_at child
 { get doomed '.id, .instance'; get doomed/child '.id, .instance'; } > ids
-files() { find s1/data /sys/fs/cgroup 2> /dev/null | grep -Ff ids; }
+files() { { find s1/data /sys/fs/cgroup 2> /dev/null || true; } | grep -Ff ids; }
 contents() { grep -rlFf outside/mark --exclude-dir=agent-data s1/data; }
 files; contents; says . blobs s1
 

@@ -6,6 +6,7 @@ mod harness;
 
 mod access;
 mod agents;
+mod audit;
 mod auth;
 mod hostile;
 mod jobs;

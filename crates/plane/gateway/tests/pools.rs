@@ -18,7 +18,7 @@ struct Fixture {
     admin: String,
 }
 
-fn config() -> GatewayConfig {
+pub fn config() -> GatewayConfig {
     let joining = JoinEndpoint {
         pin: prism_pki::Pin::of(b"key"),
         address: "127.0.0.1:4200".to_owned(),
@@ -30,7 +30,7 @@ fn config() -> GatewayConfig {
     }
 }
 
-fn spec() -> Value {
+pub fn spec() -> Value {
     json!({
         "pool": "burst", "provider": "command", "command": {"run": ["cloud"]},
         "machine": {"cpu": LARGE_CPU, "memory": "8Gi"}, "max": 1,

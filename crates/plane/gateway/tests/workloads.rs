@@ -2,7 +2,7 @@
 
 mod instances;
 mod revisions;
-mod stacks;
+pub mod stacks;
 mod storage;
 
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::Response;
 pub(crate) use delivery::deliver;
 use prism_api::{EventView, Role, WebhookBody, WebhookTested, WebhookView};
-use prism_state::{Command, WebhookRecord};
+use prism_state::{Command, Subject, WebhookRecord};
 use prism_types::{Id, Name, Noun, Reason, Verb};
 pub(crate) use removed::RemovedViews;
 
@@ -276,10 +276,11 @@ pub(crate) async fn test(app: &App, request: &ApiRequest) -> ApiResult<Response<
         namespace: Some(hook.namespace.clone()),
         audit: None,
     };
-    let error = message::send(app, &hook, event)
-        .await
-        .err()
-        .map(|failure| failure.why);
+    // Even a failed delivery may have reached the endpoint, so every attempt is audited.
+    let attempt = async { Ok(message::send(app, &hook, event).await) };
+    let subject = Subject::Namespace(hook.namespace.clone());
+    let sent = app.on_node(request, subject, attempt).await?;
+    let error = sent.err().map(|failure| failure.why);
     answer::json(&WebhookTested {
         delivered: error.is_none(),
         error,

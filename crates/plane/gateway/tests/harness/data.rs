@@ -28,6 +28,10 @@ impl FakeData {
         *self.offers.lock().unwrap() = Some(hello().offers);
     }
 
+    pub(super) fn is_enabled(&self) -> bool {
+        self.offers.lock().unwrap().is_some()
+    }
+
     /// Changes the node's offers and reports them.
     pub async fn offer(&self, change: impl FnOnce(&mut NodeOffers)) {
         let mut hello = Box::new(hello());
@@ -44,7 +48,7 @@ impl FakeData {
         if let DataCall::Blobs(BlobCall::Request(_, request)) = call {
             return Ok(DataAnswer::Blobs(Ok(self.serve_blobs(request))));
         }
-        if self.offers.lock().unwrap().is_none() {
+        if !self.is_enabled() {
             return Err(Rejection::new(
                 Reason::Unsupported,
                 "data calls are disabled",
@@ -56,6 +60,8 @@ impl FakeData {
                 return Ok(DataAnswer::bytes(self.sealing_key.lock().unwrap().clone()));
             }
             DataCall::ResolveImage { name, .. } => return self.resolve(&name),
+            DataCall::Resolve(name, true) => return Ok(DataAnswer::Image(name)),
+            DataCall::Missing(..) => return Ok(DataAnswer::Missing(Vec::new())),
             DataCall::Hold(..) => return Err(not_found("the tree was not uploaded")),
             DataCall::CreateVolume(key, size) => {
                 self.offer(|offers| _ = offers.managed_volumes.insert(key, size))

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops there")]
 
 pub mod data;
+mod facets;
 pub mod http;
 pub mod node;
 

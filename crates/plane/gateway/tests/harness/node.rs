@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prism_protocol::{
-    BoxFuture, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest, FileEntry, FileKind, Hello,
-    LogOf, NodeError, NodeFacts, NodeRpc, Readings, SnapshotInfo, Stream, TaskOutcome, ToControl,
-    ToWorker, WorkerEnd, not_found,
+    BoxFuture, ChannelAnswer, ChannelCall, Chunk, DataAnswer, DataCall, ExecInfo, ExecRequest,
+    FileEntry, FileKind, Hello, InstanceAnswer, InstanceCall, LogOf, NodeError, NodeFacts, NodeRpc,
+    Readings, Snapshot, SnapshotCall, SnapshotInfo, Stream, TaskOutcome, ToControl, ToWorker,
+    WorkerEnd, not_found,
 };
 use prism_spec::InstanceOrder;
 use prism_types::{
@@ -167,7 +168,7 @@ struct Exec {
 pub struct FakeNode {
     execs: Mutex<BTreeMap<(InstanceId, String), Exec>>,
     files: Mutex<BTreeMap<String, Bytes>>,
-    snapshots: Mutex<Vec<SnapshotInfo>>,
+    pub(super) snapshots: Mutex<Vec<SnapshotInfo>>,
     pub data: super::data::FakeData,
     pub signals: Mutex<Vec<i32>>,
 }
@@ -291,6 +292,26 @@ fn now<'a, T: Send + 'a>(value: T) -> BoxFuture<'a, T> {
 impl NodeRpc for FakeNode {
     fn data(&self, call: DataCall) -> BoxFuture<'_, Result<DataAnswer, NodeError>> {
         Box::pin(self.data.answer(call))
+    }
+
+    fn channel(
+        &self,
+        _: InstanceId,
+        call: ChannelCall,
+    ) -> BoxFuture<'_, Result<ChannelAnswer, NodeError>> {
+        now(self.serve_channel(call))
+    }
+
+    fn instance_call(
+        &self,
+        _: InstanceId,
+        call: InstanceCall,
+    ) -> BoxFuture<'_, Result<InstanceAnswer, NodeError>> {
+        now(self.serve_instance(call))
+    }
+
+    fn snapshot_call(&self, call: SnapshotCall) -> BoxFuture<'_, Result<Vec<Snapshot>, NodeError>> {
+        Box::pin(self.serve_snapshot(call))
     }
 
     fn exec(

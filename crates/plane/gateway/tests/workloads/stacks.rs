@@ -163,7 +163,7 @@ async fn a_compose_project_name_in_the_path_selects_the_same_stack_as_the_cli() 
     assert_eq!(again.ok().json()["changed"], false);
 }
 
-fn commit(repository: &Path, keys: &str) {
+pub fn commit(repository: &Path, keys: &str) {
     std::fs::write(repository.join("compose.yaml"), compose(keys)).unwrap();
     for arguments in [
         "init -b main",

@@ -1,0 +1,169 @@
+//! Audit scenarios for cluster administration.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use prism_api::{Op, Role};
+use prism_gateway::{GatewayConfig, Peer, Peers};
+use prism_state::{Command, DataFormat, GossipRecord, Join, MemberRole};
+use prism_types::NodeId;
+use serde_json::json;
+
+use super::auditor::{Auditor, id_of};
+use super::fakes::{FakeAuthority, FakeGossip, new_root};
+use crate::harness::{config, server};
+use crate::pools;
+
+pub async fn access() -> Vec<Op> {
+    let a = Auditor::start().await;
+    a.audited(Op::LoginLinkCreate, "", "").await;
+    a.audited(Op::SessionCreate, "", "").await;
+    a.audited(Op::SessionDelete, "", "").await;
+    let viewer = r#"{"name": "t", "role": "viewer"}"#;
+    let token = a.audited(Op::TokenCreate, "", viewer).await.json();
+    let [id, secret] = ["id", "token"].map(|field| token[field].as_str().unwrap());
+    a.audited(Op::TokenRevoke, id, "").await;
+    a.assert_not_logged(&secret[30..]).await;
+    a.audited(Op::NamespacePut, "team", r#"{"cpu": 1}"#).await;
+    a.audited(Op::NamespaceRetention, "team", r#"{"keep": "1d"}"#)
+        .await;
+    a.audited(Op::NamespaceRemove, "team", "").await;
+    a.finish().await
+}
+
+pub async fn backups() -> Vec<Op> {
+    let mut a = Auditor::without_node(config()).await;
+    let backup = a.audited(Op::ClusterBackup, "", "").await;
+    a.audited_restore(&backup.body).await;
+    a.finish().await
+}
+
+pub async fn keys_and_certificates() -> Vec<Op> {
+    let a = Auditor::without_node(GatewayConfig {
+        gossip: Some(Arc::new(FakeGossip)),
+        authority: Some(Arc::new(FakeAuthority(new_root()))),
+        ..config()
+    })
+    .await;
+    let first_key = Command::SetGossipKeys(GossipRecord {
+        revision: 1,
+        keys: vec![[1; 4]],
+        sealed: vec![0],
+    });
+    a.server.control.propose(first_key, None).await.unwrap();
+    a.audited(Op::KeyInstall, "", r#"{"key": "hunter2"}"#).await;
+    a.audited(Op::KeyUse, "02020202", "").await;
+    a.audited(Op::KeyRemove, "01010101", "").await;
+
+    let request = prism_pki::Key::generate().unwrap().request_pem().unwrap();
+    let certificate = "ab".repeat(32);
+    for (op, body) in [
+        (
+            Op::CaIssue,
+            json!({"name": "c", "role": "viewer", "expires_in": "1h", "request": request}),
+        ),
+        (
+            Op::CaDeny,
+            json!({"certificate": certificate, "why": "lost"}),
+        ),
+        (Op::CaAllow, json!({"certificate": certificate})),
+        (Op::CaRotate, json!({})),
+    ] {
+        a.audited(op, "", &body.to_string()).await;
+    }
+    a.finish().await
+}
+
+/// Adds the member `m{number}` with a join token of its own.
+async fn join(a: &Auditor, number: u8, role: MemberRole) {
+    let body = json!({"role": role.to_string()}).to_string();
+    let id = id_of(a.audited(Op::JoinTokenCreate, "", &body).await);
+    let control = &a.server.control;
+    let token = control
+        .read(|s| s.join_tokens().next().cloned())
+        .await
+        .unwrap();
+    let join = Command::Join(Join {
+        token: token.id,
+        hash: token.hash,
+        node: NodeId::new(1, number.into()),
+        role,
+        name: format!("m{number}").parse().unwrap(),
+        key: [number; 32],
+        address: [127, 0, 0, 1].into(),
+        server: (role == MemberRole::Server).then(|| format!("127.0.0.1:{number}")),
+        data_format: DataFormat::Named,
+    });
+    control.propose(join, None).await.unwrap();
+    a.audited(Op::JoinTokenRevoke, &id, "").await;
+}
+
+fn voter(number: u64) -> Peer {
+    Peer {
+        number,
+        address: format!("127.0.0.1:{number}"),
+        leader: number == 1,
+        voter: true,
+        behind: Some(0),
+        heard: Some(Duration::ZERO),
+    }
+}
+
+pub async fn members() -> Vec<Op> {
+    let voters = Arc::new(AtomicU64::new(2));
+    let count = voters.clone();
+    let peers = Peers::new(move || (1..=count.load(Ordering::SeqCst)).map(voter).collect());
+    let a = Auditor::without_node(GatewayConfig {
+        peers: Some(peers),
+        ..pools::config()
+    })
+    .await;
+    join(&a, 1, MemberRole::Server).await;
+    join(&a, 2, MemberRole::Server).await;
+    join(&a, 3, MemberRole::Worker).await;
+    a.audited(Op::NodeRemove, "m3", "").await;
+    // The request waits until the store has dropped the server's vote.
+    let drop_vote = async {
+        a.server
+            .until(|control| async move { control.read(|s| s.servers().count() == 1).await })
+            .await;
+        voters.store(1, Ordering::SeqCst);
+    };
+    tokio::join!(a.audited(Op::PeerRemove, "m2", ""), drop_vote);
+    a.finish().await
+}
+
+pub async fn nodes_and_pools() -> Vec<Op> {
+    let a = Auditor::with_node(pools::config()).await;
+    a.audited(Op::NodeLabel, "n1", r#"{"set": {"rack": "r7"}}"#)
+        .await;
+    a.audited(Op::NodeDrain, "n1", r#"{"deadline": "none"}"#)
+        .await;
+    a.audited(Op::NodeUncordon, "n1", "").await;
+    a.audited(Op::NodeCordon, "n1", "").await;
+    a.audited(Op::PoolApply, "burst", &pools::spec().to_string())
+        .await;
+    a.audited(Op::PoolPause, "burst", "").await;
+    a.audited(Op::PoolResume, "burst", "").await;
+    a.audited(Op::PoolRemove, "burst", "").await;
+    a.finish().await
+}
+
+pub async fn remote_clusters() -> Vec<Op> {
+    let a = Auditor::start().await;
+    let remote = server().await;
+    let token = remote.token(Role::Admin).await;
+    let link = json!({"url": format!("http://{}", remote.address), "token": token});
+    a.audited(Op::RemoteClusterPut, "far", &link.to_string())
+        .await;
+    a.audited(Op::RemoteForwardPost, "far nodes/n1/cordon", "")
+        .await;
+    a.audited(Op::RemoteForwardPut, "far namespaces/team", r#"{"cpu": 1}"#)
+        .await;
+    a.audited(Op::RemoteForwardDelete, "far namespaces/team", "")
+        .await;
+    a.audited(Op::RemoteClusterRemove, "far", "").await;
+    a.assert_not_logged(&token[30..]).await;
+    a.finish().await
+}

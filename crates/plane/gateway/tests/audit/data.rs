@@ -1,0 +1,51 @@
+//! Audit scenarios for secrets, volumes, images, templates, uploads and webhooks.
+
+use std::sync::Arc;
+
+use prism_api::Op;
+use prism_gateway::GatewayConfig;
+use serde_json::json;
+
+use super::auditor::{Auditor, SECRET};
+use super::fakes::FakeVault;
+use crate::harness::config;
+
+pub async fn storage() -> Vec<Op> {
+    let a = Auditor::with_node(GatewayConfig {
+        secret_reader: Some(Arc::new(FakeVault)),
+        ..config()
+    })
+    .await;
+    a.audited(Op::SecretSet, "key", SECRET).await;
+    a.audited(Op::SecretLink, "linked", r#"{"vault": "kv/app#key"}"#)
+        .await;
+    a.audited(Op::SecretRemove, "key", "").await;
+    a.audited(Op::VolumePut, "v", r#"{"size": "8Mi"}"#).await;
+    a.audited(Op::VolumeRemove, "v", "").await;
+    a.audited(Op::ImageLoad, "", r#"{"path": "/x.tar", "name": "x"}"#)
+        .await;
+    a.audited(Op::ImagePull, "", r#"{"name": "app"}"#).await;
+    a.audited(Op::ImageRemove, "app", "").await;
+    let template = r#"{"if_version": 0, "snapshots": [], "document": "hunter2"}"#;
+    a.audited(Op::TemplatePut, "t", template).await;
+    a.audited(Op::TemplateDelete, "t", "").await;
+
+    // Uploaded content has no effect until an audited request refers to it.
+    let digest = "ab".repeat(32);
+    let offer = json!({"sha256": [digest]}).to_string();
+    a.unaudited(Op::ContentMissing, "", &offer).await;
+    let pieces = json!([{"sha256": digest, "size": 1, "offset": 0, "length": 1}]);
+    a.unaudited(Op::ContentWrite, "", &format!("{pieces}\nx"))
+        .await;
+    a.finish().await
+}
+
+pub async fn webhooks() -> Vec<Op> {
+    let a = Auditor::start().await;
+    // The server rejects the delivery, which is audited all the same.
+    let hook = json!({"url": format!("http://{}/hook", a.server.address)});
+    a.audited(Op::WebhookPut, "h", &hook.to_string()).await;
+    a.audited(Op::WebhookTest, "h", "").await;
+    a.audited(Op::WebhookRemove, "h", "").await;
+    a.finish().await
+}

@@ -251,7 +251,13 @@ impl Route {
 }
 
 fn sample_value<T: Described + Serialize>() -> Value {
-    serde_json::to_value(T::sample()).unwrap_or(Value::Null)
+    // Responses are serialised as text anyway; `to_value` would compile each type a second time.
+    parse_sample(serde_json::to_vec(&T::sample()))
+}
+
+fn parse_sample(text: serde_json::Result<Vec<u8>>) -> Value {
+    let parsed = text.and_then(|text| serde_json::from_slice(&text));
+    parsed.unwrap_or(Value::Null)
 }
 
 /// A JSON body of type `T`.

@@ -18,6 +18,11 @@ pub type Definitions = BTreeMap<String, Value>;
 /// Registers a named schema, for which generators emit a type, and returns a reference to it.
 pub(crate) fn named(name: &str, schema: Value, defs: &mut Definitions) -> Value {
     defs.insert(name.to_owned(), schema);
+    reference(name)
+}
+
+/// A reference to a named schema.
+pub(crate) fn reference(name: &str) -> Value {
     json!({"$ref": format!("#/components/schemas/{name}")})
 }
 
@@ -47,26 +52,44 @@ pub struct Page<T> {
     pub next: Option<String>,
 }
 
+// This and the next two functions are not generic, so that they are compiled once.
+fn page(item: Value, defs: &mut Definitions) -> Value {
+    let name = format!(
+        "{}Page",
+        item["$ref"]
+            .as_str()
+            .and_then(|to| to.rsplit('/').next())
+            .unwrap_or_default()
+            .trim_end_matches("View")
+    );
+    let page = json!({
+        "type": "object",
+        "required": ["items", "next"],
+        "properties": {
+            "items": {"type": "array", "items": item},
+            "next": {"type": ["string", "null"], "description": "Value to pass as `cursor` for the next page; `null` on the last page."},
+        },
+    });
+    named(&name, page, defs)
+}
+
+fn nullable(mut schema: Value) -> Value {
+    if schema["$ref"].is_string() {
+        return json!({"anyOf": [schema, {"type": "null"}]});
+    }
+    if let Some(kind) = schema.get_mut("type") {
+        *kind = json!([kind, "null"]);
+    }
+    schema
+}
+
+fn array(items: Value) -> Value {
+    json!({"type": "array", "items": items})
+}
+
 impl<T: Described> Described for Page<T> {
     fn schema(defs: &mut Definitions) -> Value {
-        let item = T::schema(defs);
-        let name = format!(
-            "{}Page",
-            item["$ref"]
-                .as_str()
-                .and_then(|to| to.rsplit('/').next())
-                .unwrap_or_default()
-                .trim_end_matches("View")
-        );
-        let page = json!({
-            "type": "object",
-            "required": ["items", "next"],
-            "properties": {
-                "items": {"type": "array", "items": item},
-                "next": {"type": ["string", "null"], "description": "Value to pass as `cursor` for the next page; `null` on the last page."},
-            },
-        });
-        named(&name, page, defs)
+        page(T::schema(defs), defs)
     }
 
     fn sample() -> Self {
@@ -81,14 +104,7 @@ impl<T: Described> Described for Option<T> {
     const OPTIONAL: bool = true;
 
     fn schema(defs: &mut Definitions) -> Value {
-        let mut schema = T::schema(defs);
-        if schema["$ref"].is_string() {
-            return json!({"anyOf": [schema, {"type": "null"}]});
-        }
-        if let Some(kind) = schema.get_mut("type") {
-            *kind = json!([kind, "null"]);
-        }
-        schema
+        nullable(T::schema(defs))
     }
 
     fn sample() -> Self {
@@ -98,7 +114,7 @@ impl<T: Described> Described for Option<T> {
 
 impl<T: Described> Described for Vec<T> {
     fn schema(defs: &mut Definitions) -> Value {
-        json!({"type": "array", "items": T::schema(defs)})
+        array(T::schema(defs))
     }
 
     fn sample() -> Self {
@@ -240,10 +256,8 @@ macro_rules! listed {
     ($($ty:ty: $words:expr, $sample:expr;)+) => { $(
         impl Described for $ty {
             fn schema(defs: &mut Definitions) -> Value {
-                let name = stringify!($ty);
                 let words: Vec<&str> = $words;
-                defs.insert(name.to_owned(), json!({"type": "string", "enum": words}));
-                json!({"$ref": format!("#/components/schemas/{name}")})
+                crate::wire::enumeration(stringify!($ty), &[], &words, defs)
             }
 
             fn sample() -> Self {

@@ -34,24 +34,13 @@ macro_rules! wire {
 
         impl $crate::Described for $name {
             fn schema(defs: &mut $crate::Definitions) -> ::serde_json::Value {
-                let name = stringify!($name);
-                if !defs.contains_key(name) {
-                    defs.insert(name.to_owned(), ::serde_json::Value::Null);
-                    let mut properties = ::serde_json::Map::new();
-                    let mut required: Vec<&str> = Vec::new();
-                    $(
-                        let schema = <$ty as $crate::Described>::schema(defs);
-                        let doc: &[&str] = &[$($fdoc),*];
-                        let field = stringify!($field).trim_start_matches("r#");
-                        properties.insert(field.to_owned(), $crate::wire::described(schema, doc));
-                        if !<$ty as $crate::Described>::OPTIONAL {
-                            required.push(field);
-                        }
-                    )*
-                    let doc: &[&str] = &[$($doc),*];
-                    defs.insert(name.to_owned(), $crate::wire::object(doc, properties, &required, $open));
-                }
-                ::serde_json::json!({"$ref": format!("#/components/schemas/{name}")})
+                const FIELDS: &[$crate::wire::FieldSchema] = &[$($crate::wire::FieldSchema {
+                    name: stringify!($field),
+                    doc: &[$($fdoc),*],
+                    schema: <$ty as $crate::Described>::schema,
+                    optional: <$ty as $crate::Described>::OPTIONAL,
+                }),*];
+                $crate::wire::object(stringify!($name), &[$($doc),*], FIELDS, $open, defs)
             }
 
             fn sample() -> Self {
@@ -88,11 +77,7 @@ macro_rules! words {
 
         impl $crate::Described for $name {
             fn schema(defs: &mut $crate::Definitions) -> ::serde_json::Value {
-                let words: &[&str] = &[$($text),+];
-                let doc: &[&str] = &[$($doc),*];
-                let schema = $crate::wire::described(::serde_json::json!({"type": "string", "enum": words}), doc);
-                defs.insert(stringify!($name).to_owned(), schema);
-                ::serde_json::json!({"$ref": concat!("#/components/schemas/", stringify!($name))})
+                $crate::wire::enumeration(stringify!($name), &[$($doc),*], &[$($text),+], defs)
             }
 
             fn sample() -> Self {
@@ -103,6 +88,8 @@ macro_rules! words {
 }
 
 use serde_json::{Map, Value, json};
+
+use crate::schema::{Definitions, named, reference};
 
 /// Adds a description to a schema. OpenAPI 3.1 allows one next to a `$ref`.
 pub(crate) fn described(mut schema: Value, doc: &[&str]) -> Value {
@@ -118,13 +105,46 @@ pub(crate) fn described(mut schema: Value, doc: &[&str]) -> Value {
     schema
 }
 
-/// The schema of a struct.
-pub(crate) fn object(
+/// Registers the schema of an enum and returns a reference to it.
+pub(crate) fn enumeration(
+    name: &str,
     doc: &[&str],
-    properties: Map<String, Value>,
-    required: &[&str],
-    open: bool,
+    words: &[&str],
+    defs: &mut Definitions,
 ) -> Value {
+    let schema = described(json!({"type": "string", "enum": words}), doc);
+    named(name, schema, defs)
+}
+
+/// One field of a struct. The macro emits data because code for each field is slow to compile.
+pub(crate) struct FieldSchema {
+    pub name: &'static str,
+    pub doc: &'static [&'static str],
+    pub schema: fn(&mut Definitions) -> Value,
+    pub optional: bool,
+}
+
+/// Registers the schema of a struct and returns a reference to it.
+pub(crate) fn object(
+    name: &str,
+    doc: &[&str],
+    fields: &[FieldSchema],
+    open: bool,
+    defs: &mut Definitions,
+) -> Value {
+    if defs.contains_key(name) {
+        return reference(name);
+    }
+    // The placeholder ends the recursion for a type that contains itself.
+    defs.insert(name.to_owned(), Value::Null);
+    let (mut properties, mut required) = (Map::new(), Vec::new());
+    for field in fields {
+        let key = field.name.trim_start_matches("r#");
+        properties.insert(key.to_owned(), described((field.schema)(defs), field.doc));
+        if !field.optional {
+            required.push(key);
+        }
+    }
     let mut schema = json!({
         "type": "object",
         "description": sentence(doc),
@@ -134,7 +154,7 @@ pub(crate) fn object(
     if !open {
         schema["additionalProperties"] = json!(false);
     }
-    schema
+    named(name, schema, defs)
 }
 
 fn sentence(doc: &[&str]) -> String {

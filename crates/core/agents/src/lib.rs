@@ -9,7 +9,6 @@
 mod action;
 mod agent;
 mod archive;
-mod budget;
 mod change;
 mod command;
 mod decide;
@@ -28,15 +27,15 @@ mod table;
 pub use action::{KeyWrite, NewChild, NewMessage, StepAction};
 pub use agent::{AgentRecord, AgentRun, ChildEntry, JobWant, ProcessWant, RecordCounts};
 pub use archive::JournalArchive;
-pub use budget::{Budget, Usage};
 pub use change::{AgentChange, Record, RecordKey, STORE_PREFIX};
 pub use command::{
     AgentCommand, CommandReply, Decision, NewAgent, Resolution, Resume, RunEnd, Upgrade,
 };
 pub use decide::decide;
-pub use name::{AgentName, Text};
-pub use payload::{BlobKind, BlobRef, Digest, Payload};
-pub use prism_types::AgentId;
+pub use name::Text;
+pub use payload::{BlobKind, BlobRef, Payload};
+pub use prism_types::agent::{AgentName, Budget, Usage};
+pub use prism_types::{AgentId, Digest};
 pub use program_call::{BeginStep, Caller, FinishStep, NewStash, ProgramCall};
 pub use record::{MessageRecord, RequestRecord, SharedKey, StashRecord, Subscription, TimerRecord};
 pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResult};

@@ -1,11 +1,10 @@
 //! The limits on agents and their data.
 
 use prism_types::Millis;
+pub use prism_types::agent::{DEPTH_MAX, NAME_BYTES_MAX, PAYLOAD_MAX};
 
 /// Agents in a cluster.
 pub const AGENTS_MAX: usize = 1_000_000;
-/// Segments in an agent's name.
-pub const DEPTH_MAX: usize = 8;
 /// Direct children of an agent, including finished ones.
 pub const CHILDREN_MAX: u32 = 1_000;
 /// Steps in a journal.
@@ -30,16 +29,12 @@ pub const KEYS_MAX: usize = 100_000;
 pub const NAMESPACE_BYTES_MAX: u64 = 512 << 20;
 /// Key writes plus messages in one `finish` call.
 pub const FINISH_WRITES_MAX: usize = 32;
-/// Bytes in the name of a step, fiber, key, topic, subject or timer.
-pub const NAME_BYTES_MAX: usize = 256;
 /// Bytes in a prompt, comment or error message. Error messages are truncated.
 pub const TEXT_BYTES_MAX: usize = 4_096;
 /// Bytes in a sub-agent's command.
 pub const COMMAND_BYTES_MAX: usize = 64 << 10;
 /// Bytes of JSON that a record holds inline.
 pub const INLINE_MAX: usize = 1_024;
-/// Bytes of JSON in one value.
-pub const PAYLOAD_MAX: u64 = 16 << 20;
 /// Consecutive starts without progress that park an agent.
 pub const FAILED_STARTS_MAX: u8 = 5;
 /// The longest delay before a restart or a step's next attempt.

@@ -17,7 +17,7 @@ fn start(w: &mut World, n: u64, fields: &str) -> InstanceId {
         .unwrap()
         .spec;
     let id = AgentId::new(n, 1);
-    let new = spec.to_new_agent(id, spec.request_digest());
+    let new = prism_state::new_agent(&spec, id, spec.request_digest());
     w.ok(Command::CreateAgent(Box::new(new), Arc::new(spec.program)));
     w.ok(Command::StartAgentRun(id));
     w.state.agents().agent(id).unwrap().instance().unwrap()

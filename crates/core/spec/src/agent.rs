@@ -2,17 +2,11 @@
 
 use std::sync::Arc;
 
-use prism_agents::{AgentName, AgentRecord, Budget, Digest, NewAgent, Payload, Upgrade};
-use prism_types::{AgentId, Millis, is_default, named};
+use prism_types::agent::{AgentName, Budget};
+use prism_types::{Digest, Millis, is_default, named};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    AgentIdentity, InstanceSpec, JobSpec, SpecError, UnresolvedJob, decode, document, wire,
-};
-
-/// Time between the stop signal and SIGKILL. Open steps have had their grace period by then, and
-/// the next run waits for the exit.
-const KILL_AFTER: Millis = Millis(2_000);
+use crate::{InstanceSpec, JobSpec, SpecError, UnresolvedJob, decode, document, wire};
 
 /// A durable agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,32 +125,6 @@ impl AgentSpec {
             self.budget,
         ))
     }
-
-    /// The agent to create from a pinned spec. The caller stores payloads that are blobs.
-    pub fn to_new_agent(&self, id: AgentId, request: Digest) -> NewAgent {
-        NewAgent {
-            id,
-            namespace: self.program.instance.namespace.clone(),
-            name: self.name.clone(),
-            request,
-            program: self.program.digest(),
-            external: self.program.external,
-            grace: self.program.grace(),
-            input: self.input.as_deref().map(Payload::of),
-            methods: self.methods.as_deref().map(Payload::of),
-            budget: self.budget,
-        }
-    }
-
-    /// The upgrade to a pinned spec. The caller stores payloads that are blobs.
-    pub fn to_upgrade(&self, request: Digest) -> Upgrade {
-        Upgrade {
-            request,
-            program: self.program.digest(),
-            grace: self.program.grace(),
-            methods: self.methods.as_deref().map(Payload::of),
-        }
-    }
 }
 
 impl AgentProgram {
@@ -185,28 +153,6 @@ impl AgentProgram {
     /// Time for open steps before a stop, and for cleanup.
     pub fn grace(&self) -> Millis {
         self.instance.grace.unwrap_or(Millis(30_000))
-    }
-
-    /// The spec of the run that has this fence.
-    pub fn for_run(&self, agent: &AgentRecord, fence: u64) -> InstanceSpec {
-        let (mut spec, child) = ((*self.instance).clone(), agent.entry.as_deref());
-        if let Some(child) = child.filter(|child| !child.command.is_empty())
-            && let Some(program) = spec.program_mut()
-        {
-            program.command = Some(child.command.clone());
-            program.args = None;
-        }
-        spec.grace = Some(self.grace().min(KILL_AFTER));
-        spec.agent = Some(Box::new(AgentIdentity {
-            id: agent.id,
-            name: agent.name.clone(),
-            fence,
-            entry: child
-                .and_then(|child| child.entry.as_deref())
-                .map(str::to_owned),
-            idle_after: self.idle_after,
-        }));
-        spec
     }
 }
 

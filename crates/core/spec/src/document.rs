@@ -34,6 +34,16 @@ pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Document, SpecError> {
     })
 }
 
+/// Converts any YAML, JSON or TOML file to JSON text, within the limits of a spec file.
+///
+/// # Errors
+/// Returns the position of the first problem.
+pub fn file_to_json(name: &str, bytes: &[u8]) -> Result<String, SpecError> {
+    let mut json = String::new();
+    with_file(name, bytes, |root| root.write_json(&mut json))?;
+    Ok(json)
+}
+
 /// Parses a file into a document tree and decodes the tree with `read`.
 pub(crate) fn with_file<T>(
     name: &str,

@@ -59,7 +59,7 @@ pub use beam::variable as parameter_variable;
 pub use best::BestRef;
 pub use bucket_input::{BucketInput, is_object_key};
 pub use contents::items_of;
-pub use document::{Document, locate_field, parse_file};
+pub use document::{Document, file_to_json, locate_field, parse_file};
 pub use draft::{RequiredFile, Submission, UnresolvedJob};
 pub use error::{SpecCause, SpecError, TextPosition};
 pub use expand::{

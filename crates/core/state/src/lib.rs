@@ -6,6 +6,7 @@
 
 mod address;
 mod agent_index;
+mod agent_spec;
 mod agent_view;
 mod apply;
 mod as_of;
@@ -70,6 +71,7 @@ mod workload_view;
 
 pub use address::AddressCursors;
 pub use agent_index::{PENDING_RUNS_MAX, StartQueue};
+pub use agent_spec::{agent_upgrade, new_agent};
 pub use attempts::{ATTEMPT_HISTORIES_MAX, ATTEMPTS_KEPT, AttemptRecord};
 pub use audit::{
     AUDIT_PREFIX, Actor, Audit, AuditCheck, ChainBreak, ChainCheck, Origin, audit_digest,

@@ -39,7 +39,7 @@ impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for Keyed<T> {
         }
         match String::deserialize(from)?.as_str() {
             "" => Ok(Self::default()),
-            text => serde_json::from_str(text)
+            text => serde_json::from_slice(text.as_bytes())
                 .map(Self)
                 .map_err(D::Error::custom),
         }

@@ -3,8 +3,10 @@
 
 #![forbid(unsafe_code)]
 
+pub mod agent;
 mod attempt;
 mod cause;
+mod digest;
 mod disk_snapshot;
 pub mod driver_feature;
 mod egress;
@@ -46,6 +48,7 @@ mod workload;
 
 pub use attempt::AttemptCause;
 pub use cause::FailureCause;
+pub use digest::Digest;
 pub use disk_snapshot::DiskSnapshot;
 pub use egress::{
     Destination, EgressRule, HOST_NAMES, PortProtocol, PublishedPort, is_host_name, is_private,

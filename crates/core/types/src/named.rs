@@ -3,38 +3,38 @@
 //!
 //! The encoding counts as human-readable for serde. Types use that flag to tell it apart from
 //! postcard, whose released layouts never change; see [`only`].
+//!
+//! The bytes are those of `rmp-serde` with struct maps, and the tests compare the two. That crate
+//! compiles every visitor method and several serializers for each type, which multiplies the build
+//! time of the crates that store or send records.
+
+mod de;
+mod error;
+mod reader;
+#[cfg(test)]
+mod tests;
+mod writer;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use rmp_serde::decode::Error as DecodeError;
-
-/// Bounds the recursion that skips unknown fields in damaged input.
-const MAX_DEPTH: usize = 128;
+pub use error::CodecError;
+use reader::TokenReader;
+use writer::TokenWriter;
 
 /// Appends `value` to `out`.
-pub fn append<T: Serialize + ?Sized>(
-    value: &T,
-    mut out: Vec<u8>,
-) -> Result<Vec<u8>, rmp_serde::encode::Error> {
-    let mut serializer = rmp_serde::Serializer::new(&mut out)
-        .with_struct_map()
-        .with_human_readable();
-    value.serialize(&mut serializer)?;
-    Ok(out)
+pub fn append<T: Serialize + ?Sized>(value: &T, out: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+    let mut writer = TokenWriter(out.into());
+    value.serialize(&mut writer)?;
+    Ok(writer.0.into_vec())
 }
 
 /// Decodes a value that fills all of `bytes`.
-pub fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, DecodeError> {
-    let mut deserializer = rmp_serde::Deserializer::new(&mut bytes).with_human_readable();
-    deserializer.set_max_depth(MAX_DEPTH);
-    let value = T::deserialize(&mut deserializer)?;
-    match bytes.len() {
-        0 => Ok(value),
-        rest => Err(DecodeError::Syntax(format!(
-            "{rest} unexpected trailing bytes"
-        ))),
-    }
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    let mut reader = TokenReader::new(bytes);
+    let result = T::deserialize(&mut reader);
+    reader.finish(result.is_ok())?;
+    result
 }
 
 /// For a new field of a type that also has a released postcard layout:
@@ -61,49 +61,5 @@ pub mod only {
             true => T::deserialize(from),
             false => <()>::deserialize(from).map(|()| T::default()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde::Deserialize;
-
-    use super::*;
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Before {
-        count: u32,
-    }
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct After {
-        #[serde(default, with = "only")]
-        added: u32,
-        count: u32,
-    }
-
-    #[test]
-    fn a_missing_field_takes_its_default() {
-        let bytes = append(&Before { count: 7 }, Vec::new()).unwrap();
-        let after: After = decode(&bytes).unwrap();
-        assert_eq!(after, After { added: 0, count: 7 });
-    }
-
-    #[test]
-    fn an_unknown_field_is_skipped() {
-        let bytes = append(&After { added: 1, count: 7 }, Vec::new()).unwrap();
-        assert_eq!(decode::<Before>(&bytes).unwrap(), Before { count: 7 });
-    }
-
-    #[test]
-    fn trailing_bytes_are_an_error() {
-        assert!(decode::<u32>(&[1, 2]).is_err());
-    }
-
-    #[test]
-    fn deep_nesting_is_an_error() {
-        let arrays = vec![0x91; 100_000];
-        let error = decode::<serde::de::IgnoredAny>(&arrays).unwrap_err();
-        assert!(matches!(error, DecodeError::DepthLimitExceeded));
     }
 }

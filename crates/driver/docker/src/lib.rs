@@ -174,7 +174,7 @@ impl DockerHost {
 
     /// Starts a task that ends with the driver.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        tokio::spawn(self.shutdown.clone().run_until_cancelled_owned(task)).abort_handle()
+        prism_spawn::task(self.shutdown.clone().run_until_cancelled_owned(task)).abort_handle()
     }
 }
 
@@ -192,7 +192,7 @@ async fn blocking<T: Send + 'static>(
     action: &'static str,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> DriverResult<T> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = prism_spawn::blocking(work).await;
     done.unwrap_or_else(|e| Err(io::Error::other(e)))
         .map_err(|e| DriverError::Unavailable(format!("cannot {action}: {e}")))
 }

@@ -19,7 +19,7 @@ pub fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> DriverResult<T> + Send + 'static,
 ) -> DriverFuture<'static, T> {
     Box::pin(async move {
-        let done = tokio::task::spawn_blocking(work).await;
+        let done = prism_spawn::blocking(work).await;
         done.unwrap_or_else(|e| Err(DriverError::Unavailable(format!("internal error: {e}"))))
     })
 }
@@ -65,7 +65,7 @@ impl Driver for NativeDriver {
         Box::pin(async move {
             if self.host.config.precreate_disks {
                 let host = Arc::clone(&self.host);
-                tokio::task::spawn_blocking(move || host.spares.fill(&*host.files));
+                prism_spawn::blocking(move || host.spares.fill(&*host.files));
             }
             self.blocking(move |host| host.router.recover(&*host.runtime, events))
                 .await

@@ -138,7 +138,7 @@ where
     I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
     let (sender, connection) = handshake(io).await.map_err(|e| e.to_string())?;
-    tokio::spawn(async move {
+    prism_spawn::task(async move {
         // It ends with its sender; how it fails, the request that it carries says.
         let _ended = connection.await;
     });

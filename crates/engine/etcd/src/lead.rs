@@ -97,7 +97,7 @@ impl Engine {
         // The keeper ends when it does not find its lease, so that is there first.
         let mut leader_term = self.leader_term();
         let before = leader_term.lease.replace(lease);
-        let keeper = tokio::spawn(keep(Arc::clone(self), id, granted));
+        let keeper = prism_spawn::task(keep(Arc::clone(self), id, granted));
         if let Some(lease) = &mut leader_term.lease {
             lease.keeper = Some(keeper.abort_handle());
         }

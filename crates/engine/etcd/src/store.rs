@@ -55,9 +55,9 @@ pub fn open(config: Config) -> BoxFuture<'static, Result<Arc<EtcdStore>, OpenErr
         let engine = Arc::new(Engine::new(client, config, mirror, seat));
         let (jobs, inbox) = mpsc::channel(queue::WAITING);
         let tasks = [
-            tokio::spawn(feed::run(Arc::clone(&engine))),
-            tokio::spawn(health::run(Arc::clone(&engine))),
-            tokio::spawn(serve(Arc::clone(&engine), inbox)),
+            prism_spawn::task(feed::run(Arc::clone(&engine))),
+            prism_spawn::task(health::run(Arc::clone(&engine))),
+            prism_spawn::task(serve(Arc::clone(&engine), inbox)),
         ];
         Ok(Arc::new(EtcdStore {
             engine,
@@ -204,7 +204,7 @@ impl Store for EtcdStore {
             let jobs = self.jobs.clone();
             let (done, answer) = oneshot::channel();
             // A task of its own, so that a caller who goes away does not take the batch back.
-            tokio::spawn(async move {
+            prism_spawn::task(async move {
                 match prepared(engine, fence, batch).await {
                     Err(error) => drop(done.send(Err(error))),
                     // Without its queue the caller hears that the store has stopped.

@@ -132,7 +132,7 @@ pub(crate) fn watched(
     let fence = granted.fence;
     let (sender, latest) = watch::channel(fence.0);
     let mut granted = granted;
-    tokio::spawn(async move {
+    prism_spawn::task(async move {
         tokio::select! {
             () = granted.lost() => {}
             // An error means that the store is gone: lost as well.

@@ -91,7 +91,7 @@ impl RaftStateMachine<Types> for StateMachine {
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
         let (snapshots, window) = (Arc::clone(&self.snapshots), self.window);
-        let loaded = tokio::task::spawn_blocking(move || snapshots.install(&snapshot.0, window))
+        let loaded = prism_spawn::blocking(move || snapshots.install(&snapshot.0, window))
             .await
             .map_err(io::Error::other)??;
         self.applied = loaded.last;

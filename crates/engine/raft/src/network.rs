@@ -71,7 +71,7 @@ impl RaftNetworkFactory<Types> for Network {
                 from: me,
                 to: target,
             };
-            tokio::spawn(carry(dial, address, hello, inbox));
+            prism_spawn::task(carry(dial, address, hello, inbox));
         }
         PeerClient { me, target, calls }
     }

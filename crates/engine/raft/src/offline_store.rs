@@ -60,8 +60,7 @@ pub fn open_offline(dir: &Path, server: u64) -> BoxFuture<'_, Result<OfflineStor
         config.server = server;
         let config = config.fitted();
         let reading = config.clone();
-        let opened =
-            tokio::task::spawn_blocking(move || OpenedStorage::read(&reading, disk::sync_file));
+        let opened = prism_spawn::blocking(move || OpenedStorage::read(&reading, disk::sync_file));
         let opened = opened.await.map_err(|e| consensus(dir, &e))??;
         let path = config.dir.clone();
         let written = newest(&path.join("log"));

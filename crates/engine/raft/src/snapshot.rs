@@ -347,7 +347,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, SnapshotFile>, io::Error> {
         let (snapshots, head) = (Arc::clone(&self.snapshots), self.head.clone());
         let pin = Arc::clone(&self.pin);
-        tokio::task::spawn_blocking(move || snapshots.write(&head, &pin))
+        prism_spawn::blocking(move || snapshots.write(&head, &pin))
             .await
             .map_err(io::Error::other)??;
         Ok(SnapshotOf::<Types, SnapshotFile> {

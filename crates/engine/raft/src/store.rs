@@ -65,11 +65,10 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
     let dir = config.dir.clone();
     let failed = |why: String| OpenError::Consensus { dir, why };
     let reading = config.clone();
-    let opened =
-        match tokio::task::spawn_blocking(move || OpenedStorage::read(&reading, sync)).await {
-            Ok(opened) => opened?,
-            Err(error) => return Err(failed(error.to_string())),
-        };
+    let opened = match prism_spawn::blocking(move || OpenedStorage::read(&reading, sync)).await {
+        Ok(opened) => opened?,
+        Err(error) => return Err(failed(error.to_string())),
+    };
     let OpenedStorage {
         lock,
         log,
@@ -79,7 +78,7 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
     let table = Arc::clone(&machine.table);
     let raft = start(&config, log.clone(), machine).await.map_err(failed)?;
     let (jobs, inbox) = mpsc::channel(queue::WAITING);
-    tokio::spawn(serve(raft.clone(), Arc::clone(&table), inbox));
+    prism_spawn::task(serve(raft.clone(), Arc::clone(&table), inbox));
     let keeper = keep_short(
         raft.clone(),
         log.clone(),
@@ -99,7 +98,7 @@ pub async fn open_with(config: Config, sync: disk::SyncFn) -> Result<Arc<RaftSto
         snapshots,
         lock,
         standing,
-        keepers: [tokio::spawn(keeper), tokio::spawn(time)],
+        keepers: [prism_spawn::task(keeper), prism_spawn::task(time)],
     }))
 }
 
@@ -279,7 +278,7 @@ impl RaftStore {
             }
             let snapshots = Arc::clone(&self.snapshots);
             // Closing waits for a snapshot that is being written; it cannot fail.
-            let _closed = tokio::task::spawn_blocking(move || snapshots.close()).await;
+            let _closed = prism_spawn::blocking(move || snapshots.close()).await;
             self.log.stop().await;
             self.lock.release();
         })

@@ -37,7 +37,7 @@ pub async fn serve_worker_metrics(listener: TcpListener) {
         let connection = http1::Builder::new()
             .keep_alive(false)
             .serve_connection(TokioIo::new(stream), service_fn(respond));
-        connections.push_back(tokio::spawn(async move {
+        connections.push_back(prism_spawn::task(async move {
             let _client_failed = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
         }));
     }

@@ -126,7 +126,7 @@ impl HostedRun {
         command: Option<SandboxCommand>,
     ) -> CommandWatch {
         let (run, (sender, receiver)) = (self.clone(), watch::channel(None));
-        tokio::spawn(self.released.clone().run_until_cancelled_owned(async move {
+        prism_spawn::task(self.released.clone().run_until_cancelled_owned(async move {
             let Some(output) = run
                 .exited
                 .run_until_cancelled(run.execute(&record, command))

@@ -102,7 +102,7 @@ impl HostedRun {
     /// Starts the run's tasks. After an adoption, clients wait until the open steps are known.
     pub fn serve(self: Arc<Self>, listener: UnixListener, limits: RunLimits, adopted: bool) {
         let exited = self.exited.clone();
-        tokio::spawn(exited.run_until_cancelled_owned(async move {
+        prism_spawn::task(exited.run_until_cancelled_owned(async move {
             if adopted {
                 self.adopt_steps().await;
                 self.adopt_commands().await;
@@ -139,7 +139,7 @@ impl<F: FnMut(&mut RunActivity)> Drop for ActivityGuard<'_, F> {
 
 /// Runs `work` on a blocking thread. The work continues if the future is dropped.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
+    match prism_spawn::blocking(work).await {
         Ok(value) => value,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down and will drop this task.

@@ -73,7 +73,7 @@ pub(crate) async fn accept(run: &Arc<HostedRun>, listener: UnixListener, limits:
             .max_buf_size(BUFFER_MAX)
             .auto_date_header(false)
             .serve_connection(TokioIo::new(stream), service);
-        tokio::spawn(run.exited.clone().run_until_cancelled_owned(connection));
+        prism_spawn::task(run.exited.clone().run_until_cancelled_owned(connection));
     }
 }
 
@@ -156,7 +156,7 @@ impl SocketClient {
             RequestBody::Whole(body, memory) => (body, memory),
             RequestBody::Oversized(fields, error) if name == "finish" => {
                 let client = self.clone();
-                let task = tokio::spawn(async move {
+                let task = prism_spawn::task(async move {
                     let finish = Box::pin(client.run.finish_oversized(fields, error));
                     until_cancelled(&client.run.released, finish).await
                 });
@@ -179,7 +179,7 @@ impl SocketClient {
             return self.run.answer(call).await;
         }
         let client = self.clone();
-        let task = tokio::spawn(async move {
+        let task = prism_spawn::task(async move {
             let _memory = memory;
             until_cancelled(&client.run.released, Box::pin(client.run.answer(call))).await
         });

@@ -123,7 +123,7 @@ impl AgentService {
             Err(error) => Some(error.clone()),
         };
         // Continues if the caller disconnects.
-        tokio::spawn(async move { admission.settle(&job, refusal.as_ref()).await });
+        prism_spawn::task(async move { admission.settle(&job, refusal.as_ref()).await });
         reply
     }
 }

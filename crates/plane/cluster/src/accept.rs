@@ -136,7 +136,7 @@ pub fn serve(
                     if full {
                         listener.connections.refuse("too_many");
                     }
-                    tokio::spawn(welcome(
+                    prism_spawn::task(welcome(
                         stream,
                         from,
                         listener.clone(),
@@ -457,7 +457,7 @@ async fn session(
     let carried = Box::pin(prism_transport::carry_control(stream, far)).await;
     let (link, carried) = match carried {
         // In a task of its own: what a frame wakes looks at the stream and not at all that may end the session, and the other way round.
-        Ok((link, carried)) => (link, AbortOnDropHandle::new(tokio::spawn(carried))),
+        Ok((link, carried)) => (link, AbortOnDropHandle::new(prism_spawn::task(carried))),
         Err(why) => return Err(not_begun(&control, member, why).await),
     };
     let name = control.read(|s| s.member(member).map(|m| m.name.clone()));

@@ -46,12 +46,12 @@ impl ClusterListener {
             let _zero_will_do = getrandom::fill(&mut jitter);
             let jitter = u32::from_le_bytes(jitter);
             if self.is_vaulted() {
-                tokio::spawn(
+                prism_spawn::task(
                     self.clone()
                         .renew_by_vault(dir.clone(), jitter, stop.clone()),
                 );
             } else {
-                tokio::spawn(
+                prism_spawn::task(
                     self.clone()
                         .renew_in_time(dir.clone(), jitter, stop.clone()),
                 );

@@ -48,7 +48,7 @@ impl Control {
             made_ms: ms,
             prism: version.to_owned(),
         };
-        let written = tokio::task::spawn_blocking(move || {
+        let written = prism_spawn::blocking(move || {
             let mut writer = Writer::new(sink, head).map_err(unwritten)?;
             copy(pin, &mut writer)?;
             blob_backup::export(&blobs, &roots, &mut writer)?;

@@ -149,7 +149,7 @@ impl Control {
             let blobs = self.blobs();
             // Nothing names the restored agent data until the last commit.
             let _suspension = blobs.suspend_collection().await;
-            let backup = tokio::task::spawn_blocking(move || load(source, &blobs));
+            let backup = prism_spawn::blocking(move || load(source, &blobs));
             let backup = backup.await.unwrap_or_else(|_| Err(defect()))?;
             let (answer, done) = oneshot::channel();
             let job = Job {
@@ -294,7 +294,7 @@ impl Leader {
             cluster: head.cluster.chars().take(100).collect(),
             revision: head.revision,
         };
-        let made = tokio::task::spawn_blocking(move || {
+        let made = prism_spawn::blocking(move || {
             prism_state::restore(state, events, &own, &of, origin.as_ref(), now)
         });
         made.await.unwrap_or_else(|_| Err(defect()))
@@ -365,7 +365,7 @@ impl From<ControlError> for RestoreFailure {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, RestoreFailure> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = prism_spawn::blocking(work).await;
     let done = done.unwrap_or_else(|e| Err(std::io::Error::other(e).into()));
     done.map_err(RestoreFailure::Source)
 }

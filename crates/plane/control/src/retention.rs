@@ -151,7 +151,7 @@ impl RetentionSweeper {
             self.snapshots_seen = Instant::now();
             let control = control.clone();
             // A node that is slow to answer holds up no removal of jobs.
-            tokio::spawn(async move { control.expire_snapshots(ages).await });
+            prism_spawn::task(async move { control.expire_snapshots(ages).await });
         }
         Ok(has_removed)
     }

@@ -116,7 +116,7 @@ impl Control {
             return;
         };
         let control = self.clone();
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             let hold = |s: &prism_state::State| {
                 let spec = s.job(job)?.spec();
                 (!spec.project.trees.is_empty() || spec.has_outputs())
@@ -161,7 +161,7 @@ impl Control {
         if let Some((node, keys)) = self.read(own).await
             && let Some(node) = self.node(node)
         {
-            tokio::spawn(async move {
+            prism_spawn::task(async move {
                 for key in keys {
                     let _else_with_its_job = node.data(DataCall::RemoveVolume(key)).await;
                 }
@@ -188,7 +188,7 @@ impl Control {
             );
         };
         let control = self.clone();
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             let is_allowed = control.read(|s| control.may_request(s, node, &want)).await;
             let answer = match want {
                 _ if !is_allowed => Err("this node is not allowed to make the request".to_owned()),

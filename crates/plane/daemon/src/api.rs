@@ -215,7 +215,7 @@ pub(crate) async fn serve(
                 listener.issue_by(vault.clone());
             }
             let tend = listener.clone().tend(config.data_dir.clone(), stop.clone());
-            tasks.push(tokio::spawn(tend));
+            tasks.push(prism_spawn::task(tend));
             Some(listener)
         }
         (None, _) => None,
@@ -232,7 +232,7 @@ pub(crate) async fn serve(
     if let Some(files) = &config.tls {
         let trust = listener.as_ref().map(|listener| listener.client_trust());
         let shown = CertReloader::open(files.clone(), trust).map_err(NodeError::TlsFiles)?;
-        tasks.push(tokio::spawn(shown.clone().tend(stop.clone())));
+        tasks.push(prism_spawn::task(shown.clone().tend(stop.clone())));
         let files = shown.clone();
         let pin =
             Box::new(move || Some(files.now.read().unwrap_or_else(PoisonError::into_inner).2));

@@ -67,7 +67,7 @@ pub fn embed(config: EmbedConfig) -> BoxFuture<'static, Result<EmbeddedNode, Nod
         if config.capacity == Resources::default() {
             node.reported().await;
         }
-        let asked = tokio::task::spawn_blocking(move || (node.lacking(), node));
+        let asked = prism_spawn::blocking(move || (node.lacking(), node));
         let (plain, node) = asked.await.expect("asking the runtime does not panic");
         Ok(EmbeddedNode {
             api_url: format!("http://{}", node.api),

@@ -42,7 +42,7 @@ impl GrpcListener {
         let (socket, tls) = self.socket.take().zip(tls)?;
         let extension = config.extension.as_ref()?;
         let serving = extension.serve_grpc(config, id, socket, gateway.clone(), tls);
-        Some(tokio::spawn(async move {
+        Some(prism_spawn::task(async move {
             let _vital = PanicGuard("the gRPC service");
             serving.await;
         }))

@@ -52,7 +52,7 @@ impl ServerAnnouncer {
                 tracing::warn!(
                     "the cluster has no leader yet; this server will serve requests once one is elected. If other servers have new addresses, list them in --join"
                 );
-                return Ok(Some(tokio::spawn(async move {
+                return Ok(Some(prism_spawn::task(async move {
                     stop.run_until_cancelled(self.later(new)).await;
                 })));
             }

@@ -78,7 +78,7 @@ pub(crate) async fn check(
         });
     }
     if !config.strict_join {
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             while let Some(looked) = looking.join_next().await {
                 if let Ok((server, Some(why))) = looked {
                     tracing::warn!(%server, %why, "a server in --join is unreachable or belongs to another cluster; continuing without it");

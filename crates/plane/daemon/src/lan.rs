@@ -17,7 +17,7 @@ const SEARCHES: usize = 3;
 pub(crate) async fn search() -> Vec<SocketAddr> {
     for _ in 0..SEARCHES {
         // It blocks.
-        let found = tokio::task::spawn_blocking(|| find(SEARCH)).await;
+        let found = prism_spawn::blocking(|| find(SEARCH)).await;
         match found {
             Ok(Ok(found)) if !found.is_empty() => {
                 for server in &found {

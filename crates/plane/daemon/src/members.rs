@@ -562,9 +562,9 @@ impl StartingServer {
             close.clone(),
         );
         let tend = listener.clone().tend(data.to_owned(), stop.clone());
-        tasks.push(tokio::spawn(tend));
+        tasks.push(prism_spawn::task(tend));
         // The port outlives `tasks`, because handing over leadership needs it.
-        tokio::spawn(serve);
+        prism_spawn::task(serve);
         Ok(Some(listener))
     }
 }

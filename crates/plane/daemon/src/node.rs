@@ -237,12 +237,12 @@ async fn start_on(
     let served = crate::api::serve(config, server, issuer, (&mut *tasks, &stop)).await?;
     tasks.extend(grpc.serve(config, identity.id, &gateway, served.face.clone()));
     let face = served.face.filter(|_| config.api_tls);
-    let follow = |pin| tokio::spawn(credentials::follow_pin(told, pin, stop.clone()));
+    let follow = |pin| prism_spawn::task(credentials::follow_pin(told, pin, stop.clone()));
     tasks.extend(served.pin.filter(|_| config.api_tls).map(follow));
-    tasks.push(tokio::spawn(serve_api(listener, gateway, face)));
+    tasks.push(prism_spawn::task(serve_api(listener, gateway, face)));
     let remote = Some(RemoteLeader::new(dialer));
     let session = session::keep(parts.seats.clone(), remote, worker, stop);
-    tasks.push(tokio::spawn(session));
+    tasks.push(prism_spawn::task(session));
     let mut node = parts.into_node(config, identity, api, credentials, store, runtime);
     node.grpc = grpc.address;
     node.guessed_address = opening.remembered.chosen.filter(|_| serf.is_some());
@@ -276,7 +276,7 @@ fn look_after_members(
     );
     parts
         .serving
-        .extend([tokio::spawn(forget), tokio::spawn(room)]);
+        .extend([prism_spawn::task(forget), prism_spawn::task(room)]);
     Ok(())
 }
 
@@ -339,7 +339,7 @@ fn gateway_config(
         gateway.gossip = Some(gossip_service.clone());
         let (seats, stop) = (parts.seats.clone(), parts.stop_serving.clone());
         let keep = gossip::keep(gossip_service, raft.clone(), seats, stop);
-        parts.serving.push(tokio::spawn(keep));
+        parts.serving.push(prism_spawn::task(keep));
     }
     if let Some(extension) = &config.extension {
         let services = extension.extend_gateway(config, &mut gateway, &parts.seats)?;
@@ -355,7 +355,7 @@ fn spawn_services(
 ) {
     for service in services {
         let stop = stop.clone();
-        tasks.push(tokio::spawn(async move {
+        tasks.push(prism_spawn::task(async move {
             stop.run_until_cancelled(service).await;
         }));
     }
@@ -396,14 +396,14 @@ async fn lead(
     let (store, stop) = (store.clone(), stop_leading.clone());
     let outcast = store.wait_until_removed(seats.clone(), peer_dialer, stop.clone());
     let node_lease = config.timeouts.node_lease;
-    let leading = tokio::spawn(async move {
+    let leading = prism_spawn::task(async move {
         let _vital = PanicGuard("the leader");
         tokio::select! {
             ended = leadership::lead(store, first, seat, own, node_lease, stop) => ended,
             taken_out = outcast => Err(taken_out),
         }
     });
-    tokio::spawn(session::hold_lease_until_session(seats.clone(), own));
+    prism_spawn::task(session::hold_lease_until_session(seats.clone(), own));
     format_upgrade::await_first_round(&seats).await;
     let mut serving = vec![tend];
     if let Some(extension) = &config.extension {
@@ -413,7 +413,7 @@ async fn lead(
     // `prismctl run` bounds what its runs leave by itself.
     if !config.is_brief {
         let janitor = retention::keep_to(config.retention, seats.clone(), stop_serving.clone());
-        serving.push(tokio::spawn(janitor));
+        serving.push(prism_spawn::task(janitor));
     }
     Ok(NodeParts {
         seats,
@@ -431,7 +431,7 @@ pub(crate) async fn open_apart(
     proxy: Option<ProxyClient>,
 ) -> Result<(Worker, Arc<ProcessRuntime>), NodeError> {
     let (settings, own) = (config.clone(), identity.clone());
-    let opened = tokio::task::spawn_blocking(move || open_worker(&settings, &own, proxy));
+    let opened = prism_spawn::blocking(move || open_worker(&settings, &own, proxy));
     opened.await.expect("opening a worker does not panic")
 }
 
@@ -561,7 +561,7 @@ impl Node {
         Box::pin(async move {
             self.stop_serving.cancel();
             let drained = CancellationToken::new();
-            let handover = tokio::spawn(crate::handover::during_shutdown(
+            let handover = prism_spawn::task(crate::handover::during_shutdown(
                 self.store.clone(),
                 self.seats.clone(),
                 drained.clone(),
@@ -579,7 +579,7 @@ impl Node {
             // A part may wait for servers that are gone, and whoever stops a container does not.
             let has_stopped = tokio::time::timeout(WORK_FIRST, &mut parts).await.is_ok();
             let (runtime, runs_end, id) = (self.runtime, self.runs_end, self.id);
-            let ended = tokio::task::spawn_blocking(move || {
+            let ended = prism_spawn::blocking(move || {
                 if runs_end {
                     runtime.shutdown();
                     Worker::remove_secrets(id);

@@ -388,7 +388,7 @@ impl OnEtcd {
         }
         tracing::error!("this server was removed from the cluster and can no longer lead");
         let on = self.clone();
-        let _done = tokio::spawn(async move { on.retire().await }).await;
+        let _done = prism_spawn::task(async move { on.retire().await }).await;
     }
 
     /// Until it has given up its part because it was taken out.

@@ -33,7 +33,7 @@ pub(crate) async fn keep_to(rule: Retention, seats: LeaderWatch, stop: Cancellat
             // A follower frees what its leader removes.
             if (is_freed || seats.here().is_none()) && given_back.elapsed() >= GIVE_BACK {
                 (is_freed, given_back) = (false, Instant::now());
-                tokio::task::spawn_blocking(prism_sys::memory::give_back_now);
+                prism_spawn::blocking(prism_sys::memory::give_back_now);
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -112,7 +112,7 @@ async fn here(
     let (control_end, worker_end) = prism_protocol::pair();
     let seats = seats.clone();
     let given_up = stop.clone();
-    let other = tokio::spawn(async move {
+    let other = prism_spawn::task(async move {
         tokio::select! {
             // Without a majority its last reports are never taken; they are told again at the next start.
             () = async { given_up.cancelled().await; tokio::time::sleep(BEAT * 2).await } => {}
@@ -154,7 +154,7 @@ async fn there(
         Err(why) => return tracing::debug!(why, "no session with the leader yet"),
     };
     let (far, end) = prism_protocol::pair();
-    let carried = tokio::spawn(carry_greeted(greeted, far, service));
+    let carried = prism_spawn::task(carry_greeted(greeted, far, service));
     let mut seats = seats.clone();
     let over = async {
         while matches!(seats.look(), LeaderState::There(now) if now == leader) {

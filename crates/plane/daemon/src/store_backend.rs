@@ -217,9 +217,9 @@ impl StoreBackend {
         match self {
             Self::Raft(store) => {
                 let (store, number) = (store.clone(), store.number());
-                tokio::spawn(servers::tend(store, (seats, peer_dialer), number, stop))
+                prism_spawn::task(servers::tend(store, (seats, peer_dialer), number, stop))
             }
-            Self::Etcd(on) => tokio::spawn(on.clone().tend(seats, peer_dialer, stop)),
+            Self::Etcd(on) => prism_spawn::task(on.clone().tend(seats, peer_dialer, stop)),
         }
     }
 

@@ -111,7 +111,7 @@ pub fn start_worker(
             .clone()
             .map(|proxy| source.follow(proxy, stop.clone()));
         let mut tasks = vec![
-            tokio::spawn(keep_session(
+            prism_spawn::task(keep_session(
                 dialer.clone(),
                 worker,
                 proxy,
@@ -119,7 +119,7 @@ pub fn start_worker(
                 config.borrowed.map(|borrowed| borrowed.departure),
                 stop.clone(),
             )),
-            tokio::spawn(keep_certificate(dialer, stop.clone())),
+            prism_spawn::task(keep_certificate(dialer, stop.clone())),
         ];
         tasks.extend(follow);
         Ok(WorkerNode {
@@ -256,7 +256,7 @@ impl WorkerNode {
             }
             if self.runs_end {
                 let _ended_or_panicked =
-                    tokio::task::spawn_blocking(move || self.runtime.shutdown()).await;
+                    prism_spawn::blocking(move || self.runtime.shutdown()).await;
                 prism_worker::Worker::remove_secrets(self.id);
                 services::stop_proxy(&self.data_dir).await;
             }
@@ -287,7 +287,7 @@ async fn serve(
         Err(why) => return Some(why),
     };
     let (far, end) = prism_protocol::pair();
-    let carried = tokio::spawn(carry_greeted(greeted, far, service));
+    let carried = prism_spawn::task(carry_greeted(greeted, far, service));
     worker.run(end, stop.clone()).await;
     if carried.is_finished() {
         return carried.await.ok();
@@ -405,7 +405,7 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
         let ids: Vec<_> = live.map(|run| run.id).collect();
         runtime.stop(&ids, GRACE).map(|()| ids.len())
     };
-    match tokio::task::spawn_blocking(end)
+    match prism_spawn::blocking(end)
         .await
         .expect("asking the runtime does not panic")
     {

@@ -222,7 +222,7 @@ async fn start_http(
 ) -> std::io::Result<Connection> {
     let started = handshake(TokioIo::new(stream)).await;
     let (connection, driver) = started.map_err(std::io::Error::other)?;
-    tokio::spawn(driver);
+    prism_spawn::task(driver);
     Ok(connection)
 }
 

@@ -235,7 +235,7 @@ pub(crate) async fn to_the_end<T: Send + 'static>(
     work: impl Future<Output = ApiResult<T>> + Send + 'static,
 ) -> ApiResult<T> {
     let work = trace::in_context(trace::current(), Box::pin(work));
-    tokio::spawn(work).await.unwrap_or_else(|_| {
+    prism_spawn::task(work).await.unwrap_or_else(|_| {
         let why = "the server aborted the request; it is not known whether it was applied";
         Err(Rejection {
             outcome: Outcome::Unknown,

@@ -44,7 +44,7 @@ fn no_room(why: &io::Error) -> ApiError {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> ApiResult<T> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = prism_spawn::blocking(work).await;
     let done = done.unwrap_or_else(|e| Err(io::Error::other(e)));
     done.map_err(|why| no_room(&why))
 }
@@ -93,7 +93,7 @@ async fn send(file: File, sink: Sink) {
     let mut file = file;
     loop {
         let room = sink.piece();
-        let read = tokio::task::spawn_blocking(move || {
+        let read = prism_spawn::blocking(move || {
             let mut piece = Vec::with_capacity(room);
             let read = (&file).take(room as u64).read_to_end(&mut piece);
             (read, piece, file)

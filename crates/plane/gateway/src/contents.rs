@@ -123,7 +123,7 @@ pub(crate) async fn copy_to_servers(
         .filter(|node| node.is_server)
     {
         let call = hold(namespace, trees, job);
-        copies.push(tokio::spawn(async move {
+        copies.push(prism_spawn::task(async move {
             if let Err(e) = server.service.data(call).await {
                 tracing::warn!(job = job.map(tracing::field::display), node = %server.id, error = %e, "could not copy uploaded files to a server");
             }

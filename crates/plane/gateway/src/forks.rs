@@ -83,7 +83,7 @@ async fn create_copies(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply>
     let reply = app.propose(request, command).await;
     // After an unknown outcome, the next leader may still start the copies.
     if !matches!(&reply, Err(e) if e.outcome != Outcome::NotApplied) {
-        tokio::spawn(remove_snapshot(app.clone(), source.node, snapshot, copies));
+        prism_spawn::task(remove_snapshot(app.clone(), source.node, snapshot, copies));
     }
     Ok(reply?)
 }

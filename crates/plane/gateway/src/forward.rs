@@ -245,7 +245,7 @@ impl Forwarder {
         };
         let made = tokio::time::timeout(CONNECT, made).await;
         let (connection, carries) = made.map_err(|_| "the connection timed out".to_owned())??;
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             if let Err(error) = carries.await {
                 tracing::debug!(%error, "a connection to the leader closed");
             }

@@ -107,7 +107,7 @@ impl LeaderRouter {
         let app = App::new(control.clone(), self.common.clone(), stop.clone());
         *current = Some((control.clone(), app.clone()));
         let (seats, all) = (self.deps.seats.clone(), self.stop.clone());
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             tokio::select! {
                 () = seats.over(&control) => stop.cancel(),
                 () = all.cancelled() => {}
@@ -122,7 +122,7 @@ impl LeaderRouter {
         while let Some(control) = self.stop.run_until_cancelled(seats.control()).await {
             let app = self.app(control);
             let federation = app.federation.clone().run();
-            tokio::spawn(app.stop.clone().run_until_cancelled_owned(federation));
+            prism_spawn::task(app.stop.clone().run_until_cancelled_owned(federation));
             app.stop.run_until_cancelled(app.agents.clone().run()).await;
         }
     }

@@ -113,9 +113,9 @@ pub fn serve_tls(
 }
 
 async fn run(listener: TcpListener, gateway: Gateway, face: Option<TlsProvider>) {
-    tokio::spawn(gateway.router.clone().serve_agents());
+    prism_spawn::task(gateway.router.clone().serve_agents());
     let webhooks = crate::webhooks::deliver(gateway.router.clone());
-    tokio::spawn(gateway.shutdown.clone().run_until_cancelled_owned(webhooks));
+    prism_spawn::task(gateway.shutdown.clone().run_until_cancelled_owned(webhooks));
     accept(listener, gateway, face, None).await;
 }
 
@@ -136,7 +136,7 @@ async fn accept(
     });
     let service = crate::cors::allow(service, &config.cors_origins);
     let refresh = crate::vault_secrets::refresh_while_leading(gateway.router.clone());
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(refresh));
+    prism_spawn::task(shutdown.clone().run_until_cancelled_owned(refresh));
     let graceful = GracefulShutdown::new();
     loop {
         let (stream, peer) = tokio::select! {
@@ -162,7 +162,7 @@ async fn accept(
             place,
             patience: WriteTimeout::new(gateway.router.common.config.write_timeout),
         };
-        tokio::spawn(guest.received(tuned(stream), face.clone(), graceful.watcher()));
+        prism_spawn::task(guest.received(tuned(stream), face.clone(), graceful.watcher()));
     }
     // A balancer takes another server at a refused connection; one that waits in the backlog would be reset.
     drop(listener);

@@ -291,7 +291,7 @@ pub(crate) async fn delete(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     }
     // A listing removes the copies on other nodes.
     let control = app.control.clone();
-    tokio::spawn(async move { control.snapshots(None).await });
+    prism_spawn::task(async move { control.snapshots(None).await });
     app.control.count_snapshots().await?;
     answer::json(&found.view)
 }

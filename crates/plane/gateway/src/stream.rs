@@ -98,7 +98,7 @@ where
 {
     let (sender, receiver) = mpsc::channel(QUEUE);
     let streams = app.streams.clone();
-    tokio::spawn(write(Sink {
+    prism_spawn::task(write(Sink {
         pieces: sender,
         streams,
     }));

@@ -198,7 +198,7 @@ pub(crate) async fn read(kind: WireKind, body: Bytes) -> ApiResult<prism_spec::S
     if body.len() <= SMALL {
         return Ok(parse_wire(kind, body)?);
     }
-    let parsed = tokio::task::spawn_blocking(move || parse_wire(kind, body));
+    let parsed = prism_spawn::blocking(move || parse_wire(kind, body));
     Ok(parsed.await.map_err(|e| {
         ApiError::new(
             Reason::Internal,

@@ -104,7 +104,7 @@ impl Gossip {
             counts,
             bound,
             advertised,
-            task: tokio::spawn(task.run()),
+            task: prism_spawn::task(task.run()),
         })
     }
 

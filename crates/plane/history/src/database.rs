@@ -19,7 +19,7 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) async fn connect(settings: HistorySettings) -> Result<Self> {
-        let loaded = tokio::task::spawn_blocking(move || settings.load()).await?;
+        let loaded = prism_spawn::blocking(move || settings.load()).await?;
         let (config, tls) = loaded.map_err(HistoryError::Settings)?;
         let (client, connection) = timeout(DEADLINE, Box::pin(config.connect(tls))).await??;
         if let Some(encoding) = connection
@@ -28,7 +28,7 @@ impl Database {
         {
             return Err(HistoryError::Encoding(encoding.to_owned()));
         }
-        let connection = tokio::spawn(async move {
+        let connection = prism_spawn::task(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "the history connection closed");
             }

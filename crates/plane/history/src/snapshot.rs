@@ -58,7 +58,7 @@ impl RecordSnapshot {
         };
         let load =
             move || State::load(items.into_iter().map(|item| (item.key, item.value))).map(Box::new);
-        let state = tokio::task::spawn_blocking(load).await??;
+        let state = prism_spawn::blocking(load).await??;
         Ok(Some(Self { state, results }))
     }
 }

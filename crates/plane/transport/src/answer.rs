@@ -63,7 +63,7 @@ impl CallDispatcher {
             return Err(WireError::Protocol("too many calls at once"));
         }
         let service = Arc::clone(&self.service);
-        let task = tokio::spawn(async move {
+        let task = prism_spawn::task(async move {
             let body = carry_out(&*service, request, version).await;
             running.all().remove(&number);
             send(lanes, number, body).await;

@@ -14,7 +14,6 @@ use prism_types::{Endpoint, InstanceId, Reason, Rejection};
 use rustix::net::{self, RecvFlags, SendFlags, Shutdown, SocketFlags};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::service::{rejection, running};
@@ -46,9 +45,9 @@ impl Channel {
         self.endpoint == Some(WATCH)
     }
 
-    fn close(self) -> tokio::task::JoinHandle<Result<(), RuntimeError>> {
+    fn close(self) -> prism_spawn::BlockingTask<Result<(), RuntimeError>> {
         let _closed_by_the_other_end = net::shutdown(&self.socket, Shutdown::Both);
-        spawn_blocking(self.outcome)
+        prism_spawn::blocking(self.outcome)
     }
 }
 
@@ -200,11 +199,11 @@ pub(crate) async fn call(
             if let Endpoint::Listen(port) = to {
                 all.free_port(sandbox, port).await;
             }
-            spawn_blocking(move || open(&shared, sandbox, to))
+            prism_spawn::blocking(move || open(&shared, sandbox, to))
                 .await
                 .map_err(|e| broken(e.into()))?
         }
-        ChannelCall::OpenConsole => spawn_blocking(move || open_console(&shared, sandbox))
+        ChannelCall::OpenConsole => prism_spawn::blocking(move || open_console(&shared, sandbox))
             .await
             .map_err(|e| broken(e.into()))?,
         ChannelCall::Accept(number) => {

@@ -114,7 +114,7 @@ impl Service {
     ) -> BoxFuture<'_, Result<T, NodeError>> {
         let shared = self.shared.clone();
         Box::pin(async move {
-            tokio::task::spawn_blocking(move || work(&shared)).await.unwrap_or_else(|e| {
+            prism_spawn::blocking(move || work(&shared)).await.unwrap_or_else(|e| {
                 Err(Rejection::unknown(Reason::Internal, format!("the node's worker thread failed: {e}; the outcome of the request is not known")))
             })
         })
@@ -172,7 +172,7 @@ impl Service {
                 .map_err(rejection)?;
             Ok(receiver)
         };
-        let mut receiver = tokio::task::spawn_blocking(work).await.map_err(|e| {
+        let mut receiver = prism_spawn::blocking(work).await.map_err(|e| {
             Rejection::new(
                 Reason::Internal,
                 format!("the node's worker thread failed: {e}"),

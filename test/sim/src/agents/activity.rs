@@ -84,7 +84,7 @@ fn create_root(sim: &mut Sim) -> Command {
         .expect("the spec is valid")
         .spec;
     let id = AgentId::new(1, u128::from(sim.instance_rng.draw()));
-    let agent = spec.to_new_agent(id, spec.request_digest());
+    let agent = prism_state::new_agent(&spec, id, spec.request_digest());
     Command::CreateAgent(Box::new(agent), Arc::new(spec.program))
 }
 

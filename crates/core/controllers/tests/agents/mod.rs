@@ -26,7 +26,7 @@ fn spec(n: u128, fields: &str) -> prism_spec::AgentSpec {
 
 fn create(n: u128, fields: &str) -> Command {
     let spec = spec(n, fields);
-    let new = spec.to_new_agent(AgentId(Id(n)), spec.request_digest());
+    let new = prism_state::new_agent(&spec, AgentId(Id(n)), spec.request_digest());
     Command::CreateAgent(Box::new(new), Arc::new(spec.program))
 }
 

@@ -64,7 +64,7 @@ fn a_program_is_stored_once_until_its_last_agent_is_upgraded() {
     assert_eq!(c.state.agent_specs().count(), 1);
     for (n, programs) in [(2, 2), (1, 1)] {
         let spec = spec(n, "args: [new]\npriority: 1");
-        let upgrade = Box::new(spec.to_upgrade(spec.request_digest()));
+        let upgrade = Box::new(prism_state::agent_upgrade(&spec, spec.request_digest()));
         c.run(Command::UpgradeAgent(
             AgentId(Id(n)),
             upgrade,

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use prism_agents::limits::{NAME_BYTES_MAX, PAYLOAD_MAX};
-use prism_agents::{AgentName, Budget};
+use prism_types::agent::{AgentName, Budget, NAME_BYTES_MAX, PAYLOAD_MAX};
 use prism_types::{Millis, Name};
 
 use super::{common, kind, project, workload};

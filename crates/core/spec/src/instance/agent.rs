@@ -1,6 +1,6 @@
 //! The identity of one run of an agent.
 
-use prism_agents::AgentName;
+use prism_types::agent::AgentName;
 use prism_types::{AgentId, Millis, is_default};
 use serde::{Deserialize, Serialize};
 

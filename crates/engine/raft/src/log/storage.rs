@@ -166,7 +166,7 @@ impl RaftLogReader<Types> for Log {
         {
             return read_all(found);
         }
-        tokio::task::spawn_blocking(move || read_all(found))
+        prism_spawn::blocking(move || read_all(found))
             .await
             .map_err(io::Error::other)?
     }

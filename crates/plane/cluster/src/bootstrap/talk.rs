@@ -139,7 +139,7 @@ impl BootstrapServer {
                             continue;
                         };
                         let cohort = self.clone();
-                        tokio::spawn(async move {
+                        prism_spawn::task(async move {
                             let _place = place;
                             let answered = tokio::time::timeout(PATIENCE, cohort.welcome(stream));
                             if let Ok(Err(error)) = answered.await {

@@ -101,13 +101,23 @@ impl Leader {
             self.initialise().await?;
             // These wait for nodes, which a round must never do.
             let mut background = JoinSet::new();
-            background.spawn(autoscaler::run(self.control.clone()));
-            background.spawn(retained_inputs::publish(self.control.clone()));
-            background.spawn(crate::blobs::maintain(self.control.clone()));
-            background.spawn(volume_removal::run(self.control.clone()));
-            background.spawn(services::announce_addresses(self.control.clone()));
-            background.spawn(certificates::run(self.control.clone()));
-            background.spawn(crate::activity::run(self.control.clone()));
+            background.spawn(prism_spawn::boxed(autoscaler::run(self.control.clone())));
+            background.spawn(prism_spawn::boxed(retained_inputs::publish(
+                self.control.clone(),
+            )));
+            background.spawn(prism_spawn::boxed(crate::blobs::maintain(
+                self.control.clone(),
+            )));
+            background.spawn(prism_spawn::boxed(volume_removal::run(
+                self.control.clone(),
+            )));
+            background.spawn(prism_spawn::boxed(services::announce_addresses(
+                self.control.clone(),
+            )));
+            background.spawn(prism_spawn::boxed(certificates::run(self.control.clone())));
+            background.spawn(prism_spawn::boxed(crate::activity::run(
+                self.control.clone(),
+            )));
             let result = self.run_rounds(shutdown).await;
             background.shutdown().await;
             result
@@ -167,7 +177,7 @@ impl Leader {
             }
             LeaseCheck::Due => {
                 let lease = self.runner.config.node_lease;
-                tokio::spawn(mark_late_nodes(self.control.clone(), lease));
+                prism_spawn::task(mark_late_nodes(self.control.clone(), lease));
             }
         }
     }

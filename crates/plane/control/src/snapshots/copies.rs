@@ -84,7 +84,7 @@ impl Control {
         let (stale, mut found) = self.read(split).await;
         // A removal reaches one node. Other copies are deleted here, or by a later listing.
         for LocatedSnapshot { snapshot, node, .. } in stale {
-            tokio::spawn(async move {
+            prism_spawn::task(async move {
                 let _ = node
                     .snapshot_call(SnapshotCall::Remove(snapshot.info.id))
                     .await;

@@ -41,7 +41,7 @@ impl SpotNoticeUrl {
         let mut has_warned = false;
         loop {
             let service = self.clone();
-            let polled = tokio::task::spawn_blocking(move || service.poll()).await;
+            let polled = prism_spawn::blocking(move || service.poll()).await;
             match polled.unwrap_or_else(|e| Err(io::Error::other(e))) {
                 Ok(Some(InstanceAction { action, time })) => {
                     return format!("spot notice: {action} at {time}");

@@ -58,8 +58,8 @@ async fn start_on(
     };
     parts.serving.extend(announcer.make(stop.clone()).await?);
     parts.serving.extend([
-        tokio::spawn(serve_api(listener, gateway, None)),
-        tokio::spawn(session::keep(seats, None, worker, stop)),
+        prism_spawn::task(serve_api(listener, gateway, None)),
+        prism_spawn::task(session::keep(seats, None, worker, stop)),
     ]);
     Ok(parts.into_node(config, identity, api, credentials, store, runtime))
 }

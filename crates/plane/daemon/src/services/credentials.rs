@@ -33,7 +33,7 @@ impl CredentialSource {
             }
         };
         send();
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             while stop
                 .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
                 .await

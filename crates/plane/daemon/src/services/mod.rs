@@ -98,7 +98,7 @@ pub(crate) async fn stop_proxy(data: &Path) {
         return;
     }
     let data = data.to_owned();
-    if let Ok(Err(why)) = tokio::task::spawn_blocking(move || end_proxy(&data)).await {
+    if let Ok(Err(why)) = prism_spawn::blocking(move || end_proxy(&data)).await {
         tracing::warn!("{why}");
     }
 }

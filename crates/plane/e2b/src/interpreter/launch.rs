@@ -45,7 +45,7 @@ pub(super) async fn start(sandbox: &Sandbox) -> Result<()> {
     let sandbox = sandbox.clone();
     // A client that disconnects must not leave the program waiting for its source.
     let started =
-        tokio::spawn(async move { tokio::time::timeout(START_TIMEOUT, run(&sandbox)).await });
+        prism_spawn::task(async move { tokio::time::timeout(START_TIMEOUT, run(&sandbox)).await });
     started.await.map_err(Error::internal)?.map_err(|_| {
         let message = format!("the interpreter did not start within {START_TIMEOUT:?}");
         Error::new(StatusCode::GATEWAY_TIMEOUT, message)

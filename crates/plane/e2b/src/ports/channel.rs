@@ -43,7 +43,7 @@ pub(super) async fn connect(
     let (writer, outgoing) = tokio::io::duplex(BUFFER_BYTES);
     let dropped = CancellationToken::new();
     let guard = dropped.clone().drop_guard();
-    tokio::spawn(async move {
+    prism_spawn::task(async move {
         Channel { api, path }.run(outgoing, dropped).await;
         drop(permit);
     });

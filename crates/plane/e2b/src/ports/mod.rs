@@ -88,7 +88,7 @@ pub(crate) async fn forward(connection: Connection, mut request: Request) -> Res
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let message = "the server in the sandbox switched protocols without being asked";
         let client = client.ok_or_else(|| Error::new(StatusCode::BAD_GATEWAY, message))?;
-        tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response)));
+        prism_spawn::task(tunnel(client, hyper::upgrade::on(&mut response)));
     }
     Ok(response)
 }

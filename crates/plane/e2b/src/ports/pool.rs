@@ -85,7 +85,7 @@ impl Pool {
             .handshake(TokioIo::new(stream))
             .await
             .map_err(Error::internal)?;
-        tokio::spawn(driver.with_upgrades());
+        prism_spawn::task(driver.with_upgrades());
         Ok(Some(Connection { pool, key, sender }))
     }
 
@@ -124,7 +124,7 @@ impl Connection {
             );
             Error::new(StatusCode::BAD_GATEWAY, message)
         })?;
-        tokio::spawn(self.recycle());
+        prism_spawn::task(self.recycle());
         Ok(response.map(Body::new))
     }
 

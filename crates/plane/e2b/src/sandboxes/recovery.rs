@@ -24,7 +24,7 @@ pub(crate) async fn restart(
     lifetime: Option<String>,
 ) -> Result<SandboxView> {
     // A client that disconnects must not leave the sandbox without its start command.
-    let task = tokio::spawn(run(api.clone(), view.clone(), lifetime));
+    let task = prism_spawn::task(run(api.clone(), view.clone(), lifetime));
     task.await.map_err(Error::internal)?
 }
 

@@ -37,7 +37,7 @@ async fn create(app: &App, request: &ApiRequest) -> ApiResult<CommandReply> {
     let spec = parse(app, request, path_text(request, "name"), None).await?;
     let (ms, entropy) = app.control.mint();
     let (id, digest) = (AgentId::new(ms, entropy), spec.request_digest());
-    let mut new = Box::new(spec.to_new_agent(id, digest));
+    let mut new = Box::new(prism_state::new_agent(&spec, id, digest));
     // Attaching must work without the registry and the uploads.
     let preview = |s: &State| {
         prism_agents::decide(
@@ -86,7 +86,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
         let spec = pin(app, request, spec).await?;
         let methods = store_methods(app, &spec).await?;
         let command = |spec: &AgentSpec| {
-            let mut upgrade = Box::new(spec.to_upgrade(digest));
+            let mut upgrade = Box::new(prism_state::agent_upgrade(&spec, digest));
             upgrade.methods.clone_from(&methods);
             Command::UpgradeAgent(agent.id, upgrade, Arc::new(spec.program.clone()))
         };
@@ -106,7 +106,7 @@ async fn parse(
         parse_agent_request(&body)?
     } else {
         let _turn = app.reader.lock().await;
-        let parsed = tokio::task::spawn_blocking(move || parse_agent_request(&body)).await;
+        let parsed = prism_spawn::blocking(move || parse_agent_request(&body)).await;
         parsed.map_err(|e| {
             ApiError::new(Reason::Internal, format!("the spec could not be read: {e}"))
         })??

@@ -87,7 +87,7 @@ impl BodyEncoding {
             // One at a time is in memory without room.
             let _turn = app.locks.turn("inflating".to_owned()).await;
             let most = self.route.body_max;
-            let inflated = tokio::task::spawn_blocking(move || inflate(coding, &body, most)).await;
+            let inflated = prism_spawn::blocking(move || inflate(coding, &body, most)).await;
             let inflated = inflated.map_err(io::Error::other).flatten();
             body = inflated.map_err(|why| {
                 ApiError::invalid(format!(

@@ -37,7 +37,7 @@ pub(super) async fn find_signer(
             super::equal(&hash.finalize(), &digest)
         })
     };
-    tokio::task::spawn_blocking(search).await.ok()?
+    prism_spawn::blocking(search).await.ok()?
 }
 
 /// Each sandbox with its creator's token, and then with the other tokens.

@@ -30,7 +30,7 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
         false => None,
     };
     let body = request.body.clone();
-    let parsed = tokio::task::spawn_blocking(move || parse_schedule_wire(&body))
+    let parsed = prism_spawn::blocking(move || parse_schedule_wire(&body))
         .await
         .map_err(|e| {
             ApiError::new(

@@ -94,7 +94,7 @@ impl BackgroundLoads {
                 was_abandoned: false,
             },
         );
-        tokio::spawn(run(Arc::new(task), id.clone()));
+        prism_spawn::task(run(Arc::new(task), id.clone()));
         Ok(progress)
     }
 
@@ -138,7 +138,7 @@ impl LoadTask {
 
 async fn run(task: Arc<LoadTask>, id: LoadKey) {
     // In a task of its own, a panic becomes an error for the waiting requests.
-    let mut work = tokio::spawn(super::load::load(task.clone()));
+    let mut work = prism_spawn::task(super::load::load(task.clone()));
     let limited = timeout(Duration::from_secs(LOAD_HOURS_MAX * 3600), &mut work);
     let result = match task.app.stop.run_until_cancelled(limited).await {
         Some(Ok(joined)) => joined.map_err(internal).flatten(),

@@ -165,5 +165,5 @@ fn internal(error: impl std::fmt::Display) -> ApiError {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> ApiResult<T> + Send + 'static,
 ) -> ApiResult<T> {
-    tokio::task::spawn_blocking(work).await.map_err(internal)?
+    prism_spawn::blocking(work).await.map_err(internal)?
 }

@@ -79,7 +79,7 @@ async fn read_one(
     let reading = Arc::clone(&reader.reading);
     let update = async move {
         let guard = reading.lock_owned().await;
-        let background = tokio::spawn(async move {
+        let background = prism_spawn::task(async move {
             let _guard = guard;
             timeout(READ_LIMIT, update).await.ok().flatten()
         });
@@ -119,7 +119,7 @@ async fn catch_up(
         let _scanning = app.sweep_caches.scanning.lock().await;
         let reader = Arc::clone(&reader);
         let scan = move || reader.curve().feed(chunk.offset, &chunk.data);
-        tokio::task::spawn_blocking(scan).await.ok()?;
+        prism_spawn::blocking(scan).await.ok()?;
         if is_last {
             break;
         }

@@ -57,7 +57,7 @@ pub(super) async fn extend(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Jo
         })
     });
     let (old, seed, chosen) = old.await.ok_or_else(|| super::gone(id))?;
-    let next = tokio::task::spawn_blocking(move || {
+    let next = prism_spawn::blocking(move || {
         let moved = file
             .as_ref()
             .filter(|_| !retry)

@@ -8,7 +8,6 @@ use prism_api::{EventView, WebhookMessage};
 use prism_http::{Destination, PostResponse};
 use prism_state::{State, WebhookRecord};
 use prism_types::{JobId, Millis, Name};
-use tokio::task::spawn_blocking;
 
 use crate::app::App;
 
@@ -51,7 +50,7 @@ impl From<String> for Failure {
 
 pub(super) async fn destination(url: &str, allow_private: bool) -> Result<Destination, String> {
     let url = url::Url::parse(url).map_err(|e| e.to_string())?;
-    spawn_blocking(move || Destination::find(url, allow_private))
+    prism_spawn::blocking(move || Destination::find(url, allow_private))
         .await
         .map_err(|e| e.to_string())?
 }

@@ -64,12 +64,12 @@ pub(super) fn on_exit(
         }
     }
     let (shared, inbox) = (Arc::clone(shared), inbox.clone());
-    tokio::task::spawn_blocking(move || {
+    prism_spawn::blocking(move || {
         let surplus = match probe {
             Some(token) => {
                 let result = probes::command_result(&shared.config, id, &exec, &report);
                 let driver = driver.clone();
-                tokio::spawn(async move {
+                prism_spawn::task(async move {
                     inbox.input(probes::verdict(&*driver, id, token, result).await);
                 });
                 vec![exec.clone()]

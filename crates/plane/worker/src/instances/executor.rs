@@ -69,8 +69,8 @@ impl InstanceExecutor {
         mut messages: mpsc::Receiver<ExecutorMessage>,
         stop: CancellationToken,
     ) {
-        tokio::spawn(crate::offers::announce_volumes(self.shared.clone()));
-        tokio::spawn(super::agents::disk_limit::enforce(
+        prism_spawn::task(crate::offers::announce_volumes(self.shared.clone()));
+        prism_spawn::task(super::agents::disk_limit::enforce(
             self.shared.clone(),
             self.inbox.clone(),
         ));
@@ -101,7 +101,7 @@ impl InstanceExecutor {
     fn on_upkeep(&mut self) {
         let shared = self.shared.clone();
         // Also keeps a pool thread alive. Without one, `spawn_blocking` panics at the process limit.
-        tokio::task::spawn_blocking(move || crate::service::sweep_forks(&shared));
+        prism_spawn::blocking(move || crate::service::sweep_forks(&shared));
         self.shared.table.maintain();
         if self.manager.has_unknown() {
             for id in unknown::take_expired(&self.shared.config.data_dir) {
@@ -181,7 +181,7 @@ impl InstanceExecutor {
             .is_none_or(JoinHandle::is_finished)
         {
             let stop = operations::force_stop(self.shared.clone(), record, grace);
-            self.forced_stops.insert(id, tokio::spawn(stop));
+            self.forced_stops.insert(id, prism_spawn::task(stop));
         }
     }
 
@@ -192,7 +192,7 @@ impl InstanceExecutor {
         let driver = Arc::clone(&self.shared.drivers.all()[index].driver);
         match event {
             DriverEvent::Instance { id, run } if self.manager.record(id).is_none() => {
-                tokio::spawn(operations::end_orphan(driver, id, run));
+                prism_spawn::task(operations::end_orphan(driver, id, run));
             }
             DriverEvent::Instance { id, mut run } => {
                 if let ObservedRun::Exited(report) = &mut run
@@ -285,7 +285,7 @@ impl InstanceExecutor {
             } => {
                 if let Some(record) = self.manager.record(id).cloned() {
                     let (shared, inbox) = (self.shared.clone(), self.inbox.clone());
-                    tokio::spawn(probes::run(shared, inbox, record, token, probe, timeout));
+                    prism_spawn::task(probes::run(shared, inbox, record, token, probe, timeout));
                 }
             }
             Effect::Report { id, status } => {
@@ -316,7 +316,7 @@ impl InstanceExecutor {
         if !is_active && before.is_some_and(|s| matches!(s.phase, InstancePhase::Backoff { .. })) {
             // Queued behind a pending release, which needs them to redact the output.
             let shared = self.shared.clone();
-            tokio::spawn(async move {
+            prism_spawn::task(async move {
                 if !shared.table.is_active(id) {
                     secrets::remove(&shared.config, id.0);
                 }
@@ -354,7 +354,7 @@ impl InstanceExecutor {
         let work = Box::pin(operation(self.shared.clone(), record.clone()));
         let work = AssertUnwindSafe(trace::in_context(meter.context(), work));
         let inbox = self.inbox.clone();
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             let result: Result<(), OperationError> = match work.catch_unwind().await {
                 Ok(result) => result.map_err(Into::into),
                 Err(_) => Err(operations::PANICKED.to_owned().into()),

@@ -30,7 +30,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&WorkerShared) -> T + Send + 'static,
 ) -> Result<T, String> {
     let shared = Arc::clone(shared);
-    let done = tokio::task::spawn_blocking(move || work(&shared)).await;
+    let done = prism_spawn::blocking(move || work(&shared)).await;
     done.map_err(|_| PANICKED.to_owned())
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn stop(
 /// A stop that the manager did not order. Lasts until the kill time, and may be aborted.
 pub(super) async fn force_stop(shared: Arc<WorkerShared>, record: SavedInstance, grace: Millis) {
     members::drain(&shared, &record).await;
-    tokio::spawn(signal(shared, record, grace));
+    prism_spawn::task(signal(shared, record, grace));
     tokio::time::sleep(std::time::Duration::from_millis(grace.0)).await;
 }
 

@@ -45,7 +45,7 @@ impl ChangeNotifier {
                 });
                 Some((
                     all.clone(),
-                    AbortOnDropHandle::new(tokio::spawn(all.tell())),
+                    AbortOnDropHandle::new(prism_spawn::task(all.tell())),
                 ))
             })
             .as_ref()?;

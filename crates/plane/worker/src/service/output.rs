@@ -139,7 +139,7 @@ impl Service {
         if max == 0 && wait.is_none() {
             let (dir, followers) = (self.log_source(&of, stream)?.dir, self.followers.clone());
             let leaves = move || followers.leaves((&dir, name_of(stream)), offset, boot_now());
-            let _else_its_time_runs_out = tokio::task::spawn_blocking(leaves).await;
+            let _else_its_time_runs_out = prism_spawn::blocking(leaves).await;
         }
         reads(false);
         let chunk = self.next_output(&of, stream, (offset, max), wait).await?;
@@ -186,7 +186,7 @@ impl Service {
                 let follows = followers.as_deref().map(|all| (all, keep));
                 read_at(&redactor, &dir, stream, (offset, max), over, follows)
             };
-            let mut chunk = tokio::task::spawn_blocking(read)
+            let mut chunk = prism_spawn::blocking(read)
                 .await
                 .map_err(|e| {
                     Rejection::new(Reason::Internal, format!("reading output failed: {e}"))

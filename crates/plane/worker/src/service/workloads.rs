@@ -69,7 +69,7 @@ fn begin_lookup(shared: &Arc<WorkerShared>, key: &LookupKey) -> Result<LookupRes
     let (sender, result) = watch::channel(None);
     pending.insert(key.clone(), result.clone());
     let (shared, key) = (shared.clone(), key.clone());
-    tokio::spawn(async move {
+    prism_spawn::task(async move {
         // The wait below must not keep a worker that has shut down alive.
         let worker = Arc::downgrade(&shared);
         sender.send_replace(Some(look_up(shared, key.clone()).await));
@@ -91,7 +91,7 @@ async fn look_up(
 ) -> Result<ResolvedImage, NodeError> {
     let driver = shared.drivers.ready(&kind).map_err(rejection)?.clone();
     if !driver.manages_images() {
-        let inspected = tokio::task::spawn_blocking(move || images::inspect(&shared, &name));
+        let inspected = prism_spawn::blocking(move || images::inspect(&shared, &name));
         return inspected
             .await
             .map_err(|_| lookup_failed())?

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prism_protocol::ToControl;
+use prism_spawn::BlockingTask;
 use prism_telemetry::{Timer, catalog, global};
 use prism_types::{AgentId, Bytes, Id, InstanceId, Name};
-use tokio::task::JoinHandle;
 
 use super::{Worker, WorkerShared};
 use crate::log_budget::LogSizes;
@@ -23,9 +23,9 @@ const ASKED: usize = 4_096;
 pub(super) struct KeptLogs {
     owners: Arc<BTreeMap<Id, Name>>,
     sizes: LogSizes,
-    counting: Option<JoinHandle<(LogSizes, Duration)>>,
+    counting: Option<BlockingTask<(LogSizes, Duration)>>,
     /// Separate from `counting`, so that a slow upload does not delay trimming.
-    snapshot_upload: Option<JoinHandle<()>>,
+    snapshot_upload: Option<BlockingTask<()>>,
     next: Instant,
     /// In this session.
     asked_all: Option<Instant>,
@@ -125,7 +125,7 @@ impl Worker {
         } else if logs.next <= Instant::now() {
             let (shared, mut sizes) = (self.shared.clone(), std::mem::take(&mut logs.sizes));
             let owners = logs.has_asked.then(|| logs.owners.clone());
-            logs.counting = Some(tokio::task::spawn_blocking(move || {
+            logs.counting = Some(prism_spawn::blocking(move || {
                 let began = Instant::now();
                 count_and_trim(&shared, &mut sizes, owners.as_deref());
                 let took = began.elapsed();
@@ -139,9 +139,9 @@ impl Worker {
 
     fn upload_pending_snapshots(&mut self) {
         let upload = &mut self.logs.snapshot_upload;
-        if upload.as_ref().is_none_or(JoinHandle::is_finished) {
+        if upload.as_ref().is_none_or(BlockingTask::is_finished) {
             let shared = self.shared.clone();
-            *upload = Some(tokio::task::spawn_blocking(move || {
+            *upload = Some(prism_spawn::blocking(move || {
                 if let Some(bucket) = crate::service::SnapshotBucket::open(&shared.config) {
                     bucket.upload_pending();
                 }
@@ -197,7 +197,7 @@ impl Worker {
             return;
         }
         let shared = self.shared.clone();
-        tokio::task::spawn_blocking(move || {
+        prism_spawn::blocking(move || {
             let live = live_jobs_and_agents(&shared);
             let is_live = |id: Id| live.contains(&id) || shared.table.is_active(InstanceId(id));
             for id in gone.into_iter().filter(|id| !is_live(*id)) {

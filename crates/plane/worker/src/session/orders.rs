@@ -178,7 +178,7 @@ impl Worker {
         for _ in 0..2 {
             let (bundle, data_dir) = (bundle.clone(), self.shared.config.data_dir.clone());
             let work = move || inputs::write(&data_dir, &bundle);
-            last = match tokio::task::spawn_blocking(work).await {
+            last = match prism_spawn::blocking(work).await {
                 Ok(written) => written.map_err(|e| e.to_string()),
                 Err(e) => Err(e.to_string()),
             };
@@ -204,7 +204,7 @@ impl Worker {
         }
         self.unwritten.remove(&job);
         let data_dir = self.shared.config.data_dir.clone();
-        tokio::task::spawn_blocking(move || inputs::remove(&data_dir, job));
+        prism_spawn::blocking(move || inputs::remove(&data_dir, job));
     }
 
     fn on_stop(&mut self, tasks: &[TaskRef]) {

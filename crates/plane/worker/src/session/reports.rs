@@ -363,7 +363,7 @@ impl Reports {
 
     fn collect(&self, all: Vec<CollectFn>) {
         let finder = self.finder.clone();
-        tokio::task::spawn_blocking(move || {
+        prism_spawn::blocking(move || {
             let outcomes = all.into_iter().map(|collect| collect()).collect();
             let _gone_at_shutdown = finder.blocking_send(CollectedReport::Outcomes(outcomes));
         });
@@ -488,7 +488,7 @@ impl Reports {
             self.watching = false;
             return;
         }
-        tokio::task::spawn_blocking(move || {
+        prism_spawn::blocking(move || {
             let metrics = watcher
                 .lock()
                 .expect("no holder of this lock panics")

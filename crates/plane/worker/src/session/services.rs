@@ -82,7 +82,7 @@ impl PendingLink {
             dns: Vec::new(),
         };
         let (membership, (reply, link)) = (Arc::clone(&shared.membership), oneshot::channel());
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             drop(reply.send(membership.join(member, true).await));
         });
         Self(Some(link))

@@ -170,7 +170,7 @@ impl CliOutput {
         if bytes.is_empty() {
             return Ok(());
         }
-        let written = tokio::task::spawn_blocking(move || {
+        let written = prism_spawn::blocking(move || {
             if is_error {
                 // Both may be one pipe, in which two pieces must not mix.
                 let _in_turn = crate::stdio::stdout();

@@ -30,7 +30,7 @@ pub(in crate::decide) fn start(d: &mut ChangeBuilder<'_>, id: AgentId) -> Result
     let CommandReply::Started(fence) = super::run(d, &AgentCommand::StartRun(id, run))? else {
         return Err(needless());
     };
-    let spec = Arc::new(program.for_run(agent, fence));
+    let spec = Arc::new(crate::agent_spec::run_spec(program, agent, fence));
     let record = InstanceRecord {
         affinity: agent
             .last_node

@@ -132,7 +132,7 @@ async fn submit_spec(cx: PageContext, request: Request) -> PageResult {
     let _slot = crate::body::reserve_upload()?;
     let mut form = SpecForm::read(request).await?;
     let parse = move || (spec::prepare(&mut form), form);
-    let (prepared, form) = tokio::task::spawn_blocking(parse)
+    let (prepared, form) = prism_spawn::blocking(parse)
         .await
         .map_err(PageError::internal)?;
     let (status, mut problems) = match prepared {

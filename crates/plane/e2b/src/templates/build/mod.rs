@@ -127,7 +127,7 @@ pub(super) async fn trigger(
     let twin = store.update(begin).await?;
     // An invalid plan fails like any build, so that its uploads are removed too.
     let plan = plan.map_err(|error| failure("base", error));
-    tokio::spawn(BuildRunner::new(store, id).run(plan, twin));
+    prism_spawn::task(BuildRunner::new(store, id).run(plan, twin));
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -115,7 +115,7 @@ pub(crate) async fn resume_pushes(app: &Arc<App>) {
 fn start(app: &Arc<App>, key: StackKey, origin: PushOrigin) {
     if app.pushes.add(&key, origin) {
         let work = deploy_queued(app.clone(), key);
-        tokio::spawn(app.stop.clone().run_until_cancelled_owned(work));
+        prism_spawn::task(app.stop.clone().run_until_cancelled_owned(work));
     }
 }
 

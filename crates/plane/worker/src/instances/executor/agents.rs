@@ -52,7 +52,7 @@ impl InstanceExecutor {
             return mark_lost(report, "its node was restarted".to_owned());
         }
         let shared = self.shared.clone();
-        let adoption = tokio::spawn(async move {
+        let adoption = prism_spawn::task(async move {
             let adopted = agents::staging::adopt(&shared, &record).await;
             if adopted.is_err() {
                 operations::force_stop(shared, record, Millis(0)).await;
@@ -78,7 +78,7 @@ impl InstanceExecutor {
             None => None,
         };
         let (shared, inbox) = (self.shared.clone(), self.inbox.clone());
-        tokio::spawn(async move {
+        prism_spawn::task(async move {
             if let Err(why) = settle_exit(shared, id, adoption, &report).await {
                 mark_lost(&mut report, why);
             }

@@ -62,7 +62,7 @@ impl InstanceExecutor {
                 registered.refresh().await;
                 executor.on_recovered(index, runs);
             }
-            tokio::spawn(monitor.run());
+            prism_spawn::task(monitor.run());
         }
         executor.adopt_members();
         executor
@@ -117,7 +117,7 @@ impl InstanceExecutor {
                 && let Some(run) = runs.remove(id)
             {
                 let driver = self.shared.drivers.all()[index].driver.clone();
-                tokio::spawn(operations::end_orphan(driver, *id, run));
+                prism_spawn::task(operations::end_orphan(driver, *id, run));
             }
             self.execute(effect);
         }

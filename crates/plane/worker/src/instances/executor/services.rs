@@ -13,7 +13,7 @@ impl InstanceExecutor {
             .filter(|record| record.spec.is_service_member())
         {
             members::send_readiness(&self.shared, record);
-            tokio::spawn(members::adopt(self.shared.clone(), record.id));
+            prism_spawn::task(members::adopt(self.shared.clone(), record.id));
         }
     }
 

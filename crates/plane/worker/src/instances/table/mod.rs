@@ -207,7 +207,7 @@ impl InstanceTable {
         }
         if std::mem::take(&mut state.unsynced) {
             let file = state.journal.file();
-            tokio::task::spawn_blocking(move || {
+            prism_spawn::blocking(move || {
                 if let Err(e) = file.and_then(|file| file.sync_data()) {
                     tracing::warn!(error = %e, "could not sync the instance records to disk");
                 }

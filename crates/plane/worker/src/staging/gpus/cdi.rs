@@ -56,10 +56,9 @@ fn read(path: &Path) -> io::Result<Vec<CdiMount>> {
             "expected a file of at most {FILE_MAX} bytes"
         )));
     }
-    let text = fs::read_to_string(path)?;
-    // JSON is valid YAML.
-    let spec: CdiSpec = serde_saphyr::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| io::Error::other(error.to_string()))?;
+    let json = prism_spec::file_to_json(&path.to_string_lossy(), &fs::read(path)?)
+        .map_err(io::Error::other)?;
+    let spec: CdiSpec = serde_json::from_slice(json.as_bytes())?;
     let edits = spec.container_edits.filter(|_| spec.kind == KIND);
     Ok(edits.and_then(|edits| edits.mounts).unwrap_or_default())
 }

@@ -81,7 +81,7 @@ pub async fn contexts(globals: &Globals) -> (Vec<ClusterCheck>, Option<String>) 
     }
     let asked: Vec<_> = all
         .into_iter()
-        .map(|(name, c)| tokio::spawn(reach(name, c)))
+        .map(|(name, c)| prism_spawn::task(reach(name, c)))
         .collect();
     let mut found = Vec::new();
     for each in asked {

@@ -110,7 +110,7 @@ pub async fn run(_: &DoctorArgs, globals: &Globals, out: &CliOutput) -> CliResul
             guests::checks(),
         )
     };
-    let (mut capabilities, virtualization) = tokio::task::spawn_blocking(looked)
+    let (mut capabilities, virtualization) = prism_spawn::blocking(looked)
         .await
         .map_err(|e| Failure::defect(format!("checking this machine failed: {e}")))?;
     let (contexts, file_trouble) = contexts(globals).await;

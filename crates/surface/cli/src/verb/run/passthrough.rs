@@ -125,7 +125,7 @@ pub async fn until_over(
         }
         kept.rewind()?;
         let copy = move || std::io::copy(&mut kept, &mut crate::stdio::stdout());
-        match tokio::task::spawn_blocking(copy)
+        match prism_spawn::blocking(copy)
             .await
             .map_err(std::io::Error::other)?
         {

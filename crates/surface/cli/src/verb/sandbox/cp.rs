@@ -9,7 +9,6 @@ use prism_client::{Channel, ClientError};
 use prism_sandbox::transfer::{self, CopySummary, Target};
 use prism_types::{Endpoint, Fault, Reason};
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
 use crate::exit::{Exit, Failure};
 use crate::output::{CliOutput, human, text};
@@ -235,7 +234,7 @@ async fn unless_interrupted(
 
 async fn put(sources: Vec<PathBuf>, channel: &Channel) -> Result<CopySummary, Failure> {
     let (to, mut pieces) = mpsc::channel(AHEAD);
-    let packed = spawn_blocking(move || transfer::pack(&sources, ChannelWriter(to)));
+    let packed = prism_spawn::blocking(move || transfer::pack(&sources, ChannelWriter(to)));
     let sent = unless_interrupted(async move {
         let mut ready = Vec::new();
         while pieces.recv_many(&mut ready, AHEAD).await > 0 {
@@ -268,8 +267,9 @@ async fn get(channel: &Channel, path: PathBuf) -> Result<CopySummary, Failure> {
         inherits_owner: false,
         renames_directory: true,
     };
-    let unpacked =
-        spawn_blocking(move || transfer::unpack(ChannelReader(pieces, Bytes::new()), target));
+    let unpacked = prism_spawn::blocking(move || {
+        transfer::unpack(ChannelReader(pieces, Bytes::new()), target)
+    });
     let received = unless_interrupted(async move {
         let mut bytes = channel.read().await?;
         while let Some(piece) = bytes.next().await?

@@ -359,7 +359,7 @@ async fn write_apart(
     stream: Stream,
     data: impl AsRef<[u8]> + Send + 'static,
 ) -> Result<(), Failure> {
-    let written = tokio::task::spawn_blocking(move || write(stream, data.as_ref()));
+    let written = prism_spawn::blocking(move || write(stream, data.as_ref()));
     written.await.map_err(std::io::Error::other)?
 }
 

@@ -198,7 +198,7 @@ impl PortForwarder<'_> {
                 continue;
             };
             match TcpStream::connect(("localhost", here)).await {
-                Ok(socket) => drop(tokio::spawn(carry(socket, channel))),
+                Ok(socket) => drop(prism_spawn::task(carry(socket, channel))),
                 Err(e) => {
                     self.out
                         .note(&format!("cannot connect to local port {here}: {e}"));

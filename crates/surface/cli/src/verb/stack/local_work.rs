@@ -25,7 +25,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let running = RUNNING.read().await;
-    let task = tokio::task::spawn_blocking(move || {
+    let task = prism_spawn::blocking(move || {
         let _running = running;
         work()
     });

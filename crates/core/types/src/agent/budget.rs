@@ -1,7 +1,8 @@
 //! Budgets and the usage that counts against them.
 
-use prism_types::{Millis, is_default};
 use serde::{Deserialize, Serialize};
+
+use crate::{Millis, is_default};
 
 /// Resources consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +28,9 @@ impl Usage {
         self.combine(other, u64::saturating_add)
     }
 
-    pub(crate) fn minus(self, other: Self) -> Self {
+    /// The saturating difference.
+    #[must_use]
+    pub fn minus(self, other: Self) -> Self {
         self.combine(other, u64::saturating_sub)
     }
 
@@ -87,7 +90,8 @@ impl Budget {
         }
     }
 
-    pub(crate) fn boxed(self) -> Option<Box<Self>> {
+    /// The compact form for records: `None` if no limit is set.
+    pub fn boxed(self) -> Option<Box<Self>> {
         (!is_default(&self)).then(|| Box::new(self))
     }
 }

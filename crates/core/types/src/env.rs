@@ -32,6 +32,11 @@ impl Env {
 
     /// Sets a variable.
     pub fn set(&mut self, name: &str, value: impl Display) {
+        self.set_erased(name, &value);
+    }
+
+    // Not generic, so that it is compiled once, at this crate's optimisation level.
+    fn set_erased(&mut self, name: &str, value: &dyn Display) {
         match self.position(name) {
             Some(n) => self.spans[n][1] = self.append(value),
             None => self.push(name, value),
@@ -41,7 +46,7 @@ impl Env {
     /// Sets a variable unless it is set.
     pub fn set_default(&mut self, name: &str, value: impl Display) {
         if self.position(name).is_none() {
-            self.push(name, value);
+            self.push(name, &value);
         }
     }
 
@@ -73,14 +78,14 @@ impl Env {
         u32::try_from(self.text.len()).expect("specs and frames are bounded far below 4 GiB")
     }
 
-    fn push(&mut self, name: &str, value: impl Display) {
+    fn push(&mut self, name: &str, value: &dyn Display) {
         let start = self.end();
         self.text.push_str(name);
         let pair = [start..self.end(), self.append(value)];
         self.spans.push(pair);
     }
 
-    fn append(&mut self, value: impl Display) -> Range<u32> {
+    fn append(&mut self, value: &dyn Display) -> Range<u32> {
         let start = self.end();
         write!(self.text, "{value}").expect("a string takes any text");
         start..self.end()

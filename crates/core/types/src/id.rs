@@ -1,6 +1,6 @@
 //! Identifiers that sort by creation time. The proposer of a command generates them, never the core.
 
-use std::fmt;
+use std::fmt::{self, Write};
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -43,10 +43,10 @@ impl Id {
 impl fmt::Display for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = [0u8; 26];
-        for (i, c) in text.iter_mut().enumerate() {
-            let shift = 125 - 5 * i;
-            let digit = usize::try_from(self.0 >> shift & 31).expect("5 bits fit");
-            *c = ALPHABET[digit];
+        let mut rest = self.0;
+        for c in text.iter_mut().rev() {
+            *c = ALPHABET[(rest & 31) as usize];
+            rest >>= 5;
         }
         f.write_str(std::str::from_utf8(&text).expect("the alphabet is ASCII"))
     }
@@ -219,7 +219,10 @@ impl RunId {
 
     /// The run of one attempt of a task: `t.<job>.<index>.<attempt>`.
     pub fn task(t: TaskRef) -> Self {
-        Self(format!("t.{}.{}.{}", t.job, t.index, t.attempt))
+        // Called several times for each task; `format!` would reallocate twice.
+        let mut text = String::with_capacity(40);
+        write!(text, "t.{}.{}.{}", t.job, t.index, t.attempt).expect("a string takes any text");
+        Self(text)
     }
 
     /// The run that is a sandbox: `s.<sandbox>`.

@@ -1,5 +1,6 @@
 //! Converts task specs to runtime launch requests.
 
+use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
@@ -30,10 +31,19 @@ const UNBOUND: &[(&str, &str)] = &[
 
 /// Where a task's output is kept.
 pub fn task_logs(data_dir: &Path, task: TaskRef) -> PathBuf {
-    data_dir
-        .join("logs")
-        .join(task.job.to_string())
-        .join(format!("{}.{}", task.index, task.attempt))
+    // One allocation, because this runs for every task.
+    let mut path = PathBuf::with_capacity(data_dir.as_os_str().len() + 56);
+    path.push(data_dir);
+    path.push("logs");
+    write!(
+        path.as_mut_os_string(),
+        "/{}/{}.{}",
+        task.job,
+        task.index,
+        task.attempt
+    )
+    .expect("a string takes any text");
+    path
 }
 
 /// Where the output of a sandbox's exec is kept.

@@ -2,7 +2,7 @@
 //!
 //! These functions are compiled once for each decoded type. Each therefore calls only the one
 //! visitor method that the writer's output can need, and avoids `?` and combinators, which would
-//! be instantiated for each type too.
+//! be instantiated for each type too. Structs are read only from maps with string keys.
 
 use rmp::Marker;
 use serde::Deserialize;
@@ -30,7 +30,7 @@ macro_rules! visit_items {
     ($reader:expr, $entered:expr, $visitor:ident.$method:ident) => {{
         let outer = check!($entered);
         let result = $visitor.$method(ItemReader($reader));
-        $reader.leave(outer, matches!(result, Ok(_)));
+        $reader.leave(outer, result.is_ok());
         result
     }};
 }

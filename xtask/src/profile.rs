@@ -3,7 +3,7 @@
 /// A cargo profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// Unoptimised and incremental.
+    /// Unoptimised.
     Dev,
     /// What users run.
     Release,

@@ -28,7 +28,7 @@ pub struct Group {
 pub enum GroupPhase {
     /// At low priority beside everything else. Needs no build.
     Lint,
-    /// Before the lints, on the CPU that the serial groups leave idle. For checks that CPU load cannot disturb.
+    /// Before the lints, on the CPU that the serial groups leave idle. With `--long`, first and alone.
     Background,
     /// First, one group at a time: these measure the host or use every CPU.
     Serial,

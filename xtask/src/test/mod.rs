@@ -101,10 +101,17 @@ fn run_phases(session: &Session<'_>, report: Report) -> Report {
         });
         session.timings.end_phase(name, &start);
     };
+    // The long simulation would disturb the long tests that measure CPU shares.
+    let long = session.options.long;
+    in_phase(GroupPhase::Background)
+        .filter(|_| long)
+        .for_each(run);
     let waiting = std::thread::scope(|scope| {
         scope.spawn(|| machines::make_disks(session));
         scope.spawn(|| {
-            in_phase(GroupPhase::Background).for_each(run);
+            in_phase(GroupPhase::Background)
+                .filter(|_| !long)
+                .for_each(run);
             in_phase(GroupPhase::Lint).for_each(run);
         });
         let start = PhaseStart::now();

@@ -247,6 +247,7 @@ const PURE: &[&str] = &[
     "postcard",
     "proptest",
     "rmp",
+    "rmp-serde",
     "serde",
     "serde_json",
     "sha2",

@@ -194,7 +194,7 @@ fn an_overlay_over_the_layers_hides_what_the_whiteouts_say() {
             .unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         if !root && said.contains("unshare") {
-            prism_test_kit::skip_optional!("user namespaces are not available here: {said}");
+            prism_test_kit::skip!("user namespaces are not available here: {said}");
         }
         let shown = String::from_utf8(output.stdout).unwrap();
         let lines: Vec<&str> = shown.lines().collect();

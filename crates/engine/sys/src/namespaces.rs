@@ -179,7 +179,10 @@ mod tests {
     fn a_network_of_its_own_has_a_loopback_that_is_up() {
         let proof = SingleThread::unproven();
         let Some(net) = allowed(network(proof)) else {
-            prism_test_kit::skip_optional!("this account cannot create network namespaces");
+            if crate::creds::uid() != 0 {
+                prism_test_kit::skip_optional!("needs root");
+            }
+            prism_test_kit::skip!("root cannot create network namespaces here");
         };
         let own = std::fs::read_link("/proc/thread-self/ns/net").unwrap();
         assert!(link(&net).starts_with("net:["));
@@ -213,7 +216,7 @@ mod tests {
             std::fs::write(format!("/proc/{pid}/uid_map"), format!("7 {me} 1\n"))
         });
         let Some(users) = allowed(made) else {
-            prism_test_kit::skip_optional!("this account cannot create user namespaces");
+            prism_test_kit::skip!("this account cannot create user namespaces");
         };
         assert!(link(&users).starts_with("user:["));
         assert!(!std::path::Path::new(&format!("/proc/{helper}")).exists());

@@ -86,7 +86,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
         let spec = pin(app, request, spec).await?;
         let methods = store_methods(app, &spec).await?;
         let command = |spec: &AgentSpec| {
-            let mut upgrade = Box::new(prism_state::agent_upgrade(&spec, digest));
+            let mut upgrade = Box::new(prism_state::agent_upgrade(spec, digest));
             upgrade.methods.clone_from(&methods);
             Command::UpgradeAgent(agent.id, upgrade, Arc::new(spec.program.clone()))
         };

@@ -75,7 +75,7 @@ pub async fn keys_and_certificates() -> Vec<Op> {
     a.finish().await
 }
 
-/// Adds the member `m{number}` with a join token of its own.
+/// Adds the member `n{number}` with a join token of its own. Number 1 is the harness's node.
 async fn join(a: &Auditor, number: u8, role: MemberRole) {
     let body = json!({"role": role.to_string()}).to_string();
     let id = id_of(a.audited(Op::JoinTokenCreate, "", &body).await);
@@ -87,9 +87,9 @@ async fn join(a: &Auditor, number: u8, role: MemberRole) {
     let join = Command::Join(Join {
         token: token.id,
         hash: token.hash,
-        node: NodeId::new(1, number.into()),
+        node: NodeId::new(crate::harness::node::id().0.unix_ms(), number.into()),
         role,
-        name: format!("m{number}").parse().unwrap(),
+        name: format!("n{number}").parse().unwrap(),
         key: [number; 32],
         address: [127, 0, 0, 1].into(),
         server: (role == MemberRole::Server).then(|| format!("127.0.0.1:{number}")),
@@ -122,7 +122,7 @@ pub async fn members() -> Vec<Op> {
     join(&a, 1, MemberRole::Server).await;
     join(&a, 2, MemberRole::Server).await;
     join(&a, 3, MemberRole::Worker).await;
-    a.audited(Op::NodeRemove, "m3", "").await;
+    a.audited(Op::NodeRemove, "n3", "").await;
     // The request waits until the store has dropped the server's vote.
     let drop_vote = async {
         a.server
@@ -130,12 +130,15 @@ pub async fn members() -> Vec<Op> {
             .await;
         voters.store(1, Ordering::SeqCst);
     };
-    tokio::join!(a.audited(Op::PeerRemove, "m2", ""), drop_vote);
+    tokio::join!(a.audited(Op::PeerRemove, "n2", ""), drop_vote);
     a.finish().await
 }
 
 pub async fn nodes_and_pools() -> Vec<Op> {
-    let a = Auditor::with_node(pools::config()).await;
+    let a = Auditor::without_node(pools::config()).await;
+    // Only a member's labels can be changed.
+    join(&a, 1, MemberRole::Worker).await;
+    a.server.connect().await;
     a.audited(Op::NodeLabel, "n1", r#"{"set": {"rack": "r7"}}"#)
         .await;
     a.audited(Op::NodeDrain, "n1", r#"{"deadline": "none"}"#)

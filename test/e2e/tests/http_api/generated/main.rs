@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let job = jobs_api::job_submit(server, job, None, None, None)
         .await?
         .id;
-    let sweep = sweeps_api::sweep_submit(server, sweep, None, None, None)
+    let sweep = sweeps_api::sweep_submit(server, sweep, None, None, None, None)
         .await?
         .id;
     println!(

@@ -23,7 +23,7 @@ use prism_worker::{PlainInstead, Worker};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::NodeConfig;
 use crate::credentials::{self, Credentials};
@@ -152,6 +152,8 @@ struct NodeParts {
     stop_leading: CancellationToken,
     leading: JoinHandle<Result<(), ControlError>>,
     serving: Vec<JoinHandle<()>>,
+    /// Stops the tasks if the start fails, so that they do not run on against a closed store.
+    stop_on_failure: [DropGuard; 2],
 }
 
 impl NodeParts {
@@ -165,6 +167,9 @@ impl NodeParts {
         store: StoreBackend,
         runtime: Arc<ProcessRuntime>,
     ) -> Node {
+        for guard in self.stop_on_failure {
+            guard.disarm();
+        }
         Node {
             api,
             tls: config.api_tls,
@@ -416,6 +421,7 @@ async fn lead(
         serving.push(prism_spawn::task(janitor));
     }
     Ok(NodeParts {
+        stop_on_failure: [&stop_serving, &stop_leading].map(|stop| stop.clone().drop_guard()),
         seats,
         stop_serving,
         stop_leading,

@@ -324,7 +324,7 @@ impl Change {
                 records,
             } => put(
                 key::results(*job, *block, *seq),
-                notes::pack_results(records, format == DataFormat::Named),
+                notes::pack_results(records, format >= DataFormat::Named),
             ),
             Self::Attempts(id, task, r) => put(key::attempts(*id, *task), encode_named(r)),
             Self::Sweep(id, r) => put(

@@ -75,7 +75,7 @@ pub enum Command {
     /// A leader begins, and knows nothing of the leases that those before it gave: what they gave up without a node's word begins
     /// again when the last of them is over.
     TakeOver,
-    /// Switches to [`crate::DataFormat::Named`] permanently. The leader first checks that every server reads it.
+    /// Switches to [`crate::DataFormat::CURRENT`] permanently. The leader first checks that every server reads it.
     UpgradeFormat,
     /// The time of day was set, or the machine has slept: what has time left keeps it. Decided at the new time.
     StepClock {

@@ -126,7 +126,7 @@ impl State {
 
     pub(crate) fn require_named_format(&self, features: &str) -> Result<(), Rejection> {
         match self.data_format() {
-            DataFormat::Named => Ok(()),
+            DataFormat::Named | DataFormat::Volumes => Ok(()),
             DataFormat::Legacy => Err(Rejection::retryable(
                 Reason::WrongState,
                 format!(

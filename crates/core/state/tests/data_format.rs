@@ -117,6 +117,15 @@ fn a_cluster_reports_its_upgrade_once() {
 }
 
 #[test]
+fn the_upgrade_from_format_3_is_stored() {
+    let mut w = World::new(1, 2);
+    w.state.apply(&[Change::FormatUpgraded]);
+    assert_eq!(w.state.data_format(), DataFormat::Named);
+    w.ok(Command::UpgradeFormat);
+    assert_eq!(w.reloaded().data_format(), DataFormat::Volumes);
+}
+
+#[test]
 fn a_store_mixes_both_formats_after_the_upgrade() {
     let mut w = upgraded();
     let job = w.submit(2, array(2));

@@ -54,7 +54,7 @@ fn servers(n: u32) -> World {
             key: [2; 32],
             address: "10.0.0.1".parse().unwrap(),
             server: Some(format!("h{n}:1")),
-            data_format: DataFormat::Named,
+            data_format: DataFormat::CURRENT,
         }));
     }
     w

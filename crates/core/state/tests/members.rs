@@ -43,7 +43,7 @@ fn join_of(node: u32, token: u32) -> Join {
         key: [u8::try_from(node).unwrap(); 32],
         address: "10.1.2.3".parse().unwrap(),
         server: None,
-        data_format: DataFormat::Named,
+        data_format: DataFormat::CURRENT,
     }
 }
 

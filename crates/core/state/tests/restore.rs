@@ -187,7 +187,7 @@ fn a_restore_keeps_the_newer_data_format() {
         let mut worlds = [old(), new()];
         worlds[upgraded].ok(Command::UpgradeFormat);
         let (w, _) = restored(&worlds[0], &worlds[1]);
-        assert_eq!(w.state.data_format(), DataFormat::Named);
+        assert_eq!(w.state.data_format(), DataFormat::CURRENT);
         let audit = w.audit_check();
         assert_eq!((audit.events, audit.broken), (2, None));
     }

@@ -69,7 +69,7 @@ fn world(workers: u32) -> World {
             key: [u8::try_from(n).unwrap(); 32],
             address: "10.1.2.3".parse().unwrap(),
             server: None,
-            data_format: DataFormat::Named,
+            data_format: DataFormat::CURRENT,
         }));
     }
     w

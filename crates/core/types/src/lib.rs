@@ -92,7 +92,7 @@ pub use workload::{
 };
 
 /// The newest format of stored cluster data that this build reads.
-pub const DATA_FORMAT: u32 = 3;
+pub const DATA_FORMAT: u32 = 4;
 
 /// String labels on nodes, jobs and sandboxes, in stable order.
 pub type Labels = std::collections::BTreeMap<String, String>;

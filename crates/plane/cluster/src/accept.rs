@@ -243,10 +243,10 @@ async fn shake(
     if stop.is_cancelled() && purpose != TlsPurpose::Raft {
         return Err(io::Error::other("this server is shutting down"));
     }
-    let format = match asked.contains(&crate::alpn::NAMED_RECORDS) {
-        true => DataFormat::Named,
-        false => DataFormat::Legacy,
-    };
+    let format = crate::alpn::DATA_FORMATS
+        .iter()
+        .rfind(|(name, _)| asked.contains(name))
+        .map_or(DataFormat::Legacy, |(_, format)| *format);
     let face = listener.face(purpose);
     let face = face.ok_or_else(|| strange("this server has no bootstrap token".to_owned()))?;
     let stream = start.into_stream(face).await?;

@@ -83,7 +83,8 @@ pub(crate) async fn reach(
 ) -> Result<TlsStream<TcpStream>, MemberError> {
     config.alpn_protocols = vec![protocol.to_vec()];
     if [alpn::JOIN, alpn::JOIN_ETCD, alpn::JOIN_VAULT].contains(&protocol) {
-        config.alpn_protocols.push(alpn::NAMED_RECORDS.to_vec());
+        let formats = alpn::DATA_FORMATS.map(|(name, _)| name.to_vec());
+        config.alpn_protocols.extend(formats);
     }
     let reached = async {
         let stream = TcpStream::connect(address).await?;

@@ -59,7 +59,10 @@ pub(crate) mod alpn {
     pub(crate) const JOIN_VAULT: &[u8] = b"prism/join-vault/1";
     /// Offered after a join protocol by nodes that read named records, and never selected. Older
     /// servers ignore it, whereas they would refuse a new field in the join request.
-    pub(crate) const NAMED_RECORDS: &[u8] = b"prism/data/3";
+    pub(crate) const DATA_FORMATS: [(&[u8], prism_state::DataFormat); 2] = [
+        (b"prism/data/3", prism_state::DataFormat::Named),
+        (b"prism/data/4", prism_state::DataFormat::Volumes),
+    ];
     pub(crate) const RENEW: &[u8] = b"prism/renew/1";
     pub(crate) const RETURN: &[u8] = b"prism/return/1";
     pub(crate) const SESSION: &[u8] = b"prism/session/1";

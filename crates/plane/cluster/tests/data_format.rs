@@ -62,9 +62,9 @@ async fn format_after_round(control: &Control) -> DataFormat {
 #[tokio::test]
 async fn the_first_round_upgrades_only_if_the_leader_is_the_sole_server() {
     for (count, removed, expected) in [
-        (0, None, DataFormat::Named),
-        (1, None, DataFormat::Named),
-        (2, Some(2), DataFormat::Named),
+        (0, None, DataFormat::CURRENT),
+        (1, None, DataFormat::CURRENT),
+        (2, Some(2), DataFormat::CURRENT),
         (2, Some(1), DataFormat::Legacy),
         (2, None, DataFormat::Legacy),
     ] {
@@ -79,11 +79,13 @@ async fn the_upgrade_waits_for_an_older_server_but_not_for_an_older_worker() {
     let (control, leader) = legacy_cluster(2, None).await;
     tokio::spawn(leader.run(CancellationToken::new()));
     let _worker = connect(&control, 9, 0).await;
-    let older = connect(&control, 2, 0).await;
-    assert_eq!(format_after_round(&control).await, DataFormat::Legacy);
-    disconnect(&control, 2, older).await;
+    for released in [0, 3] {
+        let older = connect(&control, 2, released).await;
+        assert_eq!(format_after_round(&control).await, DataFormat::Legacy);
+        disconnect(&control, 2, older).await;
+    }
     let _newer = connect(&control, 2, DATA_FORMAT).await;
-    assert_eq!(format_after_round(&control).await, DataFormat::Named);
+    assert_eq!(format_after_round(&control).await, DataFormat::CURRENT);
 }
 
 #[tokio::test]

@@ -129,7 +129,7 @@ pub(crate) async fn maintain(control: Control) {
     let (mut known, mut next_pass) = (ServerSet::default(), Instant::now() + MIN_PAUSE);
     loop {
         sleep(SERVER_CHECK_INTERVAL).await;
-        if control.read(State::data_format).await != DataFormat::Named {
+        if control.read(State::data_format).await == DataFormat::Legacy {
             continue;
         }
         let servers = cluster.servers().await;

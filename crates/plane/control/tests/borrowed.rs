@@ -55,7 +55,7 @@ async fn borrow(control: &Control) -> (FakeWorker, TaskRef) {
         key: [1; 32],
         address: Ipv4Addr::LOCALHOST.into(),
         server: None,
-        data_format: DataFormat::Named,
+        data_format: DataFormat::CURRENT,
     }))
     .await;
     let mut worker = FakeWorker::connect(control, hello).await;

@@ -174,7 +174,8 @@ fn may_leave(state: &State, holder: NodeId, image: &ImageRef) -> bool {
     // Nodes of older releases cannot transfer snapshots.
     let are_compatible = state.nodes().map(|node| node.record()).all(|node| {
         node.state == NodeState::Offline
-            || node.facts.data_format >= prism_types::DATA_FORMAT
+            || prism_state::DataFormat::from_reported(node.facts.data_format)
+                >= prism_state::DataFormat::Named
                 && node.facts.arch == holder.facts.arch
     });
     // Another node may have loaded a different image under the same name.

@@ -84,7 +84,7 @@ async fn become_member(server: &Server, n: u128) {
         key: [7; 32],
         address: "10.1.2.3".parse().unwrap(),
         server: None,
-        data_format: prism_state::DataFormat::Named,
+        data_format: prism_state::DataFormat::CURRENT,
     };
     for command in [Command::CreateJoinToken(record), Command::Join(join)] {
         server.control.propose(command, None).await.unwrap();

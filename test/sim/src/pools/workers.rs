@@ -57,7 +57,7 @@ impl PoolSim {
             key: [1; 32],
             address: Ipv4Addr::LOCALHOST.into(),
             server: None,
-            data_format: DataFormat::Named,
+            data_format: DataFormat::CURRENT,
         };
         let command = Command::Join(join);
         if prism_state::decide(&leader.state, &command, self.now).is_ok() {

@@ -172,7 +172,7 @@ impl Year {
             key: [1; 32],
             address: [10, 0, 0, 1].into(),
             server,
-            data_format: prism_state::DataFormat::Named,
+            data_format: prism_state::DataFormat::CURRENT,
         };
         let has_joined =
             self.ask(&Command::CreateJoinToken(record)) && self.ask(&Command::Join(join));

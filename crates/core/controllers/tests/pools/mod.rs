@@ -132,7 +132,7 @@ impl TestCluster {
             key: [2; 32],
             address: [127, 0, 0, 1].into(),
             server: None,
-            data_format: DataFormat::Named,
+            data_format: DataFormat::CURRENT,
         })
     }
 

@@ -9,7 +9,7 @@ use super::{CorruptRecord, corrupt};
 /// The version byte of every named record. Legacy versions count up from 1.
 const NAMED_VERSION: u8 = 128;
 
-/// The encoding in which a cluster writes records. Readers accept both, so a store may mix them.
+/// The format in which a cluster writes records. Readers accept all, so a store may mix them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataFormat {
@@ -18,14 +18,20 @@ pub enum DataFormat {
     Legacy,
     /// The encoding of [`prism_types::named`].
     Named,
+    /// Format 4: the same encoding, with volume records and fields that older servers would drop.
+    Volumes,
 }
 
 impl DataFormat {
+    /// The newest format of this build.
+    pub const CURRENT: Self = Self::Volumes;
+
     /// The newest format that a node reads, given the `data_format` number in its facts.
     pub fn from_reported(number: u32) -> Self {
         match number {
             0..3 => Self::Legacy,
-            3.. => Self::Named,
+            3 => Self::Named,
+            4.. => Self::Volumes,
         }
     }
 
@@ -33,7 +39,7 @@ impl DataFormat {
     pub(super) fn encode<T: Serialize>(self, record: &T, legacy: fn(&T) -> Vec<u8>) -> Vec<u8> {
         match self {
             Self::Legacy => legacy(record),
-            Self::Named => encode_named(record),
+            Self::Named | Self::Volumes => encode_named(record),
         }
     }
 }

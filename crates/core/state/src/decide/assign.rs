@@ -202,7 +202,7 @@ pub(super) fn start_instance(
         disk_node: None,
         placement_note: match d.meta.data_format {
             DataFormat::Legacy => String::new(),
-            DataFormat::Named => note.to_owned(),
+            DataFormat::Named | DataFormat::Volumes => note.to_owned(),
         },
         ..instance.clone()
     };

@@ -8,15 +8,17 @@ use super::draft::ChangeBuilder;
 use crate::{Change, DataFormat, Join, MemberRole, Reply, State, Subject};
 
 pub(super) fn upgrade(d: &mut ChangeBuilder<'_>) -> Reply {
-    if d.meta.data_format == DataFormat::Named {
+    if d.meta.data_format == DataFormat::CURRENT {
         return Reply::Ok;
     }
-    d.meta.data_format = DataFormat::Named;
-    d.changes.push(Change::FormatUpgraded);
-    // The legacy layout omits some node facts, and an unchanged registration writes nothing.
-    for node in d.state.nodes.values() {
-        d.changes.push(Change::Node(Arc::clone(&node.record)));
+    if d.meta.data_format == DataFormat::Legacy {
+        d.changes.push(Change::FormatUpgraded);
+        // The legacy layout omits some node facts, and an unchanged registration writes nothing.
+        for node in d.state.nodes.values() {
+            d.changes.push(Change::Node(Arc::clone(&node.record)));
+        }
     }
+    d.meta.data_format = DataFormat::CURRENT;
     // A new cluster starts in this format, so it has no upgrade to report.
     if d.meta.cluster.is_some() {
         let message = "data format upgraded; servers can no longer be downgraded".to_owned();

@@ -195,9 +195,7 @@ pub fn restore(
         ended: 0,
     };
     // An older backup must not undo this cluster's upgrade.
-    if own.data_format() == crate::DataFormat::Named {
-        work.take(vec![Change::FormatUpgraded]);
-    }
+    work.state.meta.data_format = work.state.data_format().max(own.data_format());
     work.events(events, own);
     work.take(work.state.skip_event_numbers());
     work.leave_nodes(of);

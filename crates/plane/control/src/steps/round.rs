@@ -99,7 +99,7 @@ impl RoundRunner {
             outcome: RoundOutcome::default(),
         };
         // Checked within the round, so that no server can join between check and upgrade.
-        if round.state.data_format() == DataFormat::Legacy
+        if round.state.data_format() < DataFormat::CURRENT
             && round.host.can_upgrade_format(round.state)
         {
             round.execute(RoundStage::Maintenance, &Command::UpgradeFormat);

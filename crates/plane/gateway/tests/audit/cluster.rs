@@ -93,7 +93,7 @@ async fn join(a: &Auditor, number: u8, role: MemberRole) {
         key: [number; 32],
         address: [127, 0, 0, 1].into(),
         server: (role == MemberRole::Server).then(|| format!("127.0.0.1:{number}")),
-        data_format: DataFormat::Named,
+        data_format: DataFormat::CURRENT,
     });
     control.propose(join, None).await.unwrap();
     a.audited(Op::JoinTokenRevoke, &id, "").await;

@@ -25,6 +25,8 @@ pub(super) struct PreparedStack {
     pub services: Vec<(String, PreparedApply)>,
     pub secrets: SecretWrites,
     pub warnings: Vec<String>,
+    /// Effects on data that the services' specs do not show.
+    pub impact: Vec<prism_state::DataImpact>,
     seed: Id,
 }
 
@@ -71,6 +73,7 @@ impl PreparedStack {
             services,
             secrets,
             warnings,
+            impact: Vec::new(),
             seed: Id::new(ms, entropy),
         };
         app.control.read(|s| prepared.place_volumes(s)).await?;

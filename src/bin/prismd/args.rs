@@ -9,11 +9,20 @@ use crate::etcd::StoreArgs;
 use crate::help;
 use crate::issuer::IssuerArgs;
 
+static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+    format!(
+        "{} (commit {}, data format {})",
+        env!("CARGO_PKG_VERSION"),
+        env!("PRISM_COMMIT"),
+        prism_types::DATA_FORMAT
+    )
+});
+
 /// Run a Prism node: scheduler, state store, worker and HTTP API in one process
 #[derive(Debug, Parser)]
 #[command(
     name = "prismd",
-    version,
+    version = VERSION.as_str(),
     max_term_width = 100,
     after_help = help::EXAMPLES
 )]

@@ -316,14 +316,14 @@ fn a_directory_of_a_newer_version_is_refused_by_name() {
     let mut server = Server::start();
     server.kill();
     let format = server.place.data().join("format");
-    std::fs::write(&format, "prism-data 3\n").expect("written");
+    std::fs::write(&format, "prism-data 5\n").expect("written");
     let said = server.try_start(&[], &[]).expect_err("newer").stderr;
     let said: Vec<&str> = said
         .lines()
         .skip_while(|l| !l.starts_with("error:"))
         .collect();
     assert_shows(
-        "format 3, …up to 2; nothing was started or changed…version of prismd…PRISM-",
+        "format 5, …up to 4; nothing was started or changed…version of prismd…PRISM-",
         &said.join("\n"),
     );
     // One of before there was such a file opens.
@@ -331,6 +331,6 @@ fn a_directory_of_a_newer_version_is_refused_by_name() {
     server.restart();
     assert_eq!(
         std::fs::read_to_string(&format).expect("written"),
-        "prism-data 2\n"
+        "prism-data 4\n"
     );
 }

@@ -57,7 +57,7 @@ pub(crate) mod alpn {
     pub(crate) const JOIN: &[u8] = b"prism/join/1";
     pub(crate) const JOIN_ETCD: &[u8] = b"prism/join-etcd/1";
     pub(crate) const JOIN_VAULT: &[u8] = b"prism/join-vault/1";
-    /// Offered after a join protocol by nodes that read named records, and never selected. Older
+    /// The formats that a node reads, oldest first. They follow a join protocol and are never selected. Older
     /// servers ignore it, whereas they would refuse a new field in the join request.
     pub(crate) const DATA_FORMATS: [(&[u8], prism_state::DataFormat); 2] = [
         (b"prism/data/3", prism_state::DataFormat::Named),

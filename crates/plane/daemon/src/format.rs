@@ -7,8 +7,9 @@ use std::path::Path;
 
 use crate::error::NodeError;
 
-/// Raised by any change after which earlier releases cannot use the directory.
-const VERSION: u32 = 2;
+/// Follows the data format, so that earlier releases refuse the directory by name. Data formats 1
+/// and 2 wrote 1, and data format 3 wrote 2.
+const VERSION: u32 = prism_types::DATA_FORMAT;
 /// The first word of the format file.
 pub const NAME: &str = "prism-data";
 

@@ -7,7 +7,9 @@ pub struct Example {
     pub name: &'static str,
     /// What it shows, in a few words.
     pub about: &'static str,
-    /// The file for `prismctl run`.
+    /// The `prismctl` subcommand that starts it.
+    pub command: &'static str,
+    /// The file for that subcommand.
     pub run: &'static str,
     /// What has to be run in its directory first.
     pub prepare: Option<&'static str>,
@@ -29,6 +31,7 @@ pub const ALL: &[Example] = &[
     Example {
         name: "digits",
         about: "a sweep that trains 24 small neural networks on handwritten digits",
+        command: "run",
         run: "sweep.yaml",
         prepare: None,
         files: files!("digits": "README.md", "bayes.yaml", "digits.csv.gz", "sweep.yaml", "train.py"),
@@ -36,6 +39,7 @@ pub const ALL: &[Example] = &[
     Example {
         name: "hello-job",
         about: "a minimal job that runs one command eight times",
+        command: "run",
         run: "job.yaml",
         prepare: None,
         files: files!("hello-job": "README.md", "job.yaml"),
@@ -43,6 +47,7 @@ pub const ALL: &[Example] = &[
     Example {
         name: "map-job",
         about: "one task for each line of a file",
+        command: "run",
         run: "job.yaml",
         prepare: None,
         files: files!("map-job": "README.md", "count.py", "job.yaml", "lines.txt"),
@@ -50,6 +55,7 @@ pub const ALL: &[Example] = &[
     Example {
         name: "runners",
         about: "a sweep that compares three programs and summarises their results",
+        command: "run",
         run: "sweep.yaml",
         prepare: None,
         files: files!(
@@ -59,6 +65,7 @@ pub const ALL: &[Example] = &[
     Example {
         name: "turbine",
         about: "a project with PyPI packages, a data set and a saved model",
+        command: "run",
         run: "sweep.yaml",
         prepare: Some(
             "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt && .venv/bin/python simulate.py",
@@ -66,6 +73,22 @@ pub const ALL: &[Example] = &[
         files: files!(
             "turbine": ".gitignore", "README.md", "features.py", "requirements.txt", "simulate.py", "sweep.yaml", "train.py"
         ),
+    },
+    Example {
+        name: "service",
+        about: "a web server with a health check; needs prismd",
+        command: "workload apply",
+        run: "workload.yaml",
+        prepare: None,
+        files: files!("service": "README.md", "container.yaml", "docker.yaml", "workload.yaml"),
+    },
+    Example {
+        name: "hello-agent",
+        about: "a durable agent that survives a crash; needs prismd",
+        command: "agent run",
+        run: "agent.yaml",
+        prepare: None,
+        files: files!("hello-agent": "README.md", "agent.py", "agent.yaml"),
     },
 ];
 

@@ -44,8 +44,11 @@ pub fn run(args: &ExampleArgs, out: &CliOutput) -> CliResult {
     let example = find(name)?;
     write(example, Path::new("."))?;
     let next = match example.prepare {
-        Some(first) => format!("cd {name} && {first} && prismctl run {}", example.run),
-        None => format!("prismctl run {name}/{}", example.run),
+        Some(first) => format!(
+            "cd {name} && {first} && prismctl {} {}",
+            example.command, example.run
+        ),
+        None => format!("prismctl {} {name}/{}", example.command, example.run),
     };
     if out.format == Format::Table {
         out.print(&format!(
@@ -71,7 +74,10 @@ fn find(name: &str) -> Result<&'static Example, Failure> {
 /// Writes it into a new directory beneath `place`, whole or not at all.
 fn write(example: &Example, place: &Path) -> Result<(), Failure> {
     let directory = place.join(example.name);
-    let next = format!("prismctl run {}/{}", example.name, example.run);
+    let next = format!(
+        "prismctl {} {}/{}",
+        example.command, example.name, example.run
+    );
     match DirBuilder::new().create(&directory) {
         Ok(()) => {}
         Err(e) if e.kind() == ErrorKind::AlreadyExists => {
@@ -114,7 +120,7 @@ fn listed(example: &Example) -> Value {
     let Example {
         name, about, run, ..
     } = example;
-    json!({"name": name, "about": about, "run": format!("{name}/{run}")})
+    json!({"name": name, "about": about, "command": example.command, "run": format!("{name}/{run}")})
 }
 
 fn table() -> Table {
@@ -132,7 +138,10 @@ mod tests {
     #[test]
     fn each_example_is_written_whole_and_reads_as_a_run() {
         let place = tempfile::tempdir().unwrap();
-        for example in ALL.iter().filter(|it| it.prepare.is_none()) {
+        for example in ALL
+            .iter()
+            .filter(|it| it.prepare.is_none() && it.command == "run")
+        {
             write(example, place.path()).unwrap();
             let file = place.path().join(example.name).join(example.run);
             let submission = crate::spec_file::submission(&file);

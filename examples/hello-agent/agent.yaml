@@ -1,0 +1,5 @@
+agent: greeter
+command: [python3, agent.py]
+files: [agent.py]
+input: {name: world}
+python: none

@@ -118,7 +118,9 @@ fn python_sdk(session: &Session<'_>) -> Result<Outcome> {
         true => format!("--python-executable={AGENT_PYTHON}"),
         false => "--exclude=langgraph|pydantic_ai".to_owned(),
     };
-    let types = format!("--strict --cache-dir=/dev/null {adapters} prism ../../examples/agents");
+    let types = format!(
+        "--strict --cache-dir=/dev/null {adapters} prism ../../examples/agents ../../examples/hello-agent"
+    );
     let runs = [
         (RUFF, "check --no-cache"),
         (RUFF, "format --no-cache --check"),

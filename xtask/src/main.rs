@@ -44,8 +44,8 @@ usage: cargo xtask COMMAND
   torture [--minutes N] [--seed S]  load, kills and faults at random, checked against what was acknowledged
   chaos [--minutes N] [--seed S] [--store raft|etcd]
                                     three servers and five workers in network namespaces: kills, pauses, partitions, NAT,
-                                    delays, disks; what clients saw is checked for linearizability, results for exactly
-                                    once (--store etcd: the same on an etcd of three members, which is killed too)
+                                    delays, disks, updates and drains; checks linearizability, task results, PostgreSQL's
+                                    rows and sandbox files (--store etcd also disrupts a three-member etcd)
   package [--out DIR]               make a Debian package and an archive that install Prism, by default in target/package
   machines [anna@]SUITE [COMMAND]   boot a Debian (bullseye, bookworm or trixie) as root or anna; what was built is in /files
   plots [--kept]                    run the benches that have a curve and draw docs/reference/performance (--kept: only draw)

@@ -49,6 +49,7 @@ pub struct Counts {
     checked: u64,
     silence: Duration,
     recorded: Recorded,
+    data: Value,
     wrong: Option<String>,
 }
 
@@ -94,6 +95,11 @@ impl Counts {
     /// What the jobs came to.
     pub fn recorded(&mut self, recorded: Recorded) {
         self.recorded = recorded;
+    }
+
+    /// Sets the report on the database and the sandboxes.
+    pub fn set_data(&mut self, report: Value) {
+        self.data = report;
     }
 
     /// How long it took.
@@ -178,7 +184,7 @@ impl Counts {
             "longest_without_a_write_ms": u64::try_from(self.silence.as_millis()).unwrap_or(u64::MAX),
             "jobs": self.recorded.jobs, "tasks_recorded_once": self.recorded.tasks,
             "submissions_repeated": self.recorded.repeated, "attempts_beyond_the_first": self.recorded.attempts,
-            "errors": self.errors, "complaint": self.complaint(),
+            "data": self.data, "errors": self.errors, "complaint": self.complaint(),
         })
     }
 }

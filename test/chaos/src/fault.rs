@@ -8,9 +8,11 @@ use prism_e2e::chaos::Random;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::database::DatabaseFault;
 use crate::etcd::MEMBERS;
 use crate::member::Kind;
 use crate::site::{Keeper, SERVERS, Site};
+use crate::stateful::StatefulLoad;
 
 /// What a server ends with after a sync that failed.
 const DISK_FAILED: i32 = 70;
@@ -60,6 +62,8 @@ pub enum Fault {
     PauseEtcds,
     /// A member of the etcd is cut off from everything.
     CutEtcd,
+    /// A fault that targets the database.
+    Database(DatabaseFault),
 }
 
 /// Those that need nothing but members.
@@ -80,17 +84,29 @@ macro_rules! all_and {
             Self::RouterRestart,
             Self::FullDisk,
             Self::Delay,
+            Self::Database(DatabaseFault::Update),
+            Self::Database(DatabaseFault::UpdateKillLeader),
+            Self::Database(DatabaseFault::UpdateKillDaemon),
+            Self::Database(DatabaseFault::Drain),
+            Self::Database(DatabaseFault::KillDaemon),
+            Self::Database(DatabaseFault::KillNode),
+            Self::Database(DatabaseFault::Partition),
+            Self::Database(DatabaseFault::PartitionUpdate),
+            Self::Database(DatabaseFault::FullDisk),
             $(Self::$more),*
         ]
     };
 }
 
-/// The kinds that fit into one minute.
+/// The kinds of the shortest run.
 macro_rules! sample_and {
     ($store:ident) => {
         &[
-            Self::KillLeader,
-            Self::KillWorker,
+            Self::Database(DatabaseFault::UpdateKillLeader),
+            Self::Database(DatabaseFault::KillDaemon),
+            Self::Database(DatabaseFault::KillNode),
+            Self::Database(DatabaseFault::Drain),
+            Self::Database(DatabaseFault::FullDisk),
             Self::PauseLeader,
             Self::Partition,
             Self::IsolateLeader,
@@ -135,6 +151,15 @@ impl Fault {
             Self::PauseEtcd => "pause_etcd",
             Self::PauseEtcds => "pause_etcds",
             Self::CutEtcd => "cut_etcd",
+            Self::Database(fault) => fault.name(),
+        }
+    }
+
+    /// Returns the database fault, if this is one.
+    pub const fn database(self) -> Option<DatabaseFault> {
+        match self {
+            Self::Database(fault) => Some(fault),
+            _ => None,
         }
     }
 
@@ -142,7 +167,7 @@ impl Fault {
     ///
     /// # Errors
     /// When it left no trace, or something that must not end has ended.
-    pub fn give(self, site: &mut Site, random: &mut Random) -> Result<String> {
+    pub fn give(self, site: &mut Site, load: &StatefulLoad, random: &mut Random) -> Result<String> {
         let at = match self {
             Self::KillLeader | Self::PauseLeader | Self::IsolateLeader => leader(site)?,
             Self::KillWorker | Self::PauseWorker | Self::CutWorker => worker(site, random),
@@ -164,6 +189,7 @@ impl Fault {
             }
             Self::FullDisk => full_disk(site, random, at)?,
             Self::SyncFails => sync_fails(site, random, at)?,
+            Self::Database(fault) => return fault.inject(site, load, random),
             Self::Delay => return delay(site, random),
             Self::KillEtcd => return kill_etcds(site, random, 1),
             Self::KillEtcds => return kill_etcds(site, random, 2),
@@ -179,7 +205,7 @@ impl Fault {
     }
 }
 
-fn leader(site: &Site) -> Result<usize> {
+pub fn leader(site: &Site) -> Result<usize> {
     let began = Instant::now();
     loop {
         if let Some(at) = site.leader() {
@@ -195,11 +221,11 @@ fn worker(site: &Site, random: &mut Random) -> usize {
 }
 
 /// Holds a fault for 0.5 to 8 seconds.
-fn hold(random: &mut Random) {
+pub fn hold(random: &mut Random) {
     std::thread::sleep(Duration::from_millis(500) + random.moment(7_500));
 }
 
-fn kill(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
+pub fn kill(site: &mut Site, random: &mut Random, at: usize) -> Result<()> {
     let member = &mut site.members[at];
     ensure!(member.program.kill(), "{} did not run", member.name);
     hold(random);
@@ -294,7 +320,7 @@ fn delay(site: &mut Site, random: &mut Random) -> Result<String> {
 }
 
 /// Takes a cut back, not before it met a packet: an idle worker is silent for seconds, and longer when it waits to dial again.
-fn mended(site: &Site) -> Result<()> {
+pub fn mended(site: &Site) -> Result<()> {
     let began = Instant::now();
     while site.dropped()? == 0 {
         ensure!(began.elapsed() < SHOWS, "no packet was dropped");

@@ -1,23 +1,28 @@
 //! Chaos tests: injects a seeded sequence of faults into a real cluster in network namespaces and checks the history that clients
 //! recorded. Run by `cargo xtask chaos`.
 //!
-//! Uses only Prism's command line and public API client.
+//! Drives Prism only through its command line and public API client.
 
 #![forbid(unsafe_code)]
 
 mod counts;
+pub mod database;
 mod delay;
 mod desk;
 mod etcd;
 mod fault;
 mod jobs;
+pub mod ledger;
 pub mod linear;
 mod load;
 mod member;
+mod operator;
 mod program;
 pub mod register;
 mod run;
+mod sandbox;
 mod site;
+mod stateful;
 mod ways;
 
 pub use run::run;

@@ -11,8 +11,10 @@ use rustix::process::Signal;
 
 use crate::program::Program;
 
-/// Size of each disk, MiB.
+/// Size of a disk, MiB.
 const DISK: u32 = 96;
+/// Size of the disk of a worker that may hold the database, MiB.
+const DATABASE_DISK: u32 = 384;
 
 /// What a member is, and where.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +67,10 @@ impl Member {
             program: Program::new(name.clone()),
             shim,
             // Not beneath the place: whoever has a copy of the mounts would be taken for a process of it.
-            disk: Tmpfs::new(DISK)?,
+            disk: Tmpfs::new(match kind {
+                Kind::Worker => DATABASE_DISK,
+                Kind::Server | Kind::Far => DISK,
+            })?,
             place,
             leftovers: Leftovers::default(),
             machine,
@@ -116,6 +121,16 @@ impl Member {
             command.envs(shim.env());
         }
         self.program.start(&self.place, command)
+    }
+
+    /// Kills the daemon, the supervisor, the proxy and all work, as a crash of the machine would.
+    ///
+    /// # Errors
+    /// Fails if the daemon was not running.
+    pub fn kill_all(&mut self) -> Result<()> {
+        ensure!(self.program.kill(), "{} did not run", self.name);
+        self.place.kill_all();
+        Ok(())
     }
 
     /// What it said at its end, when it has ended by itself.

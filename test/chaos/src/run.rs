@@ -9,12 +9,14 @@ use anyhow::{Context, Result, anyhow, bail};
 use prism_e2e::chaos::{Random, Wanted};
 
 use crate::counts::Counts;
+use crate::database::service;
 use crate::fault::Fault;
 use crate::jobs::{self, Job};
 use crate::linear::{Span, Verdict, check};
 use crate::load::{self, Histories, Register};
 use crate::register::{Answer, Ask, Call};
 use crate::site::{Keeper, Site};
+use crate::stateful::{self, StatefulLoad};
 
 /// Clients of the registers.
 const CLIENTS: usize = 4;
@@ -32,6 +34,7 @@ fn held(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
 /// # Errors
 /// When the cluster cannot be made here.
 pub fn run(wanted: &Wanted, keeper: Keeper) -> Result<bool> {
+    service::programs()?;
     let mut random = wanted.random("chaos");
     let seed = random.seed();
     let minutes = wanted.minutes;
@@ -44,7 +47,10 @@ pub fn run(wanted: &Wanted, keeper: Keeper) -> Result<bool> {
         everything(wanted, &mut site, &mut random, &counts)
     }));
     let done = done.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
-    let logs = site.logs();
+    let mut logs = site.logs();
+    if done.is_err() {
+        logs.extend(stateful::diagnostics(&site));
+    }
     let ended = match &done {
         Ok(()) => catch_unwind(AssertUnwindSafe(|| site.end()))
             .unwrap_or_else(|_| Err(anyhow!("see the panic above"))),
@@ -84,10 +90,13 @@ fn everything(
     random: &mut Random,
     counts: &Mutex<Counts>,
 ) -> Result<()> {
+    let data = StatefulLoad::deploy(site)?;
     let histories = Histories::new(random.seed());
     let stop = AtomicBool::new(false);
     let access = site.access.clone();
     let (faults, mut jobs) = std::thread::scope(|scope| {
+        scope.spawn(|| data.rows.write_until(&stop));
+        scope.spawn(|| data.write_files_until(&stop));
         let mut clients = Vec::new();
         for _ in 0..CLIENTS {
             let own = Random::of("client", random.number());
@@ -96,7 +105,9 @@ fn everything(
         }
         let own = Random::of("jobs", random.number());
         let submits = scope.spawn(|| jobs::client(&access, counts, own, &stop));
-        let faults = catch_unwind(AssertUnwindSafe(|| faults(wanted, site, random, counts)));
+        let faults = catch_unwind(AssertUnwindSafe(|| {
+            faults(wanted, site, &data, random, counts)
+        }));
         stop.store(true, Ordering::Relaxed);
         let faults = faults.unwrap_or_else(|_| Err(anyhow!("see the panic above")));
         let mut ended = Ok(());
@@ -113,6 +124,8 @@ fn everything(
     });
     // What was seen is checked also when something else went wrong: it may be the reason.
     let healed = faults.and_then(|()| healed(site, counts, &histories, &mut jobs));
+    let healed = healed.and_then(|()| data.finish());
+    held(counts).set_data(data.report());
     let linear = histories_of(histories, counts);
     healed.and(linear)
 }
@@ -121,6 +134,7 @@ fn everything(
 fn faults(
     wanted: &Wanted,
     site: &mut Site,
+    data: &StatefulLoad,
     random: &mut Random,
     counts: &Mutex<Counts>,
 ) -> Result<()> {
@@ -132,25 +146,28 @@ fn faults(
             0 => *random.of_these(all),
             n => first.swap_remove(random.below(n) as usize),
         };
+        let baseline = data.before_fault(fault.database())?;
         std::thread::sleep(Duration::from_millis(500) + random.moment(2_500));
         let given = Instant::now();
         let whom = fault
-            .give(site, random)
+            .give(site, data, random)
             .with_context(|| format!("{} was not given", fault.name()))?;
         let took = given.elapsed();
         let after = site
             .takes_writes()
             .with_context(|| format!("after {} of {whom}", fault.name()))?;
         site.assert_runs()
+            .and_then(|()| data.after_fault(fault.database(), &baseline))
             .with_context(|| format!("after {} of {whom}", fault.name()))?;
         let mut counts = held(counts);
         counts.survived(fault, after);
         println!(
-            "{:>4} s  {} of {whom} for {:.1} s; writes at every server after {:.1} s more; {}",
+            "{:>4} s  {} of {whom} for {:.1} s; writes at every server after {:.1} s more; {} rows; {}",
             began.elapsed().as_secs(),
             fault.name(),
             took.as_secs_f64(),
             after.as_secs_f64(),
+            data.rows.ledger.count(),
             counts.line()
         );
     }

@@ -211,7 +211,16 @@ impl Site {
         // The token of a server's own context ends when it is started again.
         let made = self.members[0]
             .place
-            .ctl(&["token", "create", "chaos", "--role", "admin", "-o", "json"])
+            .ctl(&[
+                "token",
+                "create",
+                "chaos",
+                "--role",
+                "admin",
+                "--allow-plain",
+                "-o",
+                "json",
+            ])
             .expect(0)
             .json();
         let token = made["token"].as_str().context("a token")?.to_owned();

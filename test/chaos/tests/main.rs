@@ -1,3 +1,5 @@
 //! Integration tests of `prism-chaos`, linked into one program.
 
 mod checker;
+mod data;
+mod volume;

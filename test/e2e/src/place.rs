@@ -149,6 +149,7 @@ impl Place {
         until_within(Duration::from_secs(30), "the end of what ran", || {
             let left = procs::of(self.path());
             left.iter().copied().for_each(procs::kill);
+            left.iter().copied().for_each(procs::thaw);
             left.is_empty().then_some(())
         });
     }

@@ -79,6 +79,17 @@ pub fn kill(pid: u32) {
     }
 }
 
+/// Thaws the sandbox that contains a process. Under cgroup v1, SIGKILL has no effect until then.
+pub fn thaw(pid: u32) {
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+    let freezer = groups.lines().find_map(|line| line.split_once(":freezer:"));
+    if let Some((_, group)) = freezer.filter(|(_, group)| group.contains("/prism/")) {
+        let state = format!("/sys/fs/cgroup/freezer{group}/freezer.state");
+        // The cgroup may already be gone.
+        let _ = fs::write(state, "THAWED");
+    }
+}
+
 /// Ends a process group at once.
 pub fn kill_group(leader: u32) {
     if let Some(id) = i32::try_from(leader).ok().and_then(Pid::from_raw) {

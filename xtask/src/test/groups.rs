@@ -122,10 +122,14 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         name: "chaos",
-        about: "a cluster under faults: 1 minute, 10 with --long, or PRISM_CHAOS_MINUTES",
+        about: "jobs, a database and sandboxes under faults: a sample, 10 minutes with --long, or PRISM_CHAOS_MINUTES",
         phase: GroupPhase::Serial,
         long_only: false,
-        skip_reason: |session| host::root(session).or_else(|| host::networks(session)),
+        skip_reason: |session| {
+            host::root(session)
+                .or_else(|| host::networks(session))
+                .or_else(|| host::missing(&["pg_ctlcluster"]))
+        },
         work: GroupWork::Check(checks::chaos),
     },
     Group {

@@ -1,0 +1,69 @@
+//! Collects the events that the entrypoint records on its volume. They are read from the nodes' disks, so the check relies on
+//! neither Prism's reports nor PostgreSQL's lock file.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::{fmt, fs};
+
+/// Every event seen so far on any node, including those of volumes that have since been emptied.
+#[derive(Debug, Default)]
+pub struct VolumeEvents {
+    names: BTreeSet<String>,
+}
+
+/// A misuse of the database's volume.
+#[derive(Debug, PartialEq, Eq)]
+pub enum VolumeViolation {
+    /// An instance started while a process of another still had the volume.
+    TwoWriters,
+    /// The database was initialised this many times instead of once.
+    Initialised(usize),
+}
+
+impl fmt::Display for VolumeViolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TwoWriters => f.write_str("two instances had the database's volume at once"),
+            Self::Initialised(times) => write!(f, "the database was initialised {times} times"),
+        }
+    }
+}
+
+impl std::error::Error for VolumeViolation {}
+
+impl VolumeEvents {
+    /// Adds the events of all volumes in a node's volume directory, which need not exist.
+    pub fn collect(&mut self, volumes: &Path) {
+        let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
+        for volume in entries(volumes) {
+            for event in entries(&volume.path().join("data/chaos-events")) {
+                self.names
+                    .insert(event.file_name().to_string_lossy().into_owned());
+            }
+        }
+    }
+
+    /// Counts the starts of the database.
+    pub fn starts(&self) -> usize {
+        self.count("start.")
+    }
+
+    /// Checks that the database was initialised once and never had two writers.
+    ///
+    /// # Errors
+    /// Returns the first violation.
+    pub fn check(&self) -> Result<(), VolumeViolation> {
+        match (self.count("overlap."), self.count("init.")) {
+            (0, 1) => Ok(()),
+            (0, times) => Err(VolumeViolation::Initialised(times)),
+            _ => Err(VolumeViolation::TwoWriters),
+        }
+    }
+
+    fn count(&self, prefix: &str) -> usize {
+        self.names
+            .iter()
+            .filter(|name| name.starts_with(prefix))
+            .count()
+    }
+}

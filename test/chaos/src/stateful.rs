@@ -1,0 +1,186 @@
+//! The work whose data must survive every fault: a database, and three sandboxes on its node.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::database::client::RowClient;
+use crate::database::{DatabaseFault, FaultEffect, VolumeEvents, service};
+use crate::ledger;
+use crate::operator::{Operator, eventually};
+use crate::sandbox::{SandboxState, TestSandbox};
+use crate::site::{SERVERS, Site};
+
+#[derive(Debug)]
+pub struct StatefulLoad {
+    pub operator: Operator,
+    pub rows: RowClient,
+    /// The index of the member that holds the data.
+    pub node: usize,
+    /// The running sandbox comes first.
+    sandboxes: Vec<TestSandbox>,
+    volume_directories: Vec<PathBuf>,
+    events: Mutex<VolumeEvents>,
+}
+
+/// The database's counters before a fault.
+#[derive(Debug)]
+pub struct Baseline {
+    starts: usize,
+    failed_writes: usize,
+    disk_errors: usize,
+}
+
+impl StatefulLoad {
+    pub fn deploy(site: &Site) -> Result<Self> {
+        let operator = Operator::new(&site.access);
+        service::apply(&operator, 0)?;
+        let name = eventually("the database to start", || service::ready_node(&operator))?;
+        let node = site.members.iter().position(|member| member.name == name);
+        let servers = site.members[..SERVERS].iter();
+        let rows = RowClient::new(servers.map(|server| server.addresses[0].clone()).collect());
+        eventually("the table to be created", || rows.create_table())?;
+        let mut sandboxes = Vec::new();
+        for state in [
+            SandboxState::Running,
+            SandboxState::Paused,
+            SandboxState::Stopped,
+        ] {
+            let sandbox = TestSandbox::create(&operator, &name, state)?;
+            sandbox.prepare(&operator)?;
+            sandboxes.push(sandbox);
+        }
+        let members = site.members.iter();
+        Ok(Self {
+            operator,
+            rows,
+            node: node.with_context(|| format!("the database runs on the unknown node {name}"))?,
+            sandboxes,
+            volume_directories: members
+                .map(|member| member.data().join("worker/volumes"))
+                .collect(),
+            events: Mutex::default(),
+        })
+    }
+
+    /// Writes files to the running sandbox until `stop` is set.
+    pub fn write_files_until(&self, stop: &AtomicBool) {
+        while !stop.load(Ordering::Relaxed) {
+            // Writes may fail during a fault. `before_fault` requires them to resume.
+            let _ = self.sandboxes[0].write(&self.operator);
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    /// Reads the counters. Before a fault of their node, also checks the sandboxes and restores their states.
+    pub fn before_fault(&self, fault: Option<DatabaseFault>) -> Result<Baseline> {
+        if fault.is_some() {
+            for sandbox in &self.sandboxes {
+                sandbox.check(&self.operator)?;
+                sandbox.prepare(&self.operator)?;
+            }
+        }
+        Ok(Baseline {
+            starts: self.events().starts(),
+            failed_writes: self.rows.failed_writes.load(Ordering::Relaxed),
+            disk_errors: self.rows.disk_errors.load(Ordering::Relaxed),
+        })
+    }
+
+    /// Waits for writes to resume, then checks the data and the fault's effect.
+    pub fn after_fault(&self, fault: Option<DatabaseFault>, before: &Baseline) -> Result<()> {
+        let resumed = self.wait_for_rows();
+        // A replaced volume would explain why writes did not resume, so report it first.
+        self.events().check()?;
+        let effect = FaultEffect {
+            rows_after: resumed?,
+            starts: self.events().starts() - before.starts,
+            failed_writes: self.rows.failed_writes.load(Ordering::Relaxed) - before.failed_writes,
+            disk_errors: self.rows.disk_errors.load(Ordering::Relaxed) - before.disk_errors,
+        };
+        self.check_rows()?;
+        Ok(effect.check(fault)?)
+    }
+
+    /// Returns the number of rows acknowledged since the database was seen to be ready.
+    fn wait_for_rows(&self) -> Result<usize> {
+        eventually("the database to be ready", || {
+            service::ready_node(&self.operator)
+        })?;
+        // One acknowledgement may have been in transit since before the fault.
+        let before = self.rows.ledger.count() + 1;
+        eventually("writes to the database to resume", || {
+            let count = self.rows.ledger.count();
+            ensure!(
+                count > before,
+                "last insert error: {}",
+                self.rows.last_error()
+            );
+            Ok(count - before)
+        })
+    }
+
+    fn check_rows(&self) -> Result<()> {
+        let acknowledged = self.rows.ledger.acknowledged();
+        let stored = eventually("the database's rows", || self.rows.read())?;
+        ledger::check(&acknowledged, &stored).context("in the database")
+    }
+
+    fn events(&self) -> MutexGuard<'_, VolumeEvents> {
+        let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        for directory in &self.volume_directories {
+            events.collect(directory);
+        }
+        events
+    }
+
+    /// Checks all data once more, then removes the database and the sandboxes.
+    pub fn finish(&self) -> Result<()> {
+        self.events().check()?;
+        self.check_rows()?;
+        for sandbox in &self.sandboxes {
+            sandbox.check(&self.operator)?;
+            self.operator.run(&["sandbox", "rm", &sandbox.id])?;
+        }
+        self.operator
+            .run(&["workload", "rm", service::NAME])
+            .map(drop)
+    }
+
+    pub fn report(&self) -> Value {
+        let sandboxes = self.sandboxes.iter();
+        let files: Value = sandboxes
+            .map(|sandbox| (sandbox.state.name(), sandbox.ledger.count()))
+            .collect();
+        json!({
+            "rows_acknowledged": self.rows.ledger.count(),
+            "inserts_failed": self.rows.failed_writes.load(Ordering::Relaxed),
+            "inserts_refused_for_space": self.rows.disk_errors.load(Ordering::Relaxed),
+            "database_starts": self.events().starts(),
+            "sandbox_files_acknowledged": files,
+        })
+    }
+}
+
+/// Returns named logs that help to explain a failed run.
+pub fn diagnostics(site: &Site) -> Vec<(String, String)> {
+    let operator = Operator::new(&site.access);
+    let log = |name: &str, args: &[&str]| {
+        let text = operator
+            .run(args)
+            .unwrap_or_else(|error| format!("{error:#}"));
+        (name.to_owned(), text)
+    };
+    vec![
+        log("postgres", &["workload", "logs", service::NAME]),
+        log(
+            "workload",
+            &["workload", "get", service::NAME, "-o", "json"],
+        ),
+        log("sandboxes", &["sandbox", "ls", "-a", "-o", "json"]),
+    ]
+}

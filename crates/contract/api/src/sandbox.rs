@@ -46,7 +46,7 @@ wire! {
         /// Whether the driver on the sandbox's node can pause it.
         #[serde(default)]
         pub pausable: bool,
-        /// When the current pause began.
+        /// When the current pause began. A pause continues if the sandbox stops, until it runs again.
         pub paused_at: Option<TimeMs>,
         /// When the sandbox is deleted if it stays paused.
         pub paused_until: Option<TimeMs>,

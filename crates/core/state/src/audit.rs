@@ -218,6 +218,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::StopSandbox { id }
         | Command::StartSandbox { id }
         | Command::UpdateSandbox { id, .. }
+        | Command::ExtendSandbox { id, .. }
         | Command::SetSandboxTimeout { id, .. } => sandbox(*id),
         Command::ApplyWorkload { id, spec, .. } => {
             let namespace = &spec.instance.namespace;

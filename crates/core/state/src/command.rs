@@ -285,6 +285,14 @@ pub enum Command {
         /// When it ends; `None`: never.
         until: Option<TimeMs>,
     },
+    /// Lengthens a sandbox's lifetime, and never shortens it. The rejection is retryable while a pause
+    /// on timeout is in progress.
+    ExtendSandbox {
+        /// The sandbox.
+        id: InstanceId,
+        /// The least time that remains, from now or from the end of a pause.
+        lifetime: Millis,
+    },
     /// Changes the given settings of a sandbox.
     UpdateSandbox {
         /// The sandbox.

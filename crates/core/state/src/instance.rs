@@ -16,7 +16,7 @@ use crate::workload::RevisionKey;
 pub const INSTANCES_MAX: usize = 100_000;
 
 /// How long a record is kept after deletion, and a sandbox's files after its lifetime.
-const RETENTION: Millis = Millis(3_600_000);
+pub(crate) const RETENTION: Millis = Millis(3_600_000);
 
 /// The resource that an instance belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -173,7 +173,8 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// Why the scheduler chose the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement_note: String,
-    /// Set while the node reports a running sandbox as paused. It stays set if the sandbox fails.
+    /// Set while the node reports a running sandbox as paused. If the sandbox stops, this stays set
+    /// until it runs again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<SandboxPause>,
     /// The lifetime has expired, and the node has until `expires` to pause the sandbox.
@@ -293,15 +294,11 @@ impl InstanceRecord {
             InstanceState::Stopping => None,
             // The agent controller removes the record.
             _ if self.is_agent() => None,
-            _ if self.pause.is_some() && (self.is_paused() || self.is_kept()) => {
-                self.paused_until()
-            }
+            _ if self.is_paused() => self.paused_until(),
             state if !state.is_final() => self.expires,
             // Without this record, the controller would fill the slot again.
             _ if !self.is_sandbox() && !self.is_deleted() => None,
-            _ if self.is_kept() && self.reason != Some(Reason::Expired) => {
-                self.expires.map(|at| at.max(finished).after(RETENTION))
-            }
+            _ if self.is_kept() => self.files_kept_until(finished),
             _ => Some(finished.after(RETENTION)),
         }
     }

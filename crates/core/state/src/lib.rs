@@ -53,6 +53,7 @@ mod record;
 mod retention;
 mod revision;
 mod rotation;
+mod sandbox_lifetime;
 mod schedule;
 mod secret;
 mod service_view;

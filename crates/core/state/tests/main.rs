@@ -26,6 +26,7 @@ mod random;
 mod restore;
 mod retention;
 mod rotation;
+mod sandbox_lifetimes;
 mod sandboxes;
 mod schedules;
 mod secrets;

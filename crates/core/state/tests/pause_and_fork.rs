@@ -59,6 +59,7 @@ fn a_sandbox_lost_during_a_pause_keeps_its_files_and_lifetime() {
     w.report_phase(id, 1, InstancePhase::Gone);
     w.pass(86_400_000);
     w.ok(Command::StartSandbox { id });
+    w.report_phase(id, 0, InstancePhase::Running { since: w.now });
     assert_eq!(w.instance(id).pause, None);
     assert_eq!(w.instance(id).expires, Some(w.now.after(Millis(60_000))));
 }

@@ -116,7 +116,7 @@ async fn covers_restart(credential: &SandboxCredential, app: &App, route: &Route
         let record = credential.sandbox.and_then(|id| state.sandbox(id));
         record.is_some_and(|record| {
             // A concurrent request may have restarted it already.
-            let is_resumable = record.pause.is_some() || !record.state.is_final();
+            let is_resumable = record.paused_since().is_some() || !record.state.is_final();
             record.spec.pause.wake && is_resumable && !record.is_parked()
         })
     };

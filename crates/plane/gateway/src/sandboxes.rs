@@ -35,10 +35,7 @@ pub(crate) fn view(state: &State, record: &InstanceRecord) -> SandboxView {
         status: record.state,
         paused: record.is_paused(),
         pausable: state.can_pause(record),
-        paused_at: record
-            .pause
-            .filter(|_| record.is_paused() || record.is_kept())
-            .map(|pause| pause.since),
+        paused_at: record.paused_since(),
         paused_until: record.paused_until().filter(|_| record.is_paused()),
         pause_on_timeout: spec.pause.on_timeout,
         wake_on_request: spec.pause.wake,
@@ -252,11 +249,16 @@ pub(crate) async fn timeout(app: &Arc<App>, request: ApiRequest) -> ApiResult<Re
     let length = body.timeout.as_deref().map(parse_duration).transpose();
     let length = length.map_err(|why| ApiError::invalid(why).detail("field", "timeout"))?;
     let id = id_of(app, &request).await?;
-    let until = length
-        .filter(|length| length.0 > 0)
-        .map(|length| app.control.now().after(length));
-    let command = Command::SetSandboxTimeout { id, until };
-    app.propose(&request, command).await?;
+    match length.filter(|length| length.0 > 0) {
+        Some(length) if request.query.flag("at_least") => {
+            pause::extend(app, &request, id, length).await?
+        }
+        length => {
+            let until = length.map(|length| app.control.now().after(length));
+            app.propose(&request, Command::SetSandboxTimeout { id, until })
+                .await?;
+        }
+    }
     by_id(app, id).await
 }
 

@@ -118,6 +118,10 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Sandboxes,
         "Reset a sandbox's lifetime",
     )
+    .query(&[
+        WITHIN,
+        param("at_least", ParamKind::Flag, "Keep the current lifetime if it is longer"),
+    ])
     .takes(json::<TimeoutBody>())
     .answers(json::<SandboxView>()),
     get(

@@ -4,8 +4,8 @@ use prism_types::{Millis, Reason, TimeMs};
 
 use super::draft::ChangeBuilder;
 use crate::{
-    Change, Drain, DrainStage, InstanceRecord, JoinTokenRecord, NodeRecord, Reply, Subject,
-    TokenRecord, WorkloadRecord,
+    Change, Drain, DrainStage, InstanceRecord, JoinTokenRecord, NodeRecord, Reply, SandboxPause,
+    Subject, TokenRecord, WorkloadRecord,
 };
 
 /// Moves budgets, lifetimes and drains, each by as much as `by` says for the latest time in its record.
@@ -30,7 +30,8 @@ fn move_limits(d: &mut ChangeBuilder<'_>, by: impl Fn(TimeMs) -> i64) {
     }
     for instance in state.instances() {
         let mut latest = instance.finished.unwrap_or(instance.created);
-        let mut has_timer = instance.due().is_some() || instance.expires.is_some();
+        let mut has_timer =
+            instance.due().is_some() || instance.expires.is_some() || instance.pause.is_some();
         if !instance.is_sandbox() {
             // Controllers measure their waits from these times, so none may lie in the future.
             latest = latest.max(
@@ -52,6 +53,10 @@ fn move_limits(d: &mut ChangeBuilder<'_>, by: impl Fn(TimeMs) -> i64) {
                 started: instance.started.map(moved),
                 finished: instance.finished.map(moved),
                 expires: instance.expires.map(moved),
+                pause: instance.pause.map(|pause| SandboxPause {
+                    since: moved(pause.since),
+                    ..pause
+                }),
                 ready_since: instance.ready_since.map(moved),
                 next_restart: instance.next_restart.map(moved),
                 ..instance.clone()

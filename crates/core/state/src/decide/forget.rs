@@ -17,6 +17,11 @@ impl State {
     /// or the data of a workload.
     pub fn long_gone(&self, after: Option<Millis>, now: TimeMs) -> impl Iterator<Item = NodeId> {
         let workers = self.members().filter(|m| m.role == MemberRole::Worker);
+        // A sandbox that was lost with its node keeps its files until they expire.
+        let workers = workers.filter(move |m| {
+            self.instances_kept(m.id)
+                .all(|id| self.sandbox(id).is_none())
+        });
         let workers = workers.filter_map(move |m| Some((m.id, after?)));
         let servers = self.gone_servers().map(|s| (s.id, OF_REMOVED_SERVER));
         workers.chain(servers).filter_map(move |(id, limit)| {
@@ -40,7 +45,7 @@ impl State {
     /// Whether a node has the files of a sandbox that is to be started again.
     pub fn has_parked(&self, id: NodeId) -> bool {
         let mut kept = self.instances_kept(id).filter_map(|id| self.sandbox(id));
-        kept.any(InstanceRecord::is_parked)
+        kept.any(InstanceRecord::awaits_restart)
     }
 }
 

@@ -179,7 +179,11 @@ fn begin_stop(
     reason: Option<Reason>,
     why: &str,
 ) {
-    super::pause::restart_lifetime(&mut record, d.now);
+    if record.is_deleted() {
+        super::pause::restart_lifetime(&mut record, d.now);
+    } else if record.pausing {
+        super::pause::stop_lifetime(&mut record, d.now);
+    }
     record.message = why.to_owned();
     if record.node.is_none() || record.disconnected {
         record.node = record.node.or(record.disk_node.take());

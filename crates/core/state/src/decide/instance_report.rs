@@ -204,6 +204,7 @@ fn last_exit(old: &InstanceRecord, status: &InstanceStatus) -> Option<Box<LastEx
 }
 
 fn begin_run(d: &mut ChangeBuilder<'_>, mut record: InstanceRecord, since: TimeMs) {
+    super::pause::restart_lifetime(&mut record, d.now);
     record.state = InstanceState::Running;
     record.started = Some(since);
     record.finished = None;

@@ -24,18 +24,19 @@ pub(super) fn expire(d: &mut ChangeBuilder<'_>, old: &InstanceRecord) {
     if old.is_paused() {
         return delete(d, old, Some(Reason::Expired), "its pause retention expired");
     }
-    if !old.spec.pause.on_timeout || old.state != InstanceState::Running {
+    let is_running = old.state == InstanceState::Running;
+    let has_files = is_running || old.finished.is_some();
+    if !old.spec.pause.on_timeout || !has_files {
         return stop(d, old, Some(Reason::Expired), "its lifetime expired");
     }
     let mut new = old.clone();
-    new.pausing = !old.pausing && d.state.can_pause(old);
-    if new.pausing {
+    new.pausing = true;
+    if is_running && !old.pausing && d.state.can_pause(old) {
         new.expires = Some(d.now.after(PAUSE_DEADLINE));
         send_order(d, &new);
         store(d, new);
     } else {
-        // The files last at least as long as they would have in a pause.
-        new.expires = old.spec.pause.retention.map(|time| d.now.after(time));
+        // The stop records the pause, so the files last at least as long as its retention.
         stop(
             d,
             &new,

@@ -161,7 +161,10 @@ pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         message: String::new(),
         ..instance::with_desired(d, sandbox, DesiredState::Running)
     };
-    super::pause::restart_lifetime(&mut again, d.now);
+    // A pause that determines how long the files last ends only when the start has succeeded.
+    if sandbox.due() != sandbox.paused_until() {
+        super::pause::restart_lifetime(&mut again, d.now);
+    }
     place_by_files(d, &again, node)?;
     Ok(Reply::Ok)
 }
@@ -181,7 +184,7 @@ pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result
         .filter_map(|id| state.sandbox(id))
     {
         let id = sandbox.id;
-        if sandbox.is_parked() && node.state != NodeState::Offline {
+        if sandbox.awaits_restart() && node.state != NodeState::Offline {
             return Err(Rejection::new(
                 Reason::WrongState,
                 format!(
@@ -242,7 +245,7 @@ pub(super) fn set_timeout(
     until: Option<TimeMs>,
 ) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
-    if !sandbox.holds_name() {
+    if !is_changeable(sandbox) {
         return Err(wrong_state(sandbox, "its lifetime cannot be extended"));
     }
     let mut record = InstanceRecord {
@@ -259,6 +262,29 @@ pub(super) fn set_timeout(
     Ok(Reply::Ok)
 }
 
+pub(super) fn extend(
+    d: &mut ChangeBuilder<'_>,
+    id: InstanceId,
+    lifetime: Millis,
+) -> Result<Reply, Rejection> {
+    let sandbox = known(d, id)?;
+    if sandbox.pausing {
+        // The node has its order, so an extension could not keep the sandbox running.
+        let message = format!("sandbox {id} is pausing because its lifetime expired; try again");
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
+    let current = match sandbox.pause {
+        Some(pause) => pause.lifetime_left.map(|left| d.now.after(left)),
+        None => sandbox.expires,
+    };
+    let until = current.map(|at| at.max(d.now.after(lifetime)));
+    set_timeout(d, id, until)
+}
+
+fn is_changeable(sandbox: &InstanceRecord) -> bool {
+    sandbox.holds_name() || sandbox.awaits_restart()
+}
+
 pub(super) fn update(
     d: &mut ChangeBuilder<'_>,
     id: InstanceId,
@@ -267,7 +293,7 @@ pub(super) fn update(
 ) -> Result<Reply, Rejection> {
     let mut record = known(d, id)?.clone();
     d.state.require_named_format("changes to a sandbox")?;
-    if !record.holds_name() {
+    if !is_changeable(&record) {
         return Err(wrong_state(&record, "its settings cannot be changed"));
     }
     let spec = Arc::make_mut(&mut record.spec);

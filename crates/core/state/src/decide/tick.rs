@@ -40,7 +40,7 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) -> Reply {
                         group: None,
                         namespace: dead.spec.namespace.clone(),
                         at: now,
-                        why: match dead.pause {
+                        why: match dead.paused_since() {
                             Some(_) => "with its files, when its pause retention expired",
                             None => "with its files, an hour after its lifetime expired",
                         }

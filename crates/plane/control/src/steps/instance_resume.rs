@@ -98,7 +98,7 @@ fn digest_item(record: &InstanceRecord) -> SyncItem {
         restarts: record.restarts,
         backoff,
         health: record.health,
-        paused: record.pause.is_some(),
+        paused: record.is_paused(),
     };
     SyncItem::Instance(record.id, phase, run)
 }

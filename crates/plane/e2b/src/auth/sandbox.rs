@@ -157,7 +157,7 @@ impl Sandbox {
 
     async fn require_running(mut self) -> Result<Self> {
         if restarts_on_request(&self.view) {
-            self.view = restart(&self.api, &self.view, None).await?;
+            self.view = restart(&self.api, &self.view).await?;
         }
         unavailable(&self.view).map_or(Ok(self), Err)
     }

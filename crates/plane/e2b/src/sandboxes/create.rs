@@ -87,7 +87,10 @@ pub(super) async fn create(account: Account, headers: HeaderMap, body: Body) -> 
     let template = templates::resolve(&account, &new.template_id).await?;
     let spec = new.into_spec(&account, template.clone())?;
     let sandbox = launch(&account, &spec, header(&headers, "idempotency-key")).await?;
-    if let Err(error) = templates::start(&account.api, &template, sandbox.id).await {
+    // A repeated request can return a sandbox that has been paused since.
+    if sandbox.paused_at.is_none()
+        && let Err(error) = templates::start(&account.api, &template, sandbox.id).await
+    {
         discard(&account, &sandbox).await;
         return Err(error);
     }
@@ -142,10 +145,13 @@ pub(crate) async fn await_running(
             )
             .await?;
     }
-    if sandbox.status == InstanceState::Running {
+    if sandbox.status == InstanceState::Running || sandbox.paused_at.is_some() {
         return Ok(sandbox);
     }
-    discard(account, &sandbox).await;
+    // A repeated request can return a sandbox that has run and holds the client's files.
+    if sandbox.started.is_none() {
+        discard(account, &sandbox).await;
+    }
     if let Some(cause) = end_cause(&sandbox) {
         return Err(Error::internal(format!(
             "the sandbox did not start: {cause}"

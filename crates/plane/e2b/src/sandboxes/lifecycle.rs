@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use prism_api::SandboxView;
 use prism_types::TimeMs;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -47,23 +48,27 @@ pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Respon
             "resizing a sandbox; take a snapshot and create a sandbox from it",
         ));
     }
-    let lifetime = request.timeout.unwrap_or_default();
-    let status = if sandbox.view.paused {
+    if sandbox.view.paused {
         require_memory(request.memory)?;
-        // In this order, the rest of the old lifetime cannot run out between the two requests.
-        set_lifetime(&sandbox, lifetime).await?;
-        sandbox.post("/resume", Value::Null).await?;
-        StatusCode::CREATED
-    } else if sandbox.view.paused_at.is_some() {
-        restart(&sandbox.account.api, &sandbox.view, Some(lifetime.native())).await?;
-        StatusCode::CREATED
+    }
+    // Extending first means that the old lifetime cannot run out during the other requests.
+    let extended = extend_lifetime(&sandbox, request.timeout.unwrap_or_default()).await?;
+    let (status, current) = if extended.paused {
+        (
+            StatusCode::CREATED,
+            sandbox.post("/resume", Value::Null).await?,
+        )
+    } else if extended.paused_at.is_some() {
+        (
+            StatusCode::CREATED,
+            restart(&sandbox.account.api, &extended).await?,
+        )
     } else {
-        extend_lifetime(&sandbox, lifetime).await?;
-        StatusCode::OK
+        (StatusCode::OK, extended)
     };
     Ok(json_response(
         status,
-        &view::connection(&sandbox.account, &sandbox.view),
+        &view::connection(&sandbox.account, &current),
     ))
 }
 
@@ -102,7 +107,9 @@ pub(super) async fn timeout(sandbox: ActiveSandbox, body: Body) -> Result<Status
     let lifetime = request
         .timeout
         .ok_or_else(|| Error::invalid("the field `timeout` is missing"))?;
-    set_lifetime(&sandbox, lifetime).await?;
+    sandbox
+        .post("/timeout", json!({"timeout": lifetime.native()}))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -123,21 +130,28 @@ pub(super) async fn retention(sandbox: ActiveSandbox, body: Body) -> Result<Stat
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn set_lifetime(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<()> {
-    sandbox
-        .post("/timeout", json!({"timeout": lifetime.native()}))
+async fn extend_lifetime(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<SandboxView> {
+    let (path, body) = (
+        sandbox.path("/timeout"),
+        json!({"timeout": lifetime.native()}),
+    );
+    match sandbox
+        .account
+        .api
+        .post(&path, &[("at_least", "true")], &body)
         .await
-        .map(drop)
+    {
+        // A key that cannot change sandboxes can still connect to one that needs no extension.
+        Err(error)
+            if error.status == StatusCode::FORBIDDEN && outlasts(&sandbox.view, lifetime) =>
+        {
+            Ok(sandbox.view.clone())
+        }
+        other => other,
+    }
 }
 
-async fn extend_lifetime(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<()> {
+fn outlasts(view: &SandboxView, lifetime: Seconds) -> bool {
     let now = TimeMs(jiff::Timestamp::now().as_millisecond().unsigned_abs());
-    if sandbox
-        .view
-        .expires
-        .is_some_and(|end| end < now.after(lifetime.0))
-    {
-        set_lifetime(sandbox, lifetime).await?;
-    }
-    Ok(())
+    view.paused_at.is_none() && view.expires.is_none_or(|end| end >= now.after(lifetime.0))
 }

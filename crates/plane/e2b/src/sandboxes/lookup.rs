@@ -10,8 +10,8 @@ use crate::auth::Account;
 use crate::context::rfc3339;
 use crate::error::{Error, Result};
 
-/// A running or paused sandbox that the API key can see. One that failed during a pause, as in a
-/// reboot, still counts as paused.
+/// A running or paused sandbox that the API key can see. One that stopped during a pause, as in a
+/// reboot or a drain, still counts as paused.
 #[derive(Debug)]
 pub(super) struct ActiveSandbox {
     pub(super) account: Account,

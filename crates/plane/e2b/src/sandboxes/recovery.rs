@@ -1,7 +1,7 @@
-//! Restarts a sandbox that failed during a pause, with its files but without its processes.
+//! Restarts a sandbox that stopped during a pause, with its files but without its processes.
 
 use prism_api::SandboxView;
-use serde_json::json;
+use prism_types::InstanceState;
 
 use super::{Settings, end_cause};
 use crate::context::Api;
@@ -12,37 +12,27 @@ use crate::templates::{self, Template};
 pub(crate) fn restarts_on_request(view: &SandboxView) -> bool {
     view.wake_on_request
         && view.paused_at.is_some()
-        && view.status.is_final()
-        && view.reason.is_some()
+        && (view.reason.is_some() || view.status == InstanceState::Starting)
 }
 
-/// Concurrent calls start the sandbox and its start command once. Without `lifetime`, the
-/// lifetime continues from the pause.
-pub(crate) async fn restart(
-    api: &Api,
-    view: &SandboxView,
-    lifetime: Option<String>,
-) -> Result<SandboxView> {
+/// Concurrent calls start the sandbox and its start command once.
+pub(crate) async fn restart(api: &Api, view: &SandboxView) -> Result<SandboxView> {
     // A client that disconnects must not leave the sandbox without its start command.
-    let task = prism_spawn::task(run(api.clone(), view.clone(), lifetime));
+    let task = prism_spawn::task(run(api.clone(), view.clone()));
     task.await.map_err(Error::internal)?
 }
 
-async fn run(api: Api, view: SandboxView, lifetime: Option<String>) -> Result<SandboxView> {
+async fn run(api: Api, view: SandboxView) -> Result<SandboxView> {
     let template: Option<Template> = match Settings::of(&view).and_then(|settings| settings.build) {
         Some(build) => templates::find_build(&api, &view.namespace, &build).await?,
         None => None,
     };
     let path = format!("/sandboxes/{}", view.id);
-    let mut started: SandboxView = api.post(&format!("{path}/start"), &[], &()).await?;
+    let started: SandboxView = api.post(&format!("{path}/start"), &[], &()).await?;
     if let Some(cause) = end_cause(&started) {
         return Err(Error::internal(format!(
             "the sandbox did not restart: {cause}"
         )));
-    }
-    if let Some(lifetime) = lifetime {
-        let body = json!({"timeout": lifetime});
-        started = api.post(&format!("{path}/timeout"), &[], &body).await?;
     }
     templates::start(&api, &template.unwrap_or_default(), started.id).await?;
     Ok(started)

@@ -6,8 +6,8 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::Op;
 use prism_protocol::InstanceCall;
-use prism_state::{DataFormat, State};
-use prism_types::{InstanceId, InstanceState, Reason};
+use prism_state::{Command, DataFormat, State};
+use prism_types::{InstanceId, InstanceState, Millis, Reason};
 
 use super::{LocatedInstance, by_id, id_of, place_of};
 use crate::api_error::{ApiError, ApiResult};
@@ -63,9 +63,30 @@ pub(super) async fn wake(
     }
 }
 
+/// Lengthens the lifetime. If it has just expired, this takes effect after the automatic pause.
+pub(super) async fn extend(
+    app: &App,
+    request: &ApiRequest,
+    id: InstanceId,
+    lifetime: Millis,
+) -> ApiResult<()> {
+    let command = Command::ExtendSandbox { id, lifetime };
+    let mut result = app.propose(request, command.clone()).await;
+    if matches!(&result, Err(error) if error.reason == Reason::WrongState && error.retryable) {
+        await_ordered_pause(app, id).await;
+        result = app.propose(request, command).await;
+    }
+    result?;
+    Ok(())
+}
+
+async fn await_ordered_pause(app: &App, id: InstanceId) {
+    wait_while(app, id, move |s| s.sandbox(id).is_some_and(|b| b.pausing)).await;
+}
+
 /// Waits for other requests, and for a pause that the leader has ordered.
 async fn take_turn(app: &App, id: InstanceId) -> tokio::sync::OwnedMutexGuard<()> {
-    wait_while(app, id, move |s| s.sandbox(id).is_some_and(|b| b.pausing)).await;
+    await_ordered_pause(app, id).await;
     app.locks.turn(format!("pause {id}")).await
 }
 
@@ -78,6 +99,18 @@ async fn await_report(app: &App, id: InstanceId, paused: bool) -> ApiResult<()> 
     if app.control.read(is_pending).await {
         let message = format!("the node of sandbox {id} has not reported the change; try again");
         return Err(ApiError::new(Reason::Lost, message).retryable());
+    }
+    // Success would promise the retention of a pause, or the lifetime after a resume.
+    let stop_cause = move |s: &State| {
+        let stopped = s
+            .sandbox(id)
+            .filter(|b| b.state != InstanceState::Running)?;
+        (!paused || stopped.paused_since().is_none()).then(|| stopped.message.clone())
+    };
+    if let Some(cause) = app.control.read(stop_cause).await {
+        let verb = if paused { "paused" } else { "resumed" };
+        let message = format!("sandbox {id} stopped before it could be {verb}: {cause}");
+        return Err(ApiError::new(Reason::WrongState, message));
     }
     Ok(())
 }

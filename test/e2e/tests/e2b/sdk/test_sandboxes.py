@@ -113,6 +113,13 @@ def test_connect_only_extends_the_lifetime(sandbox):
     assert seconds_left(sandbox) > 800
 
 
+def test_concurrent_connects_keep_the_longest_lifetime(sandbox):
+    sandbox.pause()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda seconds: sandbox.connect(timeout=seconds), [3000, 400, 500, 600]))
+    assert seconds_left(sandbox) > 2000
+
+
 def test_a_timeout_of_zero_ends_the_sandbox(sandbox):
     sandbox.set_timeout(0)
     until(lambda: not sandbox.is_running())
@@ -312,3 +319,29 @@ def test_an_access_token_has_the_current_rights_of_its_key(sandbox):
     assert health(sandbox, token).status_code == 204
     prismctl("token revoke " + token.partition("_")[0])
     assert health(sandbox, token).status_code == 401
+
+
+@pytest.mark.parametrize("action", ["pause", "stop"])
+def test_a_repeated_create_does_not_delete_the_sandbox(action):
+    Template.build(Template().from_base_image().set_start_cmd("echo up >> log", "test -s log"), "logger")
+    with Sandbox.create("logger", idempotency_key=action) as box:
+        prismctl(f"sandbox {action} {box.sandbox_id}")
+        with suppress(SandboxException):
+            Sandbox.create("logger", idempotency_key=action)
+        prismctl(f"sandbox start {box.sandbox_id}")
+        assert box.connect().files.exists("log")
+
+
+def test_paused_and_auto_pausing_sandboxes_survive_a_drain(sandbox):
+    with Sandbox.create(lifecycle={"on_timeout": "pause", "auto_resume": True}) as automatic:
+        for box in (sandbox, automatic):
+            box.files.write("notes", "kept")
+        sandbox.pause()
+        node = native(f"/sandboxes/{sandbox.sandbox_id}").json()["node"]
+        try:
+            prismctl(f"node drain {node} --deadline 1ms")
+            until(lambda: has_ended(sandbox) and has_ended(automatic))
+        finally:
+            prismctl(f"node uncordon {node}")
+        assert sandbox.connect().files.read("notes") == "kept"
+        assert automatic.files.read("notes") == "kept"

@@ -135,6 +135,9 @@ pub enum SandboxCommand {
         /// New lifetime, such as 2h, or `forever`
         #[arg(value_parser = lifetime)]
         lifetime: String,
+        /// Keep the current lifetime if it is longer
+        #[arg(long)]
+        at_least: bool,
     },
     /// Print the output of a command in a sandbox
     Logs {
@@ -247,9 +250,11 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
                 .patient(create::START_MAX);
             return create::started(server.ask(ask).await?, true, server, out).await;
         }
-        SandboxCommand::Extend { sandbox, lifetime } => {
-            extend(&sandbox, lifetime, server, out).await?
-        }
+        SandboxCommand::Extend {
+            sandbox,
+            lifetime,
+            at_least,
+        } => extend(&sandbox, lifetime, at_least, server, out).await?,
         SandboxCommand::Logs {
             sandbox,
             exec,
@@ -306,13 +311,16 @@ async fn logs(
 async fn extend(
     sandbox: &str,
     lifetime: String,
+    at_least: bool,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let timeout = prism_types::parse_duration(&lifetime)
         .is_ok_and(|time| time.0 > 0)
         .then_some(lifetime);
-    let request = RawRequest::new(Op::SandboxTimeout).at(sandbox);
+    let request = RawRequest::new(Op::SandboxTimeout)
+        .at(sandbox)
+        .maybe("at_least", at_least.then_some(true));
     print_view(request.json(&TimeoutBody { timeout }), server, out).await
 }
 

@@ -9,6 +9,7 @@ use prism_types::file_session::{FileReply, PathInfo};
 
 use super::FileSession;
 use super::entries::OwnerNames;
+use super::staging::StagedUpload;
 use super::user::{FileUser, allow_fixed_owner};
 use crate::transfer::FixedSizeReader;
 
@@ -63,10 +64,13 @@ impl FileSession<'_> {
             allow_fixed_owner(fchown(&file, Some(user.uid), Some(user.gid)))?;
         }
         if old.len() > 0 {
-            file.set_len(0)?;
-            self.space = self.space.saturating_add(old.blocks() * 512);
+            let allocated = old.blocks() * 512;
+            self.space = self.space.saturating_add(allocated);
+            let mut staged = StagedUpload::new(path.parent().unwrap_or(path));
+            self.receive_contents(&mut |chunk| staged.push(chunk))?;
+            return staged.replace_contents(&mut file, allocated);
         }
-        let written = self.receive_contents(&mut file);
+        let written = self.receive_contents(&mut |chunk| file.write_all(chunk));
         if written
             .as_ref()
             .is_err_and(|e| e.kind() == ErrorKind::StorageFull)
@@ -77,14 +81,17 @@ impl FileSession<'_> {
         written
     }
 
-    fn receive_contents(&mut self, file: &mut File) -> io::Result<()> {
+    fn receive_contents(
+        &mut self,
+        store: &mut dyn FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
         loop {
             let chunk = self.frames.receive()?.ok_or(ErrorKind::UnexpectedEof)?;
             if chunk.is_empty() {
                 return Ok(());
             }
             self.reserve(chunk.len() as u64)?;
-            file.write_all(&chunk)?;
+            store(&chunk)?;
         }
     }
 }

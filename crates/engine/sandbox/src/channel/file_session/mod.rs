@@ -5,6 +5,7 @@ mod contents;
 mod entries;
 mod frames;
 mod rename;
+mod staging;
 #[cfg(test)]
 mod tests;
 mod user;

@@ -73,6 +73,46 @@ fn a_write_is_limited_to_the_free_space_plus_the_old_contents() {
 }
 
 #[test]
+fn a_write_that_exceeds_the_limit_keeps_the_old_contents() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("f");
+    fs::write(&path, "old").unwrap();
+    write(&path, &vec![1; 70_000], 0).unwrap_err();
+    assert_eq!(fs::read(path).unwrap(), b"old");
+}
+
+#[test]
+fn an_interrupted_write_keeps_the_old_contents() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("f");
+    fs::write(&path, "old").unwrap();
+    let (client, server) = UnixStream::pair().unwrap();
+    let mut frames = FrameStream::new(&client);
+    frames.send(b"half").and_then(|()| frames.flush()).unwrap();
+    client.shutdown(std::net::Shutdown::Write).unwrap();
+    session(&server, u64::MAX)
+        .write(&user(&path), &path)
+        .unwrap_err();
+    assert_eq!(fs::read(path).unwrap(), b"old");
+}
+
+#[test]
+fn an_upload_larger_than_the_buffer_stays_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("f");
+    let chunks = [vec![1; 10], vec![2; staging::BUFFER_BYTES], vec![3; 10]];
+    let mut staged = staging::StagedUpload::new(dir.path());
+    for chunk in &chunks {
+        staged.push(chunk).unwrap();
+    }
+    staged
+        .replace_contents(&mut File::create(&path).unwrap(), 0)
+        .unwrap();
+    assert_eq!(fs::read(path).unwrap(), chunks.concat());
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}
+
+#[test]
 fn an_oversized_frame_ends_the_session() {
     let (mut client, server) = UnixStream::pair().unwrap();
     io::Write::write_all(&mut client, &[0xff; 4]).unwrap();

@@ -83,6 +83,10 @@ bugs! {
     OldReplicasStopAtOnce = "old-replicas-stop-at-once",
     /// A worker confirms the deletion of a replica that is still running.
     StopReportedEarly = "stop-reported-early",
+    /// An extension replaces a longer lifetime.
+    ExtensionOverwrites = "extension-overwrites",
+    /// A paused sandbox loses its retention when it stops.
+    StopEndsPause = "stop-ends-pause",
     /// A restored archive lacks its local steps.
     ArchiveLosesSteps = "archive-loses-steps",
     /// Each attempt of a step has its own effect key.
@@ -106,6 +110,8 @@ impl Bug {
             Self::RunsNotAdopted
             | Self::OrdersNotRepeated
             | Self::OldReplicasStopAtOnce
+            | Self::ExtensionOverwrites
+            | Self::StopEndsPause
             | Self::StopReportedEarly => Scenario::Instances,
             _ if self.agent_invariant().is_some() => Scenario::Agents,
             _ => Scenario::Jobs,

@@ -12,7 +12,10 @@ use super::{Request, SimLink, planted};
 use crate::bugs::Bug;
 use crate::instances::coverage::count_decision;
 use crate::instances::delete_outdated;
-use crate::invariants::{addresses_are_unique, rollouts_respect_max_unavailable};
+use crate::invariants::{
+    addresses_are_unique, drains_empty_their_nodes, rollouts_respect_max_unavailable,
+    sandbox_lifetimes_hold, schedules_run_once,
+};
 use crate::sim::Sim;
 
 pub(super) struct SimHost<'a> {
@@ -58,10 +61,16 @@ impl RoundHost for SimHost<'_> {
         let sim = &mut *self.sim;
         let altered = match sim.has(Bug::LateResultRecorded) {
             true => planted::with_current_attempts(state, &request.proposal.command),
+            false if sim.has(Bug::ExtensionOverwrites) => {
+                planted::as_overwrite(&request.proposal, now)
+            }
             false => None,
         };
         let proposal = altered.as_ref().unwrap_or(&request.proposal);
         let mut decided = prism_state::propose(state, proposal, now)?;
+        if sim.has(Bug::StopEndsPause) {
+            planted::end_pauses(&mut decided.changes, now);
+        }
         let key = proposal.key.as_ref();
         if key.is_some_and(|k| state.key(&k.key).is_some()) {
             sim.sometimes("a repeated submit was answered from its key");
@@ -100,7 +109,14 @@ impl RoundHost for SimHost<'_> {
         }
         count_decision(self.sim, state, command, changes);
         let unchanged = addresses_are_unique::before(state, changes);
+        let lifetimes = sandbox_lifetimes_hold::holds(self.sim, state, command, changes, self.now);
+        self.sim.check("sandbox_lifetimes_hold", lifetimes);
+        let placements = drains_empty_their_nodes::before(self.sim, state, changes);
         state.apply(changes);
+        let drains = placements.and(drains_empty_their_nodes::after(state));
+        self.sim.check("drains_empty_their_nodes", drains);
+        let schedules = schedules_run_once::holds(self.sim, state, command, self.now);
+        self.sim.check("schedules_run_once", schedules);
         let unique = addresses_are_unique::after(state, changes);
         self.sim
             .check("addresses_are_unique", unchanged.and(unique));

@@ -66,3 +66,24 @@ pub(super) fn duplicate_results(state: &State, command: &Command, now: TimeMs) -
     });
     each.collect()
 }
+
+/// [`Bug::ExtensionOverwrites`]: sets the lifetime without comparing it with the current one.
+pub(super) fn as_overwrite(proposal: &Proposal, now: TimeMs) -> Option<Proposal> {
+    let Command::ExtendSandbox { id, lifetime } = proposal.command else {
+        return None;
+    };
+    let until = Some(now.after(lifetime));
+    Some(Command::SetSandboxTimeout { id, until }.into())
+}
+
+/// [`Bug::StopEndsPause`]: lets the lifetime of a stopped sandbox continue.
+pub(super) fn end_pauses(changes: &mut [Change], now: TimeMs) {
+    for change in changes {
+        if let Change::Instance(record) = change
+            && !record.is_paused()
+            && let Some(pause) = record.pause.take()
+        {
+            record.expires = pause.lifetime_left.map(|left| now.after(left));
+        }
+    }
+}

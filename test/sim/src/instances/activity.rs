@@ -5,16 +5,16 @@ use std::sync::Arc;
 use prism_driver_kit::DriverCall;
 use prism_spec::{ImageRef, RestartMode, WorkloadSpec};
 use prism_state::{Command, DataFormat, State, WorkloadChange};
-use prism_types::{InstanceId, WorkloadId};
+use prism_types::{InstanceId, Millis, WorkloadId};
 
 use super::operator::repairs;
 use super::specs::{WorkloadShape, container, random_replicas, random_spec};
+use super::{Feature, sandboxes, schedules};
 use crate::rng::{Rng, mix};
 use crate::sim::{Addr, Ask, Event, Msg, Sim};
 use crate::worker::Worker;
 use crate::world::World;
 
-const MAX_SANDBOXES: usize = 3;
 /// Few enough that each workload gets several revisions in a run.
 const MAX_WORKLOADS: u64 = 2;
 
@@ -37,13 +37,23 @@ impl World {
         let leaders = self
             .servers
             .iter()
-            .filter_map(|s| Some((s.addr(), s.control.as_ref()?)));
+            .filter_map(|s| Some((s, s.control.as_ref()?)));
         let Some((server, control)) = leaders.max_by_key(|(_, control)| control.fence.0) else {
             return;
         };
         let commands = match self.healed {
             true => repairs(&mut self.sim, &control.state, &self.workers),
-            false => random_commands(&mut self.sim, &control.state),
+            false => {
+                let now = server.leader_time(&self.sim);
+                let mut commands = random_commands(&mut self.sim, &control.state);
+                commands.extend(sandboxes::race(
+                    &mut self.sim,
+                    &control.state,
+                    &self.workers,
+                    now,
+                ));
+                commands
+            }
         };
         for command in commands {
             let request = Msg::Ask {
@@ -52,7 +62,7 @@ impl World {
                 ask: Ask::Instances(Box::new(command)),
                 passed: false,
             };
-            self.sim.send(Addr::Client(0), server, request);
+            self.sim.send(Addr::Client(0), server.addr(), request);
         }
     }
 
@@ -109,10 +119,21 @@ fn inject_drift(sim: &mut Sim, worker: &mut Worker, id: InstanceId) {
 }
 
 fn random_commands(sim: &mut Sim, state: &State) -> Vec<Command> {
-    let (rng, mut commands) = (&mut sim.instance_rng, Vec::new());
-    if rng.permille(550) {
-        commands.push(sandbox_command(state, rng));
+    let mut commands = Vec::new();
+    if sim.instance_rng.permille(550) {
+        commands.push(sandboxes::command(sim, state));
     }
+    if Feature::Drains.is_on(sim) {
+        commands.extend(drain_command(state, &mut sim.instance_rng));
+    }
+    if Feature::Schedules.is_on(sim) {
+        commands.extend(schedules::command(
+            state,
+            &mut sim.instance_rng,
+            sim.setup.chaos,
+        ));
+    }
+    let rng = &mut sim.instance_rng;
     if state.data_format() == DataFormat::Legacy && rng.permille(300) {
         commands.push(Command::UpgradeFormat);
     } else {
@@ -124,23 +145,18 @@ fn random_commands(sim: &mut Sim, state: &State) -> Vec<Command> {
     commands
 }
 
-fn sandbox_command(state: &State, rng: &mut Rng) -> Command {
-    let mut existing = state.sandboxes().filter(|sandbox| !sandbox.is_deleted());
-    let Some(sandbox) = existing.nth(rng.index(MAX_SANDBOXES)) else {
-        let spec = container(ImageRef::Host, None).to_sandbox();
-        return Command::CreateSandbox {
-            id: InstanceId::new(1, u128::from(rng.draw())),
-            spec: Arc::new(spec.expect("a container is a sandbox")),
-        };
-    };
-    let id = sandbox.id;
-    if rng.permille(200) {
-        Command::DeleteSandbox { id }
-    } else if sandbox.state.is_final() {
-        Command::StartSandbox { id }
-    } else {
-        Command::StopSandbox { id }
+/// Drains a node that has instances, or uncordons one whether or not its drain has finished.
+fn drain_command(state: &State, rng: &mut Rng) -> Option<Command> {
+    let node = rng.pick(&Vec::from_iter(state.nodes()))?;
+    let id = node.record().id;
+    if node.record().cordoned {
+        return rng
+            .permille(400)
+            .then_some(Command::Cordon { id, on: false });
     }
+    let limit = rng.permille(800).then(|| Millis(rng.below(4_000)));
+    let has_instances = state.instances_on(node).next().is_some();
+    (has_instances && rng.permille(200)).then_some(Command::Drain { id, limit })
 }
 
 fn workload_command(state: &State, shape: WorkloadShape, rng: &mut Rng) -> Option<Command> {

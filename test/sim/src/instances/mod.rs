@@ -8,13 +8,19 @@ pub mod coverage;
 mod executor;
 mod operations;
 mod operator;
+mod sandboxes;
+mod schedules;
 mod specs;
 
 use prism_spec::{ContainerSpec, ProcessSpec};
 use prism_state::{Command, State};
-use prism_types::{NodeOffers, VolumeAccess};
+use prism_types::{DriverStatus, NodeOffers, VolumeAccess};
+
+use crate::rng::mix;
+use crate::sim::Sim;
 
 pub use executor::{InstanceNode, NodeStep};
+pub(crate) use schedules::SCHEDULE_PERIOD;
 pub(crate) use specs::TestImage;
 
 /// The kinds that every worker offers.
@@ -24,8 +30,27 @@ pub(crate) const NETWORK_VOLUME: &str = "shared";
 /// A directory on each worker's own disk.
 const LOCAL_VOLUME: &str = "local";
 
+/// Activity that only half of the runs have, so that it does not crowd out the rest.
+#[derive(Clone, Copy, Debug)]
+enum Feature {
+    Drains,
+    Pauses,
+    Schedules,
+}
+
+impl Feature {
+    fn is_on(self, sim: &Sim) -> bool {
+        (mix(!sim.setup.chaos) >> self as u32) & 1 == 1
+    }
+}
+
 pub(crate) fn offers() -> NodeOffers {
+    let driver = DriverStatus {
+        can_pause: true,
+        ..DriverStatus::default()
+    };
     NodeOffers {
+        drivers: [(ContainerSpec::KIND.to_owned(), driver)].into(),
         kinds: KINDS.map(str::to_owned).into(),
         volumes: [NETWORK_VOLUME, LOCAL_VOLUME]
             .into_iter()

@@ -54,6 +54,7 @@ impl Worker {
                     poll_once(self.instances.driver.destroy(id)),
                 )
             }
+            Effect::SetPaused(id, paused) => (id, "instance.pause", self.set_paused(id, paused)),
             Effect::Probe { id, token, .. } => return self.probe_instance(sim, id, token),
             Effect::RemoveOrphan(id) => return self.remove_orphan(id),
             // `CancelStart` is only a hint.
@@ -75,6 +76,18 @@ impl Worker {
         let result = result.map_err(|error| error.to_string());
         self.schedule_soon(sim, NodeStep::Deliver(Input::Completed { id, result }));
         self.schedule_soon(sim, NodeStep::ReadEvents);
+    }
+
+    fn set_paused(&self, id: InstanceId, paused: bool) -> DriverResult<()> {
+        let facet = self
+            .instances
+            .driver
+            .pausing()
+            .expect("the fake driver can pause");
+        match paused {
+            true => facet.pause(id),
+            false => facet.resume(id),
+        }
     }
 
     fn pull_image(&self, request: &StartRequest) -> bool {

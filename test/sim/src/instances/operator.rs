@@ -1,7 +1,9 @@
 //! After the faults end, resolves the situations that Prism leaves to a person by design. It never
 //! touches a rollout that should finish by itself, so a stuck controller still fails the run.
 
-use prism_state::{Command, Node, State, WorkloadChange, WorkloadRecord};
+use prism_state::{
+    Command, DrainStage, Node, ScheduleChange, State, WorkloadChange, WorkloadRecord,
+};
 use prism_types::{InstanceRole, MilliCpu, NodeState, RolloutPhase, WorkloadReason};
 
 use super::activity::apply;
@@ -19,6 +21,24 @@ pub(super) fn repairs(sim: &mut Sim, state: &State, workers: &[Worker]) -> Vec<C
             sim.truth.runs.remember_node(node.no, node.id);
             commands.push(Command::RemoveNode { id: node.id });
         }
+    }
+    for node in state.nodes().map(Node::record).filter(|node| node.cordoned) {
+        // A drain with a deadline must finish by itself.
+        let is_due = node
+            .drain
+            .is_some_and(|drain| drain.deadline.is_some() && drain.phase != DrainStage::Done);
+        if !is_due {
+            commands.push(Command::Cordon {
+                id: node.id,
+                on: false,
+            });
+        }
+    }
+    for schedule in state.schedules().filter(|schedule| !schedule.paused) {
+        commands.push(Command::ChangeSchedule {
+            id: schedule.id,
+            change: ScheduleChange::Pause,
+        });
     }
     let jobs_starve = sim.now > sim.setup.chaos + YIELD_AFTER
         && state.jobs().any(|job| !job.record().state.is_final());

@@ -27,6 +27,9 @@ impl Keys {
     pub fn holds(&self, state: &State) -> Held {
         let mut seen = BTreeMap::new();
         for job in state.jobs() {
+            if state.schedules().any(|it| it.name == job.spec().name) {
+                continue;
+            }
             if let Some(other) = seen.insert(job.spec().name.as_str(), job.id()) {
                 return Err(format!(
                     "jobs {other} and {} are of one request, {}",

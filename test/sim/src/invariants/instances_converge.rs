@@ -110,6 +110,8 @@ fn runs_as_recorded(worker: &Worker, record: &InstanceRecord) -> bool {
     let node = &worker.instances;
     let status = node.journal.get(&record.id).and_then(SavedInstance::status);
     record.is_ready()
+        && !record.pausing
+        && record.is_paused() == node.host.is_paused(record.id)
         && node.host.running_spec(record.id).as_ref() == Some(&record.spec)
         && (record.spec.health.is_none() || node.host.is_healthy(record.id))
         && status.is_some_and(|status| status.restarts == record.restarts)

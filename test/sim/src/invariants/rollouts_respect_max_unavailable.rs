@@ -47,7 +47,7 @@ fn check_stop(
         true => state
             .nodes()
             .map(Node::record)
-            .filter(|node| node.state == NodeState::Healthy)
+            .filter(|node| node.state == NodeState::Healthy && node.drain.is_none())
             .map(|node| node.no.0)
             .collect(),
         false => (0..workload.replicas).collect(),

@@ -114,6 +114,8 @@ pub use workload::{
 
 /// Path prefix of all versioned routes.
 pub const PREFIX: &str = "/api/v1";
+/// A response header that warns of a risk to data although the request succeeded. It can repeat.
+pub const WARNING_HEADER: &str = "x-prism-warning";
 /// Maximum size of an ordinary request body in bytes.
 pub const BODY_MAX: usize = 1 << 20;
 /// Maximum size of a submission or file upload in bytes.

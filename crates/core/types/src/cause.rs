@@ -40,6 +40,8 @@ pub enum FailureCause {
     ImagePulling,
     /// Another cluster, on which the job runs, does not answer.
     ClusterUnreachable,
+    /// Uploaded files are still being copied to other servers; repeat the request.
+    FilesCopying,
     /// A cause added by a later version.
     #[serde(other)]
     Unknown,
@@ -64,6 +66,7 @@ impl FailureCause {
         Self::DigestMismatch,
         Self::ImagePulling,
         Self::ClusterUnreachable,
+        Self::FilesCopying,
     ];
 
     /// Whether the node cannot run the work until someone changes the node or the work.

@@ -11,6 +11,7 @@ use prism_state::{Command, PoolCommand, State};
 use prism_types::{JobId, NodeId, Reason, Rejection};
 
 use crate::Control;
+use crate::replication::ServerQuorum;
 
 /// How long a server may take to store one part. The last part includes hashing the largest file.
 const STORE_WAIT: Duration = Duration::from_secs(240);
@@ -72,7 +73,7 @@ impl Control {
         }
     }
 
-    /// Sends a part to every connected server, and succeeds if a majority of them stores it. A
+    /// Sends a part to every connected server, and succeeds if a quorum of servers stores it. A
     /// server accepts the last part only if it has all the others.
     pub(crate) async fn save_results(
         &self,
@@ -103,17 +104,17 @@ impl Control {
             .into_iter()
             .filter(|node| node.is_server);
         let calls = Vec::from_iter(servers.map(|server| (server.id, call.clone())));
-        let asked = calls.len();
         let answers = self.call_nodes(calls, STORE_WAIT).await;
         let stored = answers.iter().filter(|(_, answer)| answer.is_ok()).count();
-        if stored > asked / 2 {
+        let required = self.read(ServerQuorum::of).await.required();
+        if stored >= required {
             return Ok(DataAnswer::Done);
         }
         let error = answers.into_iter().find_map(|(_, answer)| answer.err());
         let why = error.map_or_else(|| "no response".to_owned(), |error| error.message);
         tracing::warn!(%job, node = %from, why, "could not store a borrowed node's logs and outputs");
         Err(format!(
-            "{stored} of {asked} servers stored the files: {why}"
+            "{stored} of the {required} required servers stored the files: {why}"
         ))
     }
 

@@ -24,6 +24,7 @@ mod handle;
 pub mod internals;
 mod leader;
 mod leader_state;
+mod replication;
 mod restore;
 mod results;
 mod retained_inputs;

@@ -12,9 +12,10 @@ use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
+use crate::effect::EffectTracker;
 
-/// How long a submission waits for the other servers' copies; they go on after that.
-const COPIES: std::time::Duration = std::time::Duration::from_secs(10);
+/// How long one request waits for the other servers' copies, which continue afterwards.
+pub(crate) const COPY_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
 
 pub(crate) async fn own_node(app: &App) -> Result<prism_control::DataNode, NodeError> {
     let first = app.control.data_nodes().await.into_iter().next();
@@ -85,35 +86,45 @@ pub(crate) fn digests(project: &Project) -> Vec<&str> {
         .collect()
 }
 
-fn hold(namespace: &Name, trees: &[&str], job: Option<JobId>) -> DataCall {
+fn hold(namespace: &Name, trees: &[&str]) -> DataCall {
     let trees = trees.iter().map(|digest| (*digest).to_owned());
-    DataCall::Hold(namespace.clone(), trees.collect(), job)
+    DataCall::Hold(namespace.clone(), trees.collect(), None)
 }
 
 /// Refuses a job or workload whose trees are not fully uploaded.
 pub(crate) async fn check(app: &App, namespace: &Name, trees: &[&str]) -> ApiResult<()> {
     if !trees.is_empty() {
-        call(app, hold(namespace, trees, None))
+        call(app, hold(namespace, trees))
             .await
             .map_err(|e| crate::admission::about("trees", e))?;
     }
     Ok(())
 }
 
-/// Has every server keep them for a job.
-pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
-    if !spec.project.trees.is_empty() || spec.has_outputs() {
-        copy_to_servers(app, &spec.namespace, &digests(&spec.project), Some(job)).await;
-    }
-}
-
-/// Copies trees to every server, and pins them for `job`. The leader pins those of workloads.
-pub(crate) async fn copy_to_servers(
+/// Refuses work until a majority of the servers has its trees. Call it before changing anything.
+pub(crate) async fn replicate(
     app: &App,
+    effect: &EffectTracker,
     namespace: &Name,
     trees: &[&str],
-    job: Option<JobId>,
-) {
+    wait: std::time::Duration,
+) -> ApiResult<()> {
+    if trees.is_empty() {
+        return Ok(());
+    }
+    let trees = Vec::from_iter(trees.iter().map(|digest| (*digest).to_owned()));
+    if let Some(warning) = app.control.replicate_trees(namespace, &trees, wait).await? {
+        tracing::warn!(%namespace, "{warning}");
+        effect.warn(&warning);
+    }
+    Ok(())
+}
+
+/// Pins a job's trees on every server. The leader pins those of other work.
+pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
+    if spec.project.trees.is_empty() && !spec.has_outputs() {
+        return;
+    }
     let mut copies = Vec::new();
     for server in app
         .control
@@ -122,12 +133,12 @@ pub(crate) async fn copy_to_servers(
         .into_iter()
         .filter(|node| node.is_server)
     {
-        let call = hold(namespace, trees, job);
+        let call = DataCall::hold(spec, Some(job));
         copies.push(prism_spawn::task(async move {
             if let Err(e) = server.service.data(call).await {
-                tracing::warn!(job = job.map(tracing::field::display), node = %server.id, error = %e, "could not copy uploaded files to a server");
+                tracing::warn!(%job, node = %server.id, error = %e, "could not copy uploaded files to a server");
             }
         }));
     }
-    let _they_go_on = tokio::time::timeout(COPIES, futures::future::join_all(copies)).await;
+    let _they_go_on = tokio::time::timeout(COPY_WAIT, futures::future::join_all(copies)).await;
 }

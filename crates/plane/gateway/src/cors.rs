@@ -18,6 +18,7 @@ const EXPOSED: [&str; 11] = [
     "x-instance",
     "x-offset",
     "x-prism-stale",
+    prism_api::WARNING_HEADER,
     "x-request-id",
     "x-trace-id",
 ];

@@ -1,12 +1,12 @@
 //! Tracks whether a request may have had side effects. An error describes one step, but
-//! `not_applied` must be true of the whole request.
+//! `not_applied` must be true of the whole request. Also collects warnings about those effects.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::body::Body;
 use axum::http::header::CONTENT_LENGTH;
-use axum::http::{Request, Response};
+use axum::http::{HeaderMap, HeaderValue, Request, Response};
 use prism_api::ErrorBody;
 use prism_types::{Outcome, Reason, Rejection};
 
@@ -23,6 +23,7 @@ pub(crate) struct EffectTracker(Arc<EffectFlags>);
 struct EffectFlags {
     has_begun: AtomicBool,
     is_possible: AtomicBool,
+    warnings: Mutex<Vec<HeaderValue>>,
 }
 
 impl EffectTracker {
@@ -56,6 +57,28 @@ impl EffectTracker {
             self.mark();
         }
         step
+    }
+
+    /// Adds a warning to the response, if the request succeeds.
+    pub(crate) fn warn(&self, text: &str) {
+        let printable = text.replace(|c: char| c != ' ' && !c.is_ascii_graphic(), "?");
+        let mut warnings = self
+            .0
+            .warnings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        warnings.extend(HeaderValue::try_from(printable).ok());
+    }
+
+    pub(crate) fn write_warnings(&self, headers: &mut HeaderMap) {
+        let mut warnings = self
+            .0
+            .warnings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for warning in warnings.drain(..) {
+            headers.append(prism_api::WARNING_HEADER, warning);
+        }
     }
 
     fn is_possible(&self) -> bool {

@@ -136,6 +136,7 @@ async fn respond(
             {
                 *response.status_mut() = status;
             }
+            effect.write_warnings(response.headers_mut());
             response
         }
         Err(refusal) => {

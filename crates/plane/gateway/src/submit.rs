@@ -14,7 +14,8 @@ use crate::admission::AdmissionRequest;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{idempotency, jobs, sandboxes, sweeps};
+use crate::effect::EffectTracker;
+use crate::{contents, idempotency, jobs, sandboxes, sweeps};
 
 /// A body up to this many bytes is read where it came in.
 pub(crate) const SMALL: usize = 16 << 10;
@@ -77,7 +78,7 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
     let (ms, entropy) = app.control.mint();
     let (id, spec) = (JobId::new(ms, entropy), &mut submission.spec);
     if is_new(app, key.as_ref()).await {
-        admit_job(app, id, spec, may_run_plain, fit).await?;
+        admit_job(app, &effect, id, spec, may_run_plain, fit).await?;
     }
     let spec = Arc::new(submission.spec);
     let command = Command::SubmitJob(Submission {
@@ -96,27 +97,25 @@ async fn submit(app: &Arc<App>, request: ApiRequest, kind: WireKind) -> ApiResul
                 removed.rejection.outcome = prism_types::Outcome::Applied;
                 return Err(removed.detail("id", id.to_string()));
             }
-            crate::contents::keep(app, &spec, id).await;
+            contents::keep(app, &spec, id).await;
             Ok(id)
         }
         other => Err(unexpected(&other)),
     }
 }
 
-/// Checks the uploads of a job, and resolves its image and volumes.
+/// Checks and replicates the uploads of a job, and resolves its image and volumes.
 pub(crate) async fn admit_job(
     app: &App,
+    effect: &EffectTracker,
     id: JobId,
     spec: &mut prism_spec::JobSpec,
     may_run_plain: bool,
     fit: Option<bool>,
 ) -> ApiResult<()> {
-    crate::contents::check(
-        app,
-        &spec.namespace,
-        &crate::contents::digests(&spec.project),
-    )
-    .await?;
+    let trees = contents::digests(&spec.project);
+    contents::check(app, &spec.namespace, &trees).await?;
+    contents::replicate(app, effect, &spec.namespace, &trees, contents::COPY_WAIT).await?;
     app.control
         .read(|s| crate::pools::check_names(s, spec))
         .await?;

@@ -101,6 +101,11 @@ impl Server {
         }
         let token = target.token.as_deref();
         let client = Client::secured(&target.api, token, patience, &security)?;
+        let client = client.with_notices(|notice| {
+            use std::io::Write;
+            let line = format!("{}\n", crate::output::text::escape(notice));
+            let _may_be_closed = crate::stdio::stderr().write_all(line.as_bytes());
+        });
         let client = client.within(target.namespace.as_ref().map(prism_types::Name::as_str));
         Ok(Self {
             client,

@@ -35,6 +35,7 @@ pub struct Client {
     inner: Arc<Inner>,
     namespace: Option<Arc<str>>,
     outage: Option<OutagePolicy>,
+    notify: fn(&str),
 }
 
 #[derive(Debug)]
@@ -122,6 +123,7 @@ impl Client {
         Ok(Self {
             namespace: None,
             outage: None,
+            notify: |_| {},
             inner: Arc::new(Inner {
                 pool,
                 base,
@@ -150,6 +152,7 @@ impl Client {
             inner: Arc::new(inner),
             namespace: None,
             outage: None,
+            notify: |_| {},
         }
     }
 
@@ -204,6 +207,13 @@ impl Client {
     #[must_use]
     pub fn outlasting(mut self, outage: Duration, tell: fn(&str, &ClientError)) -> Self {
         self.outage = Some((outage, tell));
+        self
+    }
+
+    /// Sets the function that shows the user the server's warnings, and the reasons for long waits.
+    #[must_use]
+    pub fn with_notices(mut self, notify: fn(&str)) -> Self {
+        self.notify = notify;
         self
     }
 

@@ -2,6 +2,7 @@
 
 mod clients;
 mod clocks;
+mod durability;
 mod restarts;
 mod room;
 mod secrets;

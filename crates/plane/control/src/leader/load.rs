@@ -72,6 +72,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         poke: Notify::new(),
         retained: watch::channel(None).0,
         blobs: Arc::default(),
+        copies: Arc::default(),
         revisions_changed: Notify::new(),
         volumes_released: Notify::new(),
         agent_handler: Default::default(),

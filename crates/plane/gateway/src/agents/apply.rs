@@ -190,9 +190,7 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
             .check_resolved()
             .map_err(|why| ApiError::invalid(why).detail("field", "image"))?;
     }
-    if !trees.is_empty() {
-        contents::copy_to_servers(app, namespace, &trees, None).await;
-    }
+    contents::replicate(app, &request.effect, namespace, &trees, contents::COPY_WAIT).await?;
     Ok(spec)
 }
 

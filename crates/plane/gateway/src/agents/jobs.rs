@@ -60,7 +60,9 @@ async fn admit(app: &App, request: &JobRequest<'_>) -> ApiResult<Submission> {
     {
         return Err(workloads::needs_allow_plain(&why));
     }
-    submit::admit_job(app, request.id, &mut spec, may_run_plain, None).await?;
+    // A step has no response headers, so its warnings only reach the log.
+    let effect = crate::effect::EffectTracker::default();
+    submit::admit_job(app, &effect, request.id, &mut spec, may_run_plain, None).await?;
     Ok(Submission {
         id: request.id,
         spec: Arc::new(spec),

@@ -54,31 +54,21 @@ async fn propose(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Reply> {
     let may_run_plain = app.control.read(|s| request.may_run_plain(s)).await;
     submit::admit_job(
         app,
+        &request.effect,
         id,
         &mut spec,
         may_run_plain,
         request.query.given("fit"),
     )
     .await?;
-    let spec = Arc::new(spec);
     let job = Submission {
         id,
-        spec: Arc::clone(&spec),
+        spec: Arc::new(spec),
         blobs: parsed.blobs.into_iter().collect(),
         seed: 0,
     };
     let command = Command::ApplySchedule(Box::new(NewSchedule { job, timing }));
-    let reply = app.propose(request, command).await?;
-    if !spec.project.trees.is_empty() {
-        crate::contents::copy_to_servers(
-            app,
-            &spec.namespace,
-            &crate::contents::digests(&spec.project),
-            None,
-        )
-        .await;
-    }
-    Ok(reply)
+    Ok(app.propose(request, command).await?)
 }
 
 fn check_spec(name: &str, spec: &JobSpec) -> ApiResult<()> {

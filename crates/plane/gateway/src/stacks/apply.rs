@@ -128,9 +128,12 @@ async fn commit(
         .iter()
         .flat_map(|(_, it)| it.spec.instance.tree_digests())
         .collect();
-    if !trees.is_empty() {
-        contents::copy_to_servers(app, &key.namespace, &trees, None).await;
-    }
+    let wait = match request.route.op {
+        // A Git host does not repeat its request.
+        Op::StackPush => std::time::Duration::from_secs(600),
+        _ => contents::COPY_WAIT,
+    };
+    contents::replicate(app, &request.effect, &key.namespace, &trees, wait).await?;
     prepared.create_volumes(app, request).await?;
     prepared.secrets.write(app, request, &key.namespace).await?;
     let keep_views = |s: &State| {

@@ -20,8 +20,9 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     let mut prepared = PreparedApply::new(app, request).await?;
     let instance = &prepared.spec.instance;
     let trees = instance.tree_digests();
-    if prepared.skipped_at.is_none() && !trees.is_empty() {
-        contents::copy_to_servers(app, &instance.namespace, &trees, None).await;
+    if prepared.skipped_at.is_none() {
+        let (namespace, wait) = (&instance.namespace, contents::COPY_WAIT);
+        contents::replicate(app, &request.effect, namespace, &trees, wait).await?;
     }
     let _lock = preconditions::lock(app, &instance.namespace, &prepared.spec.name).await;
     // Other requests, including an earlier attempt of this one, may have finished during the pull.

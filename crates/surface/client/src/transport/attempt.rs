@@ -29,7 +29,13 @@ impl Client {
         pause: &mut Duration,
     ) -> std::result::Result<Response<Incoming>, (ClientError, bool)> {
         match self.attempt(call).await {
-            Ok(response) if response.status().is_success() => Ok(response),
+            Ok(response) if response.status().is_success() => {
+                for warning in response.headers().get_all(prism_api::WARNING_HEADER) {
+                    let text = String::from_utf8_lossy(warning.as_bytes());
+                    (self.notify)(&format!("warning: {text}"));
+                }
+                Ok(response)
+            }
             Ok(response) => {
                 let header = response
                     .headers()

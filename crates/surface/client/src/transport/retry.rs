@@ -19,6 +19,12 @@ const QUOTA_WAIT: Duration = Duration::from_secs(6);
 const NODE_AWAY: Duration = Duration::from_secs(10);
 /// Patience from which on a change is one that takes long, as a backup does.
 const LONG_WORK: Duration = Duration::from_secs(120);
+/// The longest wait for the servers to copy a request's uploaded files.
+const COPY_WAIT: Duration = Duration::from_secs(3600);
+
+fn is_copying(error: &ClientError) -> bool {
+    matches!(error, ClientError::Api { body, .. } if body.cause == Some(FailureCause::FilesCopying))
+}
 
 impl Client {
     /// Sends a call until it is answered, with success or an error body.
@@ -81,6 +87,9 @@ impl Client {
                 || error.reason() == Some(prism_types::Reason::NotLeader);
             let is_long = call.method != Method::GET && call.patience >= LONG_WORK;
             let is_late = is_away && is_long && began.elapsed() >= self.inner.timeout;
+            if is_copying(&error) && began.elapsed() < COPY_WAIT {
+                deadline = self.extend_for_copy(&call, refused.as_ref()) + pause;
+            }
             if !again || is_late || error.is_image_pulling() || Instant::now() + pause >= deadline {
                 return Err(error);
             }
@@ -94,6 +103,14 @@ impl Client {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    /// Restarts the timeout, which a large copy can outlast, and explains the wait once.
+    fn extend_for_copy(&self, call: &Call, previous: Option<&ClientError>) -> Instant {
+        if !previous.is_some_and(is_copying) {
+            (self.notify)("waiting for the other servers to copy the uploaded files");
+        }
+        Instant::now() + self.inner.timeout + call.patience
     }
 
     /// Has even the first request outlast a server that answers and has no leader: for who is there to wait.

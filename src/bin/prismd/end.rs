@@ -29,6 +29,9 @@ pub(crate) fn end(
     (directories, named): &(Vec<PathBuf>, bool),
     removes: bool,
 ) -> Result<usize, NotEnded> {
+    if removes {
+        check_disk_owners(directories)?;
+    }
     let mut ended = None;
     let mut running = None;
     for data in directories {
@@ -100,6 +103,27 @@ pub(crate) fn stop_external_work(data: &Path) {
     if let Err(why) = prism_daemon::end_proxy(data) {
         tracing::warn!("{why}");
     }
+}
+
+/// Refuses to delete VM disks that a data directory outside `directories` has taken over.
+fn check_disk_owners(directories: &[PathBuf]) -> Result<(), String> {
+    let workers = Vec::from_iter(
+        directories
+            .iter()
+            .filter_map(|data| data.join("worker").canonicalize().ok()),
+    );
+    for data in directories {
+        if let Some(owner) = prism_daemon::other_disk_owner(&data.join("worker"))
+            && !workers.contains(&owner)
+        {
+            return Err(format!(
+                "{0} shares its VM disks with {1}, which used them last; nothing was removed; delete {0} with rm to keep the disks",
+                data.display(),
+                owner.parent().unwrap_or(&owner).display()
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {

@@ -46,4 +46,5 @@ pub use offers::OfferConfig;
 pub use prism_checkpoint::maybe_directory_helper;
 pub use session::{Worker, WorkerError};
 pub use staging::volume_setup::maybe_prepare_volume;
+pub use storage::owner::other_disk_owner;
 pub use storage::remove_all_disks;

@@ -3,6 +3,7 @@
 //!
 //! Disks are not managed volumes, because other work could then mount one and edit its header.
 
+pub(crate) mod owner;
 pub(crate) mod space;
 
 use std::collections::BTreeMap;
@@ -52,6 +53,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Measures the pools and announces a change. Blocking.
 pub(crate) fn refresh(shared: &WorkerShared) {
     let _measuring = lock(&shared.storage.measuring);
+    owner::claim_disks(&shared.config.data_dir);
     let new = space::measure(&shared.config);
     let mut current = lock(&shared.storage.current);
     if space::is_worth_reporting(&current, &new) {

@@ -4,8 +4,8 @@ use std::fs;
 
 use prism_content::entries;
 use prism_types::{Bytes, DiskOrigin, NodeId, StoredDisk, WorkloadId};
-use prism_worker::internals::{measure, open, remove};
-use prism_worker::{Config, remove_all_disks};
+use prism_worker::internals::{claim_disks, measure, open, remove};
+use prism_worker::{Config, other_disk_owner, remove_all_disks};
 use tempfile::TempDir;
 
 fn node() -> (TempDir, Config) {
@@ -115,4 +115,19 @@ fn a_purge_of_a_moved_data_directory_spares_the_old_path() {
     remove_all_disks(&moved).unwrap();
     assert!(original.exists());
     assert_eq!(entries(&moved.join("pool")).count(), 0);
+}
+
+#[test]
+fn shared_disks_belong_to_the_existing_directory_that_ran_last() {
+    let (dir, mut config) = node();
+    let [old, new] = ["old", "new"].map(|name| {
+        config.data_dir = dir.path().canonicalize().unwrap().join(name);
+        open(&config, disk(1, 10)).unwrap();
+        claim_disks(&config.data_dir);
+        config.data_dir.clone()
+    });
+    assert_eq!(other_disk_owner(&old).as_ref(), Some(&new));
+    assert_eq!(other_disk_owner(&new), None);
+    fs::remove_dir_all(new).unwrap();
+    assert_eq!(other_disk_owner(&old), None);
 }

@@ -33,6 +33,7 @@ mod joining;
 mod lan;
 mod leadership;
 mod members;
+mod mount_check;
 mod node;
 mod on_etcd;
 mod open_files;

@@ -110,6 +110,7 @@ pub struct Node {
 pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
     Box::pin(async move {
         let data = &config.data_dir;
+        crate::mount_check::check(&config.data_dir)?;
         prepare_directory(&config)?;
         let kept =
             crate::unused::kept_unless_joining_another(&config, members::kept(data)?).await?;

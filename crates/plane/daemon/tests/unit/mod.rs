@@ -8,6 +8,7 @@ mod error;
 mod format;
 mod guests;
 mod guests_checks;
+mod mount_check;
 mod on_etcd;
 mod services_credentials;
 mod services_tunnel;

@@ -18,7 +18,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::config::DiskRoom;
 use crate::stream::Sink;
-use crate::{answer, stream};
+use crate::{answer, backup_gaps, stream};
 
 /// The backup that comes in, piece by piece; one at a time.
 #[derive(Debug, Default)]
@@ -84,6 +84,9 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
         items = summary.items,
         "backup taken"
     );
+    if let Some(warning) = app.control.read(backup_gaps::after_backup).await {
+        request.effect.warn(&warning);
+    }
     Ok(stream::answer(app, "application/octet-stream", |sink| {
         send(file, sink)
     }))
@@ -159,6 +162,9 @@ async fn restore(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Bod
     drop(incoming);
     let done = app.control.restore(Box::new(upload.file), request.origin());
     let done = done.await?;
+    for warning in app.control.read(backup_gaps::after_restore).await {
+        request.effect.warn(&warning);
+    }
     answer::json(&RestoreView {
         cluster: Some(done.head.cluster),
         revision: Some(done.head.revision),

@@ -54,3 +54,11 @@ PRISM_TIMEOUT=15s submit s1 --name slow --project app --queue --gpu 60 -- cat a 
 soon grep -q 'waiting for the other servers' said; sleep 6; lacks slow on s1 job ls
 flock -u 9; wait $job; says slow on s1 job ls"#);
 }
+
+#[test]
+fn backup_and_restore_name_the_data_that_they_omit() {
+    run(r#"first; on s1 backup empty 2> said; lacks warning cat said
+echo value | on s1 secret set key; on s1 volume create data --size 1Mi
+on s1 backup used 2> said; says 'warning: .*volumes.*worker/keys' cat said
+serve new --bootstrap; on new restore used 2> said; says 'warning: .*worker/keys' cat said"#);
+}

@@ -143,6 +143,9 @@ pub struct SnapshotInfo {
     pub files: u64,
     /// Creation time.
     pub created: TimeMs,
+    /// Whether the upload to the bucket failed. Set only in the response that creates the snapshot.
+    #[serde(default, with = "prism_types::named::only")]
+    pub upload_failed: bool,
 }
 
 /// An error from a node RPC.

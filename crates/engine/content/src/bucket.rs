@@ -20,6 +20,7 @@ use rusty_s3::{Credentials, S3Action};
 
 use crate::files::invalid;
 use credentials::CredentialCache;
+pub use download::DownloadSummary;
 pub use settings::BucketOptions;
 
 const SIGNED_FOR: Duration = Duration::from_secs(3_600);

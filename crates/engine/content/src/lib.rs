@@ -12,7 +12,7 @@ mod registry;
 mod store;
 mod trees;
 
-pub use bucket::{Bucket, BucketObject, BucketOptions};
+pub use bucket::{Bucket, BucketObject, BucketOptions, DownloadSummary};
 pub use error::DigestMismatch;
 pub use files::{entries, private_dir, replace, sha256_of};
 pub use images::{DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress};

@@ -365,6 +365,9 @@ pub(crate) async fn create(app: Arc<App>, request: ApiRequest) -> ApiResult<Resp
     let taken = taken
         .ok_or_else(|| ApiError::new(Reason::Internal, "the node did not return the snapshot"))?;
     within_quota(app, namespace, &*place.node, &taken).await?;
+    if taken.info.upload_failed {
+        request.effect.warn("the upload to the bucket failed, so the snapshot is only on its node; the node logs the cause and retries every minute");
+    }
     answer::json(
         &app.control
             .read(|state| view(state, Some(place.on), taken))

@@ -42,6 +42,8 @@ class Handler(BaseHTTPRequestHandler):
             return 200, listing(query)
         file = Path(path.lstrip("/"))
         if self.command == "PUT":
+            if Path("read-only").exists():
+                return 403, b""
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(body)
             return 200, b""
@@ -61,6 +63,9 @@ class Handler(BaseHTTPRequestHandler):
         status, body = self.respond(unquote(url.path), dict(parse_qsl(url.query)), sent)
         self.send_response(status)
         self.send_header("Content-Length", len(body))
+        file = Path(unquote(url.path).lstrip("/"))
+        if file.is_file():
+            self.send_header("Last-Modified", self.date_time_string(int(file.stat().st_mtime)))
         self.send_header("Connection", "close")
         self.end_headers()
         if self.command != "HEAD":

@@ -47,3 +47,21 @@ same "$(prismctl sandbox snapshot --ls | grep -cw base)" 1
 prismctl sandbox snapshot rm base; same "$(find $objects/snapshots -type f)" ''"#,
     );
 }
+
+#[test]
+fn an_input_that_is_newer_than_its_job_causes_a_warning() {
+    bash(
+        r#"own=$objects/inputs/default; mkdir $own/set; echo 1 | tee $own/set/{a,b}; server
+warnings() { job 'inputs: [set/]' 'array: 2' 'command: ls' >&2; prismctl job get it | grep -c -m1 'input set/ changed' || :; }
+same "$(warnings)" 0
+touch -d '1 hour' $own/set/a; same "$(warnings)" 1"#,
+    );
+}
+
+#[test]
+fn a_snapshot_that_misses_the_bucket_causes_a_warning() {
+    bash(
+        r#"server; prismctl sandbox create --name box; touch ~/read-only
+prismctl sandbox snapshot box 2> said; grep 'warning: .*only on its node' said"#,
+    );
+}

@@ -169,6 +169,7 @@ fn note_doubt(d: &mut ChangeBuilder<'_>, r: &TaskResult) {
         RunNote::ResultTooLarge,
         RunNote::NoEarlyStop,
         RunNote::IgnoredError,
+        RunNote::InputChanged,
     ];
     if !notes.may_lack_work() && !notes.has_any(&lacks) {
         return;

@@ -86,6 +86,8 @@ notes! {
     UserNotFound = "user_not_found",
     /// The working directory of a login command does not exist.
     DirectoryNotFound = "directory_not_found",
+    /// An input in the bucket was written after the job was submitted.
+    InputChanged = "input_changed",
 }
 
 const _: () = assert!(RunNote::ALL.len() <= u32::BITS as usize);

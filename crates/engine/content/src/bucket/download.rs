@@ -4,6 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::SystemTime;
 
 use prism_http::{self as http, retrying};
 use prism_spec::limits::TREE_FILES_MAX;
@@ -12,6 +13,15 @@ use rusty_s3::S3Action;
 
 use super::{Bucket, SIGNED_FOR};
 use crate::files::invalid;
+
+/// The totals of a download.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DownloadSummary {
+    /// The size in bytes.
+    pub size: u64,
+    /// The last write to any of the objects, if the bucket reports it.
+    pub modified: Option<SystemTime>,
+}
 
 fn check_size(size: u64, limit: u64) -> io::Result<()> {
     if size <= limit {
@@ -54,15 +64,15 @@ impl Bucket {
         })
     }
 
-    /// Saves an object as a world-readable file and returns its size.
+    /// Saves an object as a world-readable file.
     ///
     /// # Errors
     /// `NotFound`, `StorageFull` above `limit` bytes, or the failure of the request or disk.
-    pub fn download(&self, key: &str, to: &Path, limit: u64) -> io::Result<u64> {
+    pub fn download(&self, key: &str, to: &Path, limit: u64) -> io::Result<DownloadSummary> {
         let key = self.full_key(key)?;
         let partial = tempfile::NamedTempFile::new_in(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
         let mut file: &File = partial.as_file();
-        let size = retrying(|| {
+        let (size, modified) = retrying(|| {
             let response = self.request(|signer| {
                 let url = self.bucket.get_object(signer, &key).sign(SIGNED_FOR);
                 self.agent.get(url.as_str()).call()
@@ -70,21 +80,29 @@ impl Bucket {
             check_size(response.body().content_length().unwrap_or(0), limit)?;
             file.set_len(0)?;
             file.rewind()?;
+            let modified = http::header(&response, "last-modified")
+                .and_then(|date| httpdate::parse_http_date(date).ok());
             let body = response.into_body().into_reader();
             io::copy(&mut body.take(limit.saturating_add(1)), &mut file)
+                .map(|size| (size, modified))
         })?;
         check_size(size, limit)?;
         file.set_permissions(Permissions::from_mode(0o644))?;
         file.sync_all()?;
         partial.persist(to)?;
-        Ok(size)
+        Ok(DownloadSummary { size, modified })
     }
 
-    /// Saves every object under a directory and returns their total size.
+    /// Saves every object under a directory.
     ///
     /// # Errors
     /// As [`Self::download`], and if the keys are too many or are not valid paths.
-    pub fn download_all(&self, directory: &str, to: &Path, limit: u64) -> io::Result<u64> {
+    pub fn download_all(
+        &self,
+        directory: &str,
+        to: &Path,
+        limit: u64,
+    ) -> io::Result<DownloadSummary> {
         let (mut names, mut listed) = (Vec::new(), 0_u64);
         self.list(directory, |object| {
             self.full_key(&object.name)?;
@@ -104,12 +122,14 @@ impl Bucket {
             ));
         }
         let partial = tempfile::tempdir_in(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
-        let (root, mut total) = (partial.path(), 0);
+        let (root, mut total) = (partial.path(), DownloadSummary::default());
         for name in &names {
             let (key, path) = (format!("{directory}/{name}"), root.join(name));
-            let saved =
-                create_parents(root, name).and_then(|()| self.download(&key, &path, limit - total));
-            total += saved.map_err(|e| io::Error::new(e.kind(), format!("{name}: {e}")))?;
+            let saved = create_parents(root, name)
+                .and_then(|()| self.download(&key, &path, limit - total.size));
+            let saved = saved.map_err(|e| io::Error::new(e.kind(), format!("{name}: {e}")))?;
+            total.size += saved.size;
+            total.modified = total.modified.max(saved.modified);
         }
         fs::set_permissions(root, Permissions::from_mode(0o755))?;
         fs::rename(root, to)?;

@@ -479,6 +479,7 @@ impl NodeRpc for FakeNode {
             bytes: 10,
             files: 1,
             created: TimeMs(1),
+            upload_failed: false,
         };
         all.push(info.clone());
         now(Ok(info))

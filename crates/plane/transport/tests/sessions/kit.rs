@@ -182,6 +182,7 @@ impl NodeRpc for Echo {
             bytes: 1,
             files: 2,
             created: TimeMs(3),
+            upload_failed: false,
         })
     }
 

@@ -126,6 +126,7 @@ pub(super) fn take(
         bytes: saved.bytes,
         files: saved.entries,
         created: now(),
+        upload_failed: false,
     };
     let is_pulled = crate::staging::images::is_pulled(shared, instance.image());
     let origin = Some(SnapshotOrigin {
@@ -138,7 +139,7 @@ pub(super) fn take(
             resources: instance.spec.resources,
         }),
     });
-    let record = Record {
+    let mut record = Record {
         info,
         origin,
         is_pulled,
@@ -146,7 +147,7 @@ pub(super) fn take(
     keep_record(&archive, &record).map_err(|e| disk_error("save the snapshot record", &e))?;
     drop(reading);
     if !is_fork && let Some(bucket) = SnapshotBucket::open(&shared.config) {
-        bucket.upload(id);
+        record.info.upload_failed = !bucket.upload(id);
     }
     Ok(record.into())
 }

@@ -526,6 +526,7 @@ fn clean_up(shared: &WorkerShared, task: TaskRef, spec: Option<&JobSpec>, report
         report.add_detail(&format!("could not redact secrets from its output: {e}"));
     }
     secrets::note_refusals(config, task.job.0, &run, report);
+    crate::staging::bucket_inputs::note_changed(config, task.job, report);
     let mut written = spec
         .iter()
         .flat_map(|spec| volumes::written(&spec.attached));

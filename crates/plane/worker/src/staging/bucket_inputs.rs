@@ -1,12 +1,31 @@
 //! Downloads a job's `inputs` into its directory, which is removed when the job finishes.
 
 use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
 
 use prism_spec::JobSpec;
-use prism_types::JobId;
+use prism_types::{JobId, RunNote, RunReport};
 
 use super::StagedInputs;
 use crate::{Config, Disk};
+
+/// Holds the key of an input that is newer than the job. A file survives a restart, as the download does.
+fn changed_marker(config: &Config, job: JobId) -> PathBuf {
+    crate::inputs::dir(&config.data_dir, job).join("bucket/changed")
+}
+
+/// Warns if a task may have read other data than the tasks that ran earlier or elsewhere. Blocking.
+pub(crate) fn note_changed(config: &Config, job: JobId, report: &mut RunReport) {
+    if config.offers.bucket.is_some()
+        && let Ok(key) = std::fs::read_to_string(changed_marker(config, job))
+    {
+        let note = format!(
+            "input {key} changed after the job was submitted, so tasks may have read different versions; give changed data a new key"
+        );
+        report.add_note(RunNote::InputChanged, &note);
+    }
+}
 
 pub(super) fn stage(
     config: &Config,
@@ -46,14 +65,20 @@ pub(super) fn stage(
                 Some(prefix) => bucket.download_all(prefix, &path, limit),
                 None => bucket.download(&key, &path, limit),
             };
-            saved.map_err(|e| {
+            let saved = saved.map_err(|e| {
                 let fix = match e.kind() {
                     ErrorKind::StorageFull if limit == allowed => "; raise resources.disk",
                     ErrorKind::StorageFull => "; free disk space on the node",
                     _ => "",
                 };
                 format!("inputs: cannot download {key} from the bucket: {e}{fix}")
-            })?
+            })?;
+            let submitted = UNIX_EPOCH + Duration::from_millis(job.0.unix_ms());
+            if spec.task_count() > 1 && saved.modified > Some(submitted) {
+                std::fs::write(changed_marker(config, job), &input.key)
+                    .map_err(super::of("inputs"))?;
+            }
+            saved.size
         };
         std::fs::write(size_file, size.to_string()).map_err(super::of("inputs"))?;
         allowed = allowed.saturating_sub(size);

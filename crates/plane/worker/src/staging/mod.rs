@@ -1,7 +1,7 @@
 //! Prepares the image, directory trees, volumes, secrets and network once per job or sandbox
 //! (blocking). `kept/ID` holds its outputs and links to its image and trees until it is removed.
 
-mod bucket_inputs;
+pub(crate) mod bucket_inputs;
 pub(crate) mod gpus;
 pub(crate) mod images;
 pub(crate) mod mount_points;
@@ -239,6 +239,6 @@ pub(crate) fn on_answer(shared: &WorkerShared, owner: Id, is_known: bool) {
     } else if !has_made() || is_older(&since, WEEK) {
         forget(shared, owner);
     } else if std::fs::File::create_new(since).is_ok() {
-        tracing::info!(%owner, "the leader has no record of this job or sandbox; keeping its outputs and volumes for a week");
+        tracing::warn!(%owner, "the leader has no record of this job or sandbox; keeping its outputs and volumes for a week");
     }
 }

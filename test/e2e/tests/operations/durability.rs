@@ -7,12 +7,12 @@ fn work_is_refused_until_its_files_reach_another_server() {
     run(r#"first; servers s1 s2; healthy s1 s2
 mkdir app; echo only-copy > app/a
 printf '%s\n' 'workload: web' 'project: .' 'command: sleep 600' > app/web.yaml
-printf '%s\n' 'job: nightly' 'project: .' 'command: cat a' 'schedule: "0 3 * * *"' > app/nightly.yaml
+printf '%s\n' 'job: nightly' 'project: .' 'command: cat a' 'schedule: {cron: "0 3 * * *"}' > app/nightly.yaml
 contents=s2/data/worker/contents; rm -rf $contents; touch $contents
 refused() { PRISM_TIMEOUT=3s fails 'server s2 could not store' "$@"; }
 refused submit s1 --name once --project app -- cat a & job=$!
 refused on s1 workload apply app/web.yaml & workload=$!
-refused on s1 schedule apply app/nightly.yaml; wait $job; wait $workload
+refused on s1 job submit app/nightly.yaml; wait $job; wait $workload
 lacks once on s1 job ls; lacks web on s1 workload ls; lacks nightly on s1 schedule ls
 rm $contents; submit s1 --project app --queue --gpu 60 -- cat a
 grep -rq only-copy $contents"#);

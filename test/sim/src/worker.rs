@@ -228,7 +228,7 @@ impl Worker {
         (self.open, self.told) = (false, None);
         let mut hello = self.hello();
         if sim.has_instances {
-            hello.offers = offers();
+            hello.offers = offers(sim);
         }
         self.step_instances(sim, Input::SessionOpened);
         let instances = self.instances.manager.holdings();

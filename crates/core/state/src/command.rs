@@ -285,13 +285,15 @@ pub enum Command {
         /// When it ends; `None`: never.
         until: Option<TimeMs>,
     },
-    /// Lengthens a sandbox's lifetime, and never shortens it. The rejection is retryable while a pause
+    /// Lengthens a sandbox's lifetime. The rejection is retryable while a pause
     /// on timeout is in progress.
     ExtendSandbox {
         /// The sandbox.
         id: InstanceId,
         /// The least time that remains, from now or from the end of a pause.
         lifetime: Millis,
+        /// Discards the time that was left when a pause began, but not a lifetime requested since.
+        renew: bool,
     },
     /// Changes the given settings of a sandbox.
     UpdateSandbox {

@@ -112,6 +112,9 @@ pub struct SandboxPause {
     pub lifetime_left: Option<Millis>,
     /// When the pause began.
     pub since: TimeMs,
+    /// Whether a request has set `lifetime_left` since the pause began.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub renewed: bool,
 }
 
 /// One long-lived thing on one node. `Spec` differs only in the stored form, which may omit it.

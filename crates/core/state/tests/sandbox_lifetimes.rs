@@ -43,7 +43,11 @@ fn report(w: &mut World, paused: bool) {
 }
 
 fn extend(lifetime: Millis) -> Command {
-    Command::ExtendSandbox { id: ID, lifetime }
+    Command::ExtendSandbox {
+        id: ID,
+        lifetime,
+        renew: false,
+    }
 }
 
 fn reboot(w: &mut World) {
@@ -203,11 +207,17 @@ fn a_clock_step_uses_none_of_the_retention() {
 }
 
 #[test]
-fn an_online_node_with_a_drained_paused_sandbox_is_not_removed() {
-    let mut w = paused(None);
-    drain(&mut w);
-    assert_eq!(
-        w.err(Command::RemoveNode { id: node_id(0) }).reason,
-        Reason::WrongState
-    );
+fn only_the_first_renewal_replaces_the_lifetime_from_before_the_pause() {
+    for order in [[1_000, 2_000], [2_000, 1_000]] {
+        let mut w = paused(None);
+        for lifetime in order.map(Millis) {
+            w.ok(Command::ExtendSandbox {
+                id: ID,
+                lifetime,
+                renew: true,
+            });
+        }
+        report(&mut w, false);
+        assert_eq!(w.instance(ID).expires, Some(w.now.after(Millis(2_000))));
+    }
 }

@@ -8,6 +8,7 @@ use prism_types::{Fence, Id, TimeMs};
 
 use super::{Control, Origin, Unconfirmed, agents};
 use crate::bugs::Bug;
+use crate::instances::Feature;
 use crate::invariants::{a_retry_waits_no_longer_than_it_may, the_state_is_what_the_store_holds};
 use crate::net::Frame;
 use crate::server::Server;
@@ -44,7 +45,10 @@ impl Server {
             fence,
             runner: RoundRunner::new(&state, config, now),
             // Some clusters upgrade only under a later leader, so their stores mix both formats.
-            upgrades_format: state.cluster().is_some() || now.0.is_multiple_of(2),
+            // The legacy format cannot store that a driver can pause.
+            upgrades_format: Feature::Pauses.is_on(sim)
+                || state.cluster().is_some()
+                || now.0.is_multiple_of(2),
             state,
             sessions: SessionTable::new(now),
             connections: BTreeMap::new(),

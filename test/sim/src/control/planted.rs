@@ -69,7 +69,7 @@ pub(super) fn duplicate_results(state: &State, command: &Command, now: TimeMs) -
 
 /// [`Bug::ExtensionOverwrites`]: sets the lifetime without comparing it with the current one.
 pub(super) fn as_overwrite(proposal: &Proposal, now: TimeMs) -> Option<Proposal> {
-    let Command::ExtendSandbox { id, lifetime } = proposal.command else {
+    let Command::ExtendSandbox { id, lifetime, .. } = proposal.command else {
         return None;
     };
     let until = Some(now.after(lifetime));

@@ -32,25 +32,31 @@ const LOCAL_VOLUME: &str = "local";
 
 /// Activity that only half of the runs have, so that it does not crowd out the rest.
 #[derive(Clone, Copy, Debug)]
-enum Feature {
+pub(crate) enum Feature {
     Drains,
     Pauses,
     Schedules,
 }
 
 impl Feature {
-    fn is_on(self, sim: &Sim) -> bool {
-        (mix(!sim.setup.chaos) >> self as u32) & 1 == 1
+    pub(crate) fn is_on(self, sim: &Sim) -> bool {
+        sim.has_instances
+            && sim.agents.scripts.is_empty()
+            && (mix(!sim.setup.chaos) >> self as u32) & 1 == 1
     }
 }
 
-pub(crate) fn offers() -> NodeOffers {
+pub(crate) fn offers(sim: &Sim) -> NodeOffers {
     let driver = DriverStatus {
         can_pause: true,
         ..DriverStatus::default()
     };
     NodeOffers {
-        drivers: [(ContainerSpec::KIND.to_owned(), driver)].into(),
+        drivers: Feature::Pauses
+            .is_on(sim)
+            .then(|| (ContainerSpec::KIND.to_owned(), driver))
+            .into_iter()
+            .collect(),
         kinds: KINDS.map(str::to_owned).into(),
         volumes: [NETWORK_VOLUME, LOCAL_VOLUME]
             .into_iter()

@@ -83,6 +83,7 @@ pub(super) fn race(sim: &mut Sim, state: &State, workers: &[Worker], now: TimeMs
         _ => Command::ExtendSandbox {
             id,
             lifetime: lifetime(rng),
+            renew: rng.permille(500),
         },
     }))
 }

@@ -24,9 +24,9 @@ pub fn holds(
         // A new leader converts deadlines to its own clock.
         | Command::TakeOver => return Ok(()),
         // A duplicate has no changes, while the first request stores its key.
-        Command::ExtendSandbox { id, lifetime } if !changes.is_empty() => {
+        Command::ExtendSandbox { id, lifetime, renew } if !changes.is_empty() => {
             let old = state.sandbox(*id).ok_or("an unknown sandbox was extended")?;
-            check_extension(sim, old, changes, *lifetime, now)?;
+            check_extension(sim, old, changes, *lifetime, *renew, now)?;
         }
         _ => {}
     }
@@ -54,13 +54,18 @@ fn check_extension(
     old: &InstanceRecord,
     changes: &[Change],
     lifetime: Millis,
+    renew: bool,
     now: TimeMs,
 ) -> Held {
     let new = changes.iter().find_map(|change| match change {
         Change::Instance(new) => Some(new),
         _ => None,
     });
-    let (before, asked) = (end_of_lifetime(old, now), now.after(lifetime));
+    let before = match old.pause {
+        Some(pause) if renew && !pause.renewed => now,
+        _ => end_of_lifetime(old, now),
+    };
+    let asked = now.after(lifetime);
     if before > asked {
         sim.sometimes("an extension lost to a longer lifetime");
     }

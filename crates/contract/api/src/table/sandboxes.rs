@@ -121,6 +121,7 @@ pub(super) const ROUTES: &[Route] = &[
     .query(&[
         WITHIN,
         param("at_least", ParamKind::Flag, "Keep the current lifetime if it is longer"),
+        param("renew", ParamKind::Flag, "With `at_least`, ignore the lifetime that was left when the current pause began"),
     ])
     .takes(json::<TimeoutBody>())
     .answers(json::<SandboxView>()),

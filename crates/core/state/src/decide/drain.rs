@@ -106,6 +106,9 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
                     "node {name} is drained, but holds data of workload {}",
                     workload.name
                 ),
+                None if state.has_parked(node.record.id) => format!(
+                    "node {name} is drained, but holds the files of stopped or paused sandboxes"
+                ),
                 None => format!("node {name} is drained and can be removed"),
             };
             go_on(d, node, DrainStage::Done, "node.drained", message);

@@ -201,7 +201,11 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
             network,
             pause_retention,
         } => sandbox::update(d, *id, network.as_deref(), *pause_retention),
-        Command::ExtendSandbox { id, lifetime } => sandbox::extend(d, *id, *lifetime),
+        Command::ExtendSandbox {
+            id,
+            lifetime,
+            renew,
+        } => sandbox::extend(d, *id, *lifetime, *renew),
         Command::SetSandboxTimeout { id, until } => sandbox::set_timeout(d, *id, *until),
         Command::InstanceReport { node, id, status } => {
             Ok(instance_report::report(d, *node, *id, status))

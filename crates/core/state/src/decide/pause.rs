@@ -85,6 +85,7 @@ pub(super) fn stop_lifetime(record: &mut InstanceRecord, now: TimeMs) {
         } else {
             left
         },
+        renewed: record.pause.is_some(),
         since: record.pause.map_or(now, |pause| pause.since),
     });
 }

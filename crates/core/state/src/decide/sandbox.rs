@@ -10,7 +10,9 @@ use prism_types::{
 
 use super::draft::ChangeBuilder;
 use super::instance;
-use crate::{Change, INSTANCES_MAX, InstanceRecord, NodeRecord, Parent, Reply, Subject};
+use crate::{
+    Change, DataFormat, INSTANCES_MAX, InstanceRecord, NodeRecord, Parent, Reply, Subject,
+};
 
 /// The message of a deleted sandbox.
 const DELETED: &str = "deleted by request";
@@ -162,7 +164,8 @@ pub(super) fn start(d: &mut ChangeBuilder<'_>, id: InstanceId) -> Result<Reply, 
         ..instance::with_desired(d, sandbox, DesiredState::Running)
     };
     // A pause that determines how long the files last ends only when the start has succeeded.
-    if sandbox.due() != sandbox.paused_until() {
+    // An older leader would not end it then.
+    if sandbox.due() != sandbox.paused_until() || d.meta.data_format < DataFormat::Volumes {
         super::pause::restart_lifetime(&mut again, d.now);
     }
     place_by_files(d, &again, node)?;
@@ -184,7 +187,7 @@ pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &NodeRecord) -> Result
         .filter_map(|id| state.sandbox(id))
     {
         let id = sandbox.id;
-        if sandbox.awaits_restart() && node.state != NodeState::Offline {
+        if sandbox.is_parked() && node.state != NodeState::Offline {
             return Err(Rejection::new(
                 Reason::WrongState,
                 format!(
@@ -266,6 +269,7 @@ pub(super) fn extend(
     d: &mut ChangeBuilder<'_>,
     id: InstanceId,
     lifetime: Millis,
+    renew: bool,
 ) -> Result<Reply, Rejection> {
     let sandbox = known(d, id)?;
     if sandbox.pausing {
@@ -274,6 +278,7 @@ pub(super) fn extend(
         return Err(Rejection::retryable(Reason::WrongState, message));
     }
     let current = match sandbox.pause {
+        Some(pause) if renew && !pause.renewed => Some(d.now),
         Some(pause) => pause.lifetime_left.map(|left| d.now.after(left)),
         None => sandbox.expires,
     };

@@ -36,7 +36,7 @@ pub(super) fn require_memory(memory: Option<bool>) -> Result<()> {
     }
 }
 
-pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Response> {
+pub(super) async fn connect(mut sandbox: ActiveSandbox, body: Body) -> Result<Response> {
     let request: LifecycleRequest = read_json(body).await?;
     let (cpus, memory) = view::size(&sandbox.view);
     if (
@@ -51,24 +51,23 @@ pub(super) async fn connect(sandbox: ActiveSandbox, body: Body) -> Result<Respon
     if sandbox.view.paused {
         require_memory(request.memory)?;
     }
+    let lifetime = request.timeout.unwrap_or_default();
     // Extending first means that the old lifetime cannot run out during the other requests.
-    let extended = extend_lifetime(&sandbox, request.timeout.unwrap_or_default()).await?;
-    let (status, current) = if extended.paused {
-        (
-            StatusCode::CREATED,
-            sandbox.post("/resume", Value::Null).await?,
-        )
-    } else if extended.paused_at.is_some() {
-        (
-            StatusCode::CREATED,
-            restart(&sandbox.account.api, &extended).await?,
-        )
+    sandbox.view = extend_lifetime(&sandbox, lifetime, true).await?;
+    let status = if sandbox.view.paused {
+        sandbox.view = sandbox.post("/resume", Value::Null).await?;
+        StatusCode::CREATED
+    } else if sandbox.view.paused_at.is_some() {
+        sandbox.view = restart(&sandbox.account.api, &sandbox.view).await?;
+        // The start command has used part of the lifetime.
+        sandbox.view = extend_lifetime(&sandbox, lifetime, false).await?;
+        StatusCode::CREATED
     } else {
-        (StatusCode::OK, extended)
+        StatusCode::OK
     };
     Ok(json_response(
         status,
-        &view::connection(&sandbox.account, &current),
+        &view::connection(&sandbox.account, &sandbox.view),
     ))
 }
 
@@ -115,7 +114,7 @@ pub(super) async fn timeout(sandbox: ActiveSandbox, body: Body) -> Result<Status
 
 pub(super) async fn refresh(sandbox: ActiveSandbox, body: Body) -> Result<StatusCode> {
     let request: LifecycleRequest = read_json(body).await?;
-    extend_lifetime(&sandbox, request.timeout.unwrap_or_default()).await?;
+    extend_lifetime(&sandbox, request.timeout.unwrap_or_default(), false).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -130,28 +129,27 @@ pub(super) async fn retention(sandbox: ActiveSandbox, body: Body) -> Result<Stat
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn extend_lifetime(sandbox: &ActiveSandbox, lifetime: Seconds) -> Result<SandboxView> {
-    let (path, body) = (
-        sandbox.path("/timeout"),
-        json!({"timeout": lifetime.native()}),
-    );
-    match sandbox
-        .account
-        .api
-        .post(&path, &[("at_least", "true")], &body)
-        .await
-    {
-        // A key that cannot change sandboxes can still connect to one that needs no extension.
-        Err(error)
-            if error.status == StatusCode::FORBIDDEN && outlasts(&sandbox.view, lifetime) =>
-        {
-            Ok(sandbox.view.clone())
-        }
-        other => other,
+/// With `renew`, the lifetime replaces the one from before a pause.
+async fn extend_lifetime(
+    sandbox: &ActiveSandbox,
+    lifetime: Seconds,
+    renew: bool,
+) -> Result<SandboxView> {
+    let (path, view) = (sandbox.path("/timeout"), &sandbox.view);
+    let body = json!({"timeout": lifetime.native()});
+    let query = [
+        ("at_least", "true"),
+        ("renew", if renew { "true" } else { "false" }),
+    ];
+    match sandbox.account.api.post(&path, &query, &body).await {
+        // A leader of an older release refuses the parameters. A key that cannot change sandboxes
+        // may still connect to one that needs no extension.
+        Err(error) if [StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&error.status) => {}
+        result => return result,
     }
-}
-
-fn outlasts(view: &SandboxView, lifetime: Seconds) -> bool {
     let now = TimeMs(jiff::Timestamp::now().as_millisecond().unsigned_abs());
-    view.paused_at.is_none() && view.expires.is_none_or(|end| end >= now.after(lifetime.0))
+    if (renew && view.paused) || view.expires.is_some_and(|end| end < now.after(lifetime.0)) {
+        return sandbox.post("/timeout", body).await;
+    }
+    Ok(view.clone())
 }

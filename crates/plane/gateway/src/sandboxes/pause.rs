@@ -70,7 +70,11 @@ pub(super) async fn extend(
     id: InstanceId,
     lifetime: Millis,
 ) -> ApiResult<()> {
-    let command = Command::ExtendSandbox { id, lifetime };
+    let command = Command::ExtendSandbox {
+        id,
+        lifetime,
+        renew: request.query.flag("renew"),
+    };
     let mut result = app.propose(request, command.clone()).await;
     if matches!(&result, Err(error) if error.reason == Reason::WrongState && error.retryable) {
         await_ordered_pause(app, id).await;

@@ -11,7 +11,7 @@ use prism_spec::{WireKind, parse_pool_file, parse_wire};
 use prism_state::{Command, DataFormat, Join, MemberRole, PoolCommand, Submission};
 use prism_types::{Id, InstanceId, JobId, MilliCpu, Name, TaskRef, TokenId};
 
-use crate::fake_worker::{FakeWorker, hello};
+use crate::fake_worker::{FakeWorker, bounded, hello};
 use crate::workloads::{WEB, apply, cluster, spec, until};
 
 /// Joins node 2 as a pool's machine. Returns it with a task that is too large for node 1.
@@ -153,4 +153,52 @@ async fn it_can_save_only_the_attempts_that_it_ran() {
         Vec::from_iter(stored.part.attempts.iter().map(|files| files.task)),
         [task]
     );
+}
+
+/// Adds a server whose connection has just broken.
+async fn add_disconnected_server(control: &Control, number: u8) {
+    let (hello, now) = (hello(number.into()), control.now());
+    let (node, token, hash) = (hello.node, TokenId::new(number.into(), 1), [number; 32]);
+    let create = Command::CreateJoinToken(prism_state::JoinTokenRecord {
+        id: token,
+        hash,
+        role: MemberRole::Server,
+        name: None,
+        labels: prism_types::Labels::new(),
+        from: Vec::new(),
+        uses: 1,
+        created: now,
+        expires: now.after(prism_types::Millis(600_000)),
+    });
+    let join = Command::Join(Join {
+        token,
+        hash,
+        node,
+        role: MemberRole::Server,
+        name: hello.name.clone(),
+        key: hash,
+        address: Ipv4Addr::LOCALHOST.into(),
+        server: Some(format!("127.0.0.1:{number}")),
+        data_format: DataFormat::CURRENT,
+    });
+    for command in [create, join] {
+        control.propose(command, None).await.unwrap();
+    }
+    drop(FakeWorker::connect(control, hello).await);
+    bounded(async {
+        while control.node(node).is_some() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn its_results_need_more_than_the_only_connected_server() {
+    let (control, _own) = cluster().await;
+    let (mut borrowed, task) = borrow(&control).await;
+    for number in [3, 4] {
+        add_disconnected_server(&control, number).await;
+    }
+    borrowed.request(upload(&[task])).await.unwrap_err();
 }

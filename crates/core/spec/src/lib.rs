@@ -74,8 +74,8 @@ pub use instance::{
     MonitorChoice, PoolDisk, ProcessSpec, ProgramSpec, ReplicaIdentity, ResolvedInputs,
     RestartMode, RestartPolicy, ServicePort, ServiceSpec, StackMember, TmpfsMount, ULIMIT_NAMES,
     UlimitRange, UnlimitedResources, VmDisk, VmFirmware, VmImage, VmLogin, VmNetwork, VmSpec,
-    WorkloadDependency, check_guest, image_volume_name, is_image_volume_of, monitor_overhead,
-    vcpu_count, with_monitor_overhead,
+    WorkloadDependency, check_guest, image_volume_name, image_volume_slot, is_image_volume_of,
+    monitor_overhead, vcpu_count, with_monitor_overhead,
 };
 pub use job::{Backoff, FileSpec, ImageRef, IsolationSpec, JobSpec, TaskSpec, VolumeSpec, Work};
 pub use lines::Lines;

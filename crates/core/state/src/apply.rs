@@ -43,11 +43,17 @@ impl State {
             Change::Pool(change) => self.pools.apply(change),
             Change::Federation(change) => self.apply_federation(change),
             Change::Verification(id, task, run) => self.put_first_run(*id, *task, run.as_ref()),
-            Change::Node(record) => self.put_node(record),
+            Change::Volume(record) => self.volumes.put((**record).clone()),
+            Change::VolumeRemoved(key, node) => self.volumes.take(key, *node),
+            Change::Node(record) => {
+                self.put_node(record);
+                self.derive_volumes(record.id);
+            }
             Change::NodeRemoved(id) => {
                 if let Some(node) = self.nodes.remove(id) {
                     self.index.draining.remove(id);
                     self.index.node_by_no.remove(&node.record.no);
+                    self.derive_volumes(*id);
                     self.index.node_by_name.remove(&node.record.name);
                 }
             }

@@ -240,6 +240,7 @@ pub(crate) fn about(state: &State, command: &Command) -> (Subject, Option<Name>)
         | Command::RemoveWebhook(name, _)
         | Command::EmptyNamespace { name }
         | Command::RemoveNamespace { name } => namespace(name),
+        Command::Volume(crate::VolumeCommand::Abandon(lost)) => about_lost_data(state, lost),
         Command::SetSecret(new) => namespace(&new.namespace),
         Command::SetTemplate(new) => namespace(&new.namespace),
         Command::SetWebhook(new) => namespace(&new.namespace),
@@ -311,4 +312,19 @@ fn about_schedule(state: &State, job: &crate::Submission) -> (Subject, Option<Na
     let existing = state.schedule_named(&job.spec.namespace, &job.spec.name);
     let id = existing.map_or(prism_types::ScheduleId(job.id.0), |schedule| schedule.id);
     (Subject::Schedule(id), Some(job.spec.namespace.clone()))
+}
+
+fn about_lost_data(state: &State, lost: &[crate::LostData]) -> (Subject, Option<Name>) {
+    let namespace: Option<Name> = lost.first().and_then(|lost| match &lost.source {
+        crate::LostSource::Volume(key) => key.split('.').next()?.parse().ok(),
+        crate::LostSource::Replica { workload, .. } => {
+            Some(state.workload(*workload)?.namespace.clone())
+        }
+    });
+    (
+        namespace
+            .clone()
+            .map_or(Subject::Cluster, Subject::Namespace),
+        namespace,
+    )
 }

@@ -44,6 +44,10 @@ pub enum Change {
     Webhook(Box<crate::WebhookRecord>),
     /// A webhook is removed.
     WebhookRemoved(prism_types::Name, prism_types::Name),
+    /// A volume record was written.
+    Volume(Box<crate::VolumeRecord>),
+    /// The record of the volume with this key on this node was removed.
+    VolumeRemoved(String, prism_types::NodeId),
     /// A sandbox template was written.
     Template(Box<crate::TemplateRecord>),
     /// The template with this namespace and name was removed.

@@ -343,6 +343,8 @@ impl Change {
             Self::WorkloadRemoved(id) => delete(key::workload(*id)),
             Self::Revision(id, r) => put(key::revision(*id, r.number), encode_named(r)),
             Self::RevisionRemoved(id, revision) => delete(key::revision(*id, *revision)),
+            Self::Volume(r) => put(key::volume(&r.key, r.node), encode_named(r)),
+            Self::VolumeRemoved(volume, node) => delete(key::volume(volume, *node)),
             Self::Template(r) => put(key::template(&r.namespace, &r.name), encode_named(r)),
             Self::TemplateRemoved(namespace, name) => delete(key::template(namespace, name)),
             Self::Stack(r) => put(key::stack(&r.namespace, &r.name), encode_named(r)),

@@ -1,6 +1,5 @@
 //! Derives the node that the workloads of a `colocate` group share from their data and instances.
 
-use prism_spec::image_volume_name;
 use prism_types::{InstanceRole, Name, NodeId, TimeMs};
 
 use crate::{InstanceRecord, Node, State, WorkloadRecord, unmet_constraint};
@@ -62,17 +61,10 @@ impl State {
             .volumes
             .iter()
             .filter_map(|volume| volume.managed.clone());
-        let of_image = spec.image_volumes().into_iter().map(|path| {
-            let name = image_volume_name(&workload.name, 0, path);
-            format!("{}.{name}", workload.namespace)
-        });
-        named.chain(of_image).find_map(|key| {
-            let holder = self.nodes().find(|node| {
-                node.record.offers.managed_volumes.contains_key(&key)
-                    && self.may_stay(workload, node)
-            });
-            Some(holder?.record.id)
-        })
+        let of_image = crate::volume::image_volume_keys(&workload.name, spec, 0);
+        named
+            .chain(of_image)
+            .find_map(|key| self.volume_node_for(&key, spec))
     }
 
     /// Ranks an instance that ties its group to a node: active ones win, then newer ones.

@@ -35,6 +35,8 @@ pub use workload::{ExpectedVersion, NewInstance, RolloutStep, WorkloadChange};
 pub enum Command {
     /// A command on a pool or its machines.
     Pool(crate::PoolCommand),
+    /// A command on managed volumes or lost data.
+    Volume(crate::VolumeCommand),
     /// A command on another cluster or a job there.
     Federation(crate::FederationCommand),
     /// Sets a secret.

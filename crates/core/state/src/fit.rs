@@ -33,6 +33,15 @@ impl NodeMisfit {
         }
     }
 
+    /// The node has a replaced copy of a volume that the work would create there.
+    pub fn old_copy(node: &NodeRecord, volume: &str) -> Self {
+        let message = format!(
+            "has an old copy of the volume {volume} (delete it with prismctl volume rm {volume} --node {})",
+            node.name
+        );
+        Self::new(FailureCause::VolumeMissing, message)
+    }
+
     /// A misfit with only a message.
     pub fn other(message: impl Into<String>) -> Self {
         Self {
@@ -95,6 +104,7 @@ pub fn instance_misfit(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMis
         .or_else(|| lacks_monitor(node, spec))
         .or_else(|| guest_misfit(node, spec))
         .or_else(|| lacks_pool(node, spec))
+        .or_else(|| has_old_image_volume(node, spec))
         .or_else(|| lacks_image(node, spec.image()))
         .or_else(|| lacks_attached(node, &spec.attached))
 }
@@ -172,6 +182,17 @@ fn lacks_monitor(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
         })
 }
 
+/// A worker finds image volumes by name, so it would mount the old copy.
+fn has_old_image_volume(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
+    let workload = spec.name.as_ref()?;
+    node.offers.replaced_volumes.iter().find_map(|key| {
+        let (namespace, name) = key.split_once('.')?;
+        let is_own =
+            namespace == spec.namespace.as_str() && prism_spec::is_image_volume_of(workload, name);
+        is_own.then(|| NodeMisfit::old_copy(node, name))
+    })
+}
+
 fn lacks_pool(node: &NodeRecord, spec: &InstanceSpec) -> Option<NodeMisfit> {
     let mut pools = spec.pool_disks().map(|disk| disk.pool);
     let pool = pools.find(|pool| !node.offers.storage.pools.contains_key(*pool))?;
@@ -232,7 +253,7 @@ pub fn lacks_attached(node: &NodeRecord, attached: &Attachments) -> Option<NodeM
         match access {
             None if volume.managed.is_some() => {
                 let message = format!(
-                    "lacks the managed volume {name} (prismctl volume ls shows its node; if there is none, resubmit)"
+                    "lacks the managed volume {name} (prismctl volume ls shows its node and whether it is lost; if it is not listed, submit or apply again)"
                 );
                 return Some(NodeMisfit::new(FailureCause::VolumeMissing, message));
             }

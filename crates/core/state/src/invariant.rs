@@ -21,6 +21,7 @@ impl State {
         self.check_workloads()?;
         self.check_services()?;
         self.check_agents()?;
+        self.check_volumes()?;
         let mut granted: BTreeMap<NodeId, Resources> = BTreeMap::new();
         for job in self.jobs.values() {
             self.check_job(job)?;

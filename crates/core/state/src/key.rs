@@ -113,6 +113,10 @@ pub(crate) fn verification(job: JobId, task: u32) -> String {
     format!("verifications/{job}/{task:08x}")
 }
 
+pub(crate) fn volume(key: &str, node: NodeId) -> String {
+    format!("volumes/{key}/{node}")
+}
+
 pub(crate) fn template(namespace: &Name, name: &Name) -> String {
     format!("templates/{namespace}/{name}")
 }

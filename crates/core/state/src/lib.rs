@@ -66,6 +66,7 @@ mod template;
 mod verification;
 mod view;
 mod visibility;
+mod volume;
 mod webhook;
 mod workload;
 mod workload_view;
@@ -146,5 +147,8 @@ pub use verification::*;
 pub use view::files_of;
 pub use view::{DesiredJob, DesiredTask, DesiredWork, TaskView};
 pub use visibility::Visibility;
+pub use volume::{
+    LostData, LostSlot, LostSource, VolumeCommand, VolumeRecord, VolumeState, VolumeUser,
+};
 pub use webhook::{Delivery, WebhookProgress, WebhookRecord};
 pub use workload::{WorkloadRecord, replicas_after_apply, wakes_on_request};

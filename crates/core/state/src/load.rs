@@ -70,6 +70,7 @@ impl State {
         "clusters/",
         "remote-jobs/",
         "verifications/",
+        "volumes/",
     ];
 
     /// What the keys begin with that a leader passes to [`State::account`] after a load.
@@ -265,6 +266,9 @@ impl State {
         }
         out.extend(self.stacks().cloned().map(Box::new).map(Change::Stack));
         out.extend(self.pools.changes());
+        if self.stores_volumes() {
+            out.extend(self.volume_changes());
+        }
         out.extend(self.federation.changes());
         out.extend(self.first_run_changes());
         out.extend(self.schedule_changes());
@@ -303,9 +307,10 @@ impl LoadedChanges {
         let text = std::str::from_utf8(key).map_err(|e| corrupt(key, e))?;
         let (kind, rest) = text.split_once('/').unwrap_or((text, ""));
         match kind {
+            // The data format decides how the nodes are applied.
             "meta" => self
                 .first
-                .push(Change::Meta(decode(key, value, unpack_renewed)?)),
+                .insert(0, Change::Meta(decode(key, value, unpack_renewed)?)),
             "nodes" => self
                 .first
                 .push(Change::Node(Arc::new(decode(key, value, unpack_node)?))),
@@ -419,6 +424,7 @@ impl LoadedChanges {
 fn decode_independent(key: &[u8], kind: &str, value: &[u8]) -> Result<Change, CorruptRecord> {
     Ok(match kind {
         "templates" => Change::Template(decode_named(key, value)?),
+        "volumes" => Change::Volume(decode_named(key, value)?),
         "stacks" => Change::Stack(decode_named(key, value)?),
         "schedules" => Change::Schedule(decode_named(key, value)?),
         "pools" => Change::Pool(crate::PoolChange::Pool(decode_named(key, value)?)),

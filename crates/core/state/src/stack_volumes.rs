@@ -24,9 +24,8 @@ impl StackVolumes {
         let mut new = old.map(|old| old.volumes.clone()).unwrap_or_default();
         let namespace = &spec.namespace;
         let existing: BTreeSet<&str> = state
-            .nodes()
-            .flat_map(|node| node.record.offers.managed_volumes.keys())
-            .map(String::as_str)
+            .volumes_in(namespace)
+            .map(|volume| volume.key.as_str())
             .collect();
         new.keys.retain(|key| existing.contains(key.as_str()));
         new.workloads

@@ -45,6 +45,7 @@ pub struct State {
     pub(crate) secrets: BTreeMap<(Name, String), crate::SecretRecord>,
     pub(crate) webhooks: BTreeMap<(Name, Name), crate::WebhookRecord>,
     pub(crate) templates: BTreeMap<(Name, Name), crate::TemplateRecord>,
+    pub(crate) volumes: crate::volume::VolumeTable,
     pub(crate) pools: crate::pool::PoolTable,
     pub(crate) federation: crate::federation::FederationTable,
     pub(crate) index: Index,

@@ -52,6 +52,9 @@ pub struct WorkloadRecord {
     pub scaled: TimeMs,
     /// The node that holds each slot's data. Unused with `per_node`.
     pub data_nodes: BTreeMap<u32, NodeId>,
+    /// The slots that wait for lost data other than managed volumes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_slots: BTreeMap<u32, crate::LostSlot>,
     /// Whether the delete request includes the workload's volumes.
     pub remove_volumes: bool,
     /// Why the leader has not been able to remove those volumes since the last delete request.

@@ -22,7 +22,14 @@ pub struct NodeOffers {
     /// Directories offered by the operator.
     pub volumes: BTreeMap<Name, VolumeAccess>,
     /// The size of each managed volume, by key (`NAMESPACE.NAME` or `NAMESPACE.NAME.OWNER`).
+    /// In the cluster's state, only the volumes whose records are available.
     pub managed_volumes: BTreeMap<String, Bytes>,
+    /// The keys of old copies that the leader has taken out of `managed_volumes`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub replaced_volumes: BTreeSet<String>,
+    /// Whether the volumes are in the cache of local runs, where users remove them by hand.
+    #[serde(skip_serializing_if = "is_default")]
+    pub volumes_in_cache: bool,
     /// The number of device files of each device offered by the operator.
     pub devices: BTreeMap<Name, usize>,
     /// The instance kinds that the node's drivers run.
@@ -72,6 +79,8 @@ impl Default for NodeOffers {
             bucket: None,
             volumes: BTreeMap::new(),
             managed_volumes: BTreeMap::new(),
+            replaced_volumes: BTreeSet::new(),
+            volumes_in_cache: false,
             devices: BTreeMap::new(),
             kinds: BTreeSet::from([Self::DEFAULT_KIND.to_owned()]),
             drivers: BTreeMap::new(),

@@ -10,6 +10,9 @@ const CREATE_BATCH: usize = 256;
 
 impl WorkloadVisit<'_> {
     pub(super) fn create(&mut self, slot: u32, role: InstanceRole, affinity: Option<NodeAffinity>) {
+        if role == InstanceRole::Hook && self.awaits_lost_data(slot) {
+            return;
+        }
         let new = NewInstance {
             slot,
             role,

@@ -4,6 +4,7 @@
 mod capacity;
 mod commands;
 mod dependencies;
+mod lost_data;
 mod outcome;
 mod prepare;
 mod preview;
@@ -44,6 +45,8 @@ struct WorkloadVisit<'a> {
     changes_left: usize,
     /// Why the rollout cannot take its next step. The rollout fails with it if it lasts.
     obstacle: Option<RolloutFailure>,
+    /// Whether the workload's `colocate` group has no node, because its data is lost.
+    group_lost_data: bool,
 }
 
 pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Reconciled> {
@@ -58,6 +61,7 @@ pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Re
         result: Reconciled::default(),
         changes_left: MAX_CHANGES,
         obstacle: None,
+        group_lost_data: false,
     };
     if workload.deleting {
         visit.remove();
@@ -137,6 +141,9 @@ impl<'a> WorkloadVisit<'a> {
     }
 
     fn converge(&mut self) {
+        if self.stop_users_of_lost_data() {
+            return;
+        }
         let survey = self.survey();
         if is_rolling_out(self.workload)
             && let Some(failure) = self.find_failure(&survey)

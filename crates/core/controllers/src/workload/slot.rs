@@ -189,6 +189,7 @@ impl<'a> WorkloadVisit<'a> {
             && !self.workload.rollout.awaits_dependencies
             && survey.volume_users.is_empty()
             && !slot.is_volume_in_use
+            && !self.awaits_lost_data(slot.number)
             && (slot.active == 0 || !self.strategy.stops_first(self.spec))
             && slot.disconnected.iter().all(|i| i.node != slot.node)
     }

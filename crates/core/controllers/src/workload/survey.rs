@@ -100,8 +100,11 @@ impl<'a> WorkloadVisit<'a> {
         let shared = workload
             .colocation_group()
             .and_then(|group| self.state.colocation_node(&workload.namespace, group));
-        let slot =
-            |number| ReplicaSlot::new(number, workload.data_nodes.get(&number).copied().or(shared));
+        let slot = |number| {
+            let bound = workload.data_nodes.get(&number).copied().or(shared);
+            let node = bound.or_else(|| self.state.image_volume_node(workload, number));
+            ReplicaSlot::new(number, node)
+        };
         (0..workload.replicas)
             .map(|number| (number, slot(number)))
             .collect()

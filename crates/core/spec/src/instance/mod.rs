@@ -58,7 +58,7 @@ pub use service::{DependencyCondition, ServicePort, ServiceSpec, StackMember, Wo
 pub use vm::{VmFirmware, VmLogin, VmSpec};
 pub use vm_disk::{DiskFormat, DiskLocation, ImageDigest, VmDisk, VmImage};
 pub use vm_network::{MacAddress, VmNetwork};
-pub use volumes::{image_volume_name, is_image_volume_of};
+pub use volumes::{image_volume_name, image_volume_slot, is_image_volume_of};
 
 /// Everything needed to schedule and run an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,6 +16,13 @@ const HASH_LEN: usize = 12;
 /// Leaves space in a 63-byte name for the largest slot and both hashes.
 const PREFIX_MAX: usize = 27;
 
+impl crate::NamedVolume {
+    /// Whether this is a managed volume, or becomes one at admission.
+    pub fn is_managed(&self) -> bool {
+        self.managed.is_some() || self.size.is_some()
+    }
+}
+
 impl InstanceSpec {
     /// The image's `VOLUME` paths that need a managed volume, and the anonymous volumes, parents first.
     pub fn image_volumes(&self) -> Vec<&str> {
@@ -61,6 +68,21 @@ impl InstanceSpec {
                 .any(|v| v.read_only != Some(true))
     }
 
+    /// Names the first data that the instance keeps on its node outside managed volumes.
+    /// `is_writable` says whether the node allows writing to a volume that it offers.
+    pub fn unmanaged_data(&self, is_writable: impl Fn(&Name) -> bool) -> Option<String> {
+        if let Some(disk) = self.vm().and_then(|vm| vm.disks.first()) {
+            return Some(format!("disk {}", disk.name));
+        }
+        if let Some(volume) = self.attached.paths.iter().find(|v| !v.read_only) {
+            return Some(format!("host path {}", volume.path));
+        }
+        let mut volumes = self.attached.volumes.iter();
+        volumes
+            .find(|v| !v.is_managed() && v.read_only != Some(true) && is_writable(&v.name))
+            .map(|volume| format!("volume {}", volume.name))
+    }
+
     /// Whether the instance writes data that its replacement needs, and that stays on the node.
     pub fn has_node_data(&self) -> bool {
         self.has_shared_writable_volume()
@@ -80,14 +102,20 @@ pub fn image_volume_name(workload: &Name, slot: u32, path: &str) -> Name {
 
 /// Whether `volume`, a name without its namespace, is an [`image_volume_name`] of `workload`.
 pub fn is_image_volume_of(workload: &Name, volume: &str) -> bool {
-    let parts: Vec<&str> = volume.rsplitn(3, '-').collect();
-    let [hashes, slot, start] = parts[..] else {
-        return false;
-    };
-    start == prefix(workload)
-        && slot.parse::<u32>().is_ok()
-        && hashes.len() == 2 * HASH_LEN
-        && hashes.starts_with(&short_hash(workload.as_str()))
+    split_name(volume).is_some_and(|(start, _, hashes)| {
+        start == prefix(workload) && hashes.starts_with(&short_hash(workload.as_str()))
+    })
+}
+
+/// The slot in `volume`, if that has the form of an [`image_volume_name`].
+pub fn image_volume_slot(volume: &str) -> Option<u32> {
+    split_name(volume).map(|(_, slot, _)| slot)
+}
+
+fn split_name(volume: &str) -> Option<(&str, u32, &str)> {
+    let (rest, hashes) = volume.rsplit_once('-')?;
+    let (start, slot) = rest.rsplit_once('-')?;
+    (hashes.len() == 2 * HASH_LEN).then_some((start, slot.parse().ok()?, hashes))
 }
 
 fn prefix(workload: &Name) -> &str {

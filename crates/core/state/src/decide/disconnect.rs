@@ -83,7 +83,8 @@ pub(super) fn node_removed(d: &mut ChangeBuilder<'_>, node: &Node) {
             },
         );
     }
-    super::workload::data::forget_node(d, &node.record);
+    super::workload::lost_slots::node_removed(d, &node.record);
+    super::volume::node_removed(d, id);
 }
 
 fn waiting_for(state: &State, node: NodeId) -> impl Iterator<Item = &InstanceRecord> {

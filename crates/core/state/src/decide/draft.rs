@@ -248,6 +248,7 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(super::remove::unused_files(self.state, &changes));
         changes.extend(super::workload::unused_revisions(self.state, &changes));
         changes.extend(super::agent::programs::unused(self.state, &changes));
+        changes.extend(super::volume::of_removed_owners(self.state, &changes));
         self.number_events(&mut changes);
         if self.meta != self.state.meta {
             changes.push(Change::Meta(self.meta));

@@ -14,7 +14,7 @@ const AT_ONCE: usize = 500;
 
 impl State {
     /// Workers that are away for longer than `after`, and nodes of servers that were taken out; not those with the files of a stopped sandbox
-    /// or the data of a workload.
+    /// or the data of a workload, or with a persistent volume.
     pub fn long_gone(&self, after: Option<Millis>, now: TimeMs) -> impl Iterator<Item = NodeId> {
         let workers = self.members().filter(|m| m.role == MemberRole::Worker);
         // A sandbox that was lost with its node keeps its files until they expire.
@@ -32,6 +32,9 @@ impl State {
 
     fn has_workload_data(&self, id: NodeId) -> bool {
         self.workloads_with_data_on(id).next().is_some()
+            || self
+                .volumes_on(id)
+                .any(|it| it.is_available() && it.owner().is_none())
     }
 
     fn away_since(&self, id: NodeId) -> Option<TimeMs> {

@@ -58,8 +58,9 @@ pub(super) fn leave_with(d: &mut ChangeBuilder<'_>, node: &crate::NodeRecord) {
         .jobs()
         .filter(|job| !job.record.state.is_final() && job.record.cancel.is_none())
     {
-        if let Some(name) = managed_volume(job, |key| node.offers.managed_volumes.contains_key(key))
-        {
+        if let Some(name) = managed_volume(job, |key| {
+            d.state.volume(key).is_some_and(|it| it.node == node.id)
+        }) {
             let why = format!(
                 "its volume {name} was lost when node {} was removed",
                 node.name
@@ -123,11 +124,7 @@ pub(super) fn retry(
     let known = d.known_job(id)?;
     super::token::may_run(d, &known.spec)?;
     super::federation::retry(d, known, only.is_some())?;
-    let is_lost = |key: &str| {
-        !d.state
-            .nodes()
-            .any(|node| node.record.offers.managed_volumes.contains_key(key))
-    };
+    let is_lost = |key: &str| d.state.volume(key).is_none_or(crate::VolumeRecord::is_lost);
     if let Some(name) = managed_volume(known, is_lost) {
         return Err(Rejection::new(
             Reason::WrongState,

@@ -54,6 +54,7 @@ mod template;
 mod tick;
 mod token;
 mod verify;
+mod volume;
 mod webhook;
 mod workload;
 
@@ -118,6 +119,7 @@ fn carry_out(d: &mut ChangeBuilder<'_>, command: &Command) -> Result<Reply, Reje
     match command {
         Command::Pool(command) => pool::decide(d, command),
         Command::Federation(command) => federation::decide(d, command),
+        Command::Volume(command) => volume::decide(d, command),
         Command::Init { cluster } => node::init(d, *cluster),
         Command::RegisterNode(r) => node::register(d, r),
         Command::SetNodeState { id, state } => node::set_state(d, *id, *state),

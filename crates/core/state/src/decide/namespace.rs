@@ -225,6 +225,9 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
     let state = d.state;
     let instances = state.instances().filter(|i| i.spec.namespace == *name);
     instances.for_each(|i| super::instance::forget(d, i));
+    for volume in state.volumes.within(name).filter(|it| !it.is_present()) {
+        super::volume::forget(d, volume);
+    }
     let templates = state.templates(name);
     d.changes
         .extend(templates.map(|it| Change::TemplateRemoved(name.clone(), it.name.clone())));
@@ -299,15 +302,8 @@ pub(super) fn admit_job(state: &State, spec: &JobSpec) -> Result<(), Rejection> 
 
 /// A later namespace of its name would have their files.
 fn has_no_volumes(d: &ChangeBuilder<'_>, name: &Name) -> Result<(), Rejection> {
-    let prefix = format!("{name}.");
-    let mut keys = d
-        .state
-        .nodes()
-        .flat_map(|node| node.record().offers.managed_volumes.keys());
-    match keys.find_map(|key| {
-        key.strip_prefix(&prefix)
-            .filter(|volume| !volume.contains('.'))
-    }) {
+    let persistent = d.state.volumes_in(name).find(|it| it.owner().is_none());
+    match persistent.map(crate::VolumeRecord::name) {
         Some(volume) => Err(Rejection::new(
             Reason::Conflict,
             format!(

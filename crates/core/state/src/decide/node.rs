@@ -54,6 +54,14 @@ fn claim_name(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<(), Rejecti
     Ok(())
 }
 
+fn number_for(d: &mut ChangeBuilder<'_>, r: &Registration) -> NodeNo {
+    super::volume::former_number(d.state, r).unwrap_or_else(|| {
+        let no = NodeNo(d.meta.next_node);
+        d.meta.next_node += 1;
+        no
+    })
+}
+
 pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Reply, Rejection> {
     claim_name(d, r)?;
     let mut labels = r.labels.clone();
@@ -67,14 +75,7 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
     let mut offers = r.offers.clone();
     offers.take_labels(&mut labels);
     let old = d.state.nodes.get(&r.id);
-    let no = match old {
-        Some(node) => node.record.no,
-        None => {
-            let no = NodeNo(d.meta.next_node);
-            d.meta.next_node += 1;
-            no
-        }
-    };
+    let no = old.map_or_else(|| number_for(d, r), |node| node.record.no);
     let was_healthy = old.is_some_and(|n| n.record.state == NodeState::Healthy);
     let mut capacity = old.map_or(r.capacity, |node| with_promised_disk(d, node, r.capacity));
     capacity.gpu = offers.gpus;
@@ -100,6 +101,7 @@ pub(super) fn register(d: &mut ChangeBuilder<'_>, r: &Registration) -> Result<Re
         drain: old.and_then(super::drain::after_registration),
     };
     super::pool::registration(d, &mut record)?;
+    super::volume::node_registered(d, &mut record);
     if let Some(node) = old {
         super::disconnect::node_registered(d, node);
         make_room(d, node, capacity);

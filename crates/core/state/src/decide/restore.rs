@@ -45,6 +45,7 @@ pub const BACKUP_PREFIXES: &[&str] = &[
     "tasks/",
     "templates/",
     "verifications/",
+    "volumes/",
     "webhooks/",
     "workloads/",
 ];
@@ -326,15 +327,7 @@ impl RestoreBuilder {
         };
         self.take(vec![Change::Meta(meta)]);
         for node in own.nodes.values() {
-            // Results say on which node they came about, by number.
-            let mut meta = self.state.meta.clone();
-            let no = NodeNo(meta.next_node);
-            meta.next_node = meta.next_node.saturating_add(1);
-            let record = NodeRecord {
-                no,
-                ..(*node.record).clone()
-            };
-            self.take(vec![Change::Meta(meta), Change::Node(record.into())]);
+            self.add_node(&node.record);
         }
         let tokens = own.tokens.values().cloned().map(Change::Token);
         let joins = own.join_tokens.values().cloned().map(Change::JoinToken);
@@ -370,6 +363,21 @@ impl RestoreBuilder {
         Ok(())
     }
 
+    /// Adds a node of the new cluster, which may have volumes of the backup.
+    fn add_node(&mut self, node: &NodeRecord) {
+        let mut draft = ChangeBuilder::new(&self.state, self.now);
+        // Results name their node by number, so the backup's numbers are taken.
+        let mut record = NodeRecord {
+            no: NodeNo(draft.meta.next_node),
+            ..node.clone()
+        };
+        draft.meta.next_node = draft.meta.next_node.saturating_add(1);
+        super::volume::node_registered(&mut draft, &mut record);
+        draft.put_node(record);
+        let changes = draft.finish(Reply::Ok).changes;
+        self.take(changes);
+    }
+
     fn tell(&mut self, of: &BackupOf, origin: Option<&Origin>) {
         let (retried, ended) = (self.retried, self.ended);
         let mut draft = ChangeBuilder::new(&self.state, self.now);
@@ -393,6 +401,12 @@ impl RestoreBuilder {
         let mut all = self.written;
         for key in own.keys.keys() {
             all.insert(format!("keys/{key}").into_bytes(), None);
+        }
+        for volume in own.volumes.all() {
+            all.insert(
+                crate::key::volume(&volume.key, volume.node).into_bytes(),
+                None,
+            );
         }
         let held = self.state.entries().into_iter();
         all.extend(held.map(|(key, value)| (key, Some(value))));

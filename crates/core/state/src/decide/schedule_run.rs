@@ -153,11 +153,13 @@ fn start(
 fn check_attachments(state: &State, spec: &JobSpec) -> Result<(), Rejection> {
     let refuse = |message: String| Err(Rejection::new(Reason::NotFound, message));
     for volume in &spec.attached.volumes {
-        if let Some(key) = &volume.managed
-            && !state
-                .nodes()
-                .any(|node| node.record.offers.managed_volumes.contains_key(key))
-        {
+        let Some(key) = &volume.managed else {
+            continue;
+        };
+        if let Some(message) = state.lost_volume_message(key) {
+            return refuse(message);
+        }
+        if state.volume(key).is_none() {
             return refuse(format!(
                 "volume {} no longer exists; create it again",
                 volume.name

@@ -131,6 +131,7 @@ fn create(
         stable_revision: None,
         scaled: d.now,
         data_nodes: BTreeMap::new(),
+        lost_slots: BTreeMap::new(),
         remove_volumes: false,
         removal_error: None,
         rollout: Rollout {

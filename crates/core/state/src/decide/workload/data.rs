@@ -6,9 +6,7 @@ use prism_spec::InstanceSpec;
 use prism_types::NodeId;
 
 use crate::decide::draft::ChangeBuilder;
-use crate::{
-    InstanceRecord, NodeRecord, Parent, RevisionRecord, State, WorkloadRecord, unmet_constraint,
-};
+use crate::{InstanceRecord, Parent, RevisionRecord, State, WorkloadRecord, unmet_constraint};
 
 /// Binds the slot of an instance that has run. The workload is rewritten once per slot.
 pub(in crate::decide) fn bind(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord) {
@@ -53,21 +51,6 @@ pub(super) fn rebind(
     }
     workload.data_nodes = bound;
     released
-}
-
-/// Releases the slots whose data was on a removed node.
-pub(in crate::decide) fn forget_node(d: &mut ChangeBuilder<'_>, node: &NodeRecord) {
-    let state = d.state;
-    for workload in state.workloads_with_data_on(node.id) {
-        let message = format!(
-            "node {} was removed; its replicas can now start elsewhere, without the data on that node",
-            node.name
-        );
-        super::emit(d, workload, "workload.updated", &message);
-        let mut workload = workload.clone();
-        workload.data_nodes.retain(|_, on| *on != node.id);
-        super::store(d, workload);
-    }
 }
 
 fn allows(state: &State, spec: &InstanceSpec, node: NodeId) -> bool {

@@ -54,10 +54,9 @@ fn quota_excess(state: &State, workload: &WorkloadRecord, target: &InstanceSpec)
     let before = old.map_or(0, |(old, spec)| state.disk_bytes_of(old, spec));
     let added = state.disk_bytes_of(workload, target).saturating_sub(before);
     let used = state
-        .nodes()
-        .flat_map(|node| &node.record.offers.managed_volumes)
-        .filter(|(key, _)| key.split('.').next() == Some(namespace.as_str()))
-        .map(|(_, size)| size.0)
+        .volumes_in(namespace)
+        .filter(|volume| volume.is_present())
+        .map(|volume| volume.size.0)
         .fold(state.vm_disk_bytes(namespace), u64::saturating_add);
     (added > quota.0.saturating_sub(used)).then(|| format!(
         "{} more would exceed the disk quota of namespace {namespace}, whose VMs and volumes use {} of {quota}; request less, or raise the quota", Bytes(added), Bytes(used)

@@ -8,6 +8,7 @@ mod conflicts;
 pub(super) mod data;
 mod dependencies;
 mod disks;
+pub(super) mod lost_slots;
 mod overlay;
 mod ports;
 mod revision;

@@ -1,0 +1,92 @@
+//! The stored record of a managed volume.
+
+use prism_types::{Bytes, Name, NodeId, TimeMs, is_default};
+use serde::{Deserialize, Serialize};
+
+use crate::NodeRecord;
+
+/// Whether work can use a copy of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeState {
+    /// The node had the volume at its last report. The node may be offline.
+    Available,
+    /// The node was removed, or no longer has the volume.
+    Lost,
+    /// The copy came back after another had taken its place. It is never mounted.
+    Replaced,
+    /// A user gave up the lost copy. The record is hidden, and marks the copy as old if it returns.
+    Abandoned,
+}
+
+/// `volumes/KEY/NODE`: one node's copy of a managed volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeRecord {
+    /// `NAMESPACE.NAME`, or `NAMESPACE.NAME.OWNER` for the volume of one job or sandbox.
+    pub key: String,
+    /// The node that has or had the files.
+    pub node: NodeId,
+    /// The name of that node, which may have been removed.
+    pub node_name: Name,
+    /// The size limit, or 0 for none.
+    pub size: Bytes,
+    /// Whether work can use this copy.
+    pub state: VolumeState,
+    /// When the copy entered its state.
+    pub since: TimeMs,
+    /// Whether the node was asked to delete the copy, so that its disappearance is not a loss.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removing: bool,
+}
+
+impl VolumeRecord {
+    pub(crate) fn new(key: &str, node: &NodeRecord, size: Bytes, since: TimeMs) -> Self {
+        Self {
+            key: key.to_owned(),
+            node: node.id,
+            node_name: node.name.clone(),
+            size,
+            state: VolumeState::Available,
+            since,
+            removing: false,
+        }
+    }
+
+    /// The namespace that owns the volume.
+    pub fn namespace(&self) -> &str {
+        self.key.split('.').next().unwrap_or_default()
+    }
+
+    /// The name within the namespace.
+    pub fn name(&self) -> &str {
+        name_in(&self.key)
+    }
+
+    /// The ID of the job or sandbox whose removal deletes the volume.
+    pub fn owner(&self) -> Option<&str> {
+        self.key.split('.').nth(2)
+    }
+
+    /// Whether the state is [`VolumeState::Available`].
+    pub fn is_available(&self) -> bool {
+        self.state == VolumeState::Available
+    }
+
+    /// Whether the state is [`VolumeState::Lost`].
+    pub fn is_lost(&self) -> bool {
+        self.state == VolumeState::Lost
+    }
+
+    /// Whether the copy takes up disk space on a node of the cluster.
+    pub fn is_present(&self) -> bool {
+        matches!(self.state, VolumeState::Available | VolumeState::Replaced)
+    }
+
+    pub(super) fn is_listed(&self) -> bool {
+        self.state != VolumeState::Abandoned
+    }
+}
+
+pub(super) fn name_in(key: &str) -> &str {
+    key.split('.').nth(1).unwrap_or(key)
+}

@@ -8,10 +8,12 @@
 
 mod event;
 mod facets;
+mod listeners;
 mod staged;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::pin::Pin;
@@ -24,6 +26,7 @@ pub use facets::{
     AgentFacet, ConsoleFacet, DiskSnapshotFacet, ExecCommand, ExecFacet, FilesFacet, PauseFacet,
     SnapshotFacet,
 };
+pub use listeners::{parse_listeners, process_listeners};
 pub use prism_lifecycle::{InventoryEntry, ObservedRun};
 pub use prism_runtime::{
     Entry, EntryKind, OpenedChannel, RuntimeError as DriverError, SnapshotSize, Usage, Volume,
@@ -132,6 +135,13 @@ pub trait Driver: Debug + Send + Sync + 'static {
     /// Returns a non-blocking stream socket connected to a TCP port inside the instance. Fails with
     /// `NotFound` if the port is closed or the instance is not running.
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd>;
+
+    /// The addresses of the run's TCP listeners. After an error, the worker tries the ports that it
+    /// knows with [`Self::connect`].
+    fn listeners(&self, _id: InstanceId) -> DriverFuture<'_, Vec<SocketAddr>> {
+        let problem = "this driver cannot list an instance's sockets".to_owned();
+        Box::pin(async move { Err(DriverError::Unsupported(problem)) })
+    }
 
     /// Commands inside instances, if supported.
     fn exec(&self) -> Option<&dyn ExecFacet> {

@@ -60,6 +60,16 @@ pub enum Effect {
         /// Abort the probe after this time. The manager then counts a failure without an answer.
         timeout: Millis,
     },
+    /// Scan the workload's declared TCP ports and those in the record, and answer with
+    /// [`crate::Input::PortsScanned`]. May overlap an operation.
+    ScanPorts {
+        /// The instance.
+        id: InstanceId,
+        /// Identifies this scan among those of the instance.
+        token: u64,
+        /// Whether to include all other ports on which services can reach the instance.
+        discover: bool,
+    },
     /// Send a status to the leader. Emitted only during a session.
     Report {
         /// The instance.

@@ -77,6 +77,7 @@ impl HealthMonitor {
         match result {
             Ok(()) => {
                 self.failures = 0;
+                record.slow_start = false;
                 record.health = Health::Healthy;
                 record.health_detail.clear();
             }
@@ -114,6 +115,10 @@ impl HealthMonitor {
             self.failures += 1;
             self.count_from = now.after(self.check.interval);
             if self.failures >= self.check.retries {
+                // Compose never stops an unhealthy service, so its checks rarely allow enough time
+                // for a first import or for recovery after a crash.
+                record.slow_start |=
+                    record.health == Health::Starting && record.spec.service.stack.is_some();
                 record.health = Health::Unhealthy;
             }
         }

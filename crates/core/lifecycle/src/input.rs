@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use prism_spec::{ImageRef, InstanceOrder};
 use prism_types::{BootMs, GuestStatus, InstanceId, RunReport, TimeMs};
 
+use crate::PortScan;
+
 /// The current time on both of a node's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeTime {
@@ -126,6 +128,15 @@ pub enum Input {
         id: InstanceId,
         /// The token of the `Probe` effect.
         token: u64,
+    },
+    /// A port scan has finished.
+    PortsScanned {
+        /// The instance.
+        id: InstanceId,
+        /// The token of the `ScanPorts` effect.
+        token: u64,
+        /// The result.
+        scan: PortScan,
     },
     /// The current run has lost its link to the service network. Restarts a workload's instance
     /// whatever its restart policy.

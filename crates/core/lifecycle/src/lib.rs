@@ -52,9 +52,11 @@ mod health;
 mod input;
 mod instance;
 mod manager;
+mod ports;
 mod record;
 
 pub use effect::{Effect, StartRequest};
 pub use input::{Input, InventoryEntry, NodeTime, ObservedRun};
 pub use manager::{ExecAdmission, InstanceManager, ServiceView};
+pub use ports::PortScan;
 pub use record::SavedInstance;

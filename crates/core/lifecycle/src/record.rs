@@ -1,5 +1,6 @@
 //! The part of an instance's state that survives a daemon restart.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prism_services::EndpointState;
@@ -8,8 +9,8 @@ use prism_spec::{
     image_volume_name,
 };
 use prism_types::{
-    DesiredState, GuestStatus, Health, InstanceId, InstancePhase, InstanceStatus, RunReport,
-    TimeMs, WorkloadReason,
+    DesiredState, GuestStatus, Health, InstanceId, InstancePhase, InstanceStatus, PortCheck,
+    PortStatus, RunReport, TimeMs, WorkloadReason,
 };
 use serde::{Deserialize, Serialize};
 
@@ -74,6 +75,15 @@ pub struct SavedInstance {
     /// The guest of the current run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) guest: Option<Box<GuestStatus>>,
+    /// The ports that each run must open before it is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_check: Option<Box<PortCheck>>,
+    /// The latest scan of the current run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ports: Option<Box<PortStatus>>,
+    /// The run is unhealthy, but keeps running because it has not been healthy yet.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub(crate) slow_start: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +116,9 @@ impl SavedInstance {
             exit_unconfirmed: false,
             waiting: None,
             guest: None,
+            port_check: None,
+            ports: None,
+            slow_start: false,
         }
     }
 
@@ -130,6 +143,8 @@ impl SavedInstance {
             cause: self.cause,
             paused: self.paused,
             guest: self.guest.clone().filter(|_| self.is_running()),
+            ports: self.ports.clone().filter(|_| self.is_running()),
+            slow_start: self.slow_start,
         })
     }
 
@@ -238,9 +253,21 @@ impl SavedInstance {
         *self != recovered
     }
 
-    /// Whether the current run has failed its health check.
+    /// The ports that were open at the latest scan.
+    pub fn open_ports(&self) -> BTreeSet<u16> {
+        self.ports
+            .as_ref()
+            .map(|ports| ports.open.clone())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn awaits_ports(&self) -> bool {
+        self.health == Health::Starting && self.port_check.is_some() && self.spec.health.is_none()
+    }
+
+    /// Whether the current run must stop for failing its health check.
     pub(crate) fn is_unhealthy(&self) -> bool {
-        self.health == Health::Unhealthy && self.is_running()
+        self.health == Health::Unhealthy && self.is_running() && !self.slow_start
     }
 
     /// Whether this is a VM whose guest has not been ready in the current run.
@@ -251,9 +278,11 @@ impl SavedInstance {
     pub(crate) fn reset_health(&mut self) {
         self.health = match self.spec.health_check() {
             Some(_) => Health::Starting,
-            None if self.is_booting() => Health::Starting,
+            None if self.is_booting() || self.port_check.is_some() => Health::Starting,
             None => Health::Unchecked,
         };
         self.health_detail.clear();
+        self.slow_start = false;
+        self.ports = None;
     }
 }

@@ -44,6 +44,7 @@ fn a_start_waits_until_a_conflicting_instance_is_released() {
             spec: Some(new.into()),
             replica: None,
             pause: false,
+            ports: None,
         };
         assert_eq!(starts(&mut node, Input::Order(order)), !waits);
         node.succeed();

@@ -89,6 +89,7 @@ fn an_app_waits_for_its_local_database_whatever_the_table_says() {
             spec: Some(spec.into()),
             replica: replica(DATABASE),
             pause: false,
+            ports: None,
         };
         let run = ObservedRun::Running {
             since: node.now.wall,

@@ -10,8 +10,8 @@ use prism_spec::{
     InstanceOrder, InstanceSpec, ReplicaIdentity, parse_sandbox_wire, parse_workload_file,
 };
 use prism_types::{
-    BootMs, DesiredState, DriftKind, ExitStatus, GRACE, Id, InstanceId, InstanceStatus, RunReport,
-    StopCause, TimeMs, named,
+    BootMs, DesiredState, DriftKind, ExitStatus, GRACE, Id, InstanceId, InstanceStatus, PortCheck,
+    RunReport, StopCause, TimeMs, named,
 };
 
 pub const ID: InstanceId = InstanceId(Id(1));
@@ -34,6 +34,8 @@ pub struct TestNode {
     /// The run that the driver knows.
     pub run: Option<ObservedRun>,
     pub in_flight: Option<Effect>,
+    pub scan: Option<u64>,
+    pub port_check: Option<Box<PortCheck>>,
     pub probe: Option<u64>,
     pub reports: Vec<InstanceStatus>,
     pub effects: Vec<Effect>,
@@ -53,6 +55,8 @@ impl TestNode {
             journal: None,
             run: None,
             in_flight: None,
+            scan: None,
+            port_check: None,
             probe: None,
             reports: Vec::new(),
             effects: Vec::new(),
@@ -81,6 +85,7 @@ impl TestNode {
                 Effect::Save(record) => self.journal = Some(record.clone()),
                 Effect::Forget(_) => self.journal = None,
                 Effect::Report { status, .. } => self.reports.push(status.clone()),
+                Effect::ScanPorts { token, .. } => self.scan = Some(*token),
                 Effect::Probe { token, .. } => self.probe = Some(*token),
                 Effect::Start(_) | Effect::Destroy(_) => {
                     assert_eq!(self.run, None, "the last run was not released");
@@ -119,6 +124,7 @@ impl TestNode {
             replica: self.replica,
             spec,
             pause: false,
+            ports: self.port_check.clone(),
         }));
     }
 

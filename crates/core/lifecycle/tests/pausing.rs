@@ -67,6 +67,7 @@ fn an_order_pauses_the_run_and_a_later_order_does_not_resume_it() {
         spec: Some(sandbox()),
         replica: None,
         pause: true,
+        ports: None,
     }));
     node.succeed();
     node.apply(1, DesiredState::Running);

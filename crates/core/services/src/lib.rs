@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod declared_ports;
 mod dependencies;
 mod entry;
 mod index;
@@ -17,6 +18,7 @@ mod tests;
 mod update;
 
 pub use access::MemberIdentity;
+pub use declared_ports::DeclaredPorts;
 pub use entry::{EndpointState, PeerEntry, RouteCertificate, ServiceEndpoint, ServiceEntry};
 pub use names::{ResolvedName, is_internal_name};
 pub use report::{ListenerStatus, ProxyReport, ServiceLoad};

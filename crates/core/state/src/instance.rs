@@ -6,7 +6,7 @@ use std::sync::Arc;
 use prism_spec::{InstanceSpec, ReplicaIdentity};
 use prism_types::{
     AgentId, Bytes, DesiredState, GuestStatus, Health, InstanceId, InstanceRole, InstanceState,
-    Millis, NodeId, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
+    Millis, NodeId, PortStatus, Reason, TimeMs, WorkloadId, WorkloadReason, is_default,
 };
 use serde::{Deserialize, Serialize};
 
@@ -189,6 +189,12 @@ pub struct InstanceRecord<Spec = Arc<InstanceSpec>> {
     /// The guest of a running VM or microVM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guest: Option<Box<GuestStatus>>,
+    /// The ports of a workload instance's latest run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Box<PortStatus>>,
+    /// The run is unhealthy, but keeps running because it has not been healthy yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub slow_start: bool,
 }
 
 impl InstanceRecord {

@@ -1,6 +1,6 @@
 //! The revisions of a workload, and the progress of the rollout to one of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::{InstanceSpec, WorkloadSpec};
@@ -41,6 +41,12 @@ pub struct RevisionRecord {
     /// The workload's ports and routes when this revision last ceased to be the target.
     #[serde(default, skip_serializing_if = "is_default")]
     pub exposure: crate::PortExposure,
+    /// Whether the workload was a one-shot at that time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub one_shot: bool,
+    /// The TCP ports on which a ready replica of this revision last listened.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub open_ports: BTreeSet<u16>,
 }
 
 /// The progress of a workload towards its target revision.
@@ -57,9 +63,13 @@ pub struct Rollout {
     /// Whether `depends_on` must still be met before a hook or replica starts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub awaits_dependencies: bool,
-    /// Why the rollout waits for a dependency. The deadline is paused meanwhile.
+    /// Why the rollout waits for a dependency or a migration. The deadline is paused meanwhile.
     #[serde(default, skip_serializing_if = "is_default")]
     pub waiting: Option<String>,
+    /// The rollout failed over an instance that [must finish](State::must_finish), and continues
+    /// once it has.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resumes: bool,
     /// Why the rollout failed. After an automatic rollback, it names the abandoned revision.
     pub failure: Option<RolloutFailure>,
 }
@@ -73,6 +83,7 @@ impl Rollout {
             hook_done,
             awaits_dependencies: false,
             waiting: None,
+            resumes: false,
             failure: None,
         }
     }
@@ -141,7 +152,7 @@ impl State {
         if target.spec.same_meaning(&spec.instance) {
             let rollout = &workload.rollout;
             let needs_new_hook = !rollout.hook_done
-                && (rollout.phase == RolloutPhase::Failed
+                && ((rollout.phase == RolloutPhase::Failed && !rollout.resumes)
                     || target.before != spec.policy.update.before);
             return (!needs_new_hook).then_some(target);
         }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{GuestStatus, RunReport, TimeMs, WorkloadReason};
+use crate::{GuestStatus, PortStatus, RunReport, TimeMs, WorkloadReason};
 
 /// The state that the leader wants an instance to reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,11 +26,11 @@ pub enum Health {
     /// The instance has no health check.
     #[default]
     Unchecked,
-    /// No probe of the current run has passed yet, or its VM is still booting.
+    /// No probe of the current run has passed yet, its ports are awaited, or its VM is booting.
     Starting,
     /// A probe has passed, and the failure limit has not been reached since.
     Healthy,
-    /// The failure limit was reached. The worker stops the run.
+    /// The failure limit was reached. The worker stops the run, except during a slow start.
     Unhealthy,
 }
 
@@ -112,6 +112,12 @@ pub struct InstanceStatus {
     /// The guest of a running VM or microVM.
     #[serde(default)]
     pub guest: Option<Box<GuestStatus>>,
+    /// The ports of the current run, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Box<PortStatus>>,
+    /// The run is unhealthy, but keeps running because it has not been healthy yet.
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub slow_start: bool,
 }
 
 impl InstanceStatus {
@@ -126,6 +132,8 @@ impl InstanceStatus {
             cause: None,
             paused: false,
             guest: None,
+            ports: None,
+            slow_start: false,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
+use std::path::Path;
 use std::pin::pin;
 
 use bollard::models::{ContainerInspectResponse, ContainerStatsResponse};
@@ -110,6 +111,20 @@ pub(crate) fn is_in_container(pid: i64, container: &str) -> bool {
 }
 
 impl DockerHost {
+    pub(crate) async fn listeners(&self, id: InstanceId) -> DriverResult<Vec<SocketAddr>> {
+        let running = self.running(id)?;
+        let list = move || {
+            if !is_in_container(running.pid, &running.id) {
+                let problem = "prismd cannot see the container's processes";
+                return Err(DriverError::Unsupported(problem.to_owned()));
+            }
+            prism_driver::process_listeners(&Path::new("/proc").join(running.pid.to_string()))
+        };
+        prism_spawn::blocking(list)
+            .await
+            .map_err(|e| DriverError::Unavailable(format!("internal error: {e}")))?
+    }
+
     pub(crate) async fn connect(&self, id: InstanceId, port: u16) -> DriverResult<OwnedFd> {
         let running = self.running(id)?;
         let sockets = match (running.inner_sockets().await, &running.network) {

@@ -1,6 +1,7 @@
 //! Implements [`Driver`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -126,6 +127,10 @@ impl Driver for DockerDriver {
 
     fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage> {
         Box::pin(self.host.usage(id))
+    }
+
+    fn listeners(&self, id: InstanceId) -> DriverFuture<'_, Vec<SocketAddr>> {
+        Box::pin(self.host.listeners(id))
     }
 
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {

@@ -1,6 +1,7 @@
 //! The lifecycle of `microvm` instances.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -188,6 +189,18 @@ impl Driver for MicroVmDriver {
 
     fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage> {
         self.blocking(move |host| host.jails.usage(id))
+    }
+
+    fn listeners(&self, id: InstanceId) -> DriverFuture<'_, Vec<SocketAddr>> {
+        self.blocking(move |host| {
+            let read = |path: &str| {
+                let table = host.read(id, path, 0, 64 << 10);
+                table.map(|(rows, _)| prism_driver::parse_listeners(rows.as_slice()))
+            };
+            let mut found = read("/proc/1/net/tcp")?;
+            found.extend(read("/proc/1/net/tcp6").unwrap_or_default());
+            Ok(found)
+        })
     }
 
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {

@@ -1,6 +1,7 @@
 //! The lifecycle calls. Those that only send a message to the runtime need no blocking thread.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -136,6 +137,13 @@ impl Driver for NativeDriver {
 
     fn usage(&self, id: InstanceId) -> DriverFuture<'_, Usage> {
         self.blocking(move |host| host.runtime.usage(&RunId::sandbox(id)))
+    }
+
+    fn listeners(&self, id: InstanceId) -> DriverFuture<'_, Vec<SocketAddr>> {
+        self.blocking(move |host| {
+            let root = host.runtime.root(&RunId::sandbox(id))?;
+            prism_driver::process_listeners(root.parent().unwrap_or(&root))
+        })
     }
 
     fn connect(&self, id: InstanceId, port: u16) -> DriverFuture<'_, OwnedFd> {

@@ -70,6 +70,7 @@ pub fn start_order(id: InstanceId, spec: Arc<InstanceSpec>) -> ToWorker {
         spec: Some(spec),
         replica: None,
         pause: false,
+        ports: None,
     }])
 }
 

@@ -93,6 +93,7 @@ impl TestWorker {
                 address: None,
             }),
             pause: false,
+            ports: None,
         };
         self.control
             .to_worker

@@ -50,6 +50,7 @@ fn messages() -> Vec<Vec<u8>> {
             spec: Some(spec),
             replica: None,
             pause: false,
+            ports: None,
         }])
     };
     let backoff = InstancePhase::Backoff {

@@ -2,8 +2,8 @@
 
 use prism_driver::{DiskSource, Driver, DriverResult, LogTarget, StagedInstance};
 use prism_driver_kit::poll_once;
-use prism_lifecycle::{Effect, Input, SavedInstance, StartRequest};
-use prism_types::{Health, InstanceId, Millis};
+use prism_lifecycle::{Effect, Input, PortScan, SavedInstance, StartRequest};
+use prism_types::{Health, InstanceId, Millis, PortStatus};
 
 use super::NodeStep;
 use super::specs::{HOOK_FAILS, HOOK_SUCCEEDS, TestImage};
@@ -56,6 +56,7 @@ impl Worker {
             }
             Effect::SetPaused(id, paused) => (id, "instance.pause", self.set_paused(id, paused)),
             Effect::Probe { id, token, .. } => return self.probe_instance(sim, id, token),
+            Effect::ScanPorts { id, token, .. } => return self.scan_ports(sim, id, token),
             Effect::RemoveOrphan(id) => return self.remove_orphan(id),
             // `CancelStart` is only a hint.
             _ => return,
@@ -155,6 +156,17 @@ impl Worker {
             sim.sometimes("a sandbox started again on its disk");
         }
         Ok(())
+    }
+
+    /// A healthy program listens on all of its declared ports.
+    fn scan_ports(&mut self, sim: &mut Sim, id: InstanceId, token: u64) {
+        let Some(record) = self.instances.manager.record(id) else {
+            return;
+        };
+        let declared = record.spec.service.ports.iter().map(|port| port.port);
+        let (open, closed) = declared.partition(|_| self.instances.host.is_healthy(id));
+        let scan = PortScan::Found(PortStatus { open, closed });
+        self.step_instances(sim, Input::PortsScanned { id, token, scan });
     }
 
     fn probe_instance(&mut self, sim: &mut Sim, id: InstanceId, token: u64) {

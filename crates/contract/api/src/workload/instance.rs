@@ -39,10 +39,14 @@ wire! {
         pub revision: u64,
         /// Current state.
         pub status: ReplicaState,
-        /// Whether the instance is running and has passed its health check, if it has one.
+        /// Whether the instance is running and has passed its health check or, without one, the wait
+        /// for its ports.
         pub ready: bool,
         /// Result of the health check.
         pub health: Health,
+        /// Declared TCP ports on which a ready instance without a health check does not listen.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub silent_ports: Option<Vec<u16>>,
         /// ID of the instance's node.
         pub node_id: Option<NodeId>,
         /// Name of the instance's node.

@@ -92,13 +92,19 @@ state.workload_spec(*id).is_some_and(|spec| spec.service.depends_on.iter().any(|
             Some(other) if other.stopped => {
                 DependencyStatus::Waiting(format!("waiting for {name}, which is stopped"))
             }
+            Some(other) if other.rollout.resumes => {
+                DependencyStatus::Waiting(format!("waiting for {name} to {}", goal(condition)))
+            }
             Some(other) => match self.dependency_failure(other, condition) {
                 Some(why) => DependencyStatus::Failed(format!("dependency {name} failed: {why}")),
                 None => {
-                    return DependencyStatus::Waiting(format!(
-                        "waiting for {name} to {}",
-                        goal(condition)
-                    ));
+                    let waits = other.rollout.waiting.as_ref();
+                    let cause = waits.and_then(|_| self.state.migration_wait(other));
+                    return DependencyStatus::Waiting(
+                        cause.unwrap_or_else(|| {
+                            format!("waiting for {name} to {}", goal(condition))
+                        }),
+                    );
                 }
             },
         };

@@ -5,6 +5,7 @@ mod capacity;
 mod commands;
 mod dependencies;
 mod lost_data;
+mod migrations;
 mod outcome;
 mod prepare;
 mod preview;
@@ -16,7 +17,8 @@ mod survey;
 
 use prism_spec::InstanceSpec;
 use prism_state::{
-    Command, InstanceRecord, Node, NodeAffinity, Parent, RolloutFailure, State, WorkloadRecord,
+    Command, InstanceRecord, Node, NodeAffinity, Parent, RolloutFailure, RolloutStep, State,
+    WorkloadRecord,
 };
 use prism_types::{
     DesiredState, InstanceRole, Millis, NodeId, RolloutPhase, TimeMs, WorkloadId, WorkloadReason,
@@ -110,6 +112,9 @@ fn was_interrupted(instance: &InstanceRecord) -> bool {
 
 impl<'a> WorkloadVisit<'a> {
     fn remove(&mut self) {
+        if !self.pass_migrations() {
+            return;
+        }
         if self.awaits_dependents() {
             return;
         }
@@ -141,6 +146,9 @@ impl<'a> WorkloadVisit<'a> {
     }
 
     fn converge(&mut self) {
+        if self.may_resume() {
+            return self.advance(RolloutStep::Phase(RolloutPhase::Fetching));
+        }
         if self.stop_users_of_lost_data() {
             return;
         }

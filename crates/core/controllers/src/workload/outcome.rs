@@ -37,7 +37,9 @@ impl WorkloadVisit<'_> {
             .filter(|new| new.created >= self.workload.rollout.started && !was_interrupted(new))
             .find_map(|new| {
                 let reason = new.cause.unwrap_or(WorkloadReason::Exited);
-                if new.health == Health::Unhealthy || reason == WorkloadReason::Unhealthy {
+                if self.state.is_migrating(new) {
+                    None
+                } else if new.health == Health::Unhealthy || reason == WorkloadReason::Unhealthy {
                     Some(self.blame(
                         new,
                         WorkloadReason::Unhealthy,
@@ -166,7 +168,13 @@ impl WorkloadVisit<'_> {
             return late(
                 new,
                 WorkloadReason::DeadlineExceeded,
-                "a new instance did not become healthy",
+                match self.workload.policy.one_shot {
+                    true => "the program did not finish",
+                    false if self.spec.health_check().is_none() => {
+                        "a new instance did not become ready"
+                    }
+                    false => "a new instance did not become healthy",
+                },
             );
         }
         unstable()

@@ -1,7 +1,9 @@
 //! Determines the role of each replica in its slot, retires those without one, and fills the slot.
 
 use prism_state::{InstanceRecord, Node, NodeAffinity};
-use prism_types::{DesiredState, InstanceRole, InstanceState, Millis, NodeId, NodeState, TimeMs};
+use prism_types::{
+    DesiredState, Health, InstanceRole, InstanceState, Millis, NodeId, NodeState, TimeMs,
+};
 
 use super::capacity::PlacementNeed;
 use super::{InstanceSurvey, PENDING_WAIT, WorkloadVisit, bound_node, was_interrupted};
@@ -126,10 +128,21 @@ impl<'a> WorkloadVisit<'a> {
         }
         // The reports of a node that misses its heartbeats may be out of date.
         let is_reporting = self.node_of(instance)?.record().state == NodeState::Healthy;
-        let time = instance
-            .ready_since?
-            .after(self.workload.policy.update.min_healthy);
+        let time = instance.ready_since?.after(self.min_healthy(instance));
         (is_reporting && instance.is_ready() && self.wait_until(time)).then_some(time)
+    }
+
+    /// An older worker does not wait for ports, so an update watches its instances for longer.
+    fn min_healthy(&self, instance: &InstanceRecord) -> Millis {
+        let stated = self.workload.policy.update.min_healthy;
+        if instance.health == Health::Unchecked
+            && self.state.is_on_older_worker(instance)
+            && let Some(check) = self.state.port_check(instance)
+            && check.strict
+        {
+            return stated.max(check.brief_wait);
+        }
+        stated
     }
 
     /// Ends a replacement that has succeeded or that cannot succeed.
@@ -154,6 +167,7 @@ impl<'a> WorkloadVisit<'a> {
 
     fn is_update_paused(&self, slot: &ReplicaSlot<'_>) -> bool {
         !self.may_update()
+            && !self.workload.rollout.resumes
             && slot
                 .outgoing
                 .is_some_and(|old| old.is_ready() && self.is_outdated(old))
@@ -206,6 +220,9 @@ impl<'a> WorkloadVisit<'a> {
     }
 
     pub(super) fn retire_as_replaced(&mut self, instance: &InstanceRecord) {
+        if self.state.is_migrating(instance) {
+            return;
+        }
         if self.is_outdated(instance) {
             self.retire(
                 instance,

@@ -198,6 +198,8 @@ impl<'a> WorkloadVisit<'a> {
         let is_awaited = self.workload.rollout.phase == RolloutPhase::Hook;
         if is_awaited && !self.is_outdated(hook) {
             survey.hook = Some(hook);
+        } else if self.state.is_migrating(hook) {
+            // The hook finishes, and the next rollout waits for it.
         } else if revision_of(hook) == self.workload.last_revision {
             self.stop(hook);
         } else {

@@ -12,6 +12,7 @@ use prism_types::{BootMs, DesiredState, InstanceStatus, Millis, TimeMs};
 
 use crate::health::HealthMonitor;
 use crate::manager::SessionState;
+use crate::ports::{PortMonitor, PortScan};
 use crate::{Effect, NodeTime, SavedInstance};
 use operations::DriverOperation;
 
@@ -59,6 +60,7 @@ pub(crate) struct ManagedInstance {
     /// When the current run has lasted long enough to reset the backoff. `None` until it starts.
     stable_at: Option<BootMs>,
     monitor: Option<Box<HealthMonitor>>,
+    port_monitor: Option<PortMonitor>,
 }
 
 impl ManagedInstance {
@@ -81,6 +83,7 @@ impl ManagedInstance {
             start_at: BootMs(0),
             stable_at: None,
             monitor: None,
+            port_monitor: None,
         }
     }
 
@@ -96,7 +99,12 @@ impl ManagedInstance {
         self.drop_unwanted_start();
         self.drop_stale_pause();
         let probe = self.poll_health(now.boot);
-        self.wake = self.monitor.as_ref().map(|monitor| monitor.due);
+        let scan = self.poll_ports(now.boot);
+        let timers = [
+            self.monitor.as_ref().map(|monitor| monitor.due),
+            self.port_monitor.as_ref().map(|monitor| monitor.due),
+        ];
+        self.wake = timers.into_iter().flatten().min();
         let operation = self.begin_operation(default_grace, now);
         let report = self.take_report(session);
         if self.destroyed {
@@ -104,7 +112,7 @@ impl ManagedInstance {
         } else if self.record != *saved || matches!(operation, Some(Effect::Start(_))) {
             effects.push(Effect::Save(self.record.clone()));
         }
-        effects.extend([report, operation, probe].into_iter().flatten());
+        effects.extend([report, operation, probe, scan].into_iter().flatten());
     }
 
     pub(crate) fn on_probed(&mut self, token: u64, result: Result<(), String>, now: BootMs) {
@@ -116,6 +124,12 @@ impl ManagedInstance {
     pub(crate) fn on_probe_skipped(&mut self, token: u64, now: BootMs) {
         if let Some(monitor) = &mut self.monitor {
             monitor.on_skipped(self.record.health, token, now);
+        }
+    }
+
+    pub(crate) fn on_ports_scanned(&mut self, token: u64, scan: PortScan, now: BootMs) {
+        if let Some(monitor) = &mut self.port_monitor {
+            monitor.on_result(&mut self.record, token, scan, now);
         }
     }
 
@@ -134,6 +148,13 @@ impl ManagedInstance {
             return None;
         }
         probe
+    }
+
+    fn poll_ports(&mut self, now: BootMs) -> Option<Effect> {
+        if self.must_stop() || !self.record.is_running() || !self.can_answer_probes() {
+            self.port_monitor = None;
+        }
+        self.port_monitor.as_mut()?.poll(&self.record, now)
     }
 
     fn take_report(&mut self, session: SessionState) -> Option<Effect> {

@@ -8,6 +8,7 @@ use prism_types::{
 use super::{ManagedInstance, RunState};
 use crate::backoff::{self, STABLE_RUN};
 use crate::health::HealthMonitor;
+use crate::ports::PortMonitor;
 use crate::{NodeTime, ObservedRun};
 
 impl ManagedInstance {
@@ -67,6 +68,7 @@ impl ManagedInstance {
             .health_check()
             .filter(|_| self.can_answer_probes());
         self.monitor = check.map(|check| Box::new(HealthMonitor::new(check, age, now.boot)));
+        self.port_monitor = PortMonitor::new(&self.record, age, now.boot);
     }
 
     pub(super) fn finish_run(&mut self, mut report: RunReport, now: NodeTime) {

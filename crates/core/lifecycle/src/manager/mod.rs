@@ -117,6 +117,11 @@ impl InstanceManager {
                     instance.on_probe_skipped(token, now.boot)
                 });
             }
+            Input::PortsScanned { id, token, scan } => {
+                self.update(id, now, |instance| {
+                    instance.on_ports_scanned(token, scan, now.boot)
+                });
+            }
             Input::PullFailed { id, error } => {
                 self.update(id, now, |instance| instance.on_pull_failed(error, now));
             }

@@ -48,11 +48,11 @@ impl InstanceManager {
         };
         for instance in self.instances.values_mut() {
             instance.ordered = false;
-            // The handshake's digest leaves out guests, so their status is sent again.
+            // The handshake's digest leaves out guests and ports, so their status is sent again.
             instance.reported = instance
                 .record
                 .status()
-                .filter(|status| status.guest.is_none());
+                .filter(|status| status.guest.is_none() && status.ports.is_none());
         }
     }
 
@@ -102,7 +102,10 @@ impl InstanceManager {
         match (self.instances.contains_key(&id), order.desired, &order.spec) {
             (true, ..) => {}
             (false, DesiredState::Running, Some(spec)) => {
-                self.insert(SavedInstance::new(id, Arc::clone(spec)));
+                self.insert(SavedInstance {
+                    port_check: order.ports.clone(),
+                    ..SavedInstance::new(id, Arc::clone(spec))
+                });
             }
             (false, ..) => return self.answer_without_record(&order, now),
         }

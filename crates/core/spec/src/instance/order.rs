@@ -3,7 +3,7 @@
 use core::net::Ipv4Addr;
 use std::sync::Arc;
 
-use prism_types::{DesiredState, InstanceId, WorkloadId};
+use prism_types::{DesiredState, InstanceId, PortCheck, WorkloadId};
 use serde::{Deserialize, Serialize};
 
 use super::InstanceSpec;
@@ -27,6 +27,9 @@ pub struct InstanceOrder {
     /// Asks to pause the current run. `false` leaves a pause as it is.
     #[serde(default, skip_serializing_if = "prism_types::is_default")]
     pub pause: bool,
+    /// The ports that a new instance must open before it is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Box<PortCheck>>,
 }
 
 /// The position of an instance in its workload.

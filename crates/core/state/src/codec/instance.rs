@@ -75,6 +75,8 @@ fn with_spec<Old, New>(record: InstanceRecord<Old>, spec: New) -> InstanceRecord
         pause: record.pause,
         pausing: record.pausing,
         guest: record.guest,
+        ports: record.ports,
+        slow_start: record.slow_start,
         address: record.address,
     }
 }

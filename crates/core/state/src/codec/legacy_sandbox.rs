@@ -95,6 +95,8 @@ pub(super) fn decode(key: &[u8], value: &[u8]) -> Result<StoredInstance, Corrupt
         pause: None,
         pausing: false,
         guest: None,
+        ports: None,
+        slow_start: false,
         address: None,
     })
 }

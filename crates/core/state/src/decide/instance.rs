@@ -53,6 +53,8 @@ pub(super) fn pending(
         pause: None,
         pausing: false,
         guest: None,
+        ports: None,
+        slow_start: false,
         address: None,
     }
 }

@@ -124,6 +124,8 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
         restarts: status.restarts,
         health: status.health,
         cause: status.cause.or(old.cause),
+        ports: status.ports.clone(),
+        slow_start: status.slow_start,
         guest: status.guest.clone(),
         reason: None,
         message: String::new(),
@@ -134,17 +136,13 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
     // Controllers compare start times with the leader's clock, which may differ from the node's.
     let now = d.now;
     new.last_exit = last_exit(old, status);
-    let failing = || with_detail("health check failed".to_owned(), &status.health_detail);
     if new.health == Health::Unhealthy && old.health != Health::Unhealthy {
-        emit(d, &new, "instance.unhealthy", failing());
+        emit(d, &new, "instance.unhealthy", health_message(old, status));
     }
     match &status.phase {
         InstancePhase::Running { .. } => {
-            if let Some(reason) = new.guest.as_ref().and_then(|guest| guest.waiting_reason()) {
-                new.message = reason;
-            } else if !status.health_detail.is_empty() {
-                new.message = failing();
-            }
+            new.message = running_message(&new, status);
+            super::workload::record_open_ports(d, old, &new);
             if is_new_run {
                 begin_run(d, new.clone(), now);
             } else if new != *old {
@@ -187,6 +185,27 @@ fn apply_to_replica(d: &mut ChangeBuilder<'_>, old: &InstanceRecord, status: &In
             lose(d, &missing, "no longer running on its node");
         }
     }
+}
+
+fn running_message(instance: &InstanceRecord, status: &InstanceStatus) -> String {
+    match status
+        .guest
+        .as_ref()
+        .and_then(|guest| guest.waiting_reason())
+    {
+        Some(reason) => reason,
+        None if status.health_detail.is_empty() => String::new(),
+        None => health_message(instance, status),
+    }
+}
+
+fn health_message(instance: &InstanceRecord, status: &InstanceStatus) -> String {
+    let summary = match status.health {
+        _ if status.slow_start => "health check has not passed since the start",
+        Health::Starting if instance.spec.health_check().is_none() => "not ready",
+        _ => "health check failed",
+    };
+    with_detail(summary.to_owned(), &status.health_detail)
 }
 
 fn last_exit(old: &InstanceRecord, status: &InstanceStatus) -> Option<Box<LastExit>> {

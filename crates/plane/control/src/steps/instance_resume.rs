@@ -10,9 +10,11 @@ use std::sync::Arc;
 
 use prism_protocol::ToWorker;
 use prism_protocol::resume::{RunDigest, SyncItem, SyncPhase};
-use prism_spec::InstanceOrder;
+use prism_spec::{HealthCheck, HealthProbe, InstanceOrder};
 use prism_state::{Command, InstanceRecord, State};
-use prism_types::{DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, NodeId};
+use prism_types::{
+    DesiredState, InstanceId, InstancePhase, InstanceState, InstanceStatus, Millis, NodeId,
+};
 
 /// Bounds the size of a handshake message, in which every start order has its own spec.
 const ORDERS_PER_MESSAGE: usize = 256;
@@ -38,6 +40,7 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
             spec: None,
             replica: None,
             pause: false,
+            ports: None,
         };
     };
     let desired = match record.desired {
@@ -45,13 +48,33 @@ pub fn instance_order(state: &State, id: InstanceId) -> InstanceOrder {
         DesiredState::Running if record.state.is_final() => DesiredState::Stopped,
         desired => desired,
     };
-    InstanceOrder {
+    let mut order = InstanceOrder {
         id,
         generation: record.generation,
         desired,
         spec: (desired == DesiredState::Running).then(|| Arc::clone(&record.spec)),
         replica: record.replica(),
         pause: record.pausing,
+        ports: state.port_check(record).map(Box::new),
+    };
+    if state.is_on_older_worker(record) {
+        probe_required_port(&mut order);
+    }
+    order
+}
+
+/// An older worker ignores the port check. A health check that never runs out of retries makes it
+/// wait for one of the ports.
+fn probe_required_port(order: &mut InstanceOrder) {
+    if let Some(check) = order.ports.as_ref().filter(|check| check.strict)
+        && let Some(&port) = check.required.first()
+        && let Some(spec) = &mut order.spec
+    {
+        Arc::make_mut(spec).health = Some(HealthCheck {
+            interval: Millis(86_400_000),
+            retries: 1_000,
+            ..HealthCheck::new(HealthProbe::Tcp { port })
+        });
     }
 }
 
@@ -74,6 +97,7 @@ pub fn instance_orders(state: &State, ids: &[InstanceId]) -> Vec<InstanceOrder> 
                 spec: Some(Arc::clone(&record.spec)),
                 replica: None,
                 pause: false,
+                ports: None,
             };
             orders.insert(0, start);
         }

@@ -220,7 +220,7 @@ fn describe(instance: &InstanceView, placement: &Explanation, now: TimeMs) -> St
     } else if guest.is_some_and(|guest| !guest.ready) {
         text += " and is not ready yet";
     } else if instance.status == ReplicaState::Running && instance.health == Health::Starting {
-        text += " and has not passed its health check yet";
+        text += " and has not passed its health or port check yet";
     } else if let Some(note) = &instance.placement {
         text += &format!(" ({note})");
     }

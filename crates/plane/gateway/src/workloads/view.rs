@@ -68,7 +68,7 @@ pub(super) fn view_with(state: &State, id: WorkloadId, limit: usize) -> Option<W
         published: record.published.iter().map(Into::into).collect(),
         routes: record.policy.routes.iter().map(Into::into).collect(),
         asleep: state.is_asleep(record),
-        waiting: waiting(record),
+        waiting: waiting(state, record),
         stack: member.map(|member| member.stack.to_string()),
         service: member.map(|member| member.service.clone()),
         stale_secrets: state.stale_secrets(id),
@@ -103,15 +103,14 @@ fn diagnose_workload(
         .iter()
         .find_map(|i| i.driver_outage(state));
     let message = join_messages(message, outage);
-    (reason, cause, message.or_else(|| waiting(record)))
+    (reason, cause, message.or_else(|| waiting(state, record)))
 }
 
-fn waiting(record: &WorkloadRecord) -> Option<String> {
-    record
-        .rollout
-        .waiting
-        .clone()
-        .filter(|_| !record.stopped && !record.deleting)
+fn waiting(state: &State, record: &WorkloadRecord) -> Option<String> {
+    if record.deleting {
+        return state.migration_wait(record);
+    }
+    record.rollout.waiting.clone().filter(|_| !record.stopped)
 }
 
 /// Like [`view_with`], with the state of listeners and certificates.
@@ -170,6 +169,8 @@ pub(super) fn instance_view(state: &State, instance: &SlotInstance<'_>) -> Insta
         status: instance.state(),
         ready: record.is_ready(),
         health: record.health,
+        silent_ports: Some(Vec::from_iter(state.silent_ports(record)))
+            .filter(|ports| !ports.is_empty()),
         node_id: record.node,
         node: record
             .node

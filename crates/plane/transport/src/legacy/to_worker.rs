@@ -167,6 +167,7 @@ fn start_orders(specs: SandboxSpecs) -> Current {
         spec: Some(Arc::new(InstanceSpec::from(&*spec))),
         replica: None,
         pause: false,
+        ports: None,
     });
     Current::Apply(orders.collect())
 }
@@ -179,6 +180,7 @@ fn stop_orders(ids: Vec<InstanceId>, desired: DesiredState) -> Current {
         spec: None,
         replica: None,
         pause: false,
+        ports: None,
     });
     Current::Apply(orders.collect())
 }

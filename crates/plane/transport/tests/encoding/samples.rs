@@ -169,6 +169,7 @@ pub fn order(desired: DesiredState) -> InstanceOrder {
         spec: None,
         replica: None,
         pause: false,
+        ports: None,
     }
 }
 

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::handle::{ExecutorInbox, ExecutorMessage};
 use super::instrument::{OperationKind, OperationMeter};
 use super::operations::OperationError;
-use super::{execs, members, operations, probes, start, unknown};
+use super::{execs, members, operations, ports, probes, start, unknown};
 use crate::lease::boot_now;
 use crate::session::{WorkerShared, now, ticker};
 use crate::staging::secrets;
@@ -288,6 +288,11 @@ impl InstanceExecutor {
                     prism_spawn::task(probes::run(shared, inbox, record, token, probe, timeout));
                 }
             }
+            Effect::ScanPorts {
+                id,
+                token,
+                discover,
+            } => self.scan_ports(id, token, discover),
             Effect::Report { id, status } => {
                 // Without its queue the session ends, and the next greeting has the status.
                 let message = ToControl::Status { id, status };
@@ -302,6 +307,13 @@ impl InstanceExecutor {
             Effect::Drift(report) => self.report_drift(report),
             // `reconcile` ends orphans itself, because only it knows their drivers.
             Effect::RemoveOrphan(_) => {}
+        }
+    }
+
+    fn scan_ports(&self, id: InstanceId, token: u64, discover: bool) {
+        if let Some(record) = self.manager.record(id).cloned() {
+            let (shared, inbox) = (self.shared.clone(), self.inbox.clone());
+            prism_spawn::task(ports::run(shared, inbox, record, token, discover));
         }
     }
 

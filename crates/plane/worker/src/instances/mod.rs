@@ -11,6 +11,7 @@ mod instrument;
 mod members;
 mod monitor;
 mod operations;
+mod ports;
 pub(crate) mod probes;
 mod readers;
 mod start;

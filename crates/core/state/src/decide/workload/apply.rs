@@ -76,10 +76,15 @@ fn create_or_update(
 
 /// Restarts an unchanged service that has failed, or that has exited and is not a one-shot.
 fn retry(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<(), Rejection> {
+    // A restart would interrupt an import or a recovery that is merely slow.
+    let is_busy = workload.rollout.resumes
+        || d.state
+            .target_replicas(workload)
+            .any(|i| i.is_initialising());
     let has_exited = d.state.target_replicas(workload).any(|i| {
         i.state.is_final() && !i.is_evicted() && !(workload.policy.one_shot && i.has_succeeded())
     });
-    if has_exited || workload.rollout.phase == RolloutPhase::Failed {
+    if !is_busy && (has_exited || workload.rollout.phase == RolloutPhase::Failed) {
         return change::start_again(d, workload, "because it had failed or exited");
     }
     // The file matches the restored revision, so the failure no longer applies.
@@ -110,7 +115,9 @@ fn create(
     let awaits_dependencies = !spec.instance.service.depends_on.is_empty();
     let rollout = match spec.policy.update.before {
         Some(_) => Rollout::begin(RolloutPhase::Fetching, false, d.now),
-        None if awaits_dependencies => Rollout::begin(RolloutPhase::Fetching, true, d.now),
+        None if awaits_dependencies || spec.policy.one_shot => {
+            Rollout::begin(RolloutPhase::Fetching, true, d.now)
+        }
         None => Rollout::begin(RolloutPhase::Rolling, true, d.now),
     };
     let record = WorkloadRecord {

@@ -20,6 +20,13 @@ pub(in crate::decide) fn change(
     change: &WorkloadChange,
 ) -> Result<Reply, Rejection> {
     let old = known(d.state, id)?;
+    if old.deleting
+        && *change == WorkloadChange::Stop
+        && expected.is_none_or(|expected| expected.matches(old))
+        && d.state.migration_wait(old).is_some()
+    {
+        return Ok(stop_removed(d, old));
+    }
     admission::check_changeable(old, expected)?;
     let mut target = super::target(d.state, old)?;
     let mut new = old.clone();
@@ -53,6 +60,19 @@ pub(in crate::decide) fn change(
     let reply = super::commit(d, old, new, &target.spec)?;
     super::settle_relations(d)?;
     Ok(reply)
+}
+
+/// Ends the migration that delays the removal of a stack's service.
+fn stop_removed(d: &mut ChangeBuilder<'_>, old: &WorkloadRecord) -> Reply {
+    let mut new = old.clone();
+    set_stopped(d, &mut new, true);
+    new.version += 1;
+    super::store(d, new);
+    Reply::WorkloadApplied {
+        id: old.id,
+        revision: old.revision,
+        changed: true,
+    }
 }
 
 /// Leaves the version unchanged, so that the autoscaler never fails a user's precondition.

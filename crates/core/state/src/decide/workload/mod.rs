@@ -24,7 +24,7 @@ pub(super) use addresses::assign_missing_addresses;
 pub(super) use apply::{apply, apply_service};
 pub(super) use change::{autoscale, change};
 pub(super) use overlay::WorkloadOverlay;
-pub(super) use revision::unused_revisions;
+pub(super) use revision::{record_open_ports, unused_revisions};
 pub(super) use rollout::advance_rollout;
 
 /// Admits and stores a user's change, if there is one. `target` is the spec of `new.revision`.

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_spec::InstanceSpec;
-use prism_types::{InstanceRole, RevisionCause, RolloutPhase, WorkloadId};
+use prism_types::{InstanceRole, RevisionCause, RolloutPhase, WorkloadId, is_ephemeral_port};
 
 use crate::decide::draft::ChangeBuilder;
 use crate::workload::RevisionKey;
-use crate::{Change, PortExposure, RevisionRecord, Rollout, State, WorkloadRecord};
+use crate::{Change, InstanceRecord, PortExposure, RevisionRecord, Rollout, State, WorkloadRecord};
 
 pub(super) fn new(
     d: &ChangeBuilder<'_>,
@@ -28,12 +28,53 @@ pub(super) fn new(
         failure: None,
         released_data_nodes: BTreeMap::new(),
         exposure: PortExposure::default(),
+        one_shot: false,
+        open_ports: BTreeSet::new(),
     }
 }
 
 pub(super) fn store(d: &mut ChangeBuilder<'_>, id: WorkloadId, revision: RevisionRecord) {
     if d.state.revision(id, revision.number) != Some(&revision) {
         d.changes.push(Change::Revision(id, Box::new(revision)));
+    }
+}
+
+/// Keeps a replica's open ports in its revision, where they outlast a stop-first update.
+pub(in crate::decide) fn record_open_ports(
+    d: &mut ChangeBuilder<'_>,
+    old: &InstanceRecord,
+    new: &InstanceRecord,
+) {
+    let open_of = |i: &InstanceRecord| {
+        i.ports
+            .as_ref()
+            .map(|ports| ports.open.clone())
+            .unwrap_or_default()
+    };
+    let (state, open_ports) = (d.state, open_of(new));
+    // A run that has not listened yet says nothing about its revision.
+    let has_listened = !open_ports.is_empty()
+        || (old.is_ready() && old.restarts == new.restarts && !open_of(old).is_empty());
+    // Random ports differ between replicas, so only their number is compared.
+    let fixed = |port: &u16| (!is_ephemeral_port(*port)).then_some(*port);
+    if has_listened
+        && new.role == InstanceRole::Replica
+        && new.health.is_ready()
+        && let Some((id, number)) = new.parent.revision_key()
+        && let Some(revision) = state.revision(id, number)
+        && open_ports
+            .iter()
+            .map(fixed)
+            .ne(revision.open_ports.iter().map(fixed))
+    {
+        store(
+            d,
+            id,
+            RevisionRecord {
+                open_ports,
+                ..revision.clone()
+            },
+        );
     }
 }
 
@@ -106,6 +147,10 @@ fn retarget(
                 .workload(workload.id)
                 .map(PortExposure::of)
                 .unwrap_or_default(),
+            one_shot: d
+                .state
+                .workload(workload.id)
+                .is_some_and(|stored| stored.policy.one_shot),
             ..left.clone()
         };
         store(d, workload.id, left);

@@ -1,10 +1,10 @@
 //! Records the steps of a rollout, and rolls a failed one back.
 
-use prism_types::{Reason, Rejection, RolloutPhase, WorkloadId};
+use prism_types::{Reason, Rejection, RolloutPhase, WorkloadId, WorkloadReason};
 
 use super::{emit, known, revision};
 use crate::decide::draft::ChangeBuilder;
-use crate::{Reply, RevisionRecord, RolloutFailure, RolloutStep, WorkloadRecord};
+use crate::{Reply, RevisionRecord, RolloutFailure, RolloutStep, State, WorkloadRecord};
 
 pub(in crate::decide) fn advance_rollout(
     d: &mut ChangeBuilder<'_>,
@@ -24,6 +24,7 @@ pub(in crate::decide) fn advance_rollout(
     let mut new = old.clone();
     new.rollout.progressed = d.now;
     new.rollout.waiting = None;
+    new.rollout.resumes = false;
     match (old.rollout.phase, step) {
         (RolloutPhase::Complete | RolloutPhase::RolledBack, _)
         | (RolloutPhase::Failed, RolloutStep::Fail(_)) => return Ok(Reply::Ok),
@@ -45,7 +46,14 @@ pub(in crate::decide) fn advance_rollout(
         (_, RolloutStep::HookDone) => new.rollout.hook_done = true,
         (_, RolloutStep::Progress) => {}
         (_, RolloutStep::Complete) => complete(d, &mut new, target),
-        (_, RolloutStep::Fail(failure)) => fail(d, &mut new, target, failure),
+        (_, RolloutStep::Fail(failure)) => {
+            let mut failure = failure.clone();
+            if let Some(note) = overdue_note(d.state, old, &failure) {
+                failure.message += &note;
+                new.rollout.resumes = true;
+            }
+            fail(d, &mut new, target, &failure);
+        }
     }
     if new != *old {
         super::store(d, new);
@@ -77,6 +85,30 @@ fn complete(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord, target: &R
     emit(d, workload, "workload.rollout_completed", &message);
 }
 
+/// Says what happens next, if the only fault is that an instance which must finish is slow.
+fn overdue_note(
+    state: &State,
+    workload: &WorkloadRecord,
+    failure: &RolloutFailure,
+) -> Option<String> {
+    use WorkloadReason::{DeadlineExceeded, HookFailed, Unhealthy};
+    let instance = state.instance(failure.instance?)?;
+    if !matches!(failure.reason, DeadlineExceeded | HookFailed | Unhealthy)
+        || !state.must_finish(instance)
+    {
+        return None;
+    }
+    let goal = if state.is_migrating(instance) {
+        "finishes"
+    } else {
+        "is healthy"
+    };
+    Some(format!(
+        "; it keeps running, and the rollout continues once it {goal} (to interrupt it, run prismctl workload stop {})",
+        workload.name
+    ))
+}
+
 fn fail(
     d: &mut ChangeBuilder<'_>,
     workload: &mut WorkloadRecord,
@@ -98,7 +130,8 @@ fn fail(
         workload.stable_revision = None;
     }
     // Running the previous revision of a one-shot again would undo nothing.
-    let may_roll_back = workload.policy.update.rollback && !workload.policy.one_shot;
+    let may_roll_back =
+        workload.policy.update.rollback && !workload.policy.one_shot && !workload.rollout.resumes;
     let stable = workload
         .stable_revision
         .filter(|stable| *stable != number && may_roll_back);

@@ -132,6 +132,9 @@ pub(super) async fn until_ready(
     {
         match server.client().workloads().get(&removed.workload).await {
             Ok(view) if view.status == WorkloadState::Deleting => {
+                if let Some(why) = &view.waiting {
+                    out.note(why);
+                }
                 remove::await_removal(view, limit, server).await?
             }
             Err(e) if e.reason() != Some(Reason::NotFound) => {

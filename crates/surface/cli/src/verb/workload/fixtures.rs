@@ -18,6 +18,7 @@ pub(super) fn replica(slot: u32, revision: u64, status: ReplicaState) -> Instanc
         reason: None,
         message: None,
         guest: None,
+        silent_ports: None,
         ..InstanceView::sample()
     }
 }

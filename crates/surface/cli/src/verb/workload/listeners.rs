@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use prism_api::{ListenerError, WorkloadView};
-use prism_types::Reason;
+use prism_types::{Reason, ports_text};
 
 use super::failure::wait_interrupted;
 use super::wait::{STALL_LIMIT, TimeLimit, next_view};
@@ -66,7 +66,12 @@ pub(crate) fn warnings(view: &WorkloadView) -> Vec<String> {
         let message = route.certificate.as_ref()?.message.as_ref()?;
         Some(format!("certificate for {}: {message}", route.host))
     });
-    listeners.chain(certificates).collect()
+    let mut current = view
+        .instances
+        .iter()
+        .filter(|i| i.revision == view.revision);
+    let silent = current.find_map(|i| i.silent_ports.as_deref()).map(|ports| format!("workload {} accepts no connections on {}; check the port and address that its program listens on", view.name, ports_text(ports)));
+    listeners.chain(silent).chain(certificates).collect()
 }
 
 /// Returns whether everything listens, or an error once the nodes have had enough time.

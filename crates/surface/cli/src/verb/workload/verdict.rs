@@ -63,7 +63,10 @@ impl WaitGoal {
     pub(crate) fn judge(&mut self, view: &WorkloadView, elapsed: Duration) -> Verdict {
         use RolloutPhase::{Complete, Failed, RolledBack};
         if view.status == WorkloadState::Deleting {
-            return Verdict::Superseded("removed");
+            return match self.stops && self.was_stopped {
+                true => Verdict::Succeeded,
+                false => Verdict::Superseded("removed"),
+            };
         }
         if self.stops {
             return match view.status {

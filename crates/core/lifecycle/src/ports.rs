@@ -1,0 +1,134 @@
+//! Schedules the port scans of one run. They decide readiness if there is no health check, and
+//! show the leader which ports the next revision must open.
+
+use prism_types::{BootMs, Health, Millis, PortStatus, ports_text};
+
+use crate::{Effect, SavedInstance};
+
+/// The time after which a scan without an answer is repeated.
+const SCAN_TIMEOUT: Millis = Millis(15_000);
+
+/// An undeclared port that opens later than this belongs to something like a debugger.
+const DISCOVERY_PERIOD: Millis = Millis(300_000);
+
+/// The answer to [`Effect::ScanPorts`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PortScan {
+    /// The state of the ports.
+    Found(PortStatus),
+    /// This scan failed, but a later one may succeed.
+    Failed,
+    /// The node cannot reach the instance's ports, so it does not wait for them.
+    Unsupported,
+}
+
+#[derive(Debug)]
+pub(crate) struct PortMonitor {
+    /// When the next scan starts.
+    pub(crate) due: BootMs,
+    /// Token of the scan in flight: the time at which it started.
+    in_flight: Option<u64>,
+    started: BootMs,
+    /// Whether a scan of this run has succeeded. An older daemon may have started the run.
+    has_result: bool,
+}
+
+impl PortMonitor {
+    /// Monitors a run that started `age` ago, if other programs can connect to it.
+    pub(crate) fn new(record: &SavedInstance, age: Millis, now: BootMs) -> Option<Self> {
+        let has_address = record
+            .replica
+            .is_some_and(|replica| replica.address.is_some());
+        let is_reachable = has_address && record.spec.is_service_member();
+        (is_reachable || record.port_check.is_some()).then(|| Self {
+            due: now.after(delay(record, Millis(0))),
+            in_flight: None,
+            started: BootMs(now.0.saturating_sub(age.0)),
+            has_result: record.ports.is_some(),
+        })
+    }
+
+    /// Starts a scan that is due.
+    pub(crate) fn poll(&mut self, record: &SavedInstance, now: BootMs) -> Option<Effect> {
+        if now < self.due {
+            return None;
+        }
+        self.in_flight = Some(now.0);
+        self.due = now.after(SCAN_TIMEOUT);
+        let is_starting = self.age(now) < DISCOVERY_PERIOD || !record.health.is_ready();
+        Some(Effect::ScanPorts {
+            id: record.id,
+            token: now.0,
+            discover: record.spec.service.all_ports && (is_starting || !self.has_result),
+        })
+    }
+
+    pub(crate) fn on_result(
+        &mut self,
+        record: &mut SavedInstance,
+        token: u64,
+        scan: PortScan,
+        now: BootMs,
+    ) {
+        if self.in_flight != Some(token) {
+            return;
+        }
+        self.in_flight = None;
+        match scan {
+            PortScan::Found(ports) => {
+                self.has_result = true;
+                record.ports = (ports != PortStatus::default()).then(|| Box::new(ports));
+            }
+            PortScan::Unsupported if record.awaits_ports() => pass(record),
+            PortScan::Unsupported | PortScan::Failed => {}
+        }
+        if record.awaits_ports() {
+            update_readiness(record, self.age(now));
+        }
+        self.due = now.after(delay(record, self.age(now)));
+    }
+
+    fn age(&self, now: BootMs) -> Millis {
+        Millis(now.0.saturating_sub(self.started.0))
+    }
+}
+
+/// Delays grow with the run's age, so that they add little to the time that a start takes.
+fn delay(record: &SavedInstance, age: Millis) -> Millis {
+    Millis(match record.awaits_ports() {
+        true => (age.0 / 8).clamp(20, 1_000),
+        false => (age.0 / 4).clamp(250, 60_000),
+    })
+}
+
+fn update_readiness(record: &mut SavedInstance, age: Millis) {
+    let Some(check) = &record.port_check else {
+        return;
+    };
+    let missing = check.missing(&record.open_ports(), age);
+    if missing.is_empty() {
+        return pass(record);
+    }
+    let is_undeclared = missing.iter().all(|port| check.inherited.contains(port));
+    let hint = match check.strict && is_undeclared {
+        true => ", unlike the previous revision; if that is intended, add a health check",
+        false => "",
+    };
+    record.health_detail = format!(
+        "it accepts no connections on {}{hint}",
+        ports_text(&missing)
+    );
+}
+
+fn pass(record: &mut SavedInstance) {
+    let open = record.open_ports();
+    let next = record
+        .port_check
+        .take()
+        .map(|check| check.after_pass(&open));
+    record.port_check = next
+        .filter(|check| !check.required.is_empty())
+        .map(Box::new);
+    record.health = Health::Unchecked;
+    record.health_detail.clear();
+}

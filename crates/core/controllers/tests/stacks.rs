@@ -1,5 +1,7 @@
 //! Tests stacks and the dependencies between their services.
 
+mod stop_order;
+
 use std::sync::Arc;
 
 use prism_spec::DependencyCondition::{self, Completed, Healthy};

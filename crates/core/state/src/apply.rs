@@ -94,13 +94,8 @@ impl State {
             Change::StackRemoved(namespace, name) => self.take_stack(namespace, name),
             Change::Workload(record) => self.put_workload(record),
             Change::WorkloadRemoved(id) => self.take_workload(*id),
-            Change::Revision(id, revision) => {
-                self.revisions
-                    .insert((*id, revision.number), (**revision).clone());
-            }
-            Change::RevisionRemoved(id, revision) => {
-                self.revisions.remove(&(*id, *revision));
-            }
+            Change::Revision(id, revision) => self.put_revision(*id, revision),
+            Change::RevisionRemoved(id, revision) => self.take_revision((*id, *revision)),
             Change::Agent(change) => self.apply_agent_change(change),
             Change::AgentProgram(digest, program) => self.put_agent_program(*digest, program),
             Change::AgentProgramRemoved(digest) => _ = self.agent_programs.remove(digest),

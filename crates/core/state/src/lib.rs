@@ -62,6 +62,7 @@ mod service_view;
 mod stack;
 mod stack_volumes;
 mod state;
+mod stop_order;
 mod storage;
 mod sweep;
 mod template;

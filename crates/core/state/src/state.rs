@@ -159,6 +159,9 @@ pub(crate) struct Index {
     pub addresses: BTreeSet<core::net::Ipv4Addr>,
     /// The published ports of workloads that are not being deleted.
     pub service_ports: crate::ports::PortTable,
+    /// The revisions whose `depends_on` lists a workload, by its namespace and name.
+    pub dependent_revisions: BTreeMap<(Name, Name), BTreeSet<(WorkloadId, u64)>>,
+    pub workloads_being_deleted: BTreeSet<WorkloadId>,
     /// Workloads by namespace and `colocate` group.
     pub colocated: BTreeMap<(Name, Name), BTreeSet<WorkloadId>>,
     /// What is in use by namespace, where anything is.

@@ -177,7 +177,9 @@ impl State {
     pub(crate) fn put_workload(&mut self, record: &WorkloadRecord) {
         self.take_workload(record.id);
         self.index.addresses.extend(record.address);
-        if !record.deleting {
+        if record.deleting {
+            self.index.workloads_being_deleted.insert(record.id);
+        } else {
             self.index
                 .service_ports
                 .insert(record.id.0, &record.published);
@@ -204,6 +206,7 @@ impl State {
         if let Some(address) = old.address {
             self.index.addresses.remove(&address);
         }
+        self.index.workloads_being_deleted.remove(&id);
         self.index.service_ports.remove(id.0, &old.published);
         if let Some(key) = old.colocation_key() {
             remove_from(&mut self.index.colocated, &key, &id);

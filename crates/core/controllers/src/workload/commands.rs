@@ -55,7 +55,10 @@ impl WorkloadVisit<'_> {
     }
 
     pub(super) fn set_desired(&mut self, instance: &InstanceRecord, desired: DesiredState) {
-        if instance.desired != desired && !self.must_await_node(instance) {
+        if instance.desired != desired
+            && !self.must_await_node(instance)
+            && !self.must_outlast_dependents(instance)
+        {
             self.push(Command::SetInstanceDesired {
                 id: instance.id,
                 desired,
@@ -64,7 +67,7 @@ impl WorkloadVisit<'_> {
     }
 
     pub(super) fn delete(&mut self, instance: &InstanceRecord, message: &str) {
-        if !self.must_await_node(instance) {
+        if !self.must_await_node(instance) && !self.must_outlast_dependents(instance) {
             self.push(Command::DeleteInstance {
                 id: instance.id,
                 reason: Some(Reason::Cancelled),

@@ -1,13 +1,10 @@
-//! Orders workloads by `depends_on`: dependencies start first, and dependents stop first.
+//! Delays a rollout until the workloads in `depends_on` meet their conditions.
 
 use prism_spec::{DependencyCondition, WorkloadDependency};
 use prism_state::{RolloutStep, WorkloadRecord};
-use prism_types::{Millis, RolloutPhase, WorkloadReason};
+use prism_types::{RolloutPhase, WorkloadReason};
 
 use super::{WorkloadVisit, was_interrupted};
-
-/// The longest wait for dependents to stop. It also breaks a cycle that rollbacks have formed.
-const DEPENDENTS_WAIT: Millis = Millis(120_000);
 
 /// The most severe status sorts last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -49,20 +46,6 @@ impl WorkloadVisit<'_> {
         {
             self.advance(RolloutStep::Phase(RolloutPhase::Fetching));
         }
-    }
-
-    /// Whether a service of a deleted stack keeps running for the services that depend on it.
-    pub(super) fn awaits_dependents(&mut self) -> bool {
-        let (state, workload) = (self.state, self.workload);
-        let Some(stack) = state.stack_of(workload) else {
-            return false;
-        };
-        let is_needed = stack.services.values().any(|id| {
-state.workload_spec(*id).is_some_and(|spec| spec.service.depends_on.iter().any(|on| on.workload == workload.name))
-// A finished one-shot counts until it is deleted, which makes the order transitive.
-&& state.instances_of(*id).any(|i| !i.is_deleted() || !i.state.is_final())
-});
-        is_needed && !self.wait_until(workload.updated.after(DEPENDENTS_WAIT))
     }
 
     fn worst_status(&self) -> DependencyStatus {

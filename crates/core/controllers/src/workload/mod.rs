@@ -12,6 +12,7 @@ mod preview;
 mod repair;
 mod rollout;
 mod slot;
+mod stop_order;
 mod strategy;
 mod survey;
 
@@ -45,6 +46,7 @@ struct WorkloadVisit<'a> {
     now: TimeMs,
     result: Reconciled,
     changes_left: usize,
+    stop_waits: stop_order::StopWaits,
     /// Why the rollout cannot take its next step. The rollout fails with it if it lasts.
     obstacle: Option<RolloutFailure>,
     /// Whether the workload's `colocate` group has no node, because its data is lost.
@@ -62,6 +64,7 @@ pub(crate) fn reconcile(state: &State, id: WorkloadId, now: TimeMs) -> Option<Re
         now,
         result: Reconciled::default(),
         changes_left: MAX_CHANGES,
+        stop_waits: stop_order::StopWaits::default(),
         obstacle: None,
         group_lost_data: false,
     };
@@ -115,6 +118,7 @@ impl<'a> WorkloadVisit<'a> {
         if !self.pass_migrations() {
             return;
         }
+        // Even a finished one-shot stays, because it links its dependents to its dependencies.
         if self.awaits_dependents() {
             return;
         }
@@ -158,6 +162,9 @@ impl<'a> WorkloadVisit<'a> {
         {
             self.result.commands.clear();
             return self.fail(failure);
+        }
+        if self.awaits_removed_service() {
+            return self.record_outcome(&survey);
         }
         match self.workload.rollout.phase {
             RolloutPhase::Fetching => self.run_fetch_phase(&survey),

@@ -62,7 +62,7 @@ impl WorkloadVisit<'_> {
     pub(super) fn record_outcome(&mut self, survey: &InstanceSurvey<'_>) {
         let workload = self.workload;
         let is_idle = self.result.commands.is_empty();
-        if is_idle && self.is_complete(survey) {
+        if is_idle && !self.stop_waits.is_waiting && self.is_complete(survey) {
             return self.advance(RolloutStep::Complete);
         }
         if !is_rolling_out(workload) || workload.rollout.waiting.is_some() {
@@ -85,6 +85,13 @@ impl WorkloadVisit<'_> {
         if !is_idle {
             return;
         }
+        // Another workload's grace period must not use up the deadline.
+        if self.stop_waits.is_waiting {
+            if self.now.since(progressed).0 > self.progress_deadline().0 / 10 {
+                self.advance(RolloutStep::Progress);
+            }
+            return;
+        }
         let is_starting = survey.open_slots().any(|slot| {
             slot.stable_since.is_none() && slot.current.is_some_and(|i| i.node.is_some())
         });
@@ -92,7 +99,7 @@ impl WorkloadVisit<'_> {
             .obstacle
             .take()
             .filter(|_| !is_starting && !survey.is_any_stopping);
-        let mut deadline = progressed.after(self.progress_deadline());
+        let mut deadline = self.deadline_start().after(self.progress_deadline());
         if obstacle
             .as_ref()
             .is_some_and(|o| o.reason == WorkloadReason::NoCapacity)

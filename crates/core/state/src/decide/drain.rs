@@ -1,10 +1,8 @@
 //! Drains a node, like Nomad's `node drain`: unstarted tasks are requeued at once, and running work may continue until
 //! the deadline. A task is rescheduled only after the node confirms that it stopped. Replicas that cannot move
-//! are stopped as soon as nothing else is left.
+//! are stopped as soon as nothing else is left. Dependents stop first, even after the deadline.
 
-use prism_types::{
-    InstanceRole, InstanceState, Millis, NodeId, Reason, Rejection, TaskRef, TimeMs,
-};
+use prism_types::{InstanceState, Millis, NodeId, Reason, Rejection, TaskRef, TimeMs};
 
 use super::draft::ChangeBuilder;
 use super::instance;
@@ -60,26 +58,31 @@ fn due(state: &State, node: &Node) -> Option<TimeMs> {
         _ if node.is_idle() => Some(TimeMs(0)),
         DrainStage::Waiting if only_bound_replicas_run(state, node) => Some(TimeMs(0)),
         DrainStage::Waiting => drain.deadline,
+        DrainStage::Stopping if next_to_stop(state, node).iter().any(|i| i.is_workload()) => {
+            Some(TimeMs(0))
+        }
         DrainStage::Stopping | DrainStage::Done => None,
     }
 }
 
 fn only_bound_replicas_run(state: &State, node: &Node) -> bool {
-    let is_bound = |instance: &InstanceRecord| {
-        instance.role == InstanceRole::Replica
-            && state.workload_of(instance).is_some_and(|workload| {
-                workload.policy.per_node
-                    || instance.spec.has_node_data()
-                    || workload.colocation_group().is_some_and(|group| {
-                        state.colocation_data_node(&workload.namespace, group) == instance.node
-                    })
-            })
-    };
     node.tasks == 0
-        && state.instances_on(node).all(is_bound)
-        && state
-            .instances_on(node)
-            .any(|i| i.state != InstanceState::Stopping)
+        && state.instances_on(node).all(|i| state.is_bound_replica(i))
+        && !next_to_stop(state, node).is_empty()
+}
+
+/// The instances that are not stopping yet and that no other instance on the node depends on.
+fn next_to_stop<'a>(state: &'a State, node: &'a Node) -> Vec<&'a InstanceRecord> {
+    let held = state.held_on_node(node, &|_| true);
+    state
+        .instances_on(node)
+        .filter(|i| i.state != InstanceState::Stopping)
+        .filter(|i| {
+            state
+                .workload_of(i)
+                .is_none_or(|workload| !held.contains(&workload.qualified_name()))
+        })
+        .collect()
 }
 
 /// The drain of a node that registers. It is not done if the node brings instances back.
@@ -112,7 +115,12 @@ pub(super) fn tick(d: &mut ChangeBuilder<'_>) {
                 None => format!("node {name} is drained and can be removed"),
             };
             go_on(d, node, DrainStage::Done, "node.drained", message);
-        } else if only_bound_replicas_run(state, node) {
+        } else if node
+            .record
+            .drain
+            .is_some_and(|drain| drain.phase == DrainStage::Stopping)
+            || only_bound_replicas_run(state, node)
+        {
             stop_instances(d, node);
         } else {
             stop(d, node);
@@ -160,11 +168,8 @@ fn stop(d: &mut ChangeBuilder<'_>, node: &Node) {
 
 fn stop_instances(d: &mut ChangeBuilder<'_>, node: &Node) {
     let why = format!("its node {} was drained", node.record.name);
-    for id in &node.instances {
-        let living = d.state.instances.get(id);
-        if let Some(living) = living.filter(|s| s.state != InstanceState::Stopping) {
-            instance::stop(d, living, Some(Reason::Cancelled), &why);
-        }
+    for next in next_to_stop(d.state, node) {
+        instance::stop(d, next, Some(Reason::Cancelled), &why);
     }
 }
 

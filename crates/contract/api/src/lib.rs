@@ -20,6 +20,7 @@ mod error;
 mod exec;
 mod files;
 mod guest;
+mod impact;
 mod job;
 mod job_progress;
 mod join;
@@ -70,6 +71,7 @@ pub use files::{
     FileSessionKind, FileType, SnapshotView, Stream, Written,
 };
 pub use guest::{GuestDiskView, GuestView, StoragePoolView};
+pub use impact::{DataImpactPreview, DataImpactView};
 pub use job::{AttemptView, JobKind, JobView, SelectedJobView, TaskCounts, TaskView};
 pub use job_progress::{JobNodeTasks, JobProgress};
 pub use join::{

@@ -49,7 +49,7 @@ pub enum Reach {
     Namespaced,
     /// Requires a token for all namespaces.
     Cluster,
-    /// Concerns only the caller's own token, so no scope applies.
+    /// No scope applies: it concerns the caller's own token, or the handler checks the rights.
     Caller,
 }
 
@@ -524,6 +524,8 @@ NodeLabel,
     EventVerify,
     /// `GET /explain/{id}`
     Explain,
+    /// `GET /data-impact`
+    DataImpactGet,
     /// `POST /images`
     ImageLoad,
     /// `GET /images`

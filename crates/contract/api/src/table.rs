@@ -11,6 +11,7 @@ mod cluster;
 mod clusters;
 mod data;
 mod events;
+mod impact;
 mod jobs;
 mod logins;
 mod nodes;
@@ -46,6 +47,7 @@ const PARTS: &[&[Route]] = &[
     logins::ROUTES,
     events::ROUTES,
     data::ROUTES,
+    impact::ROUTES,
     webhooks::ROUTES,
     clusters::ROUTES,
     pools::ROUTES,

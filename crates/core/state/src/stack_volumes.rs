@@ -7,7 +7,7 @@ use prism_spec::{NamedVolume, StackSpec, is_image_volume_of};
 use prism_types::Name;
 use serde::{Deserialize, Serialize};
 
-use crate::{StackRecord, State, WorkloadRecord};
+use crate::{StackRecord, State};
 
 /// The volumes of a stack, including those that have left its file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,12 +52,8 @@ impl StackVolumes {
 }
 
 impl State {
-    /// Whether a volume belongs to the workload's stack, and that stack is being deleted. Image
-    /// volumes count only once their own workload is gone.
-    pub fn stack_releases_volume(&self, workload: &WorkloadRecord, key: &str) -> bool {
-        let Some(stack) = self.origin_stack(workload).filter(|stack| stack.deleting) else {
-            return false;
-        };
+    /// Whether a volume goes with the stack. Image volumes count only once their own workload is gone.
+    pub(crate) fn stack_releases_volume(&self, stack: &StackRecord, key: &str) -> bool {
         stack.volumes.keys.contains(key)
             || stack.volumes.workloads.iter().any(|name| {
                 is_image_volume(&stack.namespace, name, key)
@@ -66,7 +62,7 @@ impl State {
     }
 }
 
-fn is_image_volume(namespace: &Name, workload: &Name, key: &str) -> bool {
+pub(crate) fn is_image_volume(namespace: &Name, workload: &Name, key: &str) -> bool {
     key.split_once('.').is_some_and(|(owner, name)| {
         owner == namespace.as_str() && is_image_volume_of(workload, name)
     })

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prism_protocol::DataCall;
-use prism_spec::{Attachments, is_image_volume_of};
 use prism_state::{Command, State, WorkloadRecord};
 use prism_types::{NodeId, Reason, WorkloadId};
 use tokio::time::Instant;
@@ -144,66 +143,11 @@ fn volume_names(calls: &[(NodeId, DataCall)], node: NodeId) -> String {
     Vec::from_iter(names.take(NAMED_VOLUMES_MAX)).join(", ")
 }
 
-/// Selects the image volumes, and the managed volumes that the workload created or could write to.
 fn removal_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
-    let Some(workload) = state.workload(id).filter(|w| w.remove_volumes) else {
-        return Vec::new();
-    };
-    // A stack's record lists its volumes, which leaves out external ones.
-    let is_standalone = state
-        .revisions_of(id)
-        .all(|r| r.spec.service.stack.is_none());
-    let mounted: BTreeSet<&str> = state
-        .revisions_of(id)
-        .flat_map(|revision| &revision.spec.attached.volumes)
-        .filter(|volume| is_standalone && (volume.size.is_some() || volume.read_only != Some(true)))
-        .filter_map(|volume| volume.managed.as_deref())
-        .filter(|key| !state.workloads().any(|w| owns_image_volume(w, key)))
-        .collect();
-    let shared = used_by_others(state);
-    let mut calls = Vec::new();
-    for node in state.nodes().map(|node| node.record()) {
-        for key in node.offers.managed_volumes.keys().map(String::as_str) {
-            if (mounted.contains(key)
-                || owns_image_volume(workload, key)
-                || state.stack_releases_volume(workload, key))
-                && !shared.contains(key)
-            {
-                calls.push((node.id, DataCall::RemoveVolume(key.to_owned())));
-            }
-        }
-    }
-    calls
-}
-
-fn owns_image_volume(workload: &WorkloadRecord, key: &str) -> bool {
-    key.split_once('.').is_some_and(|(namespace, name)| {
-        namespace == workload.namespace.as_str() && is_image_volume_of(&workload.name, name)
-    })
-}
-
-fn used_by_others(state: &State) -> BTreeSet<&str> {
-    let mut users: Vec<&Attachments> = Vec::new();
-    users.extend(state.agent_specs().map(|spec| &spec.attached));
-    users.extend(state.scheduled_specs().map(|spec| &spec.attached.0));
-    for job in state.jobs().filter(|job| !job.record().state.is_final()) {
-        users.push(&job.spec().attached.0);
-    }
-    for sandbox in state
-        .sandboxes()
-        .filter(|s| !s.state.is_final() || s.is_kept())
-    {
-        users.push(&sandbox.spec.attached);
-    }
-    for (_, revision) in state
-        .retained_revisions()
-        .filter(|(w, _)| !removes_volumes(w))
-    {
-        users.push(&revision.spec.attached);
-    }
-    users
+    let workload = state.workload(id).filter(|w| w.remove_volumes);
+    workload
         .into_iter()
-        .flat_map(|attached| &attached.volumes)
-        .filter_map(|volume| volume.managed.as_deref())
+        .flat_map(|workload| state.volumes_removed_with(workload))
+        .map(|volume| (volume.node, DataCall::RemoveVolume(volume.key.clone())))
         .collect()
 }

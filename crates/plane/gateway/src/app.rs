@@ -491,6 +491,7 @@ pub(crate) async fn dispatch(
         Op::JoinTokenRevoke => boxed(|| join_tokens::revoke(app, request)).await,
         Op::EventList => boxed(|| events::list(app, &request)).await,
         Op::EventVerify => boxed(|| events::verify(app)).await,
+        Op::DataImpactGet => boxed(|| crate::impact::preview::get(app, request)).await,
         Op::Explain => boxed(|| explain::get(app, &request)).await,
         Op::ImageLoad => boxed(|| images::load(app, &request)).await,
         Op::ContentMissing => boxed(|| crate::contents::missing(app, &request)).await,

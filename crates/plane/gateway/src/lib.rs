@@ -43,6 +43,7 @@ mod heartbeat;
 mod history;
 mod idempotency;
 mod images;
+mod impact;
 #[doc(hidden)]
 pub mod internals;
 mod job_list;

@@ -86,12 +86,7 @@ async fn list(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>>
 async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let text = request.param("id")?;
     let peers = all(app).await;
-    let named = |p: &&PeerView| {
-        p.id.is_some_and(|id| id.to_string() == text)
-            || p.name.as_ref().is_some_and(|n| n.as_str() == text)
-            || p.number.to_string() == text
-    };
-    let found = peers.iter().find(named);
+    let found = peers.iter().find(|peer| is_named(peer, text));
     let Some((peer, id)) = found.and_then(|p| Some((p, p.id?))) else {
         if crate::nodes::was_done(app, request.key.as_ref()).await? {
             return Ok(answer::nothing());
@@ -207,4 +202,15 @@ fn enough_stay(peers: &[PeerView], gone: &PeerView, within: Duration) -> ApiResu
         ),
     };
     Err(ApiError::new(Reason::WrongState, why))
+}
+
+fn is_named(peer: &PeerView, text: &str) -> bool {
+    peer.id.is_some_and(|id| id.to_string() == text)
+        || peer.name.as_ref().is_some_and(|name| name.as_str() == text)
+        || peer.number.to_string() == text
+}
+
+/// Finds a server by ID, name or peer number.
+pub(crate) async fn id_of(app: &App, text: &str) -> Option<prism_types::NodeId> {
+    all(app).await.iter().find(|peer| is_named(peer, text))?.id
 }

@@ -9,7 +9,7 @@ use prism_api::SnapshotView;
 use prism_control::{LocatedSnapshot, snapshot_namespace, snapshots_of};
 use prism_protocol::{NodeRpc, Snapshot, SnapshotCall, SnapshotOrigin};
 use prism_spec::{ImageRef, SandboxSpec};
-use prism_state::{InstanceRecord, RemovedRecord, State, Subject, Visibility};
+use prism_state::{InstanceRecord, KnownSnapshot, RemovedRecord, State, Subject, Visibility};
 use prism_types::{Bytes, FailureCause, InstanceState, Name, NodeId, NodeState, Reason};
 
 use crate::api_error::{ApiError, ApiResult};
@@ -404,4 +404,23 @@ async fn within_quota(
             "quota of namespace {name}: disk {used}Mi of {all} in use, and the snapshot takes {size}Mi; remove sandboxes or snapshots"
         ),
     ).with_cause(FailureCause::QuotaExceeded))
+}
+
+fn known(FoundSnapshot { view, node, .. }: FoundSnapshot) -> KnownSnapshot {
+    KnownSnapshot {
+        name: view.name.unwrap_or(view.id),
+        namespace: view.namespace.and_then(|name| name.parse().ok()),
+        node: view.node.map(|_| node.0),
+    }
+}
+
+/// The caller's snapshots on the nodes that respond.
+pub(crate) async fn all_known(app: &App, request: &ApiRequest) -> Vec<KnownSnapshot> {
+    seen(app, request).await.0.into_iter().map(known).collect()
+}
+
+/// The snapshot that the request names.
+pub(crate) async fn find_known(app: &App, request: &ApiRequest) -> ApiResult<KnownSnapshot> {
+    let (text, within) = (request.param("id")?, request.query.text("namespace"));
+    find(app, request, text, within).await.map(known)
 }

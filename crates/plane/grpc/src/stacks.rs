@@ -57,6 +57,7 @@ fn unchanged(stack: StackView) -> StackApplied {
         version: stack.version,
         services: Vec::new(),
         warnings: Vec::new(),
+        data_impact: Vec::new(),
         stack,
     }
 }

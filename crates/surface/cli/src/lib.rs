@@ -12,6 +12,7 @@ mod environment;
 mod error_pages;
 mod examples;
 mod exit;
+mod impact;
 mod input;
 mod json_arg;
 pub mod kept_context;

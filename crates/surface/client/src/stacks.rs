@@ -17,12 +17,16 @@ const PREPARE_WAIT: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug)]
 pub struct Stacks<'a> {
     client: &'a Client,
+    accepts_data_loss: bool,
 }
 
 impl Client {
     /// API calls for stacks.
     pub fn stacks(&self) -> Stacks<'_> {
-        Stacks { client: self }
+        Stacks {
+            client: self,
+            accepts_data_loss: false,
+        }
     }
 }
 
@@ -31,10 +35,27 @@ fn stack(name: &str) -> Target {
 }
 
 impl Stacks<'_> {
+    /// Allows changes that lose stored data as a side effect.
+    #[must_use]
+    pub fn accept_data_loss(self, accepts_data_loss: bool) -> Self {
+        Self {
+            accepts_data_loss,
+            ..self
+        }
+    }
+
+    fn with_consent(&self, target: Target) -> Target {
+        target.flag("accept_data_loss", self.accepts_data_loss)
+    }
+
     /// Creates or updates a stack, without waiting for its services. `fit` refuses a stack that no
     /// current node could run. Repeat the call while [`crate::ClientError::is_image_pulling`].
     pub async fn apply(&self, name: &str, body: &StackBody, fit: bool) -> Result<StackApplied> {
-        let call = Call::change(Method::PUT, stack(name).query("fit", fit)).json(body)?;
+        let call = Call::change(
+            Method::PUT,
+            self.with_consent(stack(name).query("fit", fit)),
+        )
+        .json(body)?;
         self.client.answer(call.patient(PREPARE_WAIT)).await
     }
 
@@ -46,7 +67,7 @@ impl Stacks<'_> {
 
     /// Deploys the latest commit of a stack that came from Git. Can also report an unfinished pull.
     pub async fn redeploy(&self, name: &str) -> Result<StackApplied> {
-        let call = Call::post(stack(name).push("redeploy"));
+        let call = Call::post(self.with_consent(stack(name).push("redeploy")));
         self.client.answer(call.patient(PREPARE_WAIT)).await
     }
 

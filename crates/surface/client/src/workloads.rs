@@ -41,6 +41,7 @@ impl ApplyOptions {
 #[derive(Clone, Copy, Debug)]
 pub struct Workloads<'a> {
     pub(crate) client: &'a Client,
+    accepts_data_loss: bool,
     expected: Option<WorkloadTag>,
 }
 
@@ -49,6 +50,7 @@ impl Client {
     pub fn workloads(&self) -> Workloads<'_> {
         Workloads {
             client: self,
+            accepts_data_loss: false,
             expected: None,
         }
     }
@@ -59,6 +61,19 @@ pub(crate) fn workload(name: &str) -> Target {
 }
 
 impl Workloads<'_> {
+    /// Allows changes that lose stored data as a side effect.
+    #[must_use]
+    pub fn accept_data_loss(self, accepts_data_loss: bool) -> Self {
+        Self {
+            accepts_data_loss,
+            ..self
+        }
+    }
+
+    fn with_consent(&self, target: Target) -> Target {
+        target.flag("accept_data_loss", self.accepts_data_loss)
+    }
+
     /// Makes changes fail with status 412 unless the workload matches `expected`.
     #[must_use]
     pub fn if_match(self, expected: Option<WorkloadTag>) -> Self {
@@ -85,7 +100,10 @@ impl Workloads<'_> {
         options: ApplyOptions,
     ) -> Result<WorkloadApplied> {
         let call = self
-            .change(Method::PUT, options.add_to(workload(name)))
+            .change(
+                Method::PUT,
+                self.with_consent(options.add_to(workload(name))),
+            )
             .json(spec)?;
         self.client.answer(call.patient(RESOLVE_WAIT)).await
     }
@@ -119,13 +137,17 @@ impl Workloads<'_> {
 
     /// Replaces all instances, with the same image digest and the current secrets.
     pub async fn restart(&self, name: &str) -> Result<WorkloadApplied> {
-        self.client.answer(self.action(name, "restart")).await
+        let target = self.with_consent(workload(name).push("restart"));
+        self.client.answer(self.change(Method::POST, target)).await
     }
 
     /// Returns to `revision`, or to the previous revision whose rollout completed.
     pub async fn rollback(&self, name: &str, revision: Option<u64>) -> Result<WorkloadApplied> {
         let call = self
-            .action(name, "rollback")
+            .change(
+                Method::POST,
+                self.with_consent(workload(name).push("rollback")),
+            )
             .json(&RollbackBody { revision })?;
         self.client.answer(call).await
     }

@@ -90,6 +90,9 @@ wire! {
         pub services: Vec<ServicePlan>,
         /// Consequences that the caller may not expect.
         pub warnings: Vec<String>,
+        /// Effects on stored data, worst first. `warnings` repeats them.
+        #[serde(default)]
+        pub data_impact: Vec<crate::DataImpactView>,
         /// The stack at the time of the response.
         pub stack: StackView,
     }

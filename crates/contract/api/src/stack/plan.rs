@@ -48,6 +48,9 @@ wire! {
         pub permissions: Vec<String>,
         /// Other consequences that the caller may not expect.
         pub warnings: Vec<String>,
+        /// Effects on stored data, worst first.
+        #[serde(default)]
+        pub data_impact: Vec<crate::DataImpactView>,
     }
 
     /// The changes to one service.

@@ -2,6 +2,7 @@
 
 use prism_types::{Noun, Verb};
 
+use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::{Method, Op, ParamKind, Payload, Route, json};
 use crate::row::{FIT, LIST, WITHIN, get, param, post, row};
 use crate::{Page, PushReceipt, Role, StackApplied, StackBody, StackPlan, StackView, StackWebhook};
@@ -14,7 +15,7 @@ pub(super) const ROUTES: &[Route] = &[
     .query(LIST)
     .answers(json::<Page<StackView>>()),
     row(Method::Put, Op::StackApply, ONE, Noun::Workloads, "Create or update a stack; adding or removing services also needs the verb `create` or `delete`")
-    .query(&[FIT, WITHIN])
+    .query(&[FIT, WITHIN, ACCEPT_DATA_LOSS])
     .takes(json::<StackBody>())
     .large()
     .answers(json::<StackApplied>()),
@@ -37,7 +38,7 @@ pub(super) const ROUTES: &[Route] = &[
     .large()
     .answers(json::<StackPlan>()),
     post(Op::StackRedeploy, "/api/v1/stacks/{name}/redeploy", Noun::Workloads, "Deploy the latest commit of a stack that came from Git")
-    .query(&[FIT, WITHIN])
+    .query(&[FIT, WITHIN, ACCEPT_DATA_LOSS])
     .answers(json::<StackApplied>()),
     get(Op::StackWebhookGet, WEBHOOK, Noun::Workloads, "Get the path and secret of a stack's push webhook")
     .role(Role::Submitter)

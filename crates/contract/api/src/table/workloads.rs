@@ -2,6 +2,7 @@
 
 use prism_types::Noun;
 
+use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::{Method, Op, Param, ParamKind, Payload, Route, json};
 use crate::row::{
     CREATED_AFTER, CREATED_BEFORE, CURSOR, FIT, INTO, LABEL, LIMIT, NAMESPACE, ORDER, OWNER,
@@ -53,7 +54,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Workloads,
         "Create or update a workload without waiting; creating also needs the verb `create`",
     )
-    .query(&[FIT, INTO, DESIRED_STATE])
+    .query(&[FIT, INTO, DESIRED_STATE, ACCEPT_DATA_LOSS])
     .takes(Payload::Spec("workload"))
     .answers(json::<WorkloadApplied>()),
     get(
@@ -137,6 +138,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Workloads,
         "Replace all instances, with the same image digest and the current secrets",
     )
+    .query(&[WITHIN, ACCEPT_DATA_LOSS])
     .answers(json::<WorkloadApplied>()),
     post(
         Op::WorkloadRollback,
@@ -144,6 +146,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Workloads,
         "Return to an earlier revision and its image digest",
     )
+    .query(&[WITHIN, ACCEPT_DATA_LOSS])
     .takes(json::<RollbackBody>())
     .optional()
     .answers(json::<WorkloadApplied>()),

@@ -178,6 +178,9 @@ wire! {
         pub revision: u64,
         /// Consequences that the caller may not expect, such as a gap in service.
         pub warnings: Vec<String>,
+        /// Effects on stored data, worst first. `warnings` repeats them.
+        #[serde(default)]
+        pub data_impact: Vec<crate::DataImpactView>,
         /// The workload at the time of the response.
         pub workload: WorkloadView,
     }

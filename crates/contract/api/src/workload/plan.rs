@@ -60,6 +60,9 @@ wire! {
         pub public: Vec<String>,
         /// Other consequences that the caller may not expect.
         pub warnings: Vec<String>,
+        /// Effects on stored data, worst first.
+        #[serde(default)]
+        pub data_impact: Vec<crate::DataImpactView>,
     }
 
     /// Planned changes on one node.

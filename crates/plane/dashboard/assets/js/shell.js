@@ -1,6 +1,7 @@
-// Behaviour of every page: the time zone, the search shortcut and protection from double clicks.
+// Behaviour of every page: the time zone, the search shortcut, confirmations and double clicks.
 
 const DOUBLE_SUBMIT_MS = 2000;
+const IMPACT_TIMEOUT_MS = 15000;
 const YEAR_SECONDS = 365 * 24 * 60 * 60;
 
 // The server formats every time in this zone, from the next request on.
@@ -35,3 +36,27 @@ window.addEventListener("submit", (event) => {
   form.setAttribute("aria-busy", "true");
   setTimeout(() => form.removeAttribute("aria-busy"), DOUBLE_SUBMIT_MS);
 });
+
+/**
+ * Loads the effects on stored data into a confirmation, which cannot be accepted meanwhile.
+ * @param {Event} event
+ */
+async function showImpact({ target }) {
+  if (!(target instanceof HTMLElement) || target.matches(":popover-open")) return;
+  const impact = target.querySelector(".data-impact");
+  const button = target.querySelector("button.danger");
+  if (!(impact instanceof HTMLElement) || !(button instanceof HTMLButtonElement)) return;
+  impact.textContent = "Checking stored data…";
+  button.disabled = true;
+  try {
+    const signal = AbortSignal.timeout(IMPACT_TIMEOUT_MS);
+    const response = await fetch(impact.dataset.source ?? "", { signal });
+    if (!response.ok) throw new Error(response.statusText);
+    impact.textContent = await response.text();
+  } catch {
+    impact.textContent = "The effect on stored data could not be checked.";
+  }
+  button.disabled = false;
+}
+
+document.addEventListener("beforetoggle", showImpact, { capture: true });

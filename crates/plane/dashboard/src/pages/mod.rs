@@ -4,6 +4,7 @@ mod agents;
 mod audit;
 mod clusters;
 mod events;
+mod impact;
 mod jobs;
 mod logs;
 mod namespaces;
@@ -27,6 +28,7 @@ pub(crate) fn routes() -> Router {
         .merge(audit::routes())
         .merge(clusters::routes())
         .merge(events::routes())
+        .merge(impact::routes())
         .merge(jobs::routes())
         .merge(logs::routes())
         .merge(namespaces::routes())

@@ -58,6 +58,7 @@ fn cells(cx: &PageContext, namespace: &NamespaceView) -> Vec<Cell> {
     } = namespace;
     let url = |action: &str| cx.url(&format!("/ui/namespaces/{name}/{action}"));
     let delete = Action::new(cx, Op::NamespaceRemove, "Delete", url("delete"))
+        .with_impact(cx, name)
         .when(name.as_str() != "default")
         .confirm(format!(
             "Delete namespace {name} with its finished jobs and snapshots?"

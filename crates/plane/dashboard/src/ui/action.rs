@@ -12,11 +12,13 @@ use crate::PageContext;
 #[derive(Clone, Debug, Template)]
 #[template(path = "ui/action.html")]
 pub(crate) struct Action {
+    op: Op,
     visible: bool,
     label: String,
     url: String,
     primary: bool,
     question: Option<String>,
+    impact_url: Option<String>,
     hidden: Vec<(String, String)>,
     numbers: Vec<NumberField>,
 }
@@ -33,11 +35,13 @@ impl HtmlSafe for Action {}
 impl Action {
     pub(crate) fn new(cx: &PageContext, op: Op, label: impl ToString, url: String) -> Self {
         Self {
+            op,
             visible: cx.can(op),
             label: label.to_string(),
             url,
             primary: false,
             question: None,
+            impact_url: None,
             hidden: Vec::new(),
             numbers: Vec::new(),
         }
@@ -51,6 +55,14 @@ impl Action {
     /// Asks before submitting.
     pub(crate) fn confirm(mut self, question: impl ToString) -> Self {
         self.question = Some(question.to_string());
+        self
+    }
+
+    /// Lists the effects on stored data in the confirmation. `name` identifies the resource.
+    pub(crate) fn with_impact(mut self, cx: &PageContext, name: impl ToString) -> Self {
+        let name = name.to_string();
+        let query = [("operation", self.op.name()), ("name", name.as_str())];
+        self.impact_url = Some(cx.url_with("/ui/data-impact", &query));
         self
     }
 

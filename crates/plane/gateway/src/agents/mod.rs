@@ -49,7 +49,7 @@ fn missing(noun: &str, name: &str) -> ApiError {
 }
 
 /// The agent in the path.
-async fn find(app: &App, request: &ApiRequest) -> ApiResult<Arc<AgentRecord>> {
+pub(crate) async fn find(app: &App, request: &ApiRequest) -> ApiResult<Arc<AgentRecord>> {
     resolve(app, request, path_text(request, "name")).await
 }
 

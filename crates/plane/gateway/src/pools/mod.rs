@@ -53,7 +53,7 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
     answer::json(&app.control.read(view).await?)
 }
 
-async fn name_of(app: &App, request: &ApiRequest) -> ApiResult<Name> {
+pub(crate) async fn name_of(app: &App, request: &ApiRequest) -> ApiResult<Name> {
     let text = request.param("name")?;
     app.control
         .read(|s| find(s, text).map(|pool| pool.spec.name.clone()))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{Op, ServiceAction, StackApplied, StackBody};
+use prism_api::{DataImpactView, Op, ServiceAction, StackApplied, StackBody};
 use prism_state::{Command, Reply, State};
 use prism_types::Reason;
 
@@ -16,7 +16,7 @@ use super::{StackKey, background, detailed_view, plan, tagged_json};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::{App, to_the_end};
-use crate::{auth, contents, submit, workloads};
+use crate::{auth, contents, impact, submit, workloads};
 
 pub(crate) async fn apply(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>> {
     let (key, body) = (StackKey::of(app, &request).await?, parse_body(&request)?);
@@ -123,6 +123,7 @@ async fn commit(
         .control
         .read(|s| plan::dry_run(s, request, key, &prepared, app.control.now()))
         .await?;
+    impact::require_consent(request, &plan.data_impact)?;
     let trees: Vec<&str> = prepared
         .services
         .iter()
@@ -153,7 +154,8 @@ async fn commit(
     let applied = outcome(app, key, reply).await?;
     Ok(StackApplied {
         services: plan.services,
-        warnings: plan.warnings,
+        warnings: [plan.warnings, DataImpactView::lines(&plan.data_impact)].concat(),
+        data_impact: plan.data_impact,
         ..applied
     })
 }
@@ -168,6 +170,7 @@ async fn outcome(app: &App, key: &StackKey, reply: Reply) -> ApiResult<StackAppl
         version,
         services: Vec::new(),
         warnings: Vec::new(),
+        data_impact: Vec::new(),
         stack: detailed_view(app, key).await?,
     })
 }

@@ -7,7 +7,9 @@ use axum::body::Body;
 use axum::http::Response;
 use prism_api::{PlanAction, ServiceAction, ServicePlan, StackPlan};
 use prism_spec::{RouteSpec, StackEngine, StackSource};
-use prism_state::{ServiceChange, State, WorkloadRecord, check_stack};
+use prism_state::{
+    DataAction, DataImpact, ServiceChange, State, WorkloadRecord, check_stack, data_impact,
+};
 use prism_types::{PublishedPort, TimeMs, Verb};
 
 use super::prepare::{PreparedStack, is_skipped};
@@ -72,6 +74,7 @@ fn empty_plan(state: &State, key: &StackKey) -> StackPlan {
         public: Vec::new(),
         permissions: Vec::new(),
         warnings: Vec::new(),
+        data_impact: Vec::new(),
     }
 }
 
@@ -88,7 +91,11 @@ pub(super) fn dry_run(
     if let StackSource::Git(git) = &header.source {
         plan.commit = Some(git.commit.clone());
     }
-    let changes = check_stack(state, &prepared.request(), now)?;
+    let stack = prepared.request();
+    let changes = check_stack(state, &stack, now)?;
+    let mut entries = data_impact(state, &DataAction::ApplyStack(&stack.spec, &changes));
+    entries.extend_from_slice(&prepared.impact);
+    plan.data_impact = crate::impact::views(state, DataImpact::merged(entries));
     let former: Vec<_> = changes
         .iter()
         .filter_map(|it| state.workload_named(&key.namespace, &it.workload))

@@ -21,7 +21,7 @@ pub struct StackKey {
 }
 
 impl StackKey {
-    pub(super) async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
+    pub(crate) async fn of(app: &App, request: &ApiRequest) -> ApiResult<Self> {
         let name = match project_in_path(request) {
             Some(project) => Ok(prism_stack::stack_name(project)),
             None => request.param("name")?.parse::<Name>(),
@@ -37,7 +37,7 @@ impl StackKey {
         state.stack(&self.namespace, &self.name)
     }
 
-    pub(super) fn find<'a>(&self, state: &'a State) -> ApiResult<&'a StackRecord> {
+    pub(crate) fn find<'a>(&self, state: &'a State) -> ApiResult<&'a StackRecord> {
         self.get(state).ok_or_else(|| {
             let others = state.stacks().filter(|it| it.namespace == self.namespace);
             ApiError::not_found(format!(

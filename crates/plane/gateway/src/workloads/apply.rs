@@ -2,8 +2,8 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{Op, WorkloadApplied};
-use prism_state::{Reply, State};
+use prism_api::{DataImpactView, Op, WorkloadApplied};
+use prism_state::{DataAction, Reply, State};
 
 use super::prepare::PreparedApply;
 use super::{plan, preconditions};
@@ -11,7 +11,7 @@ use crate::admission::AdmissionMode;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{contents, submit};
+use crate::{contents, impact, submit};
 
 pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
     if let Some(applied) = replay(app, request).await? {
@@ -29,7 +29,14 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     if let Some(applied) = replay(app, request).await? {
         return respond(&applied);
     }
-    let expected = app.control.read(|s| prepared.authorize(s, request)).await?;
+    let check = |s: &State| {
+        let expected = prepared.authorize(s, request)?;
+        let entries = impact::of(s, &DataAction::Apply(&prepared.spec));
+        impact::require_consent(request, &entries)?;
+        let checked = || preconditions::checked_version(s, prepared.existing(s)?);
+        ApiResult::Ok((expected.or_else(checked), entries))
+    };
+    let (expected, data_impact) = app.control.read(check).await?;
     if !prepared.volumes.is_empty() {
         // The volumes are persistent, so nothing would remove them after a refusal.
         app.control
@@ -52,6 +59,8 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
             .warnings
             .extend(preview.gap.into_iter().chain(preview.warnings));
     }
+    applied.warnings.extend(DataImpactView::lines(&data_impact));
+    applied.data_impact = data_impact;
     respond(&applied)
 }
 
@@ -98,6 +107,7 @@ pub(super) async fn outcome(
         changed,
         revision,
         warnings: Vec::new(),
+        data_impact: Vec::new(),
         workload,
     })
 }

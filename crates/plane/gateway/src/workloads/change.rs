@@ -2,8 +2,8 @@
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{Op, ROUTES, RollbackBody, ScaleBody, WorkloadState, WorkloadView};
-use prism_state::{Command, RevisionRecord, State, WorkloadChange, WorkloadRecord};
+use prism_api::{DataImpactView, Op, ROUTES, RollbackBody, ScaleBody, WorkloadState, WorkloadView};
+use prism_state::{Command, DataAction, RevisionRecord, State, WorkloadChange, WorkloadRecord};
 use prism_types::{Reason, WorkloadId};
 use tokio::sync::OwnedMutexGuard;
 
@@ -11,7 +11,7 @@ use super::{apply, preconditions, removed, revisions, view};
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{idempotency, secrets};
+use crate::{idempotency, impact, secrets};
 
 async fn find_and_lock(
     app: &App,
@@ -35,9 +35,13 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let check = |s: &State| {
         let workload = s.workload(id).ok_or_else(|| removed(id))?;
         let expected = preconditions::check(request, Some(workload))?;
-        ApiResult::Ok((expected, resolve(s, workload, &mut change)?))
+        let warnings = resolve(s, workload, &mut change)?;
+        let entries = impact_of_change(s, id, &change).unwrap_or_default();
+        impact::require_consent(request, &entries)?;
+        let checked = || preconditions::checked_version(s, workload);
+        ApiResult::Ok((expected.or_else(checked), warnings, entries))
     };
-    let (expected, warnings) = app.control.read(check).await?;
+    let (expected, warnings, data_impact) = app.control.read(check).await?;
     let reply = app
         .propose(
             request,
@@ -50,8 +54,37 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
         .await;
     let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
     let mut applied = apply::outcome(app, request, reply).await?;
-    applied.warnings = warnings;
+    applied.warnings = [warnings, DataImpactView::lines(&data_impact)].concat();
+    applied.data_impact = data_impact;
     apply::respond(&applied)
+}
+
+/// `None` if the change cannot affect data, or if the state will refuse it.
+pub(crate) fn impact_of_change(
+    state: &State,
+    id: WorkloadId,
+    change: &WorkloadChange,
+) -> Option<Vec<DataImpactView>> {
+    let workload = state.workload(id)?;
+    let target = match change {
+        WorkloadChange::Stop | WorkloadChange::Start => return None,
+        WorkloadChange::Rollback { to: None } => state.previous_revision(workload)?,
+        WorkloadChange::Rollback { to: Some(number) } => state.revision(id, *number)?,
+        WorkloadChange::Scale(_) | WorkloadChange::Restart { .. } => {
+            state.revision(id, workload.revision)?
+        }
+    };
+    let mut spec = revisions::spec_of(workload, target);
+    if let WorkloadChange::Scale(replicas) = change {
+        spec.replicas = Some(*replicas);
+    }
+    let action = match matches!(change, WorkloadChange::Restart { .. })
+        || target.number != workload.revision
+    {
+        true => DataAction::Replace(&spec),
+        false => DataAction::Scale(&spec),
+    };
+    Some(impact::of(state, &action))
 }
 
 fn requested_change(request: &ApiRequest) -> ApiResult<WorkloadChange> {

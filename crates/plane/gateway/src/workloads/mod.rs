@@ -34,7 +34,7 @@ use crate::list::{Filter, cursor, limit, page, tag};
 use crate::{answer, conditions};
 
 pub(crate) use apply::apply;
-pub(crate) use change::{change, delete, deletes_volumes, keep_last_view};
+pub(crate) use change::{change, delete, deletes_volumes, impact_of_change, keep_last_view};
 pub(crate) use explain::{explain, explanation, instance_explanation};
 pub(crate) use image::SuspendedLookups;
 pub(crate) use plan::plan;
@@ -70,7 +70,7 @@ pub(crate) fn search(
 }
 
 /// The workload in the request's path.
-async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
+pub(crate) async fn id_of(app: &App, request: &ApiRequest) -> ApiResult<WorkloadId> {
     // A wait that outlives its leader is pinned to an `id`.
     let text = request.param("id").or_else(|_| request.param("name"))?;
     let visibility = request.visibility();

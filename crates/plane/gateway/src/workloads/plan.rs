@@ -11,7 +11,7 @@ use prism_api::{
 };
 use prism_controllers::RolloutPreview;
 use prism_spec::{Constraint, UpdateOrder, WorkloadSpec};
-use prism_state::{Reply, State, replicas_after_apply};
+use prism_state::{DataAction, Reply, State, replicas_after_apply};
 use prism_types::{InstanceId, NodeId};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ use crate::admission::VolumeChange;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, submit};
+use crate::{answer, impact, submit};
 
 /// The fields of a request that belong to neither the revision nor the policy.
 const WORKLOAD_FIELDS: [&str; 2] = ["replicas", "revision_id"];
@@ -167,6 +167,7 @@ fn describe(
         public: network::newly_public(old, &published, &routes),
         published,
         routes,
+        data_impact: impact::of(state, &DataAction::Apply(spec)),
         warnings: prepared
             .warnings
             .iter()

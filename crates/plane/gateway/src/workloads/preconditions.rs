@@ -63,6 +63,18 @@ pub(super) fn check(
     }
 }
 
+/// Ties a command to the version whose effects on data were checked, because an automatic rollback
+/// does not take the lock.
+pub(super) fn checked_version(state: &State, workload: &WorkloadRecord) -> Option<ExpectedVersion> {
+    let has_data = state
+        .revisions_of(workload.id)
+        .any(|revision| revision.spec.has_node_data());
+    has_data.then_some(ExpectedVersion {
+        revision: workload.revision,
+        version: Some(workload.version),
+    })
+}
+
 /// Converts the rejection of a command. A version conflict is a 412 only if the client asked for
 /// the condition.
 pub(super) fn command_error(request: &ApiRequest, rejection: Rejection) -> ApiError {

@@ -7,6 +7,7 @@ use prism_types::{Bytes, FailureCause, MilliCpu, Name};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
@@ -230,8 +231,10 @@ pub async fn run(command: NamespaceCommand, server: &Server, out: &CliOutput) ->
             show(server, out, ask, 1_000_000, watch, listing).await?;
         }
         NamespaceCommand::Rm { name } => {
+            let impact = ImpactReport::of(Op::NamespaceRemove, name.as_str(), server).await?;
             let ask = RawRequest::new(Op::NamespaceRemove).at(name.as_str());
             server.ask(ask).await?;
+            impact.print(out);
             out.note(&format!(
                 "removed namespace {name}, with its finished jobs and its snapshots"
             ));

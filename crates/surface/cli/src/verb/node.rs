@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::sandbox::node_storage::note_kept_on;
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Format, Table, human};
 use crate::server::{Server, now, typed, typed_all};
@@ -168,15 +169,20 @@ pub async fn run(command: NodeCommand, server: &Server, out: &CliOutput) -> CliR
             changed(&answer, out)?;
             out.note(&format!("updated the labels of node {node}"));
         }
-        NodeCommand::Rm { node } => {
-            note_kept_on(&node, server, out).await;
-            server
-                .ask(RawRequest::new(Op::NodeRemove).at(&*node))
-                .await?;
-            out.note(&format!("removed node {node}"));
-        }
+        NodeCommand::Rm { node } => remove(&node, server, out).await?,
     }
     Ok(Exit::Ok)
+}
+
+async fn remove(node: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let impact = ImpactReport::of(Op::NodeRemove, node, server).await?;
+    if !impact.is_known() {
+        note_kept_on(node, server, out).await;
+    }
+    server.ask(RawRequest::new(Op::NodeRemove).at(node)).await?;
+    impact.print(out);
+    out.note(&format!("removed node {node}"));
+    Ok(())
 }
 
 /// Driver errors follow the table, because a narrow terminal drops the `drivers` column.
@@ -244,7 +250,9 @@ async fn drain(
         deadline: Some(deadline),
     };
     let ask = RawRequest::new(Op::NodeDrain).at(node).json(&body);
+    let impact = ImpactReport::of(Op::NodeDrain, node, server).await?;
     let mut answer = server.ask(ask).await?;
+    impact.print(out);
     let mut said = String::new();
     loop {
         let n: NodeView = typed(&answer)?;
@@ -254,13 +262,16 @@ async fn drain(
         };
         if drain.phase == "done" {
             changed(&answer, out)?;
+            let advice = match impact.has_unavailable_data() {
+                true => "it still holds the data listed above;",
+                false => "remove it, or",
+            };
             out.note(&format!(
-                "node {node} is drained and accepts no new work; remove it, or undo with: prismctl node uncordon {node}"
+                "node {node} is drained and accepts no new work; {advice} undo with: prismctl node uncordon {node}"
             ));
-            if n.pool.is_none() {
-                out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
+            if !impact.is_known() {
+                note_kept_on(&n.name, server, out).await;
             }
-            note_kept_on(&n.name, server, out).await;
             return Ok(());
         }
         if detach {

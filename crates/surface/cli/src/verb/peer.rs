@@ -6,6 +6,7 @@ use prism_client::RawRequest;
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, Column, Table};
 use crate::server::{Server, typed_all};
@@ -59,9 +60,11 @@ pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliR
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
         PeerCommand::Rm { peer } => {
+            let impact = ImpactReport::of(Op::PeerRemove, &peer, server).await?;
             server
                 .ask(RawRequest::new(Op::PeerRemove).at(&*peer))
                 .await?;
+            impact.print(out);
             out.note(&format!("server {peer} is removed from the cluster"));
             out.note(
                 "its clients must switch to another server: prismctl context use, or context add",

@@ -25,9 +25,11 @@ pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layou
     let cancel = Action::new(cx, Op::AgentCancel, "Cancel", url("/cancel")).confirm(format!(
         "Cancel {name} with its sub-agents and jobs? It cannot be resumed."
     ));
-    let remove = Action::new(cx, Op::AgentDelete, "Remove", url("/remove")).confirm(format!(
-        "Stop {name} and its sub-agents, and delete their steps and files?"
-    ));
+    let remove = Action::new(cx, Op::AgentDelete, "Remove", url("/remove"))
+        .with_impact(cx, agent.id)
+        .confirm(format!(
+            "Stop {name} and its sub-agents, and delete their steps and files?"
+        ));
     layout
         .action(resume.primary().when(can_resume && !needs_form))
         .action(pause.when(is_active && !state.is_settled()))

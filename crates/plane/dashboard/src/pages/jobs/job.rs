@@ -157,6 +157,7 @@ fn layout(cx: &PageContext, job: &JobView) -> Layout {
         )
         .action(
             action(Op::JobRemove, "Delete", "/delete")
+                .with_impact(cx, job.id)
                 .when(!is_active)
                 .confirm(format!("Delete {} with its results and logs?", job.name)),
         )

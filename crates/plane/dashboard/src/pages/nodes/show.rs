@@ -51,6 +51,7 @@ fn layout(cx: &PageContext, node: &NodeView) -> Layout {
         )
     };
     let drain = action(Op::NodeDrain, "Drain", "drain")
+        .with_impact(cx, node.id)
         .number("minutes", "Deadline in minutes", DRAIN_MINUTES)
         .confirm(format!(
             "Drain {}? Work that still runs there at the deadline is stopped.",

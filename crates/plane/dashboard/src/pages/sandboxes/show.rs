@@ -30,6 +30,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         .confirm(format!("Stop all processes in {name}? Its files are kept."))
         .when(sandbox.status == InstanceState::Running);
     let delete = action(Op::SandboxDelete, "Delete", "/delete")
+        .with_impact(&cx, sandbox.id)
         .confirm(format!("Delete {name} and its files?"))
         .when(is_kept || !sandbox.status.is_final());
     let can_pause = sandbox.pausable && sandbox.status == InstanceState::Running;

@@ -6,9 +6,10 @@ use axum::Router;
 use axum::routing::{get, post};
 use prism_api::{Op, Page, StackApplied, StackView};
 
+use super::impact::{ACCEPT, ask_consent};
 use super::workloads::{cells, finish_change};
 use crate::ui::{Cell, Column, Filters, Layout, Table, Tone};
-use crate::{PageContext, PageResult};
+use crate::{FormData, PageContext, PageResult};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -67,11 +68,12 @@ async fn list(cx: PageContext) -> PageResult {
         .render(&cx, &table)
 }
 
-async fn redeploy(cx: PageContext) -> PageResult {
-    let applied: StackApplied = cx
-        .api(Op::StackRedeploy, &[cx.param("name")])
-        .fetch()
-        .await?;
+async fn redeploy(cx: PageContext, form: FormData) -> PageResult {
+    let call = cx.api(Op::StackRedeploy, &[cx.param("name")]);
+    let applied: StackApplied = match call.query(ACCEPT, form.get(ACCEPT)).fetch().await {
+        Ok(applied) => applied,
+        Err(error) => return ask_consent(&cx, &form, "/ui/stacks", error),
+    };
     finish_change(&cx, applied.warnings, stack_url(&cx, &applied.stack, ""))
 }
 

@@ -49,6 +49,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
         "Delete",
         stack_url(&cx, &stack, "/delete"),
     )
+    .with_impact(&cx, &stack.name)
     .confirm(format!(
         "Delete {} with its services and secrets? Its volumes are kept.",
         stack.name

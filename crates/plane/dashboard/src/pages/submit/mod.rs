@@ -44,6 +44,7 @@ struct SubmitPage {
     spec: String,
     stack: String,
     lost_files: String,
+    loses_data: bool,
     problems: Vec<Problem>,
 }
 
@@ -90,7 +91,7 @@ async fn show(cx: PageContext) -> PageResult {
 
 async fn submit_command(cx: PageContext, typed: FormData) -> PageResult {
     let request = SpecRequest::new(Op::JobSubmit, "/ui/jobs", &command_job(&typed));
-    match request.send(&cx).await {
+    match request.send(&cx, false).await {
         Ok(submitted) => finish_change(&cx, submitted.warnings, submitted.url),
         Err(error) => {
             let page = SubmitPage {
@@ -135,11 +136,15 @@ async fn submit_spec(cx: PageContext, request: Request) -> PageResult {
     let (prepared, form) = prism_spawn::blocking(parse)
         .await
         .map_err(PageError::internal)?;
+    let mut loses_data = false;
     let (status, mut problems) = match prepared {
         Err(problem) => (StatusCode::UNPROCESSABLE_ENTITY, vec![problem]),
-        Ok(request) => match request.send(&cx).await {
+        Ok(request) => match request.send(&cx, form.accepts_data_loss).await {
             Ok(submitted) => return finish_change(&cx, submitted.warnings, submitted.url),
-            Err(error) => (form_status(&error), Problem::from_api(&error, &form.text)),
+            Err(error) => {
+                loses_data = super::impact::refused_for(&error).is_some();
+                (form_status(&error), Problem::from_api(&error, &form.text))
+            }
         },
     };
     for problem in &mut problems {
@@ -147,6 +152,7 @@ async fn submit_spec(cx: PageContext, request: Request) -> PageResult {
     }
     let page = SubmitPage {
         lost_files: crate::format::join(form.attachments.keys()),
+        loses_data,
         spec: form.text,
         stack: form.stack,
         problems,

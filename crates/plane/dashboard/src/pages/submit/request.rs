@@ -62,7 +62,11 @@ impl SpecRequest {
         self
     }
 
-    pub(super) async fn send(&self, cx: &PageContext) -> Result<Submitted, PageError> {
+    pub(super) async fn send(
+        &self,
+        cx: &PageContext,
+        accepts_data_loss: bool,
+    ) -> Result<Submitted, PageError> {
         let namespace = self
             .namespace
             .as_deref()
@@ -83,6 +87,9 @@ impl SpecRequest {
                 .query("namespace", namespace);
             if self.op == Op::SweepSubmit {
                 call = call.query("summary", true);
+            }
+            if accepts_data_loss && matches!(self.op, Op::WorkloadApply | Op::StackApply) {
+                call = call.query(crate::pages::impact::ACCEPT, true);
             }
             match call
                 .bytes("application/json", self.body.clone())

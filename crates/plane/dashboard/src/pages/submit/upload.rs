@@ -20,6 +20,7 @@ pub(super) struct SpecForm {
     pub(super) file: Option<(String, Bytes)>,
     pub(super) attachments: BTreeMap<String, Bytes>,
     pub(super) stack: String,
+    pub(super) accepts_data_loss: bool,
 }
 
 impl SpecForm {
@@ -47,6 +48,7 @@ impl SpecForm {
                     form.text = decode_text(SPEC_NAME, &content).map_err(PageError::invalid)?
                 }
                 ("stack", _) => form.stack = String::from_utf8_lossy(&content).trim().to_owned(),
+                (crate::pages::impact::ACCEPT, _) => form.accepts_data_loss = content == "true",
                 ("file", Some(name)) => form.file = Some((name, content)),
                 ("attachments", Some(name)) => form.attach(name, content)?,
                 _ => {}

@@ -88,6 +88,7 @@ fn layout(cx: &PageContext, sweep: &SweepView) -> Layout {
     let cancel =
         action(Op::SweepCancel, "Cancel", "cancel").confirm("Cancel all unfinished beams?");
     let delete = action(Op::SweepRemove, "Delete", "delete")
+        .with_impact(cx, sweep.id)
         .confirm("Delete this sweep with its results and logs?");
     Layout::new(&sweep.name)
         .subtitle(&sweep.task)

@@ -4,6 +4,7 @@ use askama::Template;
 use prism_api::{Op, RollbackBody, ScaleBody, WorkloadApplied};
 
 use super::workload_url;
+use crate::pages::impact::{ACCEPT, ask_consent};
 use crate::ui::Layout;
 use crate::{FormData, PageContext, PageError, PageResult};
 
@@ -28,7 +29,10 @@ pub(super) async fn change(cx: PageContext, form: FormData) -> PageResult {
         }),
         _ => return Err(PageError::not_found("Workloads have no such action.")),
     };
-    let applied: WorkloadApplied = call.fetch().await?;
+    let applied: WorkloadApplied = match call.query(ACCEPT, form.get(ACCEPT)).fetch().await {
+        Ok(applied) => applied,
+        Err(error) => return ask_consent(&cx, &form, "/ui/workloads", error),
+    };
     finish_change(
         &cx,
         applied.warnings,

@@ -68,7 +68,7 @@ fn layout(cx: &PageContext, workload: &WorkloadView) -> Layout {
         !workload.stopped,
     );
     let stop = action(Op::WorkloadStop, "Stop", "/stop", !workload.stopped);
-    let delete = action(Op::WorkloadDelete, "Delete", "/delete", true);
+    let delete = action(Op::WorkloadDelete, "Delete", "/delete", true).with_impact(cx, workload.id);
     Layout::new(name)
         .subtitle(workload.id)
         .badge(cells::state(workload))

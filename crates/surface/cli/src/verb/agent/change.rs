@@ -11,6 +11,7 @@ use prism_types::{Millis, Reason, parse_duration};
 use super::budget::BudgetArgs;
 use super::{advice, follow, get, show};
 use crate::exit::Failure;
+use crate::impact::ImpactReport;
 use crate::output::CliOutput;
 use crate::server::{Server, typed};
 use crate::verb::workload::wait::{STALL_LIMIT, TimeLimit};
@@ -117,7 +118,9 @@ pub(super) async fn remove(
 ) -> Result<(), Failure> {
     let one = async |name: &str| -> Result<(), Failure> {
         let agent = get::view(name, server).await?;
+        let impact = ImpactReport::of(Op::AgentDelete, &agent.id.to_string(), server).await?;
         server.ask(get::request(Op::AgentDelete, &agent)).await?;
+        impact.print(out);
         let state = format!("agent {name} will be removed once it has stopped");
         if args.detach {
             out.note(&state);

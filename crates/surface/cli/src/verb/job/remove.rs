@@ -6,6 +6,7 @@ use prism_client::RawRequest;
 
 use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::output::{CliOutput, Format, Table};
 use crate::server::{Server, typed};
 use crate::verb::run;
@@ -43,7 +44,9 @@ pub async fn remove(
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let one = async |name: &str| {
+        let impact = ImpactReport::of(op, name, server).await?;
         let answer = server.ask(RawRequest::new(op).at(name)).await?;
+        impact.without("results").print(out);
         let job: JobView = typed(&answer)?;
         if out.format != Format::Table {
             out.doc(&answer, Table::fields)?;

@@ -8,6 +8,7 @@ use prism_client::RawRequest;
 use prism_types::{Fault, Millis, Reason, parse_duration};
 
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::output::{CliOutput, Format, Table, human};
 use crate::server::{Server, typed};
 
@@ -33,8 +34,10 @@ pub struct RemoveArgs {
 
 pub(super) async fn run(args: &RemoveArgs, server: &Server, out: &CliOutput) -> CliResult {
     let name = &args.pool;
+    let impact = ImpactReport::of(Op::PoolRemove, name, server).await?;
     let request = RawRequest::new(Op::PoolRemove).at(name);
     let mut removal: PoolRemoval = typed(&server.ask(request.clone()).await?)?;
+    impact.print(out);
     if !args.detach && !removal.remaining.is_empty() {
         let limit = args
             .wait

@@ -35,6 +35,7 @@ use serde_json::Value;
 use super::job::copy;
 use crate::bulk;
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::listing::{ListArgs, WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, now, typed, typed_all};
@@ -265,9 +266,11 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
         }
         SandboxCommand::Rm { sandboxes } => {
             let remove = async |sandbox: &str| {
+                let impact = ImpactReport::of(Op::SandboxDelete, sandbox, server).await?;
                 server
                     .ask(RawRequest::new(Op::SandboxDelete).at(sandbox))
                     .await?;
+                impact.print(out);
                 out.note(&format!("removed sandbox {sandbox}"));
                 Ok(())
             };

@@ -37,7 +37,7 @@ async fn names(
     }
 }
 
-/// Says what would go with a node.
+/// Lists what would go with a node, for servers that have no preview.
 pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
     let known = server.ask(RawRequest::new(Op::NodeGet).at(node)).await;
     let snapshots = match &known {
@@ -58,6 +58,9 @@ pub async fn note_kept_on(node: &str, server: &Server, out: &CliOutput) {
     let is_managed = |item: &Value| item["node"] == node && !item["size"].is_null();
     if let Some(names) = names(server, RawRequest::new(Op::VolumeList), is_managed).await {
         out.note(&format!("only node {node} has these volumes: {names}"));
+    }
+    if known.as_ref().is_ok_and(|it| it["pool"].is_null()) {
+        out.note("task logs on this node are lost if it is removed; save them with: prismctl job logs JOB --out DIR");
     }
     if known.is_ok_and(|it| it["labels"][BUCKET] != ALL_SENT && it["pool"].is_null()) {
         out.note("task `outputs` not yet uploaded to a bucket are lost with the node; save them with: prismctl job files JOB -d DIR");

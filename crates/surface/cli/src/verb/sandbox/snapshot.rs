@@ -8,6 +8,7 @@ use prism_types::{Fault, Name};
 use super::create;
 use crate::bulk;
 use crate::exit::{Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed, typed_all};
@@ -71,9 +72,11 @@ pub(super) async fn run(
     }
     let Some(sandbox) = args.sandbox else {
         let remove = async |snapshot: &str| {
+            let impact = ImpactReport::of(Op::SnapshotDelete, snapshot, server).await?;
             server
                 .ask(RawRequest::new(Op::SnapshotDelete).at(snapshot))
                 .await?;
+            impact.print(out);
             out.note(&format!("removed snapshot {snapshot}"));
             Ok(())
         };

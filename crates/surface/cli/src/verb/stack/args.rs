@@ -6,6 +6,7 @@ use prism_spec::StackEngine;
 use prism_types::{Millis, parse_duration};
 
 use super::logs::StackLogsArgs;
+use crate::impact::DataLossArgs;
 use crate::listing::{ListArgs, WatchArgs};
 use crate::verb::workload::select::workload_name;
 
@@ -48,6 +49,8 @@ status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
         /// Wait for a suitable node instead of failing if no current node can run the stack
         #[arg(long)]
         queue: bool,
+        #[command(flatten)]
+        loss: DataLossArgs,
     },
     /// Show the changes that `up` would make, and which ports would become public
     #[command(after_help = "Uploads files, builds and pulls as `up` does, but changes no service.")]

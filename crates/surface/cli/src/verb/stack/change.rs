@@ -1,6 +1,6 @@
 //! `stack up`, `plan` and `down`.
 
-use prism_api::{ServiceAction, StackApplied};
+use prism_api::{Op, ServiceAction, StackApplied};
 use prism_client::ClientError;
 use prism_types::{FailureCause, Millis, Outcome};
 use serde_json::json;
@@ -8,6 +8,7 @@ use serde_json::json;
 use super::args::{ProjectArgs, WaitArgs};
 use super::{request, show, wait};
 use crate::exit::Failure;
+use crate::impact::{DataLossArgs, ImpactReport};
 use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 use crate::verb::workload::change::outcome;
@@ -17,11 +18,13 @@ pub(super) async fn up(
     project: &ProjectArgs,
     args: WaitArgs,
     queue: bool,
+    loss: DataLossArgs,
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
     let (name, body) = request::prepare(project, server, out).await?;
     let (limit, stacks) = (TimeLimit::start(args.time_limit), server.client().stacks());
+    let stacks = stacks.accept_data_loss(loss.applies(server).await);
     let mut applied = send(
         async || stacks.apply(&name, &body, !queue).await,
         limit,
@@ -134,7 +137,10 @@ pub(super) async fn down(
         out.note("-v means --verbose; only --volumes deletes volumes");
     }
     let limit = TimeLimit::start(args.time_limit);
+    let preview = ImpactReport::request(Op::StackDelete, name).query("volumes", volumes);
+    let impact = ImpactReport::fetch(preview, server).await?;
     let view = server.client().stacks().delete(name, volumes).await?;
+    impact.print(out);
     if args.detach {
         out.note(&format!("stack {name} is being removed"));
         return Ok(());

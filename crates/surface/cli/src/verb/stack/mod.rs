@@ -43,7 +43,8 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             project,
             wait,
             queue,
-        } => change::up(&outer.merged(project), wait, queue, server()?, out).await?,
+            loss,
+        } => change::up(&outer.merged(project), wait, queue, loss, server()?, out).await?,
         StackCommand::Plan {
             project,
             time_limit,

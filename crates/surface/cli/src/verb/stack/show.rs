@@ -83,6 +83,11 @@ fn fields(view: &StackView) -> Table {
         .services
         .iter()
         .flat_map(|service| listeners::warnings(&service.workload));
+    section(
+        &mut table,
+        "data",
+        crate::impact::plan_lines(&plan.data_impact),
+    );
     section(&mut table, "warnings", warnings);
     table.row(["created", &human::moment(view.created)]);
     table.row(["updated", &human::moment(view.updated)]);

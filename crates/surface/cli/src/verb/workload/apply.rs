@@ -9,6 +9,7 @@ use super::file::FileArgs;
 use super::verdict::WaitGoal;
 use super::wait::TimeLimit;
 use crate::exit::Failure;
+use crate::impact::DataLossArgs;
 use crate::output::CliOutput;
 use crate::server::Server;
 
@@ -30,6 +31,8 @@ pub struct ApplyArgs {
     file: FileArgs,
     #[command(flatten)]
     pub(super) change: ChangeArgs,
+    #[command(flatten)]
+    loss: DataLossArgs,
 }
 
 pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> Result<(), Failure> {
@@ -37,6 +40,7 @@ pub(super) async fn run(args: &ApplyArgs, server: &Server, out: &CliOutput) -> R
     let limit = TimeLimit::start(args.change.time_limit);
     let (name, body) = (file.spec.name.as_str(), file.spec.to_request());
     let workloads = server.client().workloads().if_match(args.change.if_match);
+    let workloads = workloads.accept_data_loss(args.loss.applies(&server).await);
     let request = async || workloads.apply(name, &body, args.file.options()).await;
     let applied = file.source.send(request, limit, &server, out).await?;
     let mut goal = WaitGoal::of(&applied);

@@ -10,6 +10,7 @@ use super::verdict::WaitGoal;
 use super::wait::TimeLimit;
 use crate::bulk;
 use crate::exit::{Exit, Failure};
+use crate::impact::DataLossArgs;
 use crate::output::{CliOutput, Format, Table};
 use crate::server::Server;
 
@@ -118,8 +119,8 @@ pub(super) enum WorkloadAction {
     Scale(u32),
     Stop,
     Start,
-    Restart,
-    Rollback(Option<u64>),
+    Restart(DataLossArgs),
+    Rollback(Option<u64>, DataLossArgs),
 }
 
 impl WorkloadAction {
@@ -128,8 +129,8 @@ impl WorkloadAction {
             Self::Scale(_) => "scaled",
             Self::Stop => "stopped",
             Self::Start => "started",
-            Self::Restart => "restarted",
-            Self::Rollback(_) => "rolled back",
+            Self::Restart(_) => "restarted",
+            Self::Rollback(..) => "rolled back",
         }
     }
 
@@ -146,8 +147,18 @@ impl WorkloadAction {
             Self::Scale(replicas) => workloads.scale(name, replicas).await?,
             Self::Stop => workloads.stop(name).await?,
             Self::Start => workloads.start(name).await?,
-            Self::Restart => workloads.restart(name).await?,
-            Self::Rollback(revision) => workloads.rollback(name, revision).await?,
+            Self::Restart(loss) => {
+                workloads
+                    .accept_data_loss(loss.applies(server).await)
+                    .restart(name)
+                    .await?
+            }
+            Self::Rollback(revision, loss) => {
+                workloads
+                    .accept_data_loss(loss.applies(server).await)
+                    .rollback(name, revision)
+                    .await?
+            }
         };
         let mut goal = WaitGoal::of(&applied);
         goal.stops = matches!(self, Self::Stop | Self::Scale(0));

@@ -31,6 +31,7 @@ use prism_client::RawRequest;
 use prism_types::Millis;
 
 use crate::exit::{CliResult, Exit};
+use crate::impact::DataLossArgs;
 use crate::listing::{self, ListArgs, WatchArgs};
 use crate::output::CliOutput;
 use crate::server::Server;
@@ -109,7 +110,12 @@ pub enum WorkloadCommand {
     /// Start stopped workloads
     Start(BulkArgs),
     /// Replace all instances, with the same image digest and the current secrets
-    Restart(BulkArgs),
+    Restart {
+        #[command(flatten)]
+        args: BulkArgs,
+        #[command(flatten)]
+        loss: DataLossArgs,
+    },
     /// Return to an earlier revision, without running `update.before`
     Rollback {
         /// Workload name or ID
@@ -118,6 +124,8 @@ pub enum WorkloadCommand {
         /// Revision number [default: the previous revision whose rollout completed]
         #[arg(long, value_name = "REVISION", alias = "to-revision")]
         to: Option<u64>,
+        #[command(flatten)]
+        loss: DataLossArgs,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -138,9 +146,10 @@ impl WorkloadCommand {
             Self::Apply(args) => &mut args.change.time_limit,
             Self::Plan(args) => &mut args.time_limit,
             Self::Scale { change, .. } | Self::Rollback { change, .. } => &mut change.time_limit,
-            Self::Stop(args) | Self::Start(args) | Self::Restart(args) | Self::Rm { args, .. } => {
-                &mut args.change.time_limit
-            }
+            Self::Stop(args)
+            | Self::Start(args)
+            | Self::Restart { args, .. }
+            | Self::Rm { args, .. } => &mut args.change.time_limit,
             Self::Exec(_) => {
                 out.note("--timeout applies to server requests; use --time-limit for the command");
                 return;
@@ -170,9 +179,10 @@ impl WorkloadCommand {
             Self::Scale { workload, .. } | Self::Rollback { workload, .. } => {
                 (Some(workload.clone()), true)
             }
-            Self::Stop(args) | Self::Start(args) | Self::Restart(args) | Self::Rm { args, .. } => {
-                (args.workloads.first().cloned(), true)
-            }
+            Self::Stop(args)
+            | Self::Start(args)
+            | Self::Restart { args, .. }
+            | Self::Rm { args, .. } => (args.workloads.first().cloned(), true),
         }
     }
 }
@@ -229,14 +239,17 @@ pub async fn run(command: WorkloadCommand, server: &Server, out: &CliOutput) -> 
         WorkloadCommand::Rollback {
             workload,
             to,
+            loss,
             change,
         } => {
-            let action = WorkloadAction::Rollback(to);
+            let action = WorkloadAction::Rollback(to, loss);
             action.run(&workload, change, server, out).await?;
         }
         WorkloadCommand::Stop(args) => args.run(WorkloadAction::Stop, server, out).await?,
         WorkloadCommand::Start(args) => args.run(WorkloadAction::Start, server, out).await?,
-        WorkloadCommand::Restart(args) => args.run(WorkloadAction::Restart, server, out).await?,
+        WorkloadCommand::Restart { args, loss } => {
+            args.run(WorkloadAction::Restart(loss), server, out).await?
+        }
         WorkloadCommand::Rm { args, volumes } => {
             let one = async |name: &str| remove::run(name, volumes, args.change, server, out).await;
             args.each("removed", out, one).await?;

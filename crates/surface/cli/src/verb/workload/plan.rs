@@ -78,6 +78,11 @@ fn fields(plan: &WorkloadPlan) -> Table {
     );
     section(&mut table, "routes", plan.routes.iter().map(network::route));
     section(&mut table, "becomes public", &plan.public);
+    section(
+        &mut table,
+        "data",
+        crate::impact::plan_lines(&plan.data_impact),
+    );
     section(&mut table, "warnings", &plan.warnings);
     if let Some(etag) = &plan.etag
         && plan.action != PlanAction::Unchanged

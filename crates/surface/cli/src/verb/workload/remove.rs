@@ -1,12 +1,13 @@
 //! `workload rm`: delete a workload and wait until it is gone.
 
-use prism_api::WorkloadView;
+use prism_api::{Op, WorkloadView};
 use prism_types::Reason;
 
 use super::change::ChangeArgs;
 use super::failure::wait_interrupted;
 use super::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, next_view};
 use crate::exit::Failure;
+use crate::impact::ImpactReport;
 use crate::output::CliOutput;
 use crate::server::Server;
 
@@ -19,7 +20,10 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let limit = TimeLimit::start(args.time_limit);
     let workloads = server.client().workloads().if_match(args.if_match);
+    let preview = ImpactReport::request(Op::WorkloadDelete, name).query("volumes", volumes);
+    let impact = ImpactReport::fetch(preview, server).await?;
     let view = workloads.delete(name, volumes).await?;
+    impact.print(out);
     if args.detach {
         out.note(&format!("workload {name} is being removed"));
         return Ok(());

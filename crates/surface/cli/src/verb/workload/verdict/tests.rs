@@ -14,6 +14,7 @@ fn goal(view: &WorkloadView, changed: bool) -> WaitGoal {
         changed,
         revision: view.revision,
         warnings: Vec::new(),
+        data_impact: Vec::new(),
         workload: view.clone(),
     })
 }

@@ -1,0 +1,119 @@
+//! The effects of draining and removing nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::{BucketState, Name, NodeId};
+
+use super::DataEffect::Abandon;
+use super::entry::counted;
+use super::mounts::{MountedData, disk_name, of_workload};
+use super::{DataEffect, DataImpact, DataKind, KnownSnapshot};
+use crate::{BLOCK, Job, NodeRecord, State};
+
+/// A drain moves no data, so it leaves behind exactly what a removal would abandon.
+pub(super) fn drain(state: &State, id: NodeId, snapshots: &[KnownSnapshot]) -> Vec<DataImpact> {
+    let mut entries = remove(state, &[id].into(), snapshots);
+    for entry in &mut entries {
+        let (effect, detail) = match entry.kind {
+            DataKind::Logs => (
+                DataEffect::Keep,
+                "before removing the node, save them with `prismctl job logs JOB --out DIR`",
+            ),
+            DataKind::Outputs => (
+                DataEffect::Keep,
+                "before removing the node, save them with `prismctl job files JOB -d DIR`",
+            ),
+            DataKind::Snapshot => (
+                DataEffect::Keep,
+                "removing the node loses it, unless the bucket has a copy",
+            ),
+            _ => (
+                DataEffect::Unavailable,
+                "work that needs this data cannot run until the node is uncordoned, and removing the node loses the data",
+            ),
+        };
+        (entry.effect, entry.detail) = (effect, detail.to_owned());
+    }
+    entries
+}
+
+pub(super) fn remove(
+    state: &State,
+    ids: &BTreeSet<NodeId>,
+    snapshots: &[KnownSnapshot],
+) -> Vec<DataImpact> {
+    let (mut entries, users) = (Vec::new(), state.volume_users());
+    for node in ids.iter().filter_map(|id| state.node(*id)) {
+        let id = node.record.id;
+        for volume in state.volumes_on(id).filter(|it| !it.is_lost()) {
+            let mut entry = DataImpact::of_volume(Abandon, volume);
+            if volume.is_available() {
+                let users = users.get(&volume.key).into_iter().flatten();
+                entry.users = users.map(ToString::to_string).collect();
+                entry = entry.because("it is lost unless the node joins again");
+            }
+            entries.push(entry);
+        }
+        for disk in &node.record.offers.storage.disks {
+            let entry = DataImpact::new(
+                Abandon,
+                DataKind::Disk,
+                disk_name(disk.name.as_str(), disk.slot),
+                "",
+            );
+            let owner = state.workload(disk.workload);
+            entries.extend(owner.map(|owner| of_workload(entry, owner).on(Some(id))));
+        }
+        let instances = state
+            .instances_kept(id)
+            .chain(state.instances_on(node).map(|i| i.id));
+        let sandboxes = instances.filter_map(|id| state.sandbox(id));
+        entries.extend(sandboxes.filter_map(|it| DataImpact::of_sandbox(Abandon, it)));
+        // A borrowed node has sent its logs and outputs to the servers.
+        if node.record.pool.is_none() {
+            entries.extend(task_files(state, node.record()));
+        }
+    }
+    for data in state.workloads().flat_map(|it| MountedData::all(state, it)) {
+        let is_listed = data.mount.managed.is_some() || data.mount.source.is_per_slot();
+        if !is_listed && ids.contains(&data.node) {
+            entries.push(data.entry(Abandon, ""));
+        }
+    }
+    for snapshot in snapshots
+        .iter()
+        .filter(|it| it.node.is_some_and(|id| ids.contains(&id)))
+    {
+        entries.push(
+            DataImpact::of_snapshot(Abandon, snapshot)
+                .because("it is lost unless the bucket has a copy"),
+        );
+    }
+    entries
+}
+
+fn task_files(state: &State, node: &NodeRecord) -> Vec<DataImpact> {
+    let mut counts = BTreeMap::<(&Name, DataKind), usize>::new();
+    for spec in state.jobs().filter(|job| ran_on(job, node)).map(Job::spec) {
+        *counts.entry((&spec.namespace, DataKind::Logs)).or_default() += 1;
+        if !spec.project.outputs.is_empty() && node.offers.bucket != Some(BucketState::AllSent) {
+            *counts
+                .entry((&spec.namespace, DataKind::Outputs))
+                .or_default() += 1;
+        }
+    }
+    counts
+        .into_iter()
+        .map(|((namespace, kind), jobs)| {
+            DataImpact::new(Abandon, kind, counted(jobs, "job"), "")
+                .within(namespace)
+                .on(Some(node.id))
+        })
+        .collect()
+}
+
+fn ran_on(job: &Job, node: &NodeRecord) -> bool {
+    job.touched_blocks()
+        .flat_map(|block| job.cells(block * BLOCK).take(BLOCK as usize))
+        .any(|(_, cell)| cell.node() == Some(node.no))
+}

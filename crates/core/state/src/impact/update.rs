@@ -1,0 +1,164 @@
+//! The effects of giving a workload another spec or replica count.
+
+use prism_spec::{InstanceSpec, WorkloadSpec};
+
+use super::DataEffect::{self, Abandon, Keep};
+use super::mounts::{DataMount, MountSource, MountedData, ROOT_DISK};
+use super::{DataImpact, DataKind};
+use crate::{LostSource, State, replicas_after_apply, unmet_constraint};
+
+/// An effect and its cause.
+type Finding = (DataEffect, String);
+
+/// Only an apply replaces lost data. After other changes, the replicas keep waiting for it.
+pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<DataImpact> {
+    let namespace = &spec.instance.namespace;
+    if state
+        .workload_named(namespace, &spec.name)
+        .is_some_and(|old| old.has_applied(spec))
+    {
+        return Vec::new();
+    }
+    let mut entries = change(state, spec, restarts);
+    for lost in state.lost_data_for(spec) {
+        let (kind, name) = match &lost.source {
+            LostSource::Volume(key) => (
+                DataKind::Volume,
+                key.split('.').nth(1).unwrap_or(key).to_owned(),
+            ),
+            LostSource::Replica { slot, .. } => (DataKind::Files, format!("replica {slot}")),
+        };
+        let detail = format!(
+            "the data is lost unless node {} returns with it, and the workload starts empty instead of waiting",
+            lost.node_name
+        );
+        let entry = DataImpact::new(Abandon, kind, name, detail).within(namespace);
+        entries.push(entry.used_by(format!("workload {}", spec.name)));
+    }
+    entries
+}
+
+pub(super) fn change(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<DataImpact> {
+    let workload = state
+        .workload_named(&spec.instance.namespace, &spec.name)
+        .filter(|old| !old.deleting);
+    let Some((workload, old)) = workload.and_then(|w| Some((w, state.workload_spec(w.id)?))) else {
+        return Vec::new();
+    };
+    let same = state.matching_revision(workload, spec);
+    let update = SpecUpdate {
+        state,
+        old,
+        new: spec,
+        old_mounts: DataMount::all(old),
+        new_mounts: DataMount::all(&spec.instance),
+        rolls_out: restarts || same.is_none_or(|same| same.number != workload.revision),
+    };
+    let judge = |data: &MountedData<'_>| {
+        let (effect, detail) = update
+            .remounted(&data.mount)
+            .or_else(|| update.moved(data))?;
+        // Correcting a deployment that never worked needs no consent.
+        Some(data.entry(if data.has_served { effect } else { Keep }, &detail))
+    };
+    MountedData::all(state, workload)
+        .iter()
+        .filter_map(judge)
+        .collect()
+}
+
+struct SpecUpdate<'a> {
+    state: &'a State,
+    old: &'a InstanceSpec,
+    new: &'a WorkloadSpec,
+    old_mounts: Vec<DataMount<'a>>,
+    new_mounts: Vec<DataMount<'a>>,
+    /// A change of revision releases slots from nodes that fail the constraints.
+    rolls_out: bool,
+}
+
+impl SpecUpdate<'_> {
+    /// Checks what the program finds where this mount was.
+    fn remounted(&self, old: &DataMount<'_>) -> Option<Finding> {
+        let at = old.at;
+        let covering = self.new_mounts.iter().filter(|new| new.covers(at));
+        let next = covering.max_by_key(|new| new.at.len());
+        if next.is_some_and(|next| next.shows(old)) {
+            return None;
+        }
+        let is_mounted = self.new_mounts.iter().any(|new| new.source == old.source);
+        let replacement = next.filter(|next| {
+            let was_there = self
+                .old_mounts
+                .iter()
+                .any(|it| (it.at, it.source) == (next.at, next.source));
+            // Mounting old and new side by side is how data is migrated. Nobody chose an image volume.
+            let is_migration = is_mounted && !matches!(next.source, MountSource::Image(_));
+            next.is_writable && !was_there && !is_migration
+        });
+        Some(match replacement {
+            Some(next) => (
+                Abandon,
+                format!("{} takes its place as {at}", next.source.describe()),
+            ),
+            None if is_mounted => return None,
+            None if at == ROOT_DISK => (Abandon, "the workload no longer boots from it".to_owned()),
+            None if self.image_drops(old.source) => {
+                (Abandon, format!("the new image has no VOLUME {at}"))
+            }
+            None => (Keep, format!("it is no longer mounted as {at}")),
+        })
+    }
+
+    fn image_drops(&self, source: MountSource<'_>) -> bool {
+        let declares = |spec: &InstanceSpec| {
+            let mut paths = spec.resolved.image_config.volumes.iter();
+            paths.any(|path| source == MountSource::Image(path))
+        };
+        declares(self.old) && !declares(&self.new.instance)
+    }
+
+    /// Checks that the replica stays with data that the new spec still mounts.
+    fn moved(&self, data: &MountedData<'_>) -> Option<Finding> {
+        // Work with a managed volume can only be scheduled on that volume's node.
+        if data.mount.managed.is_some() {
+            return None;
+        }
+        let (workload, node) = (data.workload, self.state.node(data.node)?.record());
+        let is_excluded = unmet_constraint(node, &self.new.instance.attached).is_some();
+        let is_per_slot = data.mount.source.is_per_slot();
+        let is_renumbered = is_per_slot && data.slot != node.no.0;
+        let replicas = replicas_after_apply(Some(workload.replicas), self.new);
+        let (effect, detail) = match (workload.policy.per_node, self.new.policy.per_node) {
+            (true, true)
+                if is_excluded
+                    && self.rolls_out
+                    && unmet_constraint(node, &self.old.attached).is_none() =>
+            {
+                (Keep, "the constraints exclude that node")
+            }
+            (false, per_node) if is_excluded && (self.rolls_out || per_node) => (
+                Abandon,
+                "the constraints exclude that node, so the replica starts elsewhere without it",
+            ),
+            (false, true) if is_renumbered => (
+                Abandon,
+                "per_node renumbers the replicas, so none of them gets it",
+            ),
+            (true, false)
+                if self.state.nodes().nth(1).is_some()
+                    || (is_per_slot && data.slot >= replicas) =>
+            {
+                (
+                    Abandon,
+                    "without per_node, the replicas are renumbered and can start on other nodes",
+                )
+            }
+            (false, false) if is_per_slot && (replicas..workload.replicas).contains(&data.slot) => {
+                (Keep, "scaling up uses it again")
+            }
+            _ => return None,
+        };
+        Some((effect, detail.to_owned()))
+    }
+}

@@ -4,9 +4,11 @@
 use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
 use prism_runtime::Runtime;
 use prism_sandbox::{Config, FileOp, Helpers, ProcessRuntime};
+use prism_server::EndOptions;
 
 /// What a running server or worker holds in its directory.
 const LOCKS: [&str; 2] = ["store/lock", "node.lock"];
@@ -50,6 +52,7 @@ pub(crate) fn end(
             running = Some(data.display());
             continue;
         }
+        let _locks = keep_daemon_out(data);
         let runtime = only_to_end(data)?;
         let known = runtime.observe().map_err(|e| e.to_string())?;
         let live = known.iter().filter(|run| run.exited.is_none()).count();
@@ -60,17 +63,14 @@ pub(crate) fn end(
             let nothing = FileOp::Discard(data.join("worker/scratch/none"));
             let _ = files.run(users.as_deref(), &nothing);
         }
-        // A VM needs its sidecar to flush its volumes.
-        let vms = prism_server::end_libvirt_vms(data, removes);
-        runtime.shutdown();
-        let containers = prism_server::end_containers(data, removes);
-        // The proxy stops last, but also when the Docker engine is unreachable.
-        prism_daemon::end_proxy(data)?;
-        let (containers, vms) = (containers?, vms?);
+        let report = |line: &str| {
+            let _nobody_reads = writeln!(std::io::stderr(), "{line}");
+        };
+        let external = stop_all(data, Some(&*runtime), removes, &report)?;
         if removes {
             discard_files(data, &files, users.as_deref())?;
         }
-        ended = Some(ended.unwrap_or(0) + live + containers + vms);
+        ended = Some(ended.unwrap_or(0) + live + external);
     }
     match (ended, running) {
         (None | Some(0), Some(data)) => Err(NotEnded::Served(format!(
@@ -80,50 +80,52 @@ pub(crate) fn end(
     }
 }
 
-/// Ends the work of a server that learns at its start that it was taken out: it was given to others. Its files stay.
+/// Stops the work of a server that was removed from its cluster. Its files stay.
 pub(crate) fn after_removal(data: &Path) {
-    stop_external_work(data);
-    match only_to_end(data) {
-        Ok(runtime) => runtime.shutdown(),
-        Err(why) => tracing::warn!(
+    let runtime = only_to_end(data);
+    let supervisor = runtime
+        .as_ref()
+        .ok()
+        .map(|runtime| &**runtime as &dyn Runtime);
+    let stopped = stop_all(data, supervisor, false, &|line| tracing::info!("{line}"));
+    if let Some(why) = stopped.err().or(runtime.err()) {
+        tracing::warn!(
             why,
             "work on this node is still running; stop it with: prismd end"
-        ),
+        );
     }
 }
 
-/// Stops the node's Docker containers, libvirt VMs and proxy, which do not end with its supervisor.
-pub(crate) fn stop_external_work(data: &Path) {
-    if let Err(why) = prism_server::end_containers(data, false) {
-        tracing::warn!("{why}");
+/// Returns how many Docker containers and libvirt VMs were running.
+fn stop_all(
+    data: &Path,
+    supervisor: Option<&dyn Runtime>,
+    remove: bool,
+    report: &(dyn Fn(&str) + Sync),
+) -> Result<usize, String> {
+    let options = EndOptions {
+        external: true,
+        remove,
+        hurry: &AtomicBool::new(false),
+        report,
+    };
+    let external = prism_server::end_workloads(data, supervisor, options);
+    if let Some(supervisor) = supervisor {
+        supervisor.shutdown();
     }
-    if let Err(why) = prism_server::end_libvirt_vms(data, false) {
-        tracing::warn!("{why}");
-    }
-    if let Err(why) = prism_daemon::end_proxy(data) {
-        tracing::warn!("{why}");
-    }
+    // The proxy stops last, but also when an engine is unreachable.
+    prism_daemon::end_proxy(data)?;
+    external
 }
 
-/// Refuses to delete VM disks that a data directory outside `directories` has taken over.
-fn check_disk_owners(directories: &[PathBuf]) -> Result<(), String> {
-    let workers = Vec::from_iter(
-        directories
-            .iter()
-            .filter_map(|data| data.join("worker").canonicalize().ok()),
-    );
-    for data in directories {
-        if let Some(owner) = prism_daemon::other_disk_owner(&data.join("worker"))
-            && !workers.contains(&owner)
-        {
-            return Err(format!(
-                "{0} shares its VM disks with {1}, which used them last; nothing was removed; delete {0} with rm to keep the disks",
-                data.display(),
-                owner.parent().unwrap_or(&owner).display()
-            ));
-        }
-    }
-    Ok(())
+/// A daemon that started during a long stop would restart the work and then lose its supervisor.
+/// The locks are shared, so that a second `prismd end` can wait for the same work.
+fn keep_daemon_out(data: &Path) -> Vec<File> {
+    LOCKS
+        .iter()
+        .filter_map(|lock| File::open(data.join(lock)).ok())
+        .filter(|file| file.try_lock_shared().is_ok())
+        .collect()
 }
 
 fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
@@ -183,6 +185,6 @@ pub(crate) fn is_served(data: &Path) -> bool {
 }
 
 fn is_held(lock: &Path) -> bool {
-    let file = File::options().write(true).open(lock);
-    file.is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
+    let file = File::open(lock);
+    file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }

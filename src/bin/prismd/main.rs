@@ -115,14 +115,14 @@ fn run(settings: Settings) -> ExitCode {
     };
     let data = settings.data_dir.clone();
     let absent = settings.absent_token_file.clone();
-    let ends_external_work = settings.mode == Mode::Dev
-        && (settings.drivers.docker_host.is_some() || settings.guests.libvirt_uri.is_some());
+    let ends_proxy = ends_external_work(&settings);
     let served = runtime.block_on(serve(settings));
     trace::flush();
     match served {
         Ok(()) => {
-            if ends_external_work {
-                end::stop_external_work(&data);
+            // The node leaves a proxy running that has its own container.
+            if ends_proxy && let Err(why) = prism_daemon::end_proxy(&data) {
+                tracing::warn!("{why}");
             }
             runs_beside::wait();
             ExitCode::SUCCESS
@@ -139,6 +139,12 @@ fn run(settings: Settings) -> ExitCode {
             None => fail(failed.code, 1, &failed.message, failed.next),
         },
     }
+}
+
+/// Whether Docker containers and libvirt VMs stop with the daemon.
+fn ends_external_work(settings: &Settings) -> bool {
+    settings.mode == Mode::Dev
+        && (settings.drivers.docker_host.is_some() || settings.guests.libvirt_uri.is_some())
 }
 
 /// Tells why the server ends, and systemd too: not every account may read its journal.
@@ -257,6 +263,8 @@ fn node_config(settings: &Settings) -> NodeConfig {
         e2b: settings.e2b.clone(),
         history: settings.history.clone(),
         acme: settings.services.acme.clone(),
+        ends_external_work: ends_external_work(settings),
+        hurry: (settings.mode == Mode::Dev).then_some(&signals::HURRY),
     }));
     config.retention = settings.retention;
     config.timeouts = settings.timeouts;
@@ -353,7 +361,7 @@ async fn serve(settings: Settings) -> Result<(), FatalError> {
     if let Some(Err(e)) = failed {
         if let prism_daemon::ControlError::TakenOut(_) = e {
             node.stop().await;
-            end::stop_external_work(&settings.data_dir);
+            end::after_removal(&settings.data_dir);
         }
         return Err(leader_stopped(e, settings.etcd.is_some()));
     }

@@ -1,6 +1,24 @@
 //! Handles SIGINT, SIGTERM and SIGHUP.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Set by a Ctrl-C during the shutdown.
+pub(crate) static HURRY: AtomicBool = AtomicBool::new(false);
+
+/// A wrapper that forwards signals can deliver one Ctrl-C twice within this time.
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(250);
+
+async fn hurry_on_interrupt() {
+    tokio::time::sleep(DUPLICATE_WINDOW).await;
+    if let Some(mut interrupts) = listen(SignalKind::interrupt())
+        && interrupts.recv().await.is_some()
+    {
+        HURRY.store(true, Ordering::Relaxed);
+    }
+}
 
 fn listen(kind: SignalKind) -> Option<Signal> {
     let warn = |e: &std::io::Error| {
@@ -49,6 +67,7 @@ impl ShutdownSignals {
             () = one(terminate) => {}
             () = one(hangup) => {}
         }
+        tokio::spawn(hurry_on_interrupt());
         crate::runs_beside::signal();
     }
 }

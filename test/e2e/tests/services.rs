@@ -2,6 +2,7 @@
 
 mod https;
 mod names;
+mod stop_order;
 mod traffic;
 
 use prism_e2e::Place;

@@ -84,6 +84,8 @@ pub struct StagedInstance {
     pub secret_dir: Option<PathBuf>,
     /// When an agent's run is killed, even without a daemon. [`crate::AgentFacet::renew`] extends it.
     pub lease: Option<BootMs>,
+    /// A workload's place in the stop order.
+    pub relations: Option<Box<prism_types::ServiceRelations>>,
 }
 
 impl StagedInstance {
@@ -105,6 +107,7 @@ impl StagedInstance {
             disks: BTreeMap::new(),
             secret_dir: None,
             lease: None,
+            relations: None,
         }
     }
 }

@@ -154,6 +154,9 @@ pub struct WorkloadOptions {
     pub init: bool,
     /// Mount paths of the volumes to fill from the image if they are empty.
     pub seed: Vec<PathBuf>,
+    /// Orders the stop when the runtime shuts down, and entitles the run to its whole grace period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relations: Option<Box<prism_types::ServiceRelations>>,
     /// Changes to the sandbox.
     #[serde(default)]
     pub container: Box<ContainerSettings>,

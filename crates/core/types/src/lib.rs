@@ -59,7 +59,7 @@ pub use env::Env;
 pub use event_kinds::EVENT_KINDS;
 pub use fair::fair_limit;
 pub use fault::{Fault, codes};
-pub use grace::{GRACE, GRACE_VARIABLE, grace_of, grace_text};
+pub use grace::{GRACE, GRACE_VARIABLE, SHUTDOWN_GRACE_MAX, grace_of, grace_text};
 pub use guest::{GuestDisk, GuestStatus};
 pub use id::{
     AgentId, Fence, Id, IdError, InstanceId, JobId, NodeId, NodeNo, RunId, ScheduleId, TaskRef,

@@ -135,10 +135,14 @@ impl Jail {
         staged: &StagedInstance,
     ) -> Launch {
         let (logs, grace) = (&staged.logs, spec.grace.unwrap_or(GRACE));
+        let mut launch = self.launch(RunId::sandbox(id), &logs.dir, logs.max_bytes, grace);
+        if let Some(workload) = &mut launch.workload {
+            workload.relations.clone_from(&staged.relations);
+        }
         Launch {
             network: staged.network.clone(),
             service: staged.service.clone(),
-            ..self.launch(RunId::sandbox(id), &logs.dir, logs.max_bytes, grace)
+            ..launch
         }
     }
 
@@ -151,6 +155,7 @@ impl Jail {
             self.tap.then_some("/dev/net/tun"),
         ];
         let workload = id.is_instance().then(|| WorkloadOptions {
+            relations: None,
             stop_signal: Signal::TERM.as_raw(),
             init: true,
             seed: Vec::new(),

@@ -154,6 +154,9 @@ impl GuestFactory {
             launch.limits.log_bytes,
             options.grace,
         );
+        if let (Some(outer), Some(inner)) = (&mut jail.workload, &launch.workload) {
+            outer.relations.clone_from(&inner.relations);
+        }
         jail.limits.timeout = launch.limits.timeout;
         if let (Scratch::Disk { dir, .. }, false) = (&launch.scratch, launch.is_instance()) {
             jail.scratch = Scratch::Disk {

@@ -138,6 +138,7 @@ impl LaunchBuilder<'_> {
             ));
         }
         let workload = program.is_some().then(|| WorkloadOptions {
+            relations: staged.relations.take(),
             stop_signal: spec.stop_signal(),
             init: spec.wants_init(),
             seed: std::mem::take(&mut staged.seed),

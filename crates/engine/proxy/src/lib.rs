@@ -24,7 +24,7 @@ mod upstream;
 
 use std::sync::{LockResult, PoisonError};
 
-pub use client::{ProxyClient, shutdown, shutdown_blocking};
+pub use client::{ProxyClient, saved_table, shutdown, shutdown_blocking};
 pub use prism_tunnel::TunnelCredentials;
 pub use process::{ProxyLauncher, maybe_proxy};
 pub use protocol::{MemberRegistration, ProxyError, ProxySettings};

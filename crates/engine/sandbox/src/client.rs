@@ -349,6 +349,15 @@ impl ClientShared {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether the supervisor closed the connection within [`PATIENCE`].
+    fn wait_for_hangup(&self) -> bool {
+        let over = self.over.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self
+            .over_now
+            .wait_timeout_while(over, PATIENCE, |over| !*over);
+        *waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+
     fn close(&self) {
         self.closed.store(true, Ordering::Release);
         if let Some((socket, _)) = self.writer().take() {
@@ -599,14 +608,13 @@ impl Runtime for ProcessRuntime {
     fn shutdown(&self) {
         self.shared.closed.store(true, Ordering::Release);
         if self.send(&Request::Shutdown).is_ok() {
-            // It hangs up when everything is dead, which ends the reading thread.
-            let over = self.shared.over.lock();
-            let over = over.unwrap_or_else(PoisonError::into_inner);
-            let wait = self
-                .shared
-                .over_now
-                .wait_timeout_while(over, PATIENCE, |over| !*over);
-            drop(wait);
+            // The supervisor enforces each workload's grace period, which can be much longer than one wait.
+            let is_instance = |run: &RunObservation| run.exited.is_none() && run.id.is_instance();
+            while !self.shared.wait_for_hangup()
+                && self
+                    .observe()
+                    .is_ok_and(|runs| runs.iter().any(is_instance))
+            {}
         }
         self.shared.close();
     }

@@ -1,6 +1,7 @@
 //! The interface through which `prism-server` adds what local runs do not need.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
 use prism_control::LeaderWatch;
@@ -60,6 +61,9 @@ pub trait NodeExtension: fmt::Debug + Send + Sync {
 
     /// Returns a launcher if the service proxy runs in its own container.
     fn proxy_launcher(&self, config: &NodeConfig, node: NodeId) -> Option<ProxyLauncher>;
+
+    /// Stops the workloads of a node whose work ends with it, before its supervisor and proxy. Blocks.
+    fn stop_workloads(&self, data: &Path, runtime: &dyn Runtime);
 
     /// Returns the services that a server starts before its worker.
     fn leader_services(&self, leaders: &LeaderWatch) -> Vec<ServiceTask>;

@@ -94,6 +94,7 @@ pub struct Node {
     store: StoreBackend,
     runtime: Arc<ProcessRuntime>,
     runs_end: bool,
+    extension: Option<Arc<dyn crate::NodeExtension>>,
     data_dir: PathBuf,
     stop_serving: CancellationToken,
     stop_leading: CancellationToken,
@@ -184,6 +185,7 @@ impl NodeParts {
             store,
             runtime,
             runs_end: config.runs_end_with_node,
+            extension: config.extension.clone(),
             data_dir: config.data_dir.clone(),
             stop_serving: self.stop_serving,
             stop_leading: self.stop_leading,
@@ -586,8 +588,12 @@ impl Node {
             // A part may wait for servers that are gone, and whoever stops a container does not.
             let has_stopped = tokio::time::timeout(WORK_FIRST, &mut parts).await.is_ok();
             let (runtime, runs_end, id) = (self.runtime, self.runs_end, self.id);
+            let (extension, data) = (self.extension, self.data_dir.clone());
             let ended = prism_spawn::blocking(move || {
                 if runs_end {
+                    if let Some(extension) = extension {
+                        extension.stop_workloads(&data, &*runtime);
+                    }
                     runtime.shutdown();
                     Worker::remove_secrets(id);
                 }

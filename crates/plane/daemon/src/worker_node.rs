@@ -58,6 +58,7 @@ pub struct WorkerNode {
     pub cluster: ClusterId,
     runtime: Arc<ProcessRuntime>,
     runs_end: bool,
+    extension: Option<Arc<dyn crate::NodeExtension>>,
     data_dir: PathBuf,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
@@ -128,6 +129,7 @@ pub fn start_worker(
             cluster,
             runtime,
             runs_end,
+            extension: config.extension.clone(),
             data_dir: data.clone(),
             stop,
             tasks,
@@ -255,8 +257,15 @@ impl WorkerNode {
                 }
             }
             if self.runs_end {
-                let _ended_or_panicked =
-                    prism_spawn::blocking(move || self.runtime.shutdown()).await;
+                let (extension, runtime, data) =
+                    (self.extension, self.runtime, self.data_dir.clone());
+                let _ended_or_panicked = prism_spawn::blocking(move || {
+                    if let Some(extension) = extension {
+                        extension.stop_workloads(&data, &*runtime);
+                    }
+                    runtime.shutdown();
+                })
+                .await;
                 prism_worker::Worker::remove_secrets(self.id);
                 services::stop_proxy(&self.data_dir).await;
             }

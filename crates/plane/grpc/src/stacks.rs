@@ -3,8 +3,10 @@
 use axum::http::Method;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use prism_api::{
-    Page, ServiceAction, StackApplied, StackPlan, StackView, WorkloadApplied, WorkloadState,
+    Page, ServiceAction, ServiceView, StackApplied, StackPlan, StackView, WorkloadApplied,
+    WorkloadState, WorkloadView,
 };
+use prism_types::{Name, ServiceRelations, StopOrder};
 use serde_json::json;
 use tonic::Status;
 
@@ -197,11 +199,45 @@ impl ApiCaller {
         .await
     }
 
+    /// Sorts the services for stop requests. A service waits only for dependents that were stopped before it.
+    async fn dependents_first<'s>(
+        &self,
+        stack: &'s StackView,
+    ) -> Result<Vec<&'s ServiceView>, Status> {
+        let mut services = Vec::new();
+        for service in &stack.services {
+            let head = request(Method::GET, &service.workload.path(), &[]);
+            let view = optional(self.send::<WorkloadView>(head, String::new()).await)?;
+            services.push((service, view.as_ref().and_then(relations)));
+        }
+        let order = StopOrder::of(
+            services
+                .iter()
+                .filter_map(|(_, relations)| relations.as_ref()),
+        );
+        let mut sorted = Vec::from_iter(&services);
+        // A service holds up more services than any of its dependencies does.
+        sorted.sort_by_cached_key(|(_, relations)| {
+            relations
+                .as_ref()
+                .map(|own| order.held_by(&[own.key()]).len())
+        });
+        Ok(sorted
+            .into_iter()
+            .rev()
+            .map(|(service, _)| *service)
+            .collect())
+    }
+
     /// Stops or starts the services, and returns whether any changed.
     async fn set_stopped(&self, stack: &StackView, stopped: bool) -> Result<bool, Status> {
         let action = if stopped { "stop" } else { "start" };
         let mut changed = false;
-        for service in &stack.services {
+        let services = match stopped && stack.services.iter().any(|s| !s.workload.stopped) {
+            true => self.dependents_first(stack).await?,
+            false => stack.services.iter().collect(),
+        };
+        for service in services {
             if service.workload.stopped != stopped && service.status != WorkloadState::Deleting {
                 let head = request(
                     Method::POST,
@@ -216,4 +252,16 @@ impl ApiCaller {
         }
         Ok(changed)
     }
+}
+
+fn relations(view: &WorkloadView) -> Option<ServiceRelations> {
+    let entries = view.spec.as_ref()?["depends_on"].as_array()?;
+    Some(ServiceRelations {
+        namespace: view.namespace.parse().ok()?,
+        name: view.name.parse().ok()?,
+        dependencies: entries
+            .iter()
+            .filter_map(|entry| entry["workload"].as_str()?.parse::<Name>().ok())
+            .collect(),
+    })
 }

@@ -1,4 +1,4 @@
-//! Sets up the Docker driver, and stops its containers.
+//! Sets up the Docker driver of a running or stopped node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use prism_driver_docker::{DockerConfig, DockerDriver};
 use prism_proxy::ProxyLauncher;
 use prism_types::NodeId;
 
-use crate::end::{EndResult, block_on, destroy_runs, stop_runs};
+use crate::end::EndResult;
 
 const DOCKER_DIR: &str = "worker/docker";
 /// Records the engine for `prismd end`, which runs without the node's settings.
@@ -60,33 +60,25 @@ pub(crate) fn proxy_launcher(config: &NodeConfig, node: NodeId) -> Option<ProxyL
     Some(launcher)
 }
 
-fn has_containers(data: &Path) -> bool {
+pub(crate) fn has_containers(data: &Path) -> bool {
     fs::read_dir(data.join(DOCKER_DIR).join("instances"))
         .is_ok_and(|mut records| records.next().is_some())
 }
 
-/// Stops the Docker containers of a stopped node, and deletes them if `remove` is set. Returns how
-/// many were running. Blocks.
-///
-/// # Errors
-/// If the node has containers and their engine is unreachable or does not stop them.
-pub fn end_containers(data: &Path, remove: bool) -> Result<usize, String> {
-    if !has_containers(data) {
-        return Ok(0);
-    }
-    block_on(stop_all(data, remove)).map_err(|e| {
-        format!("cannot stop this node's Docker containers: {e}; if the engine no longer exists, delete {}", data.join(DOCKER_DIR).display())
-    })
-}
-
-async fn stop_all(data: &Path, remove: bool) -> EndResult {
+/// Opens the driver of a stopped node.
+pub(crate) fn reopen(data: &Path) -> EndResult<DockerDriver> {
     let host = fs::read_to_string(data.join(DOCKER_HOST_FILE))?;
     let node = stored_node_id(data)?.ok_or("node.json is missing")?;
-    let driver = DockerDriver::new(DockerConfig::new(host, node, data.join(DOCKER_DIR)));
-    let (ids, running) = stop_runs(&driver).await?;
-    driver.stop_network_containers().await?;
-    if remove {
-        destroy_runs(&driver, &ids).await?;
-    }
-    Ok(running)
+    Ok(DockerDriver::new(DockerConfig::new(
+        host,
+        node,
+        data.join(DOCKER_DIR),
+    )))
+}
+
+pub(crate) fn explain_stop_error(data: &Path, error: &str) -> String {
+    format!(
+        "cannot stop this node's Docker containers: {error}; if the engine no longer exists, delete {}",
+        data.join(DOCKER_DIR).display()
+    )
 }

@@ -1,47 +1,128 @@
-//! Stops the runs of a stopped node's driver, for `prismd end`.
+//! Stops a node's workloads without a leader or a worker, for `prismd end` and for a daemon whose
+//! work ends with it. The order comes from the node's files and each run is stopped by its own
+//! request, so this spans all engines and works with the supervisor of an earlier release.
 
+mod engines;
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::sync::Arc;
-use std::time::Duration;
+use std::fmt;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use prism_driver::{Driver, DriverEvent, DriverResult, ObservedRun};
-use prism_types::{GRACE, InstanceId};
+use prism_runtime::Runtime;
+use prism_types::{InstanceId, Millis};
 
-const END_TIMEOUT: Duration = Duration::from_secs(120);
+use engines::NodeEngines;
+use plan::StopPlan;
 
-pub(crate) type EndResult = Result<usize, Box<dyn Error + Send + Sync>>;
+const MIN_POLL: Duration = Duration::from_millis(5);
+const MAX_POLL: Duration = Duration::from_millis(250);
+/// Quicker stops are not reported.
+const REPORT_AFTER: Duration = Duration::from_secs(1);
+/// The time that a killed instance has to exit.
+const KILL_WAIT: Duration = Duration::from_secs(60);
 
-/// Uses a thread of its own, because the caller may already be inside a runtime.
-pub(crate) fn block_on(work: impl Future<Output = EndResult> + Send) -> EndResult {
-    let run = move || -> EndResult {
+pub(crate) type EndResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Settings of [`end_workloads`].
+#[derive(Clone, Copy)]
+pub struct EndOptions<'a> {
+    /// Whether to include Docker containers and libvirt VMs.
+    pub external: bool,
+    /// Whether to delete those containers and VMs afterwards.
+    pub remove: bool,
+    /// Once set, the remaining workloads are killed.
+    pub hurry: &'a AtomicBool,
+    /// Receives progress messages.
+    pub report: &'a (dyn Fn(&str) + Sync),
+}
+
+impl fmt::Debug for EndOptions<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EndOptions").finish_non_exhaustive()
+    }
+}
+
+/// Stops the workloads in `data`, dependents first, each with its whole grace period. Returns how
+/// many ran outside the supervisor. The caller stops the supervisor and the proxy afterwards. Blocks.
+///
+/// # Errors
+/// If an engine is unreachable or an instance does not exit. The others are still stopped.
+pub fn end_workloads(
+    data: &Path,
+    supervisor: Option<&dyn Runtime>,
+    options: EndOptions<'_>,
+) -> Result<usize, String> {
+    let run = move || -> Result<usize, String> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
-            .build()?;
-        runtime.block_on(async { tokio::time::timeout(END_TIMEOUT, work).await })?
+            .build()
+            .map_err(|e| e.to_string())?;
+        runtime.block_on(async {
+            let plan = StopPlan::load(data, options.report);
+            let mut engines = NodeEngines::open(data, supervisor, options.external).await;
+            stop_in_order(&plan, &mut engines, options).await;
+            engines.close(options.remove).await
+        })
     };
+    // The caller may already be inside a runtime.
     let ended = std::thread::scope(|scope| scope.spawn(run).join());
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Stops a driver's runs and waits for them. Returns their instances, and how many were running.
-pub(crate) async fn stop_runs(driver: &dyn Driver) -> DriverResult<(Vec<InstanceId>, usize)> {
-    let is_running = |run: &ObservedRun| matches!(run, ObservedRun::Running { .. });
-    let runs = driver.recover(Arc::new(|_: DriverEvent| {})).await?;
-    for id in runs.keys() {
-        driver.stop(*id, GRACE).await?;
+async fn stop_in_order(plan: &StopPlan, engines: &mut NodeEngines<'_>, options: EndOptions<'_>) {
+    let began = Instant::now();
+    let mut signalled: BTreeMap<InstanceId, (Instant, Millis)> = BTreeMap::new();
+    let (mut reported, mut stuck) = (BTreeSet::new(), BTreeSet::new());
+    loop {
+        let mut running = engines.running(plan).await;
+        running.retain(|id| !stuck.contains(id));
+        if running.is_empty() {
+            return;
+        }
+        if signalled.is_empty() {
+            engines.stop_other_runs(plan);
+        }
+        let is_hurried = options.hurry.load(Ordering::Relaxed);
+        let due = if is_hurried {
+            running
+        } else {
+            plan.next_to_stop(running)
+        };
+        for id in due {
+            let grace = if is_hurried {
+                Millis(0)
+            } else {
+                plan.grace(id)
+            };
+            let Some((since, _)) = signalled
+                .get(&id)
+                .copied()
+                .filter(|(_, given)| *given == grace)
+            else {
+                if is_hurried {
+                    (options.report)(&format!("killing {}", plan.label(id)));
+                }
+                engines.stop(plan, id, grace).await;
+                signalled.insert(id, (Instant::now(), grace));
+                continue;
+            };
+            if since.elapsed() > Duration::from_millis(grace.0) + KILL_WAIT {
+                engines.errors.push(format!(
+                    "{} is still running after it was killed",
+                    plan.label(id)
+                ));
+                stuck.insert(id);
+            } else if since.elapsed() > REPORT_AFTER && reported.insert(plan.label(id)) {
+                (options.report)(&format!(
+                    "waiting up to {grace} for {} to stop",
+                    plan.label(id)
+                ));
+            }
+        }
+        tokio::time::sleep((began.elapsed() / 4).clamp(MIN_POLL, MAX_POLL)).await;
     }
-    while let Some(found) = driver.inventory().await?
-        && found.values().any(|entry| is_running(&entry.run))
-    {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    let running = runs.values().filter(|run| is_running(run)).count();
-    Ok((runs.into_keys().collect(), running))
-}
-
-pub(crate) async fn destroy_runs(driver: &dyn Driver, ids: &[InstanceId]) -> DriverResult<()> {
-    for id in ids {
-        driver.destroy(*id).await?;
-    }
-    driver.remove_leftovers(Default::default()).await
 }

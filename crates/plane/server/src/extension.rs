@@ -1,16 +1,22 @@
 //! Registers the services and drivers with a node.
 
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use prism_control::LeaderWatch;
 use prism_daemon::{DriverContext, NodeConfig, NodeError, NodeExtension, ServiceTask};
 use prism_driver::{Driver, DriverResult};
 use prism_gateway::{Gateway, GatewayConfig, TlsProvider};
 use prism_proxy::ProxyLauncher;
+use prism_runtime::Runtime;
 use prism_types::NodeId;
 use tokio::net::TcpListener;
 
-use crate::{AcmeSettings, E2bConfig, HistorySettings, PublicUrl, docker, vault_secrets, vm};
+use crate::{
+    AcmeSettings, E2bConfig, EndOptions, HistorySettings, PublicUrl, docker, end_workloads,
+    vault_secrets, vm,
+};
 
 /// The [`NodeConfig::extension`] of servers and workers. Workers use only its drivers and proxy.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +29,10 @@ pub struct ServerExtension {
     pub history: Option<HistorySettings>,
     /// The ACME account, which only the leader uses.
     pub acme: Option<AcmeSettings>,
+    /// Whether Docker containers and libvirt VMs stop too, if the node's work ends with it.
+    pub ends_external_work: bool,
+    /// A flag that a second Ctrl-C sets, to kill the workloads that a shutdown waits for.
+    pub hurry: Option<&'static AtomicBool>,
 }
 
 impl NodeExtension for ServerExtension {
@@ -44,6 +54,25 @@ impl NodeExtension for ServerExtension {
 
     fn proxy_launcher(&self, config: &NodeConfig, node: NodeId) -> Option<ProxyLauncher> {
         docker::proxy_launcher(config, node)
+    }
+
+    fn stop_workloads(&self, data: &Path, runtime: &dyn Runtime) {
+        let never = AtomicBool::new(false);
+        let report = |line: &str| match self.hurry {
+            Some(hurry) if !hurry.load(Ordering::Relaxed) => {
+                tracing::warn!("{line}; press Ctrl-C again to kill all workloads")
+            }
+            _ => tracing::warn!("{line}"),
+        };
+        let options = EndOptions {
+            external: self.ends_external_work,
+            remove: false,
+            hurry: self.hurry.unwrap_or(&never),
+            report: &report,
+        };
+        if let Err(why) = end_workloads(data, Some(runtime), options) {
+            tracing::warn!("{why}");
+        }
     }
 
     fn leader_services(&self, leaders: &LeaderWatch) -> Vec<ServiceTask> {

@@ -8,14 +8,13 @@ mod extension;
 mod vault_secrets;
 mod vm;
 
-pub use docker::end_containers;
+pub use end::{EndOptions, end_workloads};
 pub use extension::ServerExtension;
 pub use prism_acme::AcmeSettings;
 pub use prism_dashboard::PublicUrl;
 pub use prism_driver_docker::DockerConfig;
 pub use prism_e2b::{Config as E2bConfig, parse_domain as parse_e2b_domain};
 pub use prism_history::HistorySettings;
-pub use vm::end_libvirt_vms;
 
 /// Runs a helper or a process of the service network and never returns, if a node started this
 /// program as one. A program that uses [`ServerExtension`] must call this before it starts threads.

@@ -1,4 +1,4 @@
-//! Opens the VM driver, and stops its libvirt VMs, which do not end with the supervisor.
+//! Opens the VM driver of a running or stopped node.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ use prism_driver_vm::backend::VmBackend;
 use prism_driver_vm::libvirt::SidecarJails;
 use prism_driver_vm::{QemuBackend, StorageRoots, VmConfig, VmDriver};
 
-use crate::end::{block_on, destroy_runs, stop_runs};
+use crate::end::EndResult;
 
 pub(crate) fn driver(
     config: &NodeConfig,
@@ -45,39 +45,25 @@ pub(crate) fn driver(
     Ok(Arc::new(VmDriver::open(settings, backend)?))
 }
 
-/// Stops the libvirt VMs of a stopped node, and undefines them if `remove` is set. Returns how many
-/// were running. Blocks.
-///
-/// # Errors
-/// If the node uses libvirt, and it is unreachable or does not stop them.
-pub fn end_libvirt_vms(data: &Path, remove: bool) -> Result<usize, String> {
-    let path = data.join(LIBVIRT_URI_FILE);
-    if !path.exists() {
-        return Ok(0);
-    }
-    let ended = block_on(async {
-        let uri = fs::read_to_string(&path)?;
-        let node = stored_node_id(data)?.ok_or("node.json is missing")?;
-        let config = VmConfig {
-            roots: StorageRoots::new(data),
-            // The pools are unknown here, so a used image could look unused.
-            expires_images: false,
-            ..VmConfig::new(data.join(VM_DIR))
-        };
-        let driver = VmDriver::open(config, libvirt_backend(&uri, node, data, true, None)?)?;
-        let (ids, running) = stop_runs(&driver).await?;
-        if remove {
-            for id in &ids {
-                driver.release(*id).await?;
-            }
-            destroy_runs(&driver, &ids).await?;
-        }
-        Ok(running)
-    });
-    ended.map_err(|e| {
-        format!(
-            "cannot stop this node's libvirt VMs: {e}; if it has none, delete {}",
-            path.display()
-        )
-    })
+/// Opens the driver of a stopped node that uses libvirt.
+pub(crate) fn reopen_libvirt(data: &Path) -> EndResult<VmDriver> {
+    let uri = fs::read_to_string(data.join(LIBVIRT_URI_FILE))?;
+    let node = stored_node_id(data)?.ok_or("node.json is missing")?;
+    let config = VmConfig {
+        roots: StorageRoots::new(data),
+        // The pools are unknown here, so a used image could look unused.
+        expires_images: false,
+        ..VmConfig::new(data.join(VM_DIR))
+    };
+    Ok(VmDriver::open(
+        config,
+        libvirt_backend(&uri, node, data, true, None)?,
+    )?)
+}
+
+pub(crate) fn explain_stop_error(data: &Path, error: &str) -> String {
+    format!(
+        "cannot stop this node's libvirt VMs: {error}; if it has none, delete {}",
+        data.join(LIBVIRT_URI_FILE).display()
+    )
 }

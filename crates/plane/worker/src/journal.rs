@@ -73,6 +73,15 @@ impl Journal {
         Ok((journal, records))
     }
 
+    /// Reads the complete records and leaves the file as it is.
+    pub(crate) fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<Vec<T>> {
+        match fs::read(path) {
+            Ok(bytes) => Ok(replay(&bytes).map_err(|damage| damage.told_of(path))?.0),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(e) => Err(e),
+        }
+    }
+
     /// Adds a record.
     ///
     /// # Errors

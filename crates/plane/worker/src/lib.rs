@@ -42,6 +42,7 @@ pub use borrowed::{BorrowedConfig, Departure, DepartureState, LeaveNotice};
 pub use config::{Config, PlainInstead};
 pub use disk::Disk;
 pub use facts::{Meter, capacity, facts, lacking, memory};
+pub use instances::table::saved_instances;
 pub use offers::OfferConfig;
 pub use prism_checkpoint::maybe_directory_helper;
 pub use session::{Worker, WorkerError};

@@ -71,6 +71,7 @@ fn a_workload_runs_with_its_container_options() {
             read_only: false,
         }],
         workload: Some(WorkloadOptions {
+            relations: None,
             stop_signal: libc::SIGUSR1,
             init: true,
             seed: vec!["/data".into()],

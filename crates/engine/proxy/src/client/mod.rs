@@ -70,13 +70,11 @@ impl ProxyClient {
     ) -> Self {
         let dir = dir.into();
         let dir = std::path::absolute(&dir).unwrap_or(dir);
-        let mut state = ClientState {
+        let state = ClientState {
             settings,
+            table: saved_table(&dir),
             ..ClientState::default()
         };
-        state
-            .table
-            .apply(files::load(&dir.join(files::TABLE)).unwrap_or_default());
         let shared = Arc::new(SharedClient {
             dir,
             launcher,
@@ -215,6 +213,13 @@ impl ProxyClient {
         self.shared.state().calls.remove(&call);
         reply.ok()?.ok()
     }
+}
+
+/// The service table that a daemon last saved in `dir`, or an empty one.
+pub fn saved_table(dir: &Path) -> ServiceTable {
+    let mut table = ServiceTable::default();
+    table.apply(files::load(&dir.join(files::TABLE)).unwrap_or_default());
+    table
 }
 
 /// Stops the proxy and the router of `dir`, if they run.

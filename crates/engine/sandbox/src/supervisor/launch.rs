@@ -213,6 +213,7 @@ impl Supervisor {
         run.apart = apart;
         run.uses_host_files = child::uses_host_files(launch);
         run.stop_signal = launch.stop_signal();
+        run.relations = launch.workload.as_ref().and_then(|w| w.relations.clone());
         run.process_settings = launch.container().map(|it| Box::new(it.process.clone()));
         if launch.lanes > 0 && run.kind == RunKind::Task {
             self.in_lanes.push(index);
@@ -492,6 +493,7 @@ pub(super) fn fresh(
         limits: limits.clone(),
         inner: Vec::new(),
         stop_signal: None,
+        relations: None,
         process_settings: None,
         uses_host_files: false,
         inner_cpu_us: 0,

@@ -39,6 +39,7 @@ mod run;
 mod scratch_reuse;
 mod shared_limits;
 mod shortage;
+mod shutdown;
 mod signal_freezer;
 mod signals;
 mod spawner_pool;
@@ -221,6 +222,7 @@ impl Supervisor {
             self.look_at_turns(Instant::now());
             self.settle_places();
             self.look_for_kills(Instant::now());
+            self.stop_next_services();
             self.tell();
             if self.is_done() {
                 self.leave();

@@ -4,7 +4,7 @@ use std::os::fd::AsFd;
 
 use prism_runtime::{RunEvent, RunObservation, RuntimeError, Usage};
 use prism_sys::{process, stdio};
-use prism_types::{Millis, RunId, StopCause};
+use prism_types::{RunId, StopCause};
 use rustix::event::epoll::{self, EventFlags};
 
 use super::journal::Record;
@@ -18,10 +18,6 @@ use crate::wire::{QueryResponse, Reply, Request, SupervisorQuery};
 
 /// Daemons that may be connected; one is usual.
 const MAX_PEERS: usize = 16;
-
-/// The most that a task has to save when its node ends: less than `docker stop` waits, and than the node's lease lasts, after which it would
-/// run elsewhere too.
-const GRACE_AT_END: Millis = Millis(8_000);
 
 impl Supervisor {
     /// Lets daemons in.
@@ -161,36 +157,6 @@ impl Supervisor {
             self.ended.remove(id);
         }
         self.journal.note(&Record::Forgotten(ids));
-    }
-
-    pub(super) fn shut_down(&mut self) {
-        self.stopping = true;
-        let ids: Vec<RunId> = self.queue.iter().map(|l| l.id.clone()).collect();
-        let (mut saving, mut asked) = (Vec::new(), Vec::new());
-        for run in self.runs.iter().flatten() {
-            match run.kind {
-                RunKind::Sandbox => saving.push((run.id.clone(), prism_types::GRACE)),
-                // A second SIGTERM could break off what it is saving.
-                RunKind::Task | RunKind::Plain if run.ending.is_some() => {
-                    asked.push(run.id.clone())
-                }
-                RunKind::Task | RunKind::Plain => {
-                    saving.push((run.id.clone(), run.grace.min(GRACE_AT_END)))
-                }
-                RunKind::Exec(_) => {}
-            }
-        }
-        self.stop(&ids, Millis(0));
-        for id in asked {
-            self.alarm(
-                id,
-                std::time::Duration::from_millis(GRACE_AT_END.0),
-                super::state::TimerAction::Kill,
-            );
-        }
-        for (id, grace) in saving {
-            self.stop(&[id], grace);
-        }
     }
 
     fn answer(

@@ -109,6 +109,8 @@ pub struct Run {
     pub inner: Vec<usize>,
     /// Set for a launch with [`prism_runtime::WorkloadOptions`].
     pub stop_signal: Option<i32>,
+    /// A workload's place in the stop order.
+    pub relations: Option<Box<prism_types::ServiceRelations>>,
     /// A workload's settings, for its execs.
     pub process_settings: Option<Box<prism_runtime::ProcessSettings>>,
     /// Whether it has volumes or devices, for its execs.

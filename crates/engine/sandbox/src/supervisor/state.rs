@@ -114,6 +114,8 @@ pub struct Supervisor {
     pub(super) life: u64,
     pub(super) lost: bool,
     pub(super) stopping: bool,
+    /// The number of runs when a shutdown last chose which services to stop.
+    pub(super) runs_at_last_stop: Option<usize>,
     pub(super) unneeded_since: Option<Instant>,
     /// When the oldest event that is held back came.
     pub(super) held_since: Option<Instant>,
@@ -315,6 +317,7 @@ impl Supervisor {
             life: now().0,
             lost: false,
             stopping: false,
+            runs_at_last_stop: None,
             unneeded_since: Some(Instant::now()),
             held_since: None,
             journal_again: None,

@@ -38,6 +38,7 @@ pub fn container(node: &Node, user: impl ToString, script: &str) -> Launch {
     let program = launch.program.as_mut().unwrap();
     program.argv = with_user(Some(user.to_string()), program.argv.clone());
     launch.workload = Some(WorkloadOptions {
+        relations: None,
         stop_signal: libc::SIGUSR1,
         init: true,
         seed: vec!["/data".into()],

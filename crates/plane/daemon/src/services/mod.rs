@@ -14,7 +14,8 @@ use crate::{NodeConfig, NodeError};
 pub(crate) use credentials::CredentialSource;
 pub(crate) use tunnel::ClusterExposure;
 
-const PROXY_DIR: &str = "proxy";
+/// The proxy's directory within a node's data directory.
+pub const PROXY_DIR: &str = "proxy";
 
 /// Settings of the service proxy.
 #[derive(Clone, Debug)]

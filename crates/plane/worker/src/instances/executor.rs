@@ -54,6 +54,8 @@ pub(super) struct InstanceExecutor {
     last_spec: Option<Arc<InstanceSpec>>,
     /// The starts that wait for a handshake. `Some` while the node is out of its cluster.
     suspended: Option<Vec<StartRequest>>,
+    /// Whether a run has started or exited since a suspended node last chose what to stop.
+    has_due_stops: bool,
 }
 
 fn node_time() -> NodeTime {
@@ -92,6 +94,9 @@ impl InstanceExecutor {
                 }
                 () = tokio::time::sleep(Duration::from_millis(delay)), if wake.is_some() => {}
             }
+            if std::mem::take(&mut self.has_due_stops) {
+                self.stop_suspended();
+            }
             if wake.is_some() {
                 self.step(Input::Tick);
             }
@@ -114,9 +119,7 @@ impl InstanceExecutor {
         match message {
             ExecutorMessage::Suspend => {
                 self.suspended.get_or_insert_default();
-                for id in Vec::from_iter(self.manager.active().map(|record| record.id)) {
-                    self.stop_if_suspended(id);
-                }
+                self.stop_suspended();
             }
             ExecutorMessage::Input(input @ Input::Wanted(_)) => {
                 self.step(input);
@@ -203,7 +206,7 @@ impl InstanceExecutor {
                 }
                 if !self.hold_agent_exit(id, &mut run) {
                     self.step(Input::Observed { id, run });
-                    self.stop_if_suspended(id);
+                    self.has_due_stops = self.suspended.is_some();
                 }
             }
             DriverEvent::Guest { id, status } => self.step(Input::Guest { id, status }),
@@ -216,15 +219,6 @@ impl InstanceExecutor {
                     execs::on_exit(&self.shared, &self.inbox, driver, (id, exec), report);
                 }
             },
-        }
-    }
-
-    fn stop_if_suspended(&mut self, id: InstanceId) {
-        if self.suspended.is_some()
-            && let Some(record) = self.manager.record(id).filter(|record| record.is_running())
-        {
-            let grace = record.spec.grace.unwrap_or(self.shared.config.grace);
-            self.force_stop(record.clone(), grace);
         }
     }
 

@@ -178,6 +178,9 @@ fn without_attachments(shared: &WorkerShared, request: &StartRequest) -> StagedI
     }
     StagedInstance {
         image: request.pinned_image.clone(),
+        relations: shared.membership.with_view(shared.config.node, |view| {
+            view.table.relations(&request.spec).map(Box::new)
+        }),
         ..StagedInstance::new(disk, logs)
     }
 }

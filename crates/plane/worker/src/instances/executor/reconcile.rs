@@ -48,6 +48,7 @@ impl InstanceExecutor {
             unsent_drift: VecDeque::new(),
             last_spec: None,
             suspended: None,
+            has_due_stops: false,
         };
         for effect in effects {
             executor.execute(effect);
@@ -76,11 +77,8 @@ impl InstanceExecutor {
             kinds: self.shared.drivers.kinds_of(index),
             runs: runs.clone(),
         };
-        let ids: Vec<InstanceId> = runs.keys().copied().collect();
         self.step_with_orphans(index, input, runs);
-        for id in ids {
-            self.stop_if_suspended(id);
-        }
+        self.stop_suspended();
         for event in self.held_events.remove(&index).unwrap_or_default() {
             self.on_event(index, event);
         }

@@ -1,6 +1,7 @@
 //! The executor's part in the service network: adoption, dependencies and a lost router.
 
 use prism_lifecycle::Input;
+use prism_types::StopOrder;
 
 use super::{InstanceExecutor, node_time};
 use crate::instances::members;
@@ -24,6 +25,39 @@ impl InstanceExecutor {
         });
         for effect in effects {
             self.execute(effect);
+        }
+    }
+
+    /// On a node that is out of its cluster, stops the instances that no running one depends on.
+    pub(super) fn stop_suspended(&mut self) {
+        if self.suspended.is_none() {
+            return;
+        }
+        let (mut order, mut running) = (StopOrder::default(), Vec::new());
+        for record in self.manager.records() {
+            let spec = &record.spec;
+            let name = spec
+                .name
+                .as_ref()
+                .filter(|_| record.replica.is_some())
+                .map(|name| (&spec.namespace, name));
+            if let Some(name) = name {
+                for dependency in &spec.service.depends_on {
+                    order.add(name, &dependency.workload);
+                }
+            }
+            if record.is_running() {
+                running.push((record, name));
+            }
+        }
+        let held = order.held_by(&Vec::from_iter(
+            running.iter().filter_map(|(_, name)| *name),
+        ));
+        running.retain(|(_, name)| name.is_none_or(|name| !held.contains(&name)));
+        let due = Vec::from_iter(running.into_iter().map(|(record, _)| record.clone()));
+        for record in due {
+            let grace = record.spec.grace.unwrap_or(self.shared.config.grace);
+            self.force_stop(record, grace);
         }
     }
 

@@ -8,11 +8,11 @@ mod old_output;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use prism_lifecycle::SavedInstance;
-use prism_spec::SandboxSpec;
+use prism_spec::{InstanceSpec, SandboxSpec};
 use prism_types::InstanceId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -113,6 +113,25 @@ impl TableState {
         self.unsynced = true;
         true
     }
+}
+
+/// Reads the specs of a stopped worker's instances from its directory, without writing to it.
+///
+/// # Errors
+/// If the journal is unreadable or damaged.
+pub fn saved_instances(dir: &Path) -> io::Result<BTreeMap<InstanceId, Arc<InstanceSpec>>> {
+    let mut specs = BTreeMap::new();
+    for record in Journal::read::<JournalRecord>(&dir.join("sandboxes/journal"))? {
+        match record {
+            JournalRecord::Sandbox(id, spec) => {
+                _ = specs.insert(id, Arc::new(InstanceSpec::from(&*spec)))
+            }
+            JournalRecord::Instance(record) => _ = specs.insert(record.id, record.spec),
+            JournalRecord::Gone(id) => _ = specs.remove(&id),
+            JournalRecord::Exec(..) => {}
+        }
+    }
+    Ok(specs)
 }
 
 impl InstanceTable {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use prism_api::{ServiceAction, ServiceView, StackApplied, StackView, WorkloadState};
-use prism_types::{Reason, WorkloadReason};
+use prism_types::{Millis, Reason, WorkloadReason};
 
 use crate::exit::Failure;
 use crate::output::CliOutput;
@@ -12,7 +12,7 @@ use crate::server::Server;
 use crate::verb::workload::failure::wait_interrupted;
 use crate::verb::workload::rollout::{self, REFRESH, SHOW_AFTER};
 use crate::verb::workload::verdict::{Verdict, WaitGoal};
-use crate::verb::workload::wait::{LONG_POLL, STALL_LIMIT, TimeLimit};
+use crate::verb::workload::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, stop_limit};
 use crate::verb::workload::{listeners, remove};
 
 pub(super) struct ServiceWait {
@@ -202,7 +202,11 @@ pub(super) async fn until_removed(
     mut limit: TimeLimit,
     server: &Server,
 ) -> Result<(), Failure> {
+    let (since, mut longest_stop) = (Instant::now(), None);
     loop {
+        if longest_stop.is_none() && since.elapsed() >= LONG_POLL {
+            longest_stop = Some(longest_stop_limit(&stack, server).await);
+        }
         for service in &stack.services {
             remove::check_removable(&service.workload)?;
         }
@@ -217,7 +221,11 @@ pub(super) async fn until_removed(
             names.join(", ")
         );
         let Some(next) = limit
-            .run(STALL_LIMIT, &state, next_view(&stack, LONG_POLL, server))
+            .run(
+                longest_stop.unwrap_or(STALL_LIMIT),
+                &state,
+                next_view(&stack, LONG_POLL, server),
+            )
             .await??
         else {
             return Ok(());
@@ -243,4 +251,20 @@ async fn next_view(
         Err(e) if e.reason() == Some(Reason::NotFound) => Ok(None),
         Err(e) => Err(wait_interrupted(e.into())),
     }
+}
+
+/// Reads each service's grace period, which the view of a stack omits.
+async fn longest_stop_limit(stack: &StackView, server: &Server) -> Millis {
+    let mut longest = STALL_LIMIT;
+    for service in &stack.services {
+        if let Ok(view) = server
+            .client()
+            .workloads()
+            .get(&service.workload.name)
+            .await
+        {
+            longest = longest.max(stop_limit(&view));
+        }
+    }
+    longest
 }

@@ -5,7 +5,7 @@ use prism_types::Reason;
 
 use super::change::ChangeArgs;
 use super::failure::wait_interrupted;
-use super::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, next_view};
+use super::wait::{LONG_POLL, TimeLimit, next_view, stop_limit};
 use crate::exit::Failure;
 use crate::impact::ImpactReport;
 use crate::output::CliOutput;
@@ -59,7 +59,11 @@ pub(crate) async fn await_removal(
         };
         let state = format!("workload {} will be removed once its {awaited}", view.name);
         let next = limit
-            .run(STALL_LIMIT, &state, next_view(&view, LONG_POLL, server))
+            .run(
+                stop_limit(&view),
+                &state,
+                next_view(&view, LONG_POLL, server),
+            )
             .await?;
         let Some(next) = next.map_err(wait_interrupted)? else {
             return Ok(());

@@ -6,7 +6,7 @@ use prism_api::{ReplicaState, WorkloadView};
 use prism_types::{Millis, RolloutPhase};
 
 use super::verdict::{Verdict, WaitGoal};
-use super::wait::{LONG_POLL, STALL_LIMIT, TimeLimit, next_view};
+use super::wait::{LONG_POLL, TimeLimit, next_view, stop_limit};
 use super::{failure, listeners, tail};
 use crate::exit::Failure;
 use crate::output::CliOutput;
@@ -131,7 +131,7 @@ async fn watch(
             limit.renew();
         }
         let next = limit
-            .run(STALL_LIMIT, &state, next_view(view, REFRESH, server))
+            .run(stop_limit(view), &state, next_view(view, REFRESH, server))
             .await?;
         match next.map_err(failure::wait_interrupted)? {
             Some(next) => *view = next,

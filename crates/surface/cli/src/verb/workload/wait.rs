@@ -88,3 +88,12 @@ pub(super) async fn next_view(
         Err(e) => Err(e.into()),
     }
 }
+
+/// The default limit of a wait that can include the workload's grace period.
+pub(crate) fn stop_limit(view: &WorkloadView) -> Millis {
+    let grace = view
+        .spec
+        .as_ref()
+        .and_then(|spec| prism_types::parse_duration(spec["grace"].as_str()?).ok());
+    Millis(STALL_LIMIT.0 + grace.map_or(0, |grace| grace.0))
+}

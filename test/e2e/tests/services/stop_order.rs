@@ -1,0 +1,53 @@
+//! Tests that a node which shuts down stops dependents first and keeps their network.
+
+use super::run_as;
+use crate::attachments::AS_ROOT;
+
+/// `client DELAY` starts a workload that calls `web` that many seconds after its stop signal.
+const SERVICES: &str = r#"
+client() {
+    web v1 'ports: [8000]'
+    wl apply - << END
+workload: client
+python: none
+grace: 10m
+depends_on: [web]
+update: {min_healthy: 100ms}
+command: |
+  trap 'test -e /tmp/quick || sleep $1; echo saved-to-\$(curl -fsS -m 30 web:8000); exit' TERM
+  echo started; while :; do sleep 0.1; done
+END
+    soon says started wl logs client
+}
+has_saved() { grep -rq saved-to-v1 s1/data/worker/logs; }
+start_dev() { start s1 dev --api=127.0.0.1:0; export XDG_CONFIG_HOME=$PWD/s1; }
+"#;
+
+fn run(lines: &str) {
+    run_as(AS_ROOT, &[SERVICES, lines].concat());
+}
+
+/// The client takes longer than the 8 seconds that a task would get.
+#[test]
+fn prismd_end_gives_a_dependent_its_grace_period_and_both_return() {
+    run(
+        "start_server; client 9; power_off s1 2> said; has_saved; grep 'workload client' said
+serve s1; soon client_gets web:8000 v1; in_client touch /tmp/quick",
+    );
+}
+
+#[test]
+fn a_terminated_supervisor_stops_dependents_first() {
+    run(r#"start_server; client 1; halt s1
+read -r supervisor _ < s1/data/supervisor/supervisor.lock || true
+kill "$supervisor"; soon test ! -e s1/data/supervisor/supervisor.sock; has_saved; serve s1"#);
+}
+
+#[test]
+fn a_second_interrupt_ends_the_wait_of_prismd_dev() {
+    run(
+        r#"start_dev; client 600; kill -INT "${pid[s1]}"; soon grep 'waiting.*workload client' s1.log
+kill -INT "${pid[s1]}"; wait "${pid[s1]}"; grep 'killing workload web' s1.log
+rm -r s1; start_server"#,
+    );
+}

@@ -49,7 +49,8 @@ overrides the file.";
 
 pub(crate) const DEV_NOTES: &str = "\
 The API listens on loopback by default, and its credentials are saved in the
-prismctl context `dev`. Ctrl-C stops the node and everything it runs.
+prismctl context `dev`. Ctrl-C stops the node and everything it runs. A second
+Ctrl-C kills the workloads that are still in their grace period.
 
 For cluster options, see `prismd --help`.";
 

@@ -92,3 +92,27 @@ prismctl stack down one; prismctl stack down two
 "#,
     );
 }
+
+/// The exit status is 0 and there is no restart policy, so only the recorded cause brings the services back.
+#[test]
+fn a_shutdown_stops_docker_services_in_order_and_they_return() {
+    run_with_docker(
+        &engine_with_registry(),
+        r#"mkdir -m 777 notes; cat > compose.yaml << END
+x-base: &base {image: $busybox, volumes: ["$PWD/notes:/notes"], stop_grace_period: 60s}
+services:
+  db: {<<: *base, init: true, command: sh -c "echo saved > /tmp/index.html; exec httpd -f -p 80 -h /tmp"}
+  app:
+    <<: *base
+    depends_on: [db]
+    command: [sh, -c, 'trap "sleep 6; wget -qO- db >> /notes/log; exit 0" TERM; while :; do sleep 0.2; done']
+END
+serves() { soon wl exec shop-app -- timeout 5 wget -qO- db; }
+saves() { same "$(grep -c saved notes/log)" $1; }
+prismctl stack up -p shop --engine docker; serves
+power_off s1; saves 1; start s1 dev --api=127.0.0.1:0; serves
+halt s1; saves 2; start s1 dev --api=127.0.0.1:0; serves
+prismctl stack down shop; saves 3
+"#,
+    );
+}

@@ -2,6 +2,20 @@
 
 use prism_types::{Bytes, TimeMs};
 
+words! {
+    /// State of a managed volume.
+    pub enum VolumeStatus {
+        /// Work can mount the volume.
+        Available = "AVAILABLE",
+        /// The volume's node is offline.
+        Offline = "OFFLINE",
+        /// The node was removed or no longer has the files. The volume's users wait.
+        Lost = "LOST",
+        /// An old copy that came back after the volume was replaced. It is never mounted.
+        Replaced = "REPLACED",
+    }
+}
+
 wire! {
     /// File contents that a client wants to upload.
     #[request]
@@ -94,6 +108,14 @@ wire! {
         pub used: Option<u64>,
         /// Whether the volume is read-only.
         pub read_only: bool,
+        /// State of a managed volume.
+        pub state: Option<VolumeStatus>,
+        /// ID of the node, which may have been removed.
+        pub node_id: Option<prism_types::NodeId>,
+        /// Work that mounts a managed volume, such as `workload db`.
+        pub users: Option<Vec<String>>,
+        /// Why the volume is lost or replaced, and what to do.
+        pub message: Option<String>,
     }
 
     /// Request to pull an image from its registry.

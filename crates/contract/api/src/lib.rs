@@ -61,7 +61,7 @@ pub use clusters::{
 pub use counted_page::CountedPage;
 pub use data::{
     ContentsOffer, ImagePull, MissingContent, OutputFile, PullView, SecretView, TaskFiles,
-    VaultSecretBody, VolumeCreate, VolumeView,
+    VaultSecretBody, VolumeCreate, VolumeStatus, VolumeView,
 };
 pub use e2b_key::E2bKey;
 pub use error::{ErrorBody, retry_after, status_of};

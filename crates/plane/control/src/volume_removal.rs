@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prism_protocol::DataCall;
-use prism_state::{Command, State, WorkloadRecord};
+use prism_state::{Command, State, VolumeCommand, WorkloadRecord};
 use prism_types::{NodeId, Reason, WorkloadId};
 use tokio::time::Instant;
 
@@ -93,6 +93,10 @@ async fn remove(control: &Control, id: WorkloadId) -> Option<String> {
         return None;
     }
     control.confirm().await.ok()?;
+    let (calls, commands) = control.read(|s| record_removals(s, calls)).await;
+    for command in commands {
+        control.propose(Command::Volume(command), None).await.ok()?;
+    }
     let offline = calls
         .iter()
         .find(|(node, _)| control.node(*node).is_none())
@@ -133,6 +137,44 @@ fn disk_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
         })
         .map(|node| (node.id, DataCall::RemoveDisks(id)))
         .collect()
+}
+
+/// Returns the calls that nodes must answer, and the commands that come first. A lost volume has
+/// no files to delete, and is only given up.
+fn record_removals(
+    state: &State,
+    mut calls: Vec<(NodeId, DataCall)>,
+) -> (Vec<(NodeId, DataCall)>, Vec<VolumeCommand>) {
+    let (mut lost, mut copies) = (Vec::new(), Vec::new());
+    calls.retain(|(node, call)| {
+        let DataCall::RemoveVolume(key) = call else {
+            return true;
+        };
+        let Some(volume) = state.volume_on(key, *node) else {
+            return false;
+        };
+        if volume.is_lost() {
+            lost.push(state.volume_loss(volume));
+        } else if !volume.removing
+            && state
+                .node(*node)
+                .is_some_and(|it| it.record().state != prism_types::NodeState::Offline)
+        {
+            copies.push((key.clone(), *node));
+        }
+        !volume.is_lost()
+    });
+    let mut commands = Vec::new();
+    if !lost.is_empty() {
+        commands.push(VolumeCommand::Abandon(lost));
+    }
+    if !copies.is_empty() {
+        commands.push(VolumeCommand::SetRemoving {
+            copies,
+            removing: true,
+        });
+    }
+    (calls, commands)
 }
 
 fn volume_names(calls: &[(NodeId, DataCall)], node: NodeId) -> String {

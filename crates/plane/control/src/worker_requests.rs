@@ -150,13 +150,7 @@ impl Control {
                 .filter(|volume| volume.size.is_some() && !volume.keep);
             let keys = Vec::from_iter(volumes.filter_map(|volume| volume.managed.clone()));
             let first = keys.first()?;
-            Some((
-                s.nodes()
-                    .find(|node| node.record().offers.managed_volumes.contains_key(first))?
-                    .record()
-                    .id,
-                keys,
-            ))
+            Some((s.volume(first)?.node, keys))
         };
         if let Some((node, keys)) = self.read(own).await
             && let Some(node) = self.node(node)

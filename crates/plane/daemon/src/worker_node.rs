@@ -430,7 +430,7 @@ async fn left_out(why: &NodeError, dialer: &Dialer, runtime: Arc<ProcessRuntime>
         Ok(()) => tracing::info!("this node has joined again"),
         Err(why) => tracing::warn!(
             %why,
-            "cannot rejoin. If this node was offline too long or its issuing server was denied, start it with a new --token-file (prismctl server join-token). If it was removed, also use an empty data directory. If it was denied, run: prismctl ca allow"
+            "cannot rejoin. If this node was offline too long or its issuing server was denied, start it with a new --token-file (prismctl server join-token). If it was removed or denied, first run `prismctl ca allow` with its ID; keep the data directory, which holds its volumes"
         ),
     }
     !matches!(joined, Err(NodeError::NoToken))

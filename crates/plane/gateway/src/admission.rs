@@ -37,6 +37,8 @@ pub(crate) struct AdmissionRequest<'a> {
 pub(crate) enum AdmissionMode {
     Apply,
     DryRun,
+    /// A dry run that counts lost volumes as new. The caller gets consent before it applies.
+    DryRunReplacingLost,
 }
 
 /// A managed volume that admission creates or grows.
@@ -203,6 +205,9 @@ impl AdmissionRequest<'_> {
         let (mut new, mut changes) = (BTreeMap::new(), Vec::new());
         for volume in &mut self.attached.volumes {
             let key = Self::volume_key(app, (self.namespace, self.id), volume).await?;
+            if mode != AdmissionMode::DryRunReplacingLost || volume.size.is_none() {
+                app.control.read(|s| volumes::refuse_lost(s, &key)).await?;
+            }
             let known = app.control.read(|s| volumes::find(s, &key)).await;
             if let Some(((node, has), wanted)) = known
                 .zip(volume.size)
@@ -234,15 +239,7 @@ impl AdmissionRequest<'_> {
         if new.is_empty() {
             return Ok(changes);
         }
-        let bytes = new
-            .values()
-            .fold(0_u64, |sum, (_, size)| sum.saturating_add(size.0));
-        let choose = |s: &State| {
-            let mut nodes = self.nodes(s, usize::MAX)?;
-            nodes.retain(|node| self.volume_node.is_none_or(|only| only == *node));
-            volumes::place(s, &nodes, self.namespace, bytes)
-        };
-        let node = app.control.read(choose).await?;
+        let node = app.control.read(|s| self.node_for_new(s, &new)).await?;
         for (key, (name, size)) in new {
             if mode == AdmissionMode::Apply {
                 volumes::change(app, node, &key, Some(size)).await?;
@@ -260,6 +257,21 @@ impl AdmissionRequest<'_> {
             });
         }
         Ok(changes)
+    }
+
+    fn node_for_new(
+        &self,
+        state: &State,
+        new: &BTreeMap<String, (Name, Bytes)>,
+    ) -> ApiResult<NodeId> {
+        let mut nodes = self.nodes(state, usize::MAX)?;
+        nodes.retain(|node| self.volume_node.is_none_or(|only| only == *node));
+        let mut bytes = 0_u64;
+        for (key, (_, size)) in new {
+            volumes::prefer_users_node(state, key, &mut nodes);
+            bytes = bytes.saturating_add(size.0);
+        }
+        volumes::place(state, &nodes, self.namespace, bytes)
     }
 
     /// So many of the nodes that could run it, whether or not they are there now.
@@ -293,7 +305,7 @@ impl AdmissionRequest<'_> {
                 None => lacks(node, self.image, self.isolation)
                     .or_else(|| lacks_attached(node, &attached)),
             };
-            misfit.or_else(|| self.mount_misfit(node)).or(size)
+            misfit.or_else(|| self.mount_misfit(state, node)).or(size)
         };
         // A pool's nodes are temporary, so `pools::reconsider` checks the pool instead.
         let all = || {
@@ -336,7 +348,13 @@ impl AdmissionRequest<'_> {
     }
 
     /// Includes the volumes that do not exist yet, because they would pin the work to their node.
-    fn mount_misfit(&self, node: &NodeRecord) -> Option<NodeMisfit> {
+    fn mount_misfit(&self, state: &State, node: &NodeRecord) -> Option<NodeMisfit> {
+        for volume in self.attached.volumes.iter().filter(|it| it.keep) {
+            let key = NamedVolume::key(self.namespace, &volume.name, None);
+            if let Some(misfit) = volumes::replacement_misfit(state, &key, node.id) {
+                return Some(misfit);
+            }
+        }
         let kind = match self.instance {
             Some(spec) => spec.kind.name(),
             None => self.isolation.guest_kind()?,

@@ -1,36 +1,92 @@
 //! Handlers for `/volumes`. A managed volume is a directory on one node, which advertises it to the
 //! cluster.
 
+mod remove;
+mod view;
+
 use axum::body::Body;
 use axum::http::Response;
-use prism_api::{VolumeCreate, VolumeView};
+use prism_api::VolumeCreate;
 use prism_protocol::DataCall;
-use prism_spec::{Attachments, NamedVolume};
-use prism_state::{State, Subject};
-use prism_types::{Bytes, Name, NodeId, NodeState, Reason, Rejection, VolumeAccess};
+use prism_spec::NamedVolume;
+use prism_state::{Command, NodeMisfit, State, Subject, VolumeCommand, VolumeRecord, VolumeState};
+use prism_types::{Bytes, Name, NodeId, NodeState, Outcome, Reason, Rejection};
 
+use crate::answer;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
-use crate::{answer, list};
+
+pub(crate) use remove::remove;
+pub(crate) use view::{get, list};
 
 /// How long a node may take to tell of a change.
 const TOLD: std::time::Duration = std::time::Duration::from_secs(10);
 /// Most of one namespace.
 const VOLUMES_MAX: usize = 1_000;
 
-/// Each managed one: its key, node and size.
+/// The key, node and size of each available or lost volume.
 pub(crate) fn managed(state: &State) -> impl Iterator<Item = (&str, NodeId, Bytes)> {
-    state.nodes().map(|node| node.record()).flat_map(|node| {
-        let volumes = node.offers.managed_volumes.iter();
-        volumes.map(move |(key, size)| (key.as_str(), node.id, *size))
+    let current = state
+        .volumes()
+        .filter(|it| it.state != VolumeState::Replaced);
+    current.map(|it| (it.key.as_str(), it.node, it.size))
+}
+
+/// The node and size of an available volume.
+pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
+    let volume = state.volume(key).filter(|it| it.is_available())?;
+    Some((volume.node, volume.size))
+}
+
+/// The copy that a request names. An old copy needs `node`, so that a repeated removal spares it.
+pub(crate) fn select(state: &State, request: &ApiRequest, key: &str) -> ApiResult<VolumeRecord> {
+    let found = match request.query.text("node") {
+        Some(node) => state
+            .volume_copies(key)
+            .find(|it| it.node_name.as_str() == node || it.node.to_string() == node),
+        None => state
+            .volume_copies(key)
+            .find(|it| it.is_lost())
+            .or(state.volume(key)),
+    };
+    found.cloned().ok_or_else(|| {
+ApiError::not_found(match state.volume_copies(key).next() {
+Some(copy) => format!("there is no such copy of volume {0}; select the one on node {1} with --node {1}", copy.name(), copy.node_name),
+None => format!("namespace {} has no such persistent volume; a volume owned by a job or sandbox is removed with its owner", key.split('.').next().unwrap_or_default()),
+})
+})
+}
+
+pub(crate) fn refuse_lost(state: &State, key: &str) -> ApiResult<()> {
+    state.lost_volume_message(key).map_or(Ok(()), |message| {
+        Err(ApiError::new(Reason::WrongState, message))
     })
 }
 
-pub(crate) fn find(state: &State, key: &str) -> Option<(NodeId, Bytes)> {
-    managed(state)
-        .find(|(own, ..)| *own == key)
-        .map(|(_, node, size)| (node, size))
+/// Why a node cannot get a new volume that takes the place of an earlier one.
+pub(crate) fn replacement_misfit(state: &State, key: &str, node: NodeId) -> Option<NodeMisfit> {
+    let old = state
+        .volume_on(key, node)
+        .filter(|it| it.state == VolumeState::Replaced)?;
+    Some(NodeMisfit::old_copy(state.node(node)?.record(), old.name()))
+}
+
+/// Narrows `nodes` to the one on which users wait for a replacement of the volume, if there is one.
+pub(crate) fn prefer_users_node(state: &State, key: &str, nodes: &mut Vec<NodeId>) {
+    if let Some(node) = state
+        .volume_replacement_node(key)
+        .filter(|node| nodes.contains(node))
+    {
+        *nodes = vec![node];
+    }
+}
+
+async fn set_removing(app: &App, node: NodeId, key: &str, removing: bool) -> ApiResult<()> {
+    let copies = vec![(key.to_owned(), node)];
+    let command = Command::Volume(VolumeCommand::SetRemoving { copies, removing });
+    app.control.propose(command, None).await?;
+    Ok(())
 }
 
 fn away() -> ApiError {
@@ -53,15 +109,23 @@ pub(crate) async fn change(
         DataCall::CreateVolume(key.to_owned(), size)
     });
     let (mut changed, end) = (app.control.changed(), tokio::time::Instant::now() + TOLD);
-    app.control.node(node).ok_or_else(away)?.data(call).await?;
-    // A slot that has moved leaves image volumes with the same key on several nodes.
+    let service = app.control.node(node).ok_or_else(away)?;
+    if size.is_none() {
+        set_removing(app, node, key, true).await?;
+    }
+    if let Err(refusal) = service.data(call).await {
+        if size.is_none()
+            && refusal.outcome == Outcome::NotApplied
+            && refusal.reason != Reason::NotFound
+        {
+            set_removing(app, node, key, false).await?;
+        }
+        return Err(refusal.into());
+    }
     let reported = |s: &State| {
-        s.node(node)?
-            .record()
-            .offers
-            .managed_volumes
-            .get(key)
-            .copied()
+        s.volume_on(key, node)
+            .filter(|it| it.is_present())
+            .map(|it| it.size)
     };
     while app.control.read(reported).await != size {
         tokio::time::timeout_at(end, changed.changed())
@@ -85,9 +149,10 @@ pub(crate) fn place(
     namespace: &Name,
     more: u64,
 ) -> ApiResult<NodeId> {
-    let own: Vec<u64> = managed(state)
-        .filter(|(key, ..)| key.split('.').next() == Some(namespace.as_str()))
-        .map(|(.., size)| size.0)
+    let own: Vec<u64> = state
+        .volumes_in(namespace)
+        .filter(|it| it.is_present())
+        .map(|it| it.size.0)
         .collect();
     let quota = state
         .namespace(namespace)
@@ -140,77 +205,6 @@ pub(crate) fn place(
     }
 }
 
-/// Each with the key of a managed one.
-fn views(state: &State) -> Vec<(String, VolumeView)> {
-    let mut all = Vec::new();
-    for node in state.nodes().map(|node| node.record()) {
-        for (key, size) in &node.offers.managed_volumes {
-            let mut parts = key.split('.').map(str::to_owned);
-            let view = VolumeView {
-                namespace: parts.next(),
-                name: parts.next().unwrap_or_default(),
-                owner: parts.next(),
-                node: node.name.to_string(),
-                // An image volume without a limit has size 0.
-                size: (size.0 > 0).then_some(*size),
-                used: None,
-                read_only: false,
-            };
-            all.push((key.clone(), view));
-        }
-        for (name, access) in &node.offers.volumes {
-            let view = VolumeView {
-                namespace: None,
-                name: name.to_string(),
-                owner: None,
-                node: node.name.to_string(),
-                size: None,
-                used: None,
-                read_only: *access == VolumeAccess::ReadOnly,
-            };
-            all.push((name.to_string(), view));
-        }
-    }
-    all
-}
-
-pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let is_meant = |name: &String| {
-        name.parse().is_ok_and(|name| request.sees(&name))
-            && request
-                .query
-                .text("namespace")
-                .is_none_or(|only| only == name)
-    };
-    let (all, usage) = (
-        app.control.read(views).await,
-        crate::pulls::usage(app, DataCall::Volumes).await,
-    );
-    let all = all.into_iter().map(|(key, view)| VolumeView {
-        used: usage
-            .iter()
-            .find(|told| told.name == key)
-            .map(|told| told.done),
-        ..view
-    });
-    let mut all: Vec<_> = all
-        .filter(|view| view.namespace.as_ref().is_none_or(is_meant))
-        .collect();
-    let key = |view: &VolumeView| {
-        format!(
-            "{}.{}.{}",
-            view.name,
-            view.node,
-            view.owner
-                .as_deref()
-                .or(view.namespace.as_deref())
-                .unwrap_or_default()
-        )
-    };
-    all.sort_by_key(key);
-    answer::json(&list::slice(request, all, "v", key)?)
-}
-
 async fn named(app: &App, request: &ApiRequest) -> ApiResult<(Name, String)> {
     let (namespace, name) = (
         app.namespace(request).await?,
@@ -242,131 +236,74 @@ pub(crate) async fn refuse_offered(app: &App, key: &str) -> ApiResult<()> {
     }
 }
 
-pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, key) = named(app, request).await?;
-    let found = app
-        .control
-        .read(views)
-        .await
-        .into_iter()
-        .find(|(own, _)| *own == key);
-    let (_, view) = found.ok_or_else(|| {
-        ApiError::not_found(format!(
-            "namespace {namespace} has no such persistent volume"
-        ))
-    })?;
-    let usage = crate::pulls::usage(app, DataCall::Volumes).await;
-    answer::json(&VolumeView {
-        used: usage
-            .iter()
-            .find(|told| told.name == key)
-            .map(|told| told.done),
-        ..view
-    })
-}
-
 pub(crate) async fn put(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let ((namespace, key), body) = (
-        named(app, request).await?,
-        request.json_without::<VolumeCreate>(&[
-            "name",
-            "namespace",
-            "owner",
-            "used",
-            "read_only",
-        ])?,
-    );
+    let (namespace, key) = named(app, request).await?;
+    let body = request.json_without::<VolumeCreate>(&[
+        "name",
+        "namespace",
+        "owner",
+        "used",
+        "read_only",
+        "state",
+        "node_id",
+        "users",
+        "message",
+    ])?;
     check(request, &namespace, &body)?;
     let _turn = app.volumes.lock().await;
     let mut among = app.control.read(permanent_nodes).await;
     among.retain(|id| app.control.node(*id).is_none_or(|node| node.stages()));
-    let choose = |s: &State| {
-        let (asked, known) = (
-            body.node
-                .as_ref()
-                .map(|node| s.find_node(node))
-                .transpose()?,
-            find(s, &key),
-        );
-        among.retain(|id| {
-            asked.is_none_or(|node| node.record().id == *id)
-                && known.is_none_or(|(node, _)| node == *id)
-        });
-        if let Some(node) = known
-            .filter(|_| among.is_empty())
-            .and_then(|(node, _)| s.node(node))
-        {
-            let why = format!(
-                "the volume is on node {} and stays there until the node or the volume is removed",
-                node.record().name
-            );
-            return Err(ApiError::new(Reason::Conflict, why));
-        }
-        place(
-            s,
-            &among,
-            &namespace,
-            body.size
-                .0
-                .saturating_sub(known.map_or(0, |(_, size)| size.0)),
-        )
-    };
     refuse_offered(app, &key).await?;
-    let node = app.control.read(choose).await?;
+    let node = app
+        .control
+        .read(|s| choose_node(s, among, &namespace, &key, &body))
+        .await?;
     app.on_node(request, Subject::Namespace(namespace), async {
         change(app, node, &key, Some(body.size))
             .await
             .map_err(|e| e.rejection)
     })
     .await?;
-    answer::json(
-        &app.control
-            .read(views)
-            .await
-            .into_iter()
-            .find(|(own, _)| *own == key)
-            .map(|(_, view)| view),
-    )
+    let created = |s: &State| Some(view::view(s, s.volume_on(&key, node)?, &s.volume_users()));
+    answer::json(&app.control.read(created).await)
 }
 
-pub(crate) async fn remove(app: &App, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (namespace, key) = named(app, request).await?;
-    let _turn = app.volumes.lock().await;
-    let uses = |attached: &Attachments| {
-        attached
-            .volumes
-            .iter()
-            .any(|volume| volume.managed.as_ref() == Some(&key))
-    };
-    let unused = |s: &State| {
-        let job = s
-            .jobs()
-            .find(|job| !job.record().state.is_final() && uses(&job.spec().attached))
-            .map(|job| format!("job {}", job.spec().name));
-        let sandbox = s
-            .sandboxes()
-            .find(|it| (!it.state.is_final() || it.is_kept()) && uses(&it.spec.attached))
-            .map(|it| format!("sandbox {}", it.id));
-        let workload = crate::workloads::in_use::volume_user(s, &key);
-        let schedule = s
-            .scheduled_specs()
-            .find(|spec| uses(&spec.attached))
-            .map(|spec| format!("schedule {}", spec.name));
-        match job.or(sandbox).or(workload).or(schedule) {
-            Some(user) => Err(ApiError::new(Reason::Conflict, format!("the volume is in use by {user}"))),
-            None => find(s, &key).ok_or_else(|| {
-                ApiError::not_found(format!(
-                    "namespace {namespace} has no such persistent volume; a volume owned by a job or sandbox is removed with its owner"
-                ))
-            }),
+fn choose_node(
+    state: &State,
+    mut among: Vec<NodeId>,
+    namespace: &Name,
+    key: &str,
+    body: &VolumeCreate,
+) -> ApiResult<NodeId> {
+    refuse_lost(state, key)?;
+    if let Some(asked) = &body.node {
+        let asked = state.find_node(asked)?.record().id;
+        among.retain(|id| *id == asked);
+    }
+    let conflict = |why: String| Err(ApiError::new(Reason::Conflict, why));
+    if let Some(known) = state.volume(key) {
+        if !among.contains(&known.node) {
+            return conflict(format!(
+                "the volume is on node {} and stays there until it is removed",
+                known.node_name
+            ));
         }
-    };
-    let (node, _) = app.control.read(unused).await?;
-    app.on_node(request, Subject::Namespace(namespace), async {
-        change(app, node, &key, None).await.map_err(|e| e.rejection)
-    })
-    .await?;
-    Ok(answer::nothing())
+        return place(
+            state,
+            &[known.node],
+            namespace,
+            body.size.0.saturating_sub(known.size.0),
+        );
+    }
+    let misfit = among
+        .first()
+        .and_then(|id| replacement_misfit(state, key, *id));
+    among.retain(|id| replacement_misfit(state, key, *id).is_none());
+    if let Some(misfit) = misfit.filter(|_| among.is_empty()) {
+        return conflict(format!("the node {misfit}"));
+    }
+    prefer_users_node(state, key, &mut among);
+    place(state, &among, namespace, body.size.0)
 }
 
 /// Refuses what cannot be set as it was sent.

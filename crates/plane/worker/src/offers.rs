@@ -10,6 +10,9 @@ use prism_network::EgressProxy;
 use prism_types::{BucketState, Bytes, Labels, MilliGpu, Name, NodeOffers, VolumeAccess, offer};
 
 use crate::session::WorkerShared;
+use crate::staging::volume_inventory;
+
+const VOLUME_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// All of that. By default it is nothing, and no registry is asked.
 #[derive(Clone, Debug)]
@@ -74,7 +77,8 @@ pub(crate) fn current(shared: &WorkerShared) -> NodeOffers {
     kinds.retain(|kind| !shared.config.disabled_kinds.contains(kind));
     NodeOffers {
         gpus: MilliGpu(gpus.saturating_mul(MilliGpu::ONE.0)),
-        managed_volumes: crate::staging::volumes::list(&shared.config),
+        managed_volumes: volume_inventory::report(shared),
+        volumes_in_cache: shared.config.cache_dir != shared.config.data_dir,
         kinds,
         drivers: shared.drivers.statuses(),
         storage: shared.storage.current(),
@@ -134,9 +138,20 @@ pub(crate) fn gpu_piece(shared: &WorkerShared) -> Option<MilliGpu> {
 }
 
 /// Announces the volumes that starts create, at a limited rate: each greeting lists all volumes.
+/// Also announces volumes that vanish or come back.
 pub(crate) async fn announce_volumes(shared: std::sync::Arc<WorkerShared>) {
     loop {
-        shared.volume_created.notified().await;
+        let created = shared.volume_created.notified();
+        if tokio::time::timeout(VOLUME_CHECK_INTERVAL, created)
+            .await
+            .is_err()
+        {
+            let shared = shared.clone();
+            let check = prism_spawn::blocking(move || volume_inventory::has_changed(&shared));
+            if !check.await.unwrap_or(false) {
+                continue;
+            }
+        }
         shared.offers_changed.notify_one();
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }

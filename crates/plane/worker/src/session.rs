@@ -107,6 +107,8 @@ pub(crate) struct WorkerShared {
     pub(crate) offers_changed: tokio::sync::Notify,
     /// Notified when a start creates a volume. A burst of these shares one greeting.
     pub(crate) volume_created: tokio::sync::Notify,
+    pub(crate) volume_inventory:
+        std::sync::Mutex<crate::staging::volume_inventory::VolumeInventory>,
     /// Limits the threads that remove the staged files of instances.
     pub(crate) cleanups: tokio::sync::Semaphore,
     /// Wakes those who follow the output of tasks.
@@ -283,6 +285,7 @@ impl Worker {
             channels: crate::channels::Channels::default(),
             offers_changed: tokio::sync::Notify::new(),
             volume_created: tokio::sync::Notify::new(),
+            volume_inventory: std::sync::Mutex::default(),
             cleanups: tokio::sync::Semaphore::new(4),
             present: Default::default(),
             storage: Default::default(),

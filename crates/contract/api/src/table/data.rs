@@ -10,6 +10,11 @@ use crate::{
 };
 
 const TASK: Param = param("task", ParamKind::Integer(u32::MAX as u64), "Task index");
+const COPY: Param = param(
+    "node",
+    ParamKind::Text,
+    "Name or ID of the node whose copy is meant. Default: the copy in use",
+);
 
 pub(super) const ROUTES: &[Route] = &[
     post(
@@ -130,8 +135,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumeGet,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "Get a managed volume",
-    )
+        "Get a managed volume", ).query(&[WITHIN, COPY])
     .answers(json::<VolumeView>()),
     row(
         Method::Put,
@@ -147,8 +151,7 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumeRemove,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "Delete a managed volume and its files",
-    ),
+        "Delete a managed volume and its files", ).query(&[WITHIN, COPY]),
     row(
         Method::Post,
         Op::ImagePull,

@@ -18,6 +18,7 @@ mod submit;
 mod sweeps;
 mod terminal;
 mod tokens;
+mod volumes;
 mod workloads;
 
 use axum::Router;
@@ -42,5 +43,6 @@ pub(crate) fn routes() -> Router {
         .merge(sweeps::routes())
         .merge(terminal::routes())
         .merge(tokens::routes())
+        .merge(volumes::routes())
         .merge(workloads::routes())
 }

@@ -19,7 +19,7 @@ impl Tone {
     /// Maps a state of any API resource, so that one word has one colour on all pages.
     pub(crate) fn of_state(state: &str) -> Self {
         match state.to_ascii_uppercase().as_str() {
-            "COMPLETE" | "COMPLETED" | "DONE" | "HEALTHY" | "READY" => Self::Good,
+            "AVAILABLE" | "COMPLETE" | "COMPLETED" | "DONE" | "HEALTHY" | "READY" => Self::Good,
             "ASSIGNED" | "FETCHING" | "HOOK" | "ROLLING" | "RUNNING" | "STARTING" | "UPDATING" => {
                 Self::Active
             }
@@ -36,7 +36,7 @@ impl Tone {
             | "ROLLED_BACK"
             | "ROLLING_BACK"
             | "SUSPECT" => Self::Warning,
-            "FAILED" | "OFFLINE" | "UNHEALTHY" => Self::Bad,
+            "FAILED" | "LOST" | "OFFLINE" | "UNHEALTHY" => Self::Bad,
             _ => Self::Muted,
         }
     }

@@ -151,7 +151,7 @@ impl PreparedStack {
         request: &ApiRequest,
     ) -> ApiResult<()> {
         for (name, service) in &mut self.services {
-            if !service.volumes.is_empty() {
+            if service.changes_volumes() {
                 service
                     .admit(app, request, AdmissionMode::Apply)
                     .await

@@ -37,7 +37,7 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
         ApiResult::Ok((expected.or_else(checked), entries))
     };
     let (expected, data_impact) = app.control.read(check).await?;
-    if !prepared.volumes.is_empty() {
+    if prepared.changes_volumes() {
         // The volumes are persistent, so nothing would remove them after a refusal.
         app.control
             .read(|s| prepared.dry_run(s, request, app.control.now()))
@@ -52,7 +52,7 @@ pub(crate) async fn apply(app: &App, request: &ApiRequest) -> ApiResult<Response
     let reply = reply.map_err(|why| preconditions::command_error(request, why))?;
     let mut applied = outcome(app, request, reply).await?;
     applied.created = applied.workload.id == prepared.new_id;
-    applied.changed |= !prepared.volumes.is_empty();
+    applied.changed |= prepared.changes_volumes();
     applied.warnings = prepared.warnings;
     if applied.changed {
         applied

@@ -25,6 +25,8 @@ pub(crate) struct PreparedApply {
     /// The version that already had the request's `revision_id`. `spec` is then that version's.
     pub skipped_at: Option<ExpectedVersion>,
     pub volumes: Vec<VolumeChange>,
+    /// Whether the apply has to give up lost data.
+    has_lost_data: bool,
     /// The node that a stack has chosen for new volumes.
     pub volume_node: Option<NodeId>,
     pub warnings: Vec<String>,
@@ -39,6 +41,7 @@ impl PreparedApply {
             stopped: request.query.text("state").map(|state| state == "stopped"),
             skipped_at: None,
             volumes: Vec::new(),
+            has_lost_data: false,
             volume_node: None,
             warnings: Vec::new(),
         }
@@ -218,6 +221,19 @@ impl PreparedApply {
         request: &ApiRequest,
         mode: AdmissionMode,
     ) -> ApiResult<()> {
+        let mode = match mode {
+            AdmissionMode::Apply => {
+                self.abandon_lost_data(app, request).await?;
+                mode
+            }
+            _ => {
+                self.has_lost_data = app
+                    .control
+                    .read(|s| !s.lost_data_for(&self.spec).is_empty())
+                    .await;
+                AdmissionMode::DryRunReplacingLost
+            }
+        };
         // Scaling down must work after the last suitable node has left.
         let fit = match app.control.read(|s| self.adds_instances(s)).await {
             // A stack is refused if no node's operator permits one of its services.
@@ -235,6 +251,24 @@ impl PreparedApply {
         let work = self.admission(&mut image, &mut attached, may_run_plain);
         self.volumes = work.run(app, fit, mode).await?;
         Arc::make_mut(&mut self.spec.instance).attached = attached;
+        Ok(())
+    }
+
+    /// Whether admission has anything to apply.
+    pub(crate) fn changes_volumes(&self) -> bool {
+        self.has_lost_data || !self.volumes.is_empty()
+    }
+
+    async fn abandon_lost_data(&self, app: &App, request: &ApiRequest) -> ApiResult<()> {
+        let lost = app.control.read(|s| s.lost_data_for(&self.spec)).await;
+        let Some(first) = lost.first() else {
+            return Ok(());
+        };
+        if !crate::impact::is_accepted(request) {
+            return Err(ApiError::new(Reason::WrongState, first.to_string()));
+        }
+        let command = Command::Volume(prism_state::VolumeCommand::Abandon(lost));
+        app.propose_step(request, command).await?;
         Ok(())
     }
 

@@ -142,7 +142,7 @@ pub(super) fn summarize<'a>(state: &'a State, workload: &WorkloadRecord) -> Work
         (WorkloadState::Stopped, None)
     } else if is_over {
         (WorkloadState::Failed, failing)
-    } else if has_failed {
+    } else if has_failed || awaited_data(state, workload).is_some() {
         (WorkloadState::Degraded, failing)
     } else if pending.is_some() {
         (WorkloadState::Pending, pending)
@@ -163,6 +163,19 @@ pub(super) fn summarize<'a>(state: &'a State, workload: &WorkloadRecord) -> Work
         problem,
         instances,
     }
+}
+
+/// The lost data that keeps replicas from starting.
+pub(super) fn awaited_data(
+    state: &State,
+    workload: &WorkloadRecord,
+) -> Option<prism_state::LostData> {
+    if workload.stopped || workload.deleting {
+        return None;
+    }
+    state
+        .lost_data_of_workload(workload)
+        .or_else(|| state.lost_data_of_group(workload))
 }
 
 /// Whether a `per_node` instance keeps its revision, because its node accepts no new instance.

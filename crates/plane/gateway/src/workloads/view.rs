@@ -91,6 +91,10 @@ fn diagnose_workload(
     record: &WorkloadRecord,
     summary: &WorkloadSummary<'_>,
 ) -> Diagnosis {
+    if let Some(lost) = super::status::awaited_data(state, record) {
+        let cause = Some(WorkloadReason::WaitingForNode);
+        return (Some(Reason::Lost), cause, Some(lost.to_string()));
+    }
     let (reason, cause, message) = match &summary.problem {
         Some(instance) => diagnose(state, instance),
         None if record.removal_error.is_some() => {

@@ -13,6 +13,7 @@ pub(crate) mod secrets;
 pub(crate) mod subpath_guard;
 mod sync;
 pub(crate) mod volume_files;
+pub(crate) mod volume_inventory;
 pub(crate) mod volume_setup;
 pub(crate) mod volumes;
 pub(crate) mod wants;
@@ -110,6 +111,7 @@ pub(crate) fn stage(
     staged: &mut StagedInputs,
 ) -> Result<(), String> {
     let config = &shared.config;
+    volumes::require_named(shared, attached).map_err(of("volumes"))?;
     volumes::stage(config, attached, staged).map_err(of("volumes"))?;
     for name in &attached.devices {
         let files = config

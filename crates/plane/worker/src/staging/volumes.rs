@@ -15,6 +15,7 @@ use prism_types::{Bytes, Id};
 use super::StagedInputs;
 use super::ownership::FileOwner;
 use super::volume_files::mount_source;
+use super::volume_inventory;
 use super::volume_setup::VolumeSetup;
 use crate::Config;
 use crate::session::WorkerShared;
@@ -46,8 +47,35 @@ pub(crate) fn list(config: &Config) -> std::collections::BTreeMap<String, Bytes>
     let all = [&config.cache_dir, &config.data_dir]
         .into_iter()
         .flat_map(|top| entries(&top.join("volumes")));
-    all.filter_map(|(key, _)| size(config, &key).map(|size| (key, size)))
+    all.filter(|(key, _)| !is_missing(config, key))
+        .filter_map(|(key, _)| size(config, &key).map(|size| (key, size)))
         .collect()
+}
+
+/// Whether the volume is known not to exist.
+pub(super) fn is_missing(config: &Config, key: &str) -> bool {
+    let is_absent = |path: PathBuf| matches!(path.try_exists(), Ok(false));
+    dir(config, key).is_ok_and(|dir| is_absent(dir.join("size")) || is_absent(dir.join("data")))
+}
+
+/// Reports a vanished volume to the leader, and returns the error for its user.
+fn vanished(shared: &WorkerShared, key: &str) -> io::Error {
+    shared.offers_changed.notify_one();
+    io::Error::other(format!(
+        "volume {} is lost: node {} no longer has its files; see prismctl volume ls",
+        key.split('.').nth(1).unwrap_or(key),
+        shared.config.name
+    ))
+}
+
+/// Some runtimes would create an empty directory for a missing mount source.
+pub(super) fn require_named(shared: &WorkerShared, attached: &Attachments) -> io::Result<()> {
+    let mut keys = attached
+        .volumes
+        .iter()
+        .filter_map(|volume| volume.managed.as_deref());
+    keys.find(|key| is_missing(&shared.config, key))
+        .map_or(Ok(()), |key| Err(vanished(shared, key)))
 }
 
 /// Makes one, or gives it another size.
@@ -56,7 +84,10 @@ pub(crate) fn create(shared: &WorkerShared, key: &str, size: Bytes) -> io::Resul
     owner_of(key).map_or(Ok(()), |owner| {
         private_dir(&super::kept(&shared.config, owner))
     })?;
-    if !dir.join("size").exists() {
+    if is_missing(&shared.config, key) {
+        if volume_inventory::is_reported(shared, key) {
+            return Err(vanished(shared, key));
+        }
         // What a removal that broke off has left.
         shared.files.discard(&dir).map_err(io::Error::other)?;
         private_dir(&dir.join("data"))?;
@@ -154,7 +185,12 @@ pub(crate) fn stage_image_volumes(
         false => record.spec.resources.disk,
     };
     for (at, key) in record.image_volumes() {
-        if size(&shared.config, &key) != Some(limit) {
+        let missing = is_missing(&shared.config, &key);
+        if missing && (record.has_disk || volume_inventory::is_former_user(shared, &key, record.id))
+        {
+            return Err(vanished(shared, &key));
+        }
+        if missing || size(&shared.config, &key) != Some(limit) {
             create(shared, &key, limit)?;
             shared.volume_created.notify_one();
         }
@@ -165,6 +201,7 @@ pub(crate) fn stage_image_volumes(
 
 /// Prepares the managed volumes that the driver does not seed: their owner, files and subpaths.
 pub(crate) fn populate(shared: &WorkerShared, record: &SavedInstance) -> Result<(), String> {
+    require_named(shared, &record.spec.attached).map_err(|e| e.to_string())?;
     let mut volumes = Vec::from_iter(&record.spec.attached.volumes);
     // A subpath may name a file that another mount of the volume syncs.
     volumes.sort_by_key(|volume| volume.sync.is_none());

@@ -33,8 +33,19 @@ pub enum VolumeCommand {
     },
     /// List managed volumes and the directories that nodes offer
     Ls(WatchArgs),
-    /// Remove a managed volume with its files
+    /// Show the state and users of a managed volume
+    Get {
+        /// Volume name
+        name: Name,
+        /// Show the copy on this node
+        #[arg(long)]
+        node: Option<String>,
+    },
+    /// Remove a managed volume with its files, or give up a lost one
     Rm {
+        /// Remove the copy on this node
+        #[arg(long)]
+        node: Option<String>,
         /// Volume name
         name: Name,
     },
@@ -68,10 +79,20 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             )
             .await?
         }
-        VolumeCommand::Rm { name } => {
+        VolumeCommand::Get { name, node } => {
+            let request = RawRequest::new(Op::VolumeGet).at(name.as_str());
+            let answer = server.ask(request.maybe("node", node)).await?;
+            let table = table(std::slice::from_ref(&answer))?;
+            out.doc(&answer, || table)?;
+            if let Some(message) = answer["message"].as_str() {
+                out.note(message);
+            }
+        }
+        VolumeCommand::Rm { node, name } => {
             server
                 .ask(
                     RawRequest::new(Op::VolumeRemove)
+                        .maybe("node", node)
                         .at(name.as_str())
                         .patient(crate::project::upload::PATIENCE),
                 )
@@ -90,6 +111,8 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
         ("used", Column::Right),
         ("size", Column::Right),
         ("kind", Column::Cut),
+        ("state", Column::Whole),
+        ("users", Column::Cut),
     ]);
     for volume in typed_all::<VolumeView>(items)? {
         let kind = match (volume.owner, &volume.namespace) {
@@ -107,6 +130,11 @@ fn table(items: &[Value]) -> Result<Table, Failure> {
             volume.used.map(human::size).unwrap_or_default(),
             volume.size.map(|size| size.to_string()).unwrap_or_default(),
             kind,
+            volume
+                .state
+                .map(|state| state.to_string())
+                .unwrap_or_default(),
+            volume.users.unwrap_or_default().join(", "),
         ]);
     }
     Ok(table)

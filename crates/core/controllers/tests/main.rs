@@ -5,6 +5,7 @@
 mod agents;
 mod autoscaling;
 mod cluster;
+mod data_impact;
 mod drains;
 mod failures;
 mod hooks;

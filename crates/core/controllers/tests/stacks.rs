@@ -296,9 +296,10 @@ fn a_stack_releases_the_image_volumes_of_a_former_service() {
     cluster.delete_with_volumes();
     let released = ["app", "other"].map(|owner| {
         let volume = prism_spec::image_volume_name(&name(owner), 1, "/data");
-        cluster
-            .state
-            .stack_releases_volume(cluster.member("db"), &format!("default.{volume}"))
+        cluster.state.stack_releases_volume(
+            cluster.state.stacks().next().unwrap(),
+            &format!("default.{volume}"),
+        )
     });
     assert_eq!(released, [true, false]);
 }
@@ -329,7 +330,7 @@ fn a_volume_that_became_external_is_not_released() {
         assert_eq!(
             cluster
                 .state
-                .stack_releases_volume(cluster.member("db"), "default.data"),
+                .stack_releases_volume(cluster.state.stacks().next().unwrap(), "default.data"),
             last.is_some()
         );
     }

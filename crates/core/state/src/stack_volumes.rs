@@ -53,7 +53,7 @@ impl StackVolumes {
 
 impl State {
     /// Whether a volume goes with the stack. Image volumes count only once their own workload is gone.
-    pub(crate) fn stack_releases_volume(&self, stack: &StackRecord, key: &str) -> bool {
+    pub fn stack_releases_volume(&self, stack: &StackRecord, key: &str) -> bool {
         stack.volumes.keys.contains(key)
             || stack.volumes.workloads.iter().any(|name| {
                 is_image_volume(&stack.namespace, name, key)

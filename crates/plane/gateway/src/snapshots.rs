@@ -21,6 +21,9 @@ use crate::{answer, list};
 /// What an archive may have for a file beside its content.
 const ENTRY: u64 = 2048;
 
+/// A node that has stopped responding must not hold up its own removal.
+const PREVIEW_WAIT: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// A snapshot, and where it is.
 struct FoundSnapshot {
     view: SnapshotView,
@@ -406,21 +409,37 @@ async fn within_quota(
     ).with_cause(FailureCause::QuotaExceeded))
 }
 
-fn known(FoundSnapshot { view, node, .. }: FoundSnapshot) -> KnownSnapshot {
+fn known(view: SnapshotView, node: NodeId) -> KnownSnapshot {
     KnownSnapshot {
         name: view.name.unwrap_or(view.id),
         namespace: view.namespace.and_then(|name| name.parse().ok()),
-        node: view.node.map(|_| node.0),
+        node: view.node.map(|_| node),
     }
 }
 
 /// The caller's snapshots on the nodes that respond.
 pub(crate) async fn all_known(app: &App, request: &ApiRequest) -> Vec<KnownSnapshot> {
-    seen(app, request).await.0.into_iter().map(known).collect()
+    seen(app, request)
+        .await
+        .0
+        .into_iter()
+        .map(|it| known(it.view, it.node.0))
+        .collect()
 }
 
 /// The snapshot that the request names.
 pub(crate) async fn find_known(app: &App, request: &ApiRequest) -> ApiResult<KnownSnapshot> {
     let (text, within) = (request.param("id")?, request.query.text("namespace"));
-    find(app, request, text, within).await.map(known)
+    find(app, request, text, within)
+        .await
+        .map(|it| known(it.view, it.node.0))
+}
+
+/// The snapshots on one node. `None` if it does not respond.
+pub(crate) async fn known_on(app: &App, id: NodeId) -> Option<Vec<KnownSnapshot>> {
+    let node = app.control.node(id)?;
+    let listed = tokio::time::timeout(PREVIEW_WAIT, snapshots_of(&*node)).await;
+    let all = listed.ok()?.ok()?.into_iter();
+    let read = |s: &State| Vec::from_iter(all.map(|it| known(view(s, Some(id), it), id)));
+    Some(app.control.read(read).await)
 }

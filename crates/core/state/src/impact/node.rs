@@ -96,7 +96,9 @@ fn task_files(state: &State, node: &NodeRecord) -> Vec<DataImpact> {
     let mut counts = BTreeMap::<(&Name, DataKind), usize>::new();
     for spec in state.jobs().filter(|job| ran_on(job, node)).map(Job::spec) {
         *counts.entry((&spec.namespace, DataKind::Logs)).or_default() += 1;
-        if !spec.project.outputs.is_empty() && node.offers.bucket != Some(BucketState::AllSent) {
+        if !spec.project.outputs.paths.is_empty()
+            && node.offers.bucket != Some(BucketState::AllSent)
+        {
             *counts
                 .entry((&spec.namespace, DataKind::Outputs))
                 .or_default() += 1;

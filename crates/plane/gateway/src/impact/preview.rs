@@ -88,7 +88,12 @@ async fn of_node(app: &App, request: &ApiRequest, op: Op) -> Entries {
         Some(id) => id,
         None => app.control.read(find).await?,
     };
-    let snapshots = snapshots::all_known(app, request).await;
+    let snapshots = snapshots::known_on(app, id).await.unwrap_or_else(|| {
+        request.effect.warn(&format!(
+            "node {text} is not responding, so any snapshots on it are not listed"
+        ));
+        Vec::new()
+    });
     let action = match op {
         Op::NodeDrain => DataAction::DrainNode(id, &snapshots),
         _ => DataAction::RemoveNode(id, &snapshots),

@@ -83,11 +83,6 @@ fn fields(view: &StackView) -> Table {
         .services
         .iter()
         .flat_map(|service| listeners::warnings(&service.workload));
-    section(
-        &mut table,
-        "data",
-        crate::impact::plan_lines(&plan.data_impact),
-    );
     section(&mut table, "warnings", warnings);
     table.row(["created", &human::moment(view.created)]);
     table.row(["updated", &human::moment(view.updated)]);
@@ -174,6 +169,11 @@ pub(super) fn plan(plan: &StackPlan) -> Table {
     }
     section(&mut table, "becomes public", &plan.public);
     section(&mut table, "permissions", &plan.permissions);
+    section(
+        &mut table,
+        "data",
+        crate::impact::plan_lines(&plan.data_impact),
+    );
     section(&mut table, "warnings", &plan.warnings);
     table
 }

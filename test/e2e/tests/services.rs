@@ -2,6 +2,7 @@
 
 mod https;
 mod names;
+mod readiness;
 mod stop_order;
 mod traffic;
 

@@ -3,3 +3,4 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod fake;
+mod listeners;

@@ -32,7 +32,7 @@ pub fn spec(program: &str, replicas: u32) -> WorkloadSpec {
 }
 
 /// Like [`spec`], with further lines of YAML. The hook `fail` fails, and so does the download of the
-/// program `missing`.
+/// program `missing`. The hook `slow` keeps running, and the program `import` reports a slow start.
 pub fn spec_with(program: &str, fields: &str) -> WorkloadSpec {
     let text = format!(
         "workload: web\ncommand: [x]\nenv: {{PROGRAM: {program}}}\n{fields}\nresources: {{cpu: 1}}\n"
@@ -219,12 +219,28 @@ impl TestCluster {
             record.restarts + u32::from(matches!(status.phase, InstancePhase::Backoff { .. }));
         match record.spec.env.get("PROGRAM").map(String::as_str) {
             Some("hang") => status.health = Health::Starting,
+            Some("import") => (status.health, status.slow_start) = (Health::Unhealthy, true),
             Some("sick") => {
                 status.health = Health::Unhealthy;
                 status.health_detail = "status 500".to_owned();
             }
             _ => {}
         }
+        self.run(Command::InstanceReport { node, id, status });
+    }
+
+    /// Reports an instance as running and ready, with these open ports.
+    pub fn report_ready(&mut self, id: InstanceId, open: &[u16]) {
+        let record = self.state.instance(id).unwrap();
+        let node = record.node.unwrap();
+        let mut status = InstanceStatus::new(
+            record.generation,
+            InstancePhase::Running { since: self.now },
+        );
+        status.ports = Some(Box::new(PortStatus {
+            open: open.iter().copied().collect(),
+            ..PortStatus::default()
+        }));
         self.run(Command::InstanceReport { node, id, status });
     }
 
@@ -268,6 +284,9 @@ impl TestCluster {
                             ..Plan::default()
                         }));
                     }
+                }
+                InstanceState::Starting if instance.spec.main_command() == ["slow"] => {
+                    self.report(id, InstancePhase::Running { since: now })
                 }
                 InstanceState::Starting if instance.role != InstanceRole::Replica => {
                     self.finish(&instance)

@@ -335,3 +335,82 @@ fn a_volume_that_became_external_is_not_released() {
         );
     }
 }
+
+#[test]
+fn a_migration_finishes_before_the_next_starts() {
+    let mut cluster = started(app_with_migration("a"));
+    cluster.up(app_with_migration("b"));
+    cluster.settle();
+    for program in ["a", "b"] {
+        assert_eq!(
+            (cluster.program("migrate"), cluster.program("app")),
+            (Some(program), None)
+        );
+        cluster.exit_with("migrate", ExitStatus::Code(0));
+    }
+    assert_eq!(cluster.program("app"), Some("b"));
+}
+
+fn db_with_migration(db: &str, called: &str) -> Vec<StackService> {
+    let mut migrate = service(called, "a", &[("db", Healthy)]);
+    migrate.workload.policy.one_shot = true;
+    vec![service("db", db, &[]), migrate]
+}
+
+#[test]
+fn a_database_is_not_replaced_during_a_migration() {
+    let mut cluster = started(db_with_migration("a", "migrate"));
+    cluster.up(db_with_migration("b", "migrate"));
+    assert_eq!(cluster.program("db"), Some("a"));
+    cluster.exit_with("migrate", ExitStatus::Code(0));
+    assert_eq!(cluster.program("db"), Some("b"));
+}
+
+#[test]
+fn a_renamed_migration_waits_until_the_old_one_is_stopped() {
+    let mut cluster = started(db_with_migration("a", "old"));
+    cluster.up(db_with_migration("a", "new"));
+    assert_eq!(
+        (cluster.program("old"), cluster.program("new")),
+        (Some("a"), None)
+    );
+    cluster.run(Command::ChangeWorkload {
+        id: cluster.member("old").id,
+        expected: None,
+        change: prism_state::WorkloadChange::Stop,
+    });
+    cluster.settle();
+    assert_eq!(cluster.program("new"), Some("a"));
+}
+
+#[test]
+fn a_slow_start_outlasts_repeated_ups_and_then_releases_its_dependents() {
+    let slow = || {
+        vec![
+            service("app", "b", &[("db", Healthy)]),
+            service("db", "import", &[]),
+        ]
+    };
+    for mut cluster in [TestCluster::new(&[8]), started(app_with_db("a"))] {
+        cluster.up(slow());
+        let id = cluster
+            .member("db")
+            .rollout
+            .failure
+            .as_ref()
+            .unwrap()
+            .instance
+            .unwrap();
+        cluster.up(slow());
+        cluster.settle();
+        assert!(cluster.state.instance(id).unwrap().is_initialising());
+        assert_ne!(cluster.program("app"), Some("b"));
+        cluster.report_ready(id, &[]);
+        cluster.settle();
+        assert_eq!(
+            (cluster.program("db"), cluster.program("app")),
+            (Some("import"), Some("b"))
+        );
+        assert_eq!(cluster.member("db").rollout.phase, RolloutPhase::Complete);
+    }
+}

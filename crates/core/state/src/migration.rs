@@ -98,9 +98,17 @@ impl State {
         if !replaces_ready && !migrates {
             return None;
         }
-        let others = stack.services.values().filter(|id| **id != workload.id);
-        others
-            .filter_map(|id| self.workload(*id))
+        let is_sibling = |other: &&WorkloadRecord| {
+            other.id != workload.id
+                && other.namespace == stack.namespace
+                && self
+                    .origin_stack(other)
+                    .is_some_and(|origin| origin.name == stack.name)
+        };
+        let services = stack.services.values().filter_map(|id| self.workload(*id));
+        services
+            .chain(self.workloads_being_deleted())
+            .filter(is_sibling)
             .find_map(|other| {
                 self.migration_of(other).filter(|migration| {
                     (migrates && other.deleting)

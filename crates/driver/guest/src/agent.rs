@@ -76,6 +76,11 @@ impl Agent {
                 }
             }
             Request::Pid(id) => return Ok(Some(Reply::Pid(self.processes.pid(&id)))),
+            Request::TcpSockets { ipv6 } => {
+                return crate::channels::tcp_sockets(ipv6)
+                    .map(Some)
+                    .map_err(invalid);
+            }
             Request::Signal { id, signal } => self.processes.find(&id)?.signal(signal)?,
             Request::Resize { id, rows, columns } => {
                 self.processes.find(&id)?.resize(rows, columns)?

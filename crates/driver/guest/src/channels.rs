@@ -1,7 +1,8 @@
 //! The guest side of [`prism_vm_protocol::guest::open_channel`].
 
 use std::collections::BTreeMap;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -97,6 +98,21 @@ impl Channels {
             self.offer(connection.into(), control);
         }
     }
+}
+
+/// The start of a socket table, which is where the listeners are.
+pub fn tcp_sockets(ipv6: bool) -> io::Result<Reply> {
+    const MAX_BYTES: usize = 32 << 10;
+    let path = if ipv6 {
+        "/proc/net/tcp6"
+    } else {
+        "/proc/net/tcp"
+    };
+    let mut rows = Vec::new();
+    let length = File::open(path)?
+        .take(MAX_BYTES as u64)
+        .read_to_end(&mut rows)?;
+    Ok(Reply::Data(rows, length < MAX_BYTES))
 }
 
 fn connect(port: u16, address: Option<Ipv4Addr>, stream: &UnixStream) -> io::Result<()> {

@@ -193,12 +193,8 @@ impl Driver for MicroVmDriver {
 
     fn listeners(&self, id: InstanceId) -> DriverFuture<'_, Vec<SocketAddr>> {
         self.blocking(move |host| {
-            let read = |path: &str| {
-                let table = host.read(id, path, 0, 64 << 10);
-                table.map(|(rows, _)| prism_driver::parse_listeners(rows.as_slice()))
-            };
-            let mut found = read("/proc/1/net/tcp")?;
-            found.extend(read("/proc/1/net/tcp6").unwrap_or_default());
+            let mut found = host.listeners(id, false)?;
+            found.extend(host.listeners(id, true).unwrap_or_default());
             Ok(found)
         })
     }

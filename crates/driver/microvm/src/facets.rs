@@ -1,6 +1,7 @@
 //! Execs, files and channels, all of which the guest's init serves.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use prism_driver::{
@@ -73,6 +74,13 @@ impl ExecFacet for MicroVmHost {
 }
 
 impl MicroVmHost {
+    pub(crate) fn listeners(&self, id: InstanceId, ipv6: bool) -> DriverResult<Vec<SocketAddr>> {
+        match self.control(id).call(&Request::TcpSockets { ipv6 })? {
+            Reply::Data(rows, _) => Ok(prism_driver::parse_listeners(rows.as_slice())),
+            _ => unexpected(),
+        }
+    }
+
     fn access_file(&self, id: InstanceId, request: FileRequest) -> DriverResult<Reply> {
         self.control(id).call(&Request::File(request))
     }

@@ -136,6 +136,10 @@ pub(super) fn workload_spec(shape: WorkloadShape, image: TestImage, version: u64
         .insert("VERSION".to_owned(), version.to_string());
     instance.attached.volumes.extend(shape.volume());
     instance.restart = RestartPolicy::new(RestartMode::Always);
+    instance.service.ports.push(prism_spec::ServicePort {
+        port: TestProgram::PORT,
+        ..Default::default()
+    });
     instance.health = (version > 0 || image == TestImage::Unhealthy).then(|| HealthCheck {
         interval: Millis(1_000),
         retries: 2,

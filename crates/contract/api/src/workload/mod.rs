@@ -130,7 +130,7 @@ wire! {
         pub routes: Vec<RouteView>,
         /// Whether the workload has scaled to zero, and starts at the next request.
         pub asleep: bool,
-        /// The dependency that the rollout is waiting for.
+        /// The dependency or migration that the rollout is waiting for.
         pub waiting: Option<String>,
         /// The stack that the workload belongs to.
         pub stack: Option<String>,

@@ -82,6 +82,11 @@ pub enum Request {
     PowerOff,
     /// Returns [`Reply::Pid`] for the running or recently finished program with this ID.
     Pid(String),
+    /// Returns [`Reply::Data`] with the start of the kernel's table of TCP sockets.
+    TcpSockets {
+        /// Selects the IPv6 table.
+        ipv6: bool,
+    },
 }
 
 /// The operations of [`prism_runtime::HostFiles`] on a path in the guest.

@@ -71,3 +71,27 @@ fn repeated_terminal_requests_take_effect_once() {
     let events = visitor.get(&format!("{shell}/events")).expect(200).text();
     assert!(events.contains("count=1"), "{events}");
 }
+
+#[test]
+fn a_rollback_that_loses_data_asks_first() {
+    let server = Server::start_with(&["--pressure-threshold=1"]);
+    let (api, visitor) = (server.api(), Visitor::log_in(server.api()));
+    for name in ["old", "new"] {
+        let volume = json!({"name": name, "at": "/data", "size": "1Mi", "keep": true});
+        let spec = json!({"workload": "db", "command": ["sleep", "600"], "volumes": [volume],
+            "update": {"min_healthy": "1ms"}});
+        let (path, headers) = (
+            "/api/v1/workloads/db?accept_data_loss",
+            [("content-type", "application/json")],
+        );
+        api.send("PUT", path, &headers, spec.to_string().as_bytes())
+            .expect(200);
+        assert_eq!(api.get("/api/v1/workloads/db?wait=30").json()["ready"], 1);
+    }
+    let preview = visitor.get("/ui/data-impact?operation=WorkloadRollback&name=db");
+    assert!(preview.expect(200).text().contains("volume new"));
+    let rollback = |form| visitor.post("/ui/workloads/db/rollback", form);
+    let page = rollback("revision=1").expect(409).text();
+    assert!(page.contains("volume new"), "{page}");
+    rollback("revision=1&accept_data_loss=true").expect(200);
+}

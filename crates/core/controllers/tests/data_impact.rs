@@ -8,7 +8,7 @@ use prism_state::{Change, DataAction, data_impact};
 
 use crate::cluster::*;
 
-const ELSEWHERE: &str = "constraints: ['node.name == n1']";
+const ELSEWHERE: &str = "constraints: {node.name: n1}";
 
 /// The effects of `new` on a workload that has run `old` on the first of two nodes.
 fn effects(old: WorkloadSpec, new: &WorkloadSpec) -> Vec<DataEffect> {
@@ -142,7 +142,7 @@ fn switching_per_node_abandons_image_volumes() {
 fn a_vm_that_becomes_a_process_abandons_its_root_disk() {
     let digest = "a".repeat(64);
     let text =
-        format!("workload: web\nkind: vm\nimage: https://images.example/a.qcow2#sha256={digest}\n");
+        format!("workload: web\nkind: vm\nimage: https://images.example/a.qcow2@sha256:{digest}\n");
     let vm = parse_workload_file("web.yaml", text.as_bytes()).unwrap();
     assert_eq!(effects(vm, &spec("a", 1)), [Abandon]);
 }

@@ -29,8 +29,8 @@ pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<D
             LostSource::Replica { slot, .. } => (DataKind::Files, format!("replica {slot}")),
         };
         let detail = format!(
-            "the data is lost unless node {} returns with it, and the workload starts empty instead of waiting",
-            lost.node_name
+            "the workload starts empty, because {} to avoid that",
+            lost.recovery()
         );
         let entry = DataImpact::new(Abandon, kind, name, detail).within(namespace);
         entries.push(entry.used_by(format!("workload {}", spec.name)));

@@ -7,6 +7,7 @@ use prism_types::{Bytes, Name};
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
+use crate::impact::ImpactReport;
 use crate::listing::{WatchArgs, show};
 use crate::output::{CliOutput, Column, Table, human};
 use crate::server::{Server, typed_all};
@@ -89,6 +90,8 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
             }
         }
         VolumeCommand::Rm { node, name } => {
+            let preview = ImpactReport::request(Op::VolumeRemove, name.as_str());
+            let impact = ImpactReport::fetch(preview.maybe("node", node.as_ref()), server).await?;
             server
                 .ask(
                     RawRequest::new(Op::VolumeRemove)
@@ -97,6 +100,7 @@ pub async fn run(command: VolumeCommand, server: &Server, out: &CliOutput) -> Cl
                         .patient(crate::project::upload::PATIENCE),
                 )
                 .await?;
+            impact.print(out);
             out.note(&format!("removed volume {name}"));
         }
     }

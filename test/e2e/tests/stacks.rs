@@ -116,3 +116,44 @@ prismctl stack down shop; saves 3
 "#,
     );
 }
+
+#[test]
+fn an_update_must_listen_on_an_unpublished_port_on_both_engines() {
+    run_with_docker(
+        &engine_with_registry(),
+        r#"up() {
+    echo "services: {db: {image: $busybox, stop_grace_period: 1s, volumes: [/data], command: sh -c '$1'}}" > compose.yaml
+    prismctl stack up -p shop --engine $engine
+}
+for engine in prism docker; do
+    up 'exec httpd -f -p 80'
+    fails 'rolled back' up 'sleep 3; exit 1'
+    up 'exec httpd -f -p 81'
+    prismctl stack down shop --volumes
+done
+"#,
+    );
+}
+
+#[test]
+fn a_deploy_names_the_migration_that_it_waits_for() {
+    run_with_docker(
+        &engine_with_registry(),
+        r#"cat > compose.yaml << 'END'
+name: shop
+x-base: &base {image: $busybox, stop_grace_period: 1s, volumes: ["data:/data"], environment: [V]}
+services:
+  app: {<<: *base, command: sleep 900, depends_on: {migrate: {condition: service_completed_successfully}}}
+  migrate: {<<: *base, command: sh -c "echo begin $V >> /data/log; until test -e /data/go; do sleep 1; done; echo end $V >> /data/log"}
+volumes: {data: {}}
+END
+V=1 prismctl stack up --detach; soon wl exec shop-migrate -- test -e /data/log
+V=2 prismctl stack up 2> progress & deploy=$!
+soon grep 'migration in revision 1 of shop-migrate' progress
+# The migration's exit can end the command.
+wl exec shop-migrate -- touch /data/go || true
+wait $deploy; same "$(wl exec shop-app -- cat /data/log | xargs)" 'begin 1 end 1 begin 2 end 2'
+prismctl stack down --volumes
+"#,
+    );
+}

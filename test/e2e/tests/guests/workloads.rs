@@ -66,3 +66,13 @@ done
 for sandbox in box $forks; do same "$(guest $sandbox 'wget -qO- web:8000')" v1; done"#,
     );
 }
+
+#[test]
+fn an_update_must_listen_on_the_guests_undeclared_port() {
+    with_service(
+        AS_ROOT,
+        r#"sed -i 's/^health:.*/ports: all/; s/exec httpd/httpd -p 9000; &/' web.yaml; wl apply web.yaml
+sed -i 's/httpd -p 9000; //' web.yaml; wl apply web.yaml --detach
+soon says 'no connections on port 9000' wl get web"#,
+    );
+}

@@ -14,6 +14,7 @@ mod compose_files;
 mod dashboard_jobs;
 mod dashboard_login;
 mod dashboard_services;
+mod data_loss;
 mod disk_faults;
 mod docker;
 mod e2b;

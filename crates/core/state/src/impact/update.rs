@@ -1,11 +1,14 @@
 //! The effects of giving a workload another spec or replica count.
 
-use prism_spec::{InstanceSpec, WorkloadSpec};
+use prism_spec::{InstanceSpec, NamedVolume, WorkloadSpec, image_volume_name};
 
 use super::DataEffect::{self, Abandon, Keep};
 use super::mounts::{DataMount, MountSource, MountedData, ROOT_DISK};
 use super::{DataImpact, DataKind};
 use crate::{LostSource, State, replicas_after_apply, unmet_constraint};
+
+const EXCLUDED: &str =
+    "the constraints exclude that node, so the replica starts elsewhere without it";
 
 /// An effect and its cause.
 type Finding = (DataEffect, String);
@@ -13,13 +16,11 @@ type Finding = (DataEffect, String);
 /// Only an apply replaces lost data. After other changes, the replicas keep waiting for it.
 pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<DataImpact> {
     let namespace = &spec.instance.namespace;
-    if state
-        .workload_named(namespace, &spec.name)
-        .is_some_and(|old| old.has_applied(spec))
-    {
-        return Vec::new();
-    }
-    let mut entries = change(state, spec, restarts);
+    let mut entries = match state.workload_named(namespace, &spec.name) {
+        Some(old) if old.has_applied(spec) => return Vec::new(),
+        Some(_) => change(state, spec, restarts),
+        None => recreate(state, spec),
+    };
     for lost in state.lost_data_for(spec) {
         let (kind, name) = match &lost.source {
             LostSource::Volume(key) => (
@@ -34,6 +35,24 @@ pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<D
         );
         let entry = DataImpact::new(Abandon, kind, name, detail).within(namespace);
         entries.push(entry.used_by(format!("workload {}", spec.name)));
+    }
+    entries
+}
+
+/// A workload that was removed without its volumes finds them again, if it may run on their node.
+fn recreate(state: &State, spec: &WorkloadSpec) -> Vec<DataImpact> {
+    let mut entries = Vec::new();
+    for path in spec.instance.image_volumes() {
+        for slot in 0..replicas_after_apply(None, spec) {
+            let name = image_volume_name(&spec.name, slot, path);
+            let key = NamedVolume::key(&spec.instance.namespace, &name, None);
+            if let Some(volume) = state.volume(&key).filter(|it| it.is_available())
+                && state.volume_node_for(&key, &spec.instance).is_none()
+            {
+                let entry = DataImpact::of_volume(Abandon, volume).because(EXCLUDED);
+                entries.push(entry.used_by(format!("workload {}", spec.name)));
+            }
+        }
     }
     entries
 }
@@ -137,10 +156,7 @@ impl SpecUpdate<'_> {
             {
                 (Keep, "the constraints exclude that node")
             }
-            (false, per_node) if is_excluded && (self.rolls_out || per_node) => (
-                Abandon,
-                "the constraints exclude that node, so the replica starts elsewhere without it",
-            ),
+            (false, per_node) if is_excluded && (self.rolls_out || per_node) => (Abandon, EXCLUDED),
             (false, true) if is_renumbered => (
                 Abandon,
                 "per_node renumbers the replicas, so none of them gets it",

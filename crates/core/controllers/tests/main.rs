@@ -9,6 +9,7 @@ mod data_impact;
 mod drains;
 mod failures;
 mod hooks;
+mod lost_data;
 mod migrations;
 mod node_loss;
 mod per_node;

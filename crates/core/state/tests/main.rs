@@ -35,4 +35,5 @@ mod sweeps;
 mod templates;
 mod unit;
 mod verification;
+mod volumes;
 mod workloads;

@@ -160,7 +160,7 @@ fn a_workload_is_restored_with_its_instances_lost() {
 }
 
 #[test]
-fn a_restore_releases_slots_from_the_old_nodes() {
+fn a_restore_marks_the_data_on_the_old_nodes_as_lost() {
     let mut old = World::for_workloads();
     let mut spec = process_spec("database");
     spec.attached.paths.push(prism_spec::VolumeSpec {
@@ -178,6 +178,7 @@ fn a_restore_releases_slots_from_the_old_nodes() {
     let waiting = old.add_instance(1, 0);
     let (w, _) = restored(&old, &new());
     assert!(w.state.workloads().all(|it| it.data_nodes.is_empty()));
+    assert!(w.state.workloads().all(|it| it.lost_slots.len() == 1));
     assert_eq!(w.instance(waiting).reason, Some(Reason::Lost));
 }
 
@@ -445,4 +446,13 @@ fn a_restored_task_is_compared_with_its_first_run_from_the_backup() {
     let (mut w, _) = restored(&old, &own);
     run_on(&mut w, 40, r#"{"x":2}"#);
     assert_eq!(w.task(job, 0).reason, Some(Reason::VerificationFailed));
+}
+
+#[test]
+fn the_volumes_of_an_older_backup_are_lost_after_a_restore() {
+    let (mut old, mut own) = (World::new(0, 0), new());
+    old.ok(crate::volumes::report(0, &["default.db"]));
+    own.ok(Command::UpgradeFormat);
+    let (w, _) = restored(&old, &own);
+    assert!(w.state.volume("default.db").unwrap().is_lost());
 }

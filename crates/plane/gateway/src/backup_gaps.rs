@@ -16,9 +16,7 @@ fn omitted(state: &State) -> Option<String> {
             .map(|job| &**job.spec())
             .chain(state.scheduled_specs())
     };
-    let has_volumes = state
-        .nodes()
-        .any(|node| !node.record().offers.managed_volumes.is_empty())
+    let has_volumes = state.volumes().any(|volume| volume.is_present())
         || programs().any(|spec| spec.attached.volumes.iter().any(|it| it.managed.is_some()));
     let has_uploads = programs().any(|spec| !spec.tree_digests().is_empty())
         || jobs().any(|spec| !spec.project.trees.is_empty());

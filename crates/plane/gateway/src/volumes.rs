@@ -60,7 +60,7 @@ None => format!("namespace {} has no such persistent volume; a volume owned by a
 
 pub(crate) fn refuse_lost(state: &State, key: &str) -> ApiResult<()> {
     state.lost_volume_message(key).map_or(Ok(()), |message| {
-        Err(ApiError::new(Reason::WrongState, message))
+        Err(ApiError::new(Reason::Conflict, message))
     })
 }
 

@@ -70,3 +70,29 @@ job 'array: 12' 'volumes: [sets/a]' 'command: ls a'
 fails 'does not exist on the node' job 'array: 12' 'volumes: [/srv/on-no-node]' 'command: ls'"#,
     );
 }
+
+/// A workload that writes to the volume `db`.
+const DATABASE: &str = r#"echo '{workload: db, command: [sleep, "999"], volumes: [{name: db, at: /data, size: 8Mi, keep: true}]}' > db.yaml
+deploy() { prismctl workload apply db.yaml "$@"; }
+rows() { prismctl workload exec db -- "$@" /data/rows; }
+states() { same "$(prismctl volume ls -o json | jq -r '.items[].state' | xargs)" "$1"; }
+"#;
+
+#[test]
+fn a_removed_node_brings_its_volume_back() {
+    let script = r#"server; worker far; far=$!; prismctl volume create db --size 8Mi --node far; deploy; rows touch
+id=$(prismctl volume get db -o json | jq -r .node_id)
+prismctl node drain far; prismctl node rm far; kill $far; wait $far || true
+states LOST; fails --accept-data-loss deploy
+fails 'volume db is lost' job 'volumes: [{name: db, size: 8Mi, keep: true}]' 'command: ls'
+prismctl ca allow "$id"; worker far; soon rows ls; prismctl workload rm db --volumes; states ''"#;
+    bash(&[DATABASE, script].concat());
+}
+
+#[test]
+fn a_deleted_volume_is_replaced_only_on_request() {
+    let script = r#"server; deploy; prismctl workload stop db; rm -r "$XDG_DATA_HOME/first/worker/volumes/default.db"
+fails 'volume db is lost' prismctl volume create db --size 9Mi; soon states LOST
+fails --accept-data-loss deploy; deploy --accept-data-loss; states AVAILABLE"#;
+    bash(&[DATABASE, script].concat());
+}

@@ -49,6 +49,11 @@ pub(super) fn repairs(sim: &mut Sim, state: &State, workers: &[Worker]) -> Vec<C
         else {
             continue;
         };
+        if let Some(lost) = state.lost_data_of_workload(workload) {
+            commands.push(Command::Volume(prism_state::VolumeCommand::Abandon(vec![
+                lost,
+            ])));
+        }
         let scale = |count| Command::ChangeWorkload {
             id: workload.id,
             expected: None,

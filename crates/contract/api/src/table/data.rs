@@ -13,7 +13,7 @@ const TASK: Param = param("task", ParamKind::Integer(u32::MAX as u64), "Task ind
 const COPY: Param = param(
     "node",
     ParamKind::Text,
-    "Name or ID of the node whose copy is meant. Default: the copy in use",
+    "Selects the copy on this node, by name or ID. Required for a replaced copy",
 );
 
 pub(super) const ROUTES: &[Route] = &[

@@ -74,7 +74,7 @@ fn a_rollback_returns_to_the_data_that_the_failed_revision_left() {
 }
 
 #[test]
-fn removing_an_offline_node_loses_its_instances_and_releases_their_slots() {
+fn removing_an_offline_node_loses_its_instances_and_unbinds_their_slots() {
     let (mut w, id) = deployed(database("a"));
     w.ok(offline(0));
     w.ok(Command::RemoveNode { id: node_id(0) });

@@ -265,7 +265,7 @@ impl PreparedApply {
             return Ok(());
         };
         if !crate::impact::is_accepted(request) {
-            return Err(ApiError::new(Reason::WrongState, first.to_string()));
+            return Err(ApiError::new(Reason::Conflict, first.to_string()));
         }
         let command = Command::Volume(prism_state::VolumeCommand::Abandon(lost));
         app.propose_step(request, command).await?;

@@ -58,6 +58,7 @@ mod shutdown;
 mod single_instance;
 mod slow_clients;
 mod slow_members;
+mod stack_binds;
 mod stacks;
 mod surface;
 mod sweep_killed;

@@ -94,8 +94,9 @@ pub use sandbox::{
 pub use schedule::{ScheduleRunView, ScheduleView};
 pub use schema::{Definitions, Described, Page};
 pub use stack::{
-    GitRepository, GitSourceView, PushReceipt, ServiceAction, ServicePlan, ServiceView,
-    StackApplied, StackBody, StackPlan, StackView, StackWebhook, UploadedTree, stack_preparing,
+    BindMode, ClientBind, ClientDirectory, GitRepository, GitSourceView, ProjectOrigin,
+    PushReceipt, ServiceAction, ServicePlan, ServiceView, StackApplied, StackBinds, StackBody,
+    StackPlan, StackView, StackWebhook, UploadedTree, stack_preparing,
 };
 pub use sweep::{
     AggregateView, BeamStatus, BeamView, BestBeam, ObjectiveView, PendingBeam, RunnerOutput,

@@ -175,7 +175,7 @@ impl Route {
 
     /// Whether the body can also be a Compose file.
     pub const fn takes_yaml(&self) -> bool {
-        matches!(self.op, Op::StackApply | Op::StackPlan)
+        matches!(self.op, Op::StackApply | Op::StackPlan | Op::StackBinds)
     }
 
     /// Whether the route can respond with server-sent events.
@@ -660,6 +660,8 @@ NodeLabel,
     StackDelete,
     /// `POST /stacks/{name}/plan`
     StackPlan,
+    /// `POST /stacks/{name}/binds`
+    StackBinds,
     /// `POST /stacks/{name}/redeploy`
     StackRedeploy,
     /// `GET /stacks/{name}/webhook`

@@ -56,6 +56,7 @@ const ROWS: &[(Op, Noun, Verb, Role, Reach)] = &[
     (Op::StackDelete, Noun::Workloads, Verb::Delete, Role::Submitter, Reach::Namespaced),
     (Op::StackApply, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::StackPlan, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
+    (Op::StackBinds, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::StackRedeploy, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::StackWebhookGet, Noun::Workloads, Verb::Change, Role::Submitter, Reach::Namespaced),
     (Op::PoolGet, Noun::Nodes, Verb::Read, Role::Viewer, Reach::Shared),

@@ -137,6 +137,8 @@ pub enum DataCall {
     ReadSnapshot(String, SnapshotPart),
     /// Stores a borrowed worker's logs and outputs on a server. Since protocol version 10.
     StoreResults(Box<crate::RelayedUpload>),
+    /// Inspects or prepares a stack's relative binds. Since data format 4.
+    Binds(crate::BindCall),
 }
 
 /// Response to a [`DataCall`] or a [`DataRequest`].
@@ -175,6 +177,10 @@ pub enum DataAnswer {
     CpuMicros(u64),
     /// Part of a snapshot, and the node that has the rest. Since protocol version 10.
     SnapshotPart(NodeId, RedactedBytes),
+    /// The status of each requested host path. Since data format 4.
+    Paths(Vec<crate::PathStatus>),
+    /// The changes that a sync would skip. Since data format 4.
+    Skipped(Vec<crate::SkippedPaths>),
 }
 
 impl DataAnswer {

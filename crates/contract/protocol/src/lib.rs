@@ -6,6 +6,7 @@
 
 mod agent_host;
 mod agent_link;
+mod binds;
 mod calls;
 mod data;
 mod message;
@@ -18,6 +19,7 @@ mod table_keys;
 
 pub use agent_host::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
 pub use agent_link::{AgentCaller, AgentFrame, AgentResponder, CallerConnection};
+pub use binds::{BindCall, PathStatus, SkipReason, SkippedPaths};
 pub use calls::{
     ChannelAnswer, ChannelCall, DiskSnapshotCall, InstanceAnswer, InstanceCall, SavedMemory,
     Snapshot, SnapshotCall, SnapshotOrigin,

@@ -70,6 +70,7 @@ impl TestCluster {
             source: Default::default(),
             revision_id: None,
             secrets: Vec::new(),
+            files: Default::default(),
         };
         StackRequest {
             spec: Arc::new(spec),

@@ -44,6 +44,7 @@ mod script;
 mod search;
 mod shell_line;
 mod stack;
+mod stack_files;
 mod start;
 mod stdin;
 mod sweep;
@@ -94,8 +95,8 @@ pub use pool::{
     parse_pool_file, parse_pool_request,
 };
 pub use project::{
-    LocalInputs, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project, TreeSpec,
-    is_beneath, is_digest,
+    FileAttributes, LocalInputs, Manifest, ManifestEntry, Outputs, PACKAGES_VARIABLE, Project,
+    TreeSpec, is_beneath, is_digest,
 };
 pub use relimit::{NewLimits, REVISION_LABEL};
 pub use repeat::{SEED, mean_and_spread};
@@ -108,6 +109,9 @@ pub use search::{
     Population, SpecChange,
 };
 pub use stack::{GitSource, StackEngine, StackService, StackSource, StackSpec};
+pub use stack_files::{
+    BIND_ANNOTATION, BindStorage, CopiedSource, HostDirectory, HostSource, StackFiles, StackOrigin,
+};
 pub use start::{StartCommand, StartSettings};
 pub use stdin::LARGE_INPUT;
 pub use sweep::{

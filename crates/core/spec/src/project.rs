@@ -1,6 +1,6 @@
 //! Content-addressed project directories and output files of a job.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prism_types::{TimeMs, is_default};
@@ -79,6 +79,28 @@ pub struct Manifest {
     /// Of outputs: why something was not kept.
     #[serde(default, skip_serializing_if = "is_default")]
     pub refused: Vec<String>,
+    /// The attributes of a writable bind's entries by path; the empty path is the directory itself.
+    /// They are not in the entries, where older nodes would refuse them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub attributes: BTreeMap<String, FileAttributes>,
+}
+
+/// The mode, owner and modification time of a [`ManifestEntry`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FileAttributes {
+    /// The permission, set-group-ID and sticky bits.
+    pub mode: u32,
+    /// The owner.
+    pub uid: u32,
+    /// The group.
+    pub gid: u32,
+    /// Whether the owner is the account that uploaded it.
+    pub own: bool,
+    /// The modification time in Unix seconds.
+    pub seconds: i64,
+    /// The nanoseconds of that time.
+    pub nanos: u32,
 }
 
 /// A file, a symbolic link, or with neither content nor target a folder.

@@ -31,6 +31,9 @@ pub struct StackSpec {
     /// Names of the stored secrets that the stack owns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secrets: Vec<String>,
+    /// The project, and the storage of its relative binds.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: crate::StackFiles,
 }
 
 /// The engine that runs a stack.

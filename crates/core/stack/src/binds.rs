@@ -21,7 +21,9 @@ pub(crate) struct BindLayout {
 impl BindLayout {
     pub fn new(project: &ComposeProject, options: &TranslateOptions) -> Self {
         let mut sources = relative_binds(project);
-        sources.retain(|source, _| source.len() <= PATH_MAX);
+        sources.retain(|source, _| {
+            source.len() <= PATH_MAX && !options.host_binds.sources.contains_key(source)
+        });
         let mut outermost_first: Vec<&BindInput> = sources.values().collect();
         outermost_first.sort_by_cached_key(|bind| ancestors(&bind.source).count());
         let mut roots = BTreeSet::new();
@@ -82,4 +84,12 @@ pub(crate) fn path_below<'a>(path: &'a str, directory: &str) -> Option<&'a str> 
         .skip(1)
         .any(|parent| parent == directory)
         .then_some(rest)
+}
+
+/// A bind source as Compose files write it.
+pub fn source_label(source: &str) -> String {
+    match path_below(source, ".") {
+        Some(_) => format!("./{source}"),
+        None => source.to_owned(),
+    }
 }

@@ -83,7 +83,15 @@ pub fn inputs(project: &ComposeProject) -> StackInputs {
     }
 }
 
-pub(crate) fn relative_binds(project: &ComposeProject) -> BTreeMap<String, BindInput> {
+/// The files behind the `configs` that services use.
+pub fn config_files(project: &ComposeProject) -> BTreeSet<String> {
+    used_files(project, "configs")
+        .map(|(path, _)| path)
+        .collect()
+}
+
+/// The relative binds of the enabled services, by source.
+pub fn relative_binds(project: &ComposeProject) -> BTreeMap<String, BindInput> {
     let mut binds = BTreeMap::new();
     for mount in project
         .services()

@@ -6,6 +6,7 @@
 mod binds;
 mod definitions;
 mod field;
+mod host_binds;
 mod inputs;
 mod names;
 mod options;
@@ -17,8 +18,10 @@ mod service;
 mod tests;
 mod translate;
 
-pub use inputs::{BindInput, BuildInput, StackInputs, inputs};
-pub use names::stack_name;
+pub use binds::source_label;
+pub use host_binds::{HostBinds, retained_sources, sources_overlap};
+pub use inputs::{BindInput, BuildInput, StackInputs, config_files, inputs, relative_binds};
+pub use names::{bind_volume_name, stack_name};
 pub use options::{SecretBytes, SourceTree, TranslateOptions};
 pub use outcome::{KeyNote, KeyRefusal, PermissionNeed, PullPolicy, StackPermission, Translation};
 pub use translate::translate;

@@ -31,8 +31,10 @@ pub(crate) fn workload_name(stack: &Name, service: &str) -> Name {
     valid_name(&format!("{stack}-{service}"))
 }
 
+/// The managed volume for the copy of a bind source.
+///
 /// Volume keys cannot contain `/`, so `./data` and the volume `data` get different names.
-pub(crate) fn bind_volume_name(stack: &Name, source: &str) -> Name {
+pub fn bind_volume_name(stack: &Name, source: &str) -> Name {
     valid_name(&format!("{stack}/{source}"))
 }
 

@@ -28,6 +28,8 @@ pub struct TranslateOptions {
     pub built_images: BTreeMap<String, String>,
     /// The namespace's managed volumes. They keep a bind on its data when overlapping binds change.
     pub existing_volumes: BTreeSet<Name>,
+    /// The relative binds that are mounted from a node instead of being copied.
+    pub host_binds: crate::HostBinds,
 }
 
 impl TranslateOptions {
@@ -43,6 +45,7 @@ impl TranslateOptions {
             secret_files: BTreeMap::new(),
             built_images: BTreeMap::new(),
             existing_volumes: BTreeSet::new(),
+            host_binds: crate::HostBinds::default(),
         }
     }
 }

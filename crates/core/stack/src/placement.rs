@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_spec::{Constraint, WorkloadSpec};
-use prism_types::Name;
+use prism_types::{Name, NodeId};
 
 use crate::binds::ancestors;
 use crate::names::valid_name;
@@ -42,6 +42,36 @@ pub(crate) fn colocate(
         }
     }
     check_constraints(single_node, services, report);
+}
+
+/// Pins the services with relative binds, and those that must share their node.
+pub(crate) fn pin_to_directory(
+    node: NodeId,
+    services: &mut [TranslatedService<'_>],
+    report: &mut StackReport,
+) {
+    let binding = std::mem::take(&mut report.binding_services);
+    let groups: BTreeSet<Name> = services
+        .iter()
+        .filter(|service| binding.contains(service.field.key))
+        .filter_map(|service| service.workload.policy.colocate.clone())
+        .collect();
+    for service in services {
+        let (policy, has_bind) = (
+            &service.workload.policy,
+            binding.contains(service.field.key),
+        );
+        if has_bind && (policy.per_node || policy.spread.is_some()) {
+            report.refuse(&service.field_for("volumes"), "the project's directory is on one node, so this service cannot be global or spread; use `configs`, or --binds copy");
+        } else if has_bind
+            || policy
+                .colocate
+                .as_ref()
+                .is_some_and(|it| groups.contains(it))
+        {
+            service.pin(node, report);
+        }
+    }
 }
 
 /// For each service, the lowest index among those that it shares storage with, even indirectly.

@@ -15,6 +15,8 @@ pub(crate) struct StackReport {
     pub permissions: BTreeSet<PermissionNeed>,
     pub secrets: BTreeMap<String, SecretBytes>,
     pub volumes: BTreeMap<Name, String>,
+    /// The services that have a relative bind.
+    pub binding_services: BTreeSet<String>,
 }
 
 impl StackReport {

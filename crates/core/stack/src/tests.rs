@@ -1,5 +1,6 @@
 //! Tests that load Compose text and translate it.
 
+mod host_binds;
 mod network;
 mod services;
 mod storage;

@@ -93,6 +93,9 @@ pub fn translate(
         .collect();
     let single_node = is_single_node(&root, &mut report);
     placement::colocate(&options.name, single_node, &mut services, &mut report);
+    if let Some(node) = options.host_binds.node {
+        placement::pin_to_directory(node, &mut services, &mut report);
+    }
     check_conflicts(&services, &mut report);
     if !report.refusals.is_empty() {
         return Err(report.refusals.into_iter().collect());
@@ -117,6 +120,7 @@ pub fn translate(
             source: StackSource::Files,
             revision_id: None,
             secrets: report.secrets.keys().cloned().collect(),
+            files: prism_spec::StackFiles::default(),
         },
         secrets: report.secrets,
         volumes: report.volumes,

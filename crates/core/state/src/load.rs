@@ -264,7 +264,8 @@ impl State {
         for ((id, _), revision) in &self.revisions {
             out.push(Change::Revision(*id, Box::new(revision.clone())));
         }
-        out.extend(self.stacks().cloned().map(Box::new).map(Change::Stack));
+        let stacks = self.stacks().chain(self.removed_stacks.values());
+        out.extend(stacks.cloned().map(Box::new).map(Change::Stack));
         out.extend(self.pools.changes());
         if self.stores_volumes() {
             out.extend(self.volume_changes());

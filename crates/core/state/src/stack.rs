@@ -29,6 +29,12 @@ pub struct StackRecord {
     /// The volumes that can be removed with the stack.
     #[serde(default)]
     pub volumes: StackVolumes,
+    /// The project, and the storage of its relative binds.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub files: prism_spec::StackFiles,
+    /// Whether the stack is gone, and the record only locates its data for the next apply.
+    #[serde(default, skip_serializing_if = "prism_types::is_default")]
+    pub removed: bool,
     /// Raised by each apply that changes something, from 1.
     pub version: u64,
     /// The name of the token or certificate that applied this version.
@@ -88,6 +94,11 @@ impl State {
         self.stacks.get(&(namespace.clone(), name.clone()))
     }
 
+    /// A deleted stack whose data is still in its project's directory.
+    pub fn removed_stack(&self, namespace: &Name, name: &Name) -> Option<&StackRecord> {
+        self.removed_stacks.get(&(namespace.clone(), name.clone()))
+    }
+
     /// Every stack, by namespace and name.
     pub fn stacks(&self) -> impl DoubleEndedIterator<Item = &StackRecord> {
         self.stacks.values()
@@ -107,7 +118,12 @@ impl State {
 
     #[inline(never)]
     pub(crate) fn put_stack(&mut self, record: &StackRecord) {
-        self.stacks.insert(
+        self.take_stack(&record.namespace, &record.name);
+        let stacks = match record.removed {
+            true => &mut self.removed_stacks,
+            false => &mut self.stacks,
+        };
+        stacks.insert(
             (record.namespace.clone(), record.name.clone()),
             record.clone(),
         );
@@ -115,6 +131,8 @@ impl State {
 
     #[inline(never)]
     pub(crate) fn take_stack(&mut self, namespace: &Name, name: &Name) {
-        self.stacks.remove(&(namespace.clone(), name.clone()));
+        let key = (namespace.clone(), name.clone());
+        self.stacks.remove(&key);
+        self.removed_stacks.remove(&key);
     }
 }

@@ -127,17 +127,38 @@ impl DiskFiles {
         }
     }
 
-    fn locate(&self, path: &str) -> Result<Option<PathBuf>> {
+    /// The path with its base, whether or not it exists. It is neither resolved nor confined.
+    pub fn absolute(&self, path: &str) -> Result<PathBuf> {
         let path = PathBuf::from(self.join(path));
-        if self.confined {
-            return self.locate_confined(&path);
-        }
-        let found = match path.strip_prefix("~") {
+        Ok(match path.strip_prefix("~") {
             Ok(rest) => std::env::home_dir()
                 .ok_or_else(|| FailureKind::Invalid.error("cannot expand `~`; set HOME"))?
                 .join(rest),
             Err(_) => self.root.join(&path),
+        })
+    }
+
+    /// Whether the path is missing, or is a directory with only the placeholders of a fresh clone.
+    pub fn is_blank(&self, path: &str) -> bool {
+        let is_placeholder = |entry: fs::DirEntry| {
+            matches!(
+                entry.file_name().to_str(),
+                Some(".gitkeep" | ".keep" | ".gitignore")
+            )
         };
+        match self.locate(path) {
+            Ok(Some(found)) => {
+                fs::read_dir(found).is_ok_and(|mut all| all.all(|it| it.is_ok_and(is_placeholder)))
+            }
+            other => other.is_ok(),
+        }
+    }
+
+    fn locate(&self, path: &str) -> Result<Option<PathBuf>> {
+        if self.confined {
+            return self.locate_confined(Path::new(&self.join(path)));
+        }
+        let found = self.absolute(path)?;
         Ok(if_present(fs::metadata(&found))?.map(|_| found))
     }
 

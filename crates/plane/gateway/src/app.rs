@@ -463,6 +463,7 @@ pub(crate) async fn dispatch(
         Op::StackGet => boxed(|| stacks::get(app, &request)).await,
         Op::StackApply => boxed(|| stacks::apply(app, request)).await,
         Op::StackPlan => boxed(|| stacks::plan(app, &request)).await,
+        Op::StackBinds => boxed(|| stacks::locate_binds(app, &request)).await,
         Op::StackRedeploy => boxed(|| stacks::redeploy(app, request)).await,
         Op::StackDelete => boxed(|| stacks::delete(app, &request)).await,
         Op::StackWebhookGet => boxed(|| stacks::webhook(app, &request)).await,

@@ -446,6 +446,7 @@ fn adds(op: Op) -> bool {
             | Op::WorkloadPlan
             | Op::StackApply
             | Op::StackPlan
+            | Op::StackBinds
             | Op::StackRedeploy
             | Op::SnapshotCreate
             | Op::SandboxFork

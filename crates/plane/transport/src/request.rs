@@ -122,6 +122,7 @@ impl Request {
                     | DataCall::AgentStream { .. }
                     | DataCall::Retain(_)
                     | DataCall::Blobs(_)
+                    | DataCall::Binds(_)
                     | DataCall::StoreResults(_)
                     | DataCall::ReadSnapshot(..)
                     | DataCall::RemoveDisks(_),

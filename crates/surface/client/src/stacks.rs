@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::Method;
-use prism_api::{Page, StackApplied, StackBody, StackPlan, StackView, StackWebhook};
+use prism_api::{Page, StackApplied, StackBinds, StackBody, StackPlan, StackView, StackWebhook};
 
 use crate::transport::Call;
 use crate::url::Target;
@@ -62,6 +62,12 @@ impl Stacks<'_> {
     /// Returns the changes that [`Self::apply`] would make. Can also report an unfinished pull.
     pub async fn plan(&self, name: &str, body: &StackBody, fit: bool) -> Result<StackPlan> {
         let call = Call::post(stack(name).push("plan").query("fit", fit)).json(body)?;
+        self.client.answer(call.patient(PREPARE_WAIT)).await
+    }
+
+    /// Returns the relative binds that need no upload. Older servers respond with `not_found`.
+    pub async fn binds(&self, name: &str, body: &StackBody) -> Result<StackBinds> {
+        let call = Call::post(stack(name).push("binds")).json(body)?;
         self.client.answer(call.patient(PREPARE_WAIT)).await
     }
 

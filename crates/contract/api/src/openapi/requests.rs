@@ -102,7 +102,7 @@ pub(super) fn example(op: Op) -> Value {
         Op::ScheduleApply => {
             json!({"job": "nightly", "command": ["date"], "schedule": {"cron": "0 3 * * *"}})
         }
-        Op::StackApply | Op::StackPlan => {
+        Op::StackApply | Op::StackPlan | Op::StackBinds => {
             json!({"compose": "services:\n  web:\n    image: nginx:${TAG}\n", "env": {"TAG": "1.27"}})
         }
         Op::SecretLink => json!({"vault": "secret/app#password"}),

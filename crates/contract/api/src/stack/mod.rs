@@ -1,11 +1,13 @@
 //! API types for stacks: Compose projects that run as workloads.
 
+mod binds;
 mod plan;
 mod request;
 
 use prism_spec::StackEngine;
 use prism_types::{Labels, TimeMs};
 
+pub use binds::{BindMode, ClientBind, ClientDirectory, ProjectOrigin, StackBinds};
 pub use plan::{ServiceAction, ServicePlan, StackPlan};
 pub use request::{GitRepository, StackBody, UploadedTree, stack_preparing};
 
@@ -34,6 +36,12 @@ wire! {
         pub change_token: String,
         /// The repository; `null` if the request contained the files.
         pub git: Option<GitSourceView>,
+        /// The project that the stack belongs to, if known.
+        pub origin: Option<ProjectOrigin>,
+        /// `NODE:PATH` of the directory that relative binds are mounted from; `null` if they are copies.
+        pub directory: Option<String>,
+        /// The changes that the last deploy did not copy into writable binds, if any.
+        pub unapplied: Option<Vec<String>>,
         /// Whether a push is being checked out, built or applied.
         pub deploying: bool,
         /// Why a redeploy has failed since the last apply.

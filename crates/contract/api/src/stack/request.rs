@@ -36,6 +36,19 @@ wire! {
         /// Uploaded bind sources and configs, by path relative to the first Compose file.
         /// Without this field, they are taken from `files`.
         pub trees: Option<BTreeMap<String, UploadedTree>>,
+        /// Changes where relative binds are stored. Default: as before; for a new stack, `host` if possible.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub binds: Option<crate::BindMode>,
+        /// The client's directory, which a node mounts relative binds from if it sees the same files.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub directory: Option<crate::ClientDirectory>,
+        /// Identifies the project.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub origin: Option<crate::ProjectOrigin>,
+        /// Whether the name is only that of a directory or repository. Replacing a stack with
+        /// another `origin` then needs `accept_data_loss`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub name_inferred: Option<bool>,
         /// Images that the client has built, by service.
         pub built_images: Option<BTreeMap<String, String>>,
         /// A version chosen by the client. Applying the same one again changes nothing.
@@ -66,6 +79,9 @@ wire! {
     pub struct UploadedTree {
         /// SHA-256 of a manifest with fixed file times.
         pub digest: String,
+        /// SHA-256 of the same manifest with times, modes and owners. It is used when `digest` changes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub exact_digest: Option<String>,
         /// If the source is a file, its name in the tree.
         pub file: Option<String>,
     }

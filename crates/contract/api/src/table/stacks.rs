@@ -37,6 +37,11 @@ pub(super) const ROUTES: &[Route] = &[
     .takes(json::<StackBody>())
     .large()
     .answers(json::<StackPlan>()),
+    post(Op::StackBinds, "/api/v1/stacks/{name}/binds", Noun::Workloads, "Show which relative binds of a Compose project need no upload")
+    .query(&[WITHIN])
+    .takes(json::<StackBody>())
+    .large()
+    .answers(json::<crate::StackBinds>()),
     post(Op::StackRedeploy, "/api/v1/stacks/{name}/redeploy", Noun::Workloads, "Deploy the latest commit of a stack that came from Git")
     .query(&[FIT, WITHIN, ACCEPT_DATA_LOSS])
     .answers(json::<StackApplied>()),

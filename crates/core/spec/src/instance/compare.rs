@@ -87,6 +87,11 @@ impl InstanceSpec {
             let versions = fields.entry(format!("files.{}", tree.at)).or_default();
             versions.push_str(&tree.version);
         }
+        for (key, version) in spec.annotations.iter().filter(|it| !it.1.is_empty()) {
+            if let Some(at) = key.strip_prefix(crate::BIND_ANNOTATION) {
+                fields.insert(format!("files.{at}"), version.clone());
+            }
+        }
         let mut written = wire::instance::fields(&spec);
         written.extend(spec.vm().into_iter().flat_map(wire::vm::plan_fields));
         for (name, value) in written

@@ -131,6 +131,12 @@ fn locate<'a>(table: &KeyField<'a>, path: &str) -> KeyField<'a> {
         })
 }
 
+impl TranslatedService<'_> {
+    pub(crate) fn pin(&mut self, node: prism_types::NodeId, report: &mut StackReport) {
+        require(self, equals("node.id", &node.to_string()), report);
+    }
+}
+
 /// Adds a constraint that the file's own constraints cannot override.
 fn require(service: &mut TranslatedService<'_>, required: Constraint, report: &mut StackReport) {
     let constraints = &mut Arc::make_mut(&mut service.workload.instance)

@@ -254,6 +254,10 @@ pub(super) fn remove(d: &mut ChangeBuilder<'_>, name: &Name) -> Result<Reply, Re
         None,
         message,
     );
+    for (_, stack) in d.state.removed_stacks.keys().filter(|key| key.0 == *name) {
+        d.changes
+            .push(Change::StackRemoved(name.clone(), stack.clone()));
+    }
     d.changes.push(Change::NamespaceRemoved(name.clone()));
     Ok(Reply::Ok)
 }

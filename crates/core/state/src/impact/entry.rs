@@ -74,6 +74,8 @@ pub enum DataKind {
     AgentState,
     /// A secret.
     Secret,
+    /// The services of a stack.
+    Stack,
 }
 
 impl DataKind {
@@ -89,6 +91,7 @@ impl DataKind {
             Self::Logs => "logs",
             Self::Outputs => "outputs",
             Self::AgentState => "agent_state",
+            Self::Stack => "stack",
             Self::Secret => "secret",
         }
     }
@@ -104,6 +107,7 @@ impl DataKind {
             Self::Logs => "the task logs of",
             Self::Outputs => "the output files of",
             Self::AgentState => "the stored state of",
+            Self::Stack => "stack",
             Self::Secret => "secret",
         }
     }

@@ -119,6 +119,18 @@ fn interrupted() -> ApiError {
 }
 
 impl LoadTask {
+    pub(super) fn new(app: &Arc<App>, key: &StackKey, body: &StackBody, host_access: bool) -> Self {
+        let step = "reading the Compose files".to_owned();
+        Self {
+            app: app.clone(),
+            key: key.clone(),
+            body: body.clone(),
+            host_access,
+            cancel: Arc::default(),
+            progress: watch::channel(LoadProgress { step, result: None }).0,
+        }
+    }
+
     /// Runs `work` from a blocking thread, without holding up the server's shutdown.
     pub(super) fn block_on<T>(
         &self,
@@ -176,15 +188,7 @@ pub(super) async fn load(
     let token = request.caller.as_ref().map(|caller| caller.token);
     let identity = crate::answer::line(&(request.route.op.name(), &key.name, version, token, body));
     let id: LoadKey = (key.namespace.clone(), Sha256::digest(identity).into());
-    let step = "reading the Compose files".to_owned();
-    let task = LoadTask {
-        app: app.clone(),
-        key: key.clone(),
-        body: body.clone(),
-        host_access,
-        cancel: Arc::default(),
-        progress: watch::channel(LoadProgress { step, result: None }).0,
-    };
+    let task = LoadTask::new(app, key, body, host_access);
     let mut progress = app.stack_loads.join_or_start(&id, task)?;
     let budget = if request.route.op == Op::StackPush {
         Duration::MAX

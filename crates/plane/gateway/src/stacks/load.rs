@@ -10,6 +10,7 @@ use prism_types::Reason;
 use serde_json::{Value, json};
 
 use super::background::LoadTask;
+use super::binds::{self, BindChoice, BindContext};
 use super::{about_service, blocking, build, git, images, sources, trees};
 use crate::api_error::{ApiError, ApiResult};
 use crate::volumes;
@@ -20,6 +21,7 @@ const PROBLEMS_SHOWN: usize = 100;
 pub(super) struct LoadedStack {
     pub translation: Translation,
     pub warnings: Vec<String>,
+    pub binds: BindChoice,
     /// The full name of the Git ref, as webhooks report it.
     pub followed_ref: Option<String>,
 }
@@ -30,10 +32,11 @@ pub(super) async fn load(task: Arc<LoadTask>) -> ApiResult<LoadedStack> {
     let (shared, runtime) = (task.clone(), tokio::runtime::Handle::current());
     let mut loaded = blocking(move || load_project(&shared, options, &runtime)).await?;
     images::resolve(&task, &mut loaded.translation).await?;
+    binds::preview(&task, &loaded.translation, &mut loaded.binds).await;
     Ok(loaded)
 }
 
-fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOptions> {
+pub(super) fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOptions> {
     let (key, body) = (&task.key, &task.body);
     // Builds run on the server's kernel, so the refusal must come before them.
     state.check_shared_kernel(
@@ -58,6 +61,18 @@ fn options(state: &State, task: &LoadTask) -> ApiResult<TranslateOptions> {
     })
 }
 
+pub(super) fn prefer_engine(
+    task: &LoadTask,
+    project: &ComposeProject,
+    options: &mut TranslateOptions,
+) {
+    if task.body.prefer_docker == Some(true)
+        && project.root.get_path(&["x-prism", "engine"]).is_none()
+    {
+        options.engine.get_or_insert(StackEngine::Docker);
+    }
+}
+
 fn load_project(
     task: &LoadTask,
     mut options: TranslateOptions,
@@ -72,13 +87,11 @@ fn load_project(
     let checkout = fetched.as_ref().map(|(checkout, _)| checkout);
     let mut files = sources::SourceFiles::new(&task.body, checkout)?;
     let project = files.load(task)?;
-    if task.body.prefer_docker == Some(true)
-        && project.root.get_path(&["x-prism", "engine"]).is_none()
-    {
-        options.engine.get_or_insert(StackEngine::Docker);
-    }
+    prefer_engine(task, &project, &mut options);
     let inputs = prism_stack::inputs(&project);
     let contents = files.read_inputs(&task.body, &project, &inputs, &mut options)?;
+    let context = BindContext::new(task, &project, &files, &options);
+    let binds = task.block_on(runtime, context.resolve(&mut options))?;
     let mut warnings: Vec<String> = project.warnings.iter().map(ToString::to_string).collect();
     let builds = build::select(task, &inputs.builds, &mut warnings)?;
     // Stand-in names let a refusal come before a long build.
@@ -116,11 +129,12 @@ fn load_project(
     Ok(LoadedStack {
         translation,
         warnings,
+        binds,
         followed_ref: checkout.and_then(|it| it.reference.clone()),
     })
 }
 
-fn translate(
+pub(super) fn translate(
     task: &LoadTask,
     project: &ComposeProject,
     options: &TranslateOptions,

@@ -3,6 +3,7 @@
 
 mod apply;
 mod background;
+mod binds;
 mod build;
 mod git;
 mod images;
@@ -32,6 +33,7 @@ use crate::app::App;
 use crate::{answer, conditions, idempotency, list, watch, workloads};
 pub(crate) use apply::{apply, redeploy};
 pub(crate) use background::BackgroundLoads;
+pub(crate) use binds::locate_binds;
 pub(crate) use plan::plan;
 pub(crate) use push::{PushQueue, receive_push, resume_pushes, webhook};
 use request::StackKey;

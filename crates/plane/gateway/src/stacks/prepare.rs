@@ -27,6 +27,8 @@ pub(super) struct PreparedStack {
     pub warnings: Vec<String>,
     /// Effects on data that the services' specs do not show.
     pub impact: Vec<prism_state::DataImpact>,
+    /// The mounted bind sources to create.
+    missing_binds: BTreeSet<String>,
     seed: Id,
 }
 
@@ -40,10 +42,14 @@ impl PreparedStack {
         let LoadedStack {
             translation,
             mut warnings,
+            mut binds,
             followed_ref,
         } = loaded;
         let (mut header, mut secrets) = (translation.spec, SecretWrites::default());
         warnings.extend(app.control.read(|s| quota::enforce(s, &mut header)).await?);
+        let record = |s: &State| super::binds::origin::record(s, body, binds.files, &mut header);
+        binds.impact.extend(app.control.read(record).await);
+        warnings.extend(binds.warnings);
         for (name, value) in translation.secrets {
             secrets.add(app, &header.namespace, &name, value.0).await?;
         }
@@ -52,7 +58,11 @@ impl PreparedStack {
         {
             let certificate = caller.client.as_ref().map(ToString::to_string);
             let saved = SavedRequest {
-                body: body.clone(),
+                // A later push must not repeat a change of storage.
+                body: StackBody {
+                    binds: None,
+                    ..body.clone()
+                },
                 author: caller.token,
                 certificate,
                 followed_ref,
@@ -73,7 +83,8 @@ impl PreparedStack {
             services,
             secrets,
             warnings,
-            impact: Vec::new(),
+            impact: binds.impact,
+            missing_binds: binds.host.missing,
             seed: Id::new(ms, entropy),
         };
         app.control.read(|s| prepared.place_volumes(s)).await?;
@@ -150,6 +161,7 @@ impl PreparedStack {
         app: &App,
         request: &ApiRequest,
     ) -> ApiResult<()> {
+        super::binds::create_missing(app, &mut self.header.files, &self.missing_binds).await?;
         for (name, service) in &mut self.services {
             if service.changes_volumes() {
                 service
@@ -201,6 +213,7 @@ pub(super) fn is_skipped(state: &State, key: &StackKey, body: &StackBody, now: T
                 source: StackSource::Files,
                 revision_id: old.revision_id.clone(),
                 secrets: Vec::new(),
+                files: old.files.clone(),
             };
             check_stack(state, &state_request(empty, Id::new(0, 0)), now)
                 .is_ok_and(|changes| changes.is_empty())

@@ -95,7 +95,7 @@ fn decode_body(request: &ApiRequest) -> ApiResult<StackBody> {
         });
     }
     let body = request.json()?;
-    match body_problem(&body) {
+    match body_problem(&body).or_else(|| super::binds::origin::body_problem(&body)) {
         Some((field, why)) => {
             Err(ApiError::invalid(format!("{field}: {why}")).detail("field", field))
         }
@@ -125,7 +125,10 @@ fn body_problem(body: &StackBody) -> Option<(&'static str, &'static str)> {
                 "compose",
                 "the request has no source; set `compose`, `files` or `git`",
             )
-        } else if trees().any(|tree| !prism_spec::is_digest(&tree.digest)) {
+        } else if trees()
+            .flat_map(|tree| tree.exact_digest.iter().chain([&tree.digest]))
+            .any(|digest| !prism_spec::is_digest(digest))
+        {
             (
                 "trees",
                 "expected a SHA-256 digest in lower-case hexadecimal",

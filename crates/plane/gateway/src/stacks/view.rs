@@ -48,6 +48,9 @@ pub(super) fn view(app: &App, state: &State, stack: &StackRecord, instances: usi
                 profiles: git.profiles,
             }),
         },
+        origin: stack.files.origin.clone().map(Into::into),
+        directory: stack.files.host().map(|host| directory(state, host)),
+        unapplied: Some(stack.files.unapplied.clone()).filter(|all| !all.is_empty()),
         deploying: app.pushes.is_deploying(stack),
         last_error: stack.last_error.clone(),
         author: stack.author.clone(),
@@ -56,6 +59,13 @@ pub(super) fn view(app: &App, state: &State, stack: &StackRecord, instances: usi
         updated: stack.updated,
         services_ready: count(ready.count()),
         services,
+    }
+}
+
+fn directory(state: &State, host: &prism_spec::HostDirectory) -> String {
+    match state.node(host.node) {
+        Some(node) => format!("{}:{}", node.record().name, host.path),
+        None => format!("{}:{}", host.node, host.path),
     }
 }
 

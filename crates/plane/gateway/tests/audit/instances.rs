@@ -86,6 +86,7 @@ pub async fn stacks() -> Vec<Op> {
     let repository = tempfile::tempdir().unwrap();
     commit(repository.path(), "");
     let source = json!({"git": {"url": repository.path()}}).to_string();
+    a.unaudited(Op::StackBinds, "shop", &source).await;
     a.unaudited(Op::StackPlan, "shop", &source).await;
     assert_eq!(a.get("stacks").await["items"], json!([]));
     a.audited(Op::StackApply, "shop", &source).await;

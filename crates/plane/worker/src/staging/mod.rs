@@ -3,6 +3,7 @@
 
 pub(crate) mod bucket_inputs;
 pub(crate) mod gpus;
+pub(crate) mod host_binds;
 pub(crate) mod images;
 pub(crate) mod mount_points;
 pub(crate) mod mounts;

@@ -9,6 +9,9 @@ use prism_spec::InstanceSpec;
 
 use crate::session::WorkerShared;
 
+/// The number of user and group IDs in a sandbox.
+pub(super) const SANDBOX_IDS: u32 = 65_536;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[doc(hidden)]
 pub enum FileOwner {

@@ -1,7 +1,6 @@
 //! Accesses files in a volume that programs may be changing. All access is relative to descriptors
 //! and follows no symbolic links. New entries are built beside `data` and renamed into it.
 
-use std::cell::RefCell;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -11,7 +10,7 @@ use rustix::fs::{CWD, Mode, OFlags, openat, renameat};
 use super::ownership::FileOwner;
 
 /// An entrypoint may switch to any user, so directories are as open as a new volume.
-const DIRECTORY_MODE: u32 = 0o777;
+pub(super) const DIRECTORY_MODE: u32 = 0o777;
 
 /// A name in an open directory.
 pub(super) struct EntryLocation<'a> {
@@ -102,9 +101,7 @@ pub fn mount_source(root: &Path, path: &str) -> io::Result<PathBuf> {
 pub struct LockedVolume {
     /// The private directory that contains `data`.
     pub(super) dir: PathBuf,
-    /// The modified files that a sync replaced, and where it saved them.
-    pub(super) replaced: RefCell<Vec<(String, String)>>,
-    user: FileOwner,
+    pub(super) user: FileOwner,
     lock: File,
 }
 
@@ -113,12 +110,7 @@ impl LockedVolume {
     pub fn open(dir: PathBuf, user: FileOwner) -> io::Result<Self> {
         let lock = File::open(&dir)?;
         lock.lock()?;
-        Ok(Self {
-            dir,
-            replaced: RefCell::default(),
-            user,
-            lock,
-        })
+        Ok(Self { dir, user, lock })
     }
 
     /// Gives an unused volume to the program's user. Some databases insist on owning theirs.
@@ -140,6 +132,11 @@ impl LockedVolume {
             path,
             |_| Ok(()),
         ))
+    }
+
+    /// Returns `None` if the path is missing or cannot be reached.
+    pub(super) fn metadata(&self, path: &str) -> Option<Metadata> {
+        self.find(path).ok()??.metadata().ok()?
     }
 
     pub(super) fn create_parents<'a>(&self, path: &'a str) -> io::Result<EntryLocation<'a>> {

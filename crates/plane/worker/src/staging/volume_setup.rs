@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use prism_content::Store;
+use prism_content::{Scope, Store};
+use prism_protocol::SkippedPaths;
 use prism_spec::Manifest;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ const COMMAND: &str = "prepare-volume";
 /// Whether this program handles [`COMMAND`].
 static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct VolumeSetup {
     #[doc(hidden)]
@@ -39,11 +40,18 @@ pub struct VolumeSetup {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SetupOutcome {
-    /// See [`LockedVolume::replaced`].
-    replaced: Vec<(String, String)>,
-    result: Result<(), String>,
+pub(super) enum SetupTask {
+    Prepare(VolumeSetup),
+    /// Lists the changes that a sync of the tree would skip.
+    Preview {
+        namespace: String,
+        tree: String,
+    },
+    /// Gives an unused host directory to this user.
+    Claim(FileOwner),
 }
+
+type SetupOutcome = Result<Vec<SkippedPaths>, String>;
 
 /// Prepares a volume and exits, if the command line asks for that. Call it in `main` before any
 /// thread exists.
@@ -58,30 +66,30 @@ pub fn maybe_prepare_volume() {
     }
     let outcome = File::open(users).and_then(|users| {
         move_into_link_name_space(users.as_fd(), Some(LinkNameSpaceType::User))?;
-        let setup: VolumeSetup = serde_json::from_slice(setup.as_encoded_bytes())?;
+        let setup: SetupTask = serde_json::from_slice(setup.as_encoded_bytes())?;
         setup.run_here(dir.into(), &Store(store.into()))
     });
-    let outcome = outcome.unwrap_or_else(|e| SetupOutcome {
-        replaced: Vec::new(),
-        result: Err(e.to_string()),
-    });
+    let outcome: SetupOutcome = outcome.map_err(|e| e.to_string());
     let mut stdout = io::stdout();
     let is_sent = serde_json::to_writer(&mut stdout, &outcome).is_ok()
         && io::Write::flush(&mut stdout).is_ok();
     std::process::exit(i32::from(!is_sent));
 }
 
-impl VolumeSetup {
-    /// Prepares the volume in `dir`, in the user namespace `users` if there is one.
-    pub fn run(&self, dir: &Path, store: &Store, users: Option<&Path>) -> io::Result<()> {
-        let outcome = match users.filter(|_| HAS_COMMAND.load(Ordering::Relaxed)) {
-            Some(users) => self.run_in_child(dir, store, users)?,
-            None => self.run_here(dir.to_owned(), store)?,
-        };
-        for (path, saved) in outcome.replaced {
-            tracing::warn!(?path, %saved, "an update replaced a file that a service had modified");
+impl SetupTask {
+    /// Works on `dir`, in the user namespace `users` if there is one.
+    pub(super) fn run(
+        &self,
+        dir: &Path,
+        store: &Store,
+        users: Option<&Path>,
+    ) -> io::Result<Vec<SkippedPaths>> {
+        match users.filter(|_| HAS_COMMAND.load(Ordering::Relaxed)) {
+            Some(users) => self
+                .run_in_child(dir, store, users)?
+                .map_err(io::Error::other),
+            None => self.run_here(dir.to_owned(), store),
         }
-        outcome.result.map_err(io::Error::other)
     }
 
     fn run_in_child(&self, dir: &Path, store: &Store, users: &Path) -> io::Result<SetupOutcome> {
@@ -96,14 +104,35 @@ impl VolumeSetup {
             .map_err(|_| io::Error::other(format!("{COMMAND} ended with {}", output.status)))
     }
 
-    fn run_here(&self, dir: PathBuf, store: &Store) -> io::Result<SetupOutcome> {
-        let volume = LockedVolume::open(dir, self.user)?;
-        let result = self.apply(&volume, store).map_err(|e| e.to_string());
-        let replaced = volume.replaced.take();
-        Ok(SetupOutcome { replaced, result })
+    fn run_here(&self, dir: PathBuf, store: &Store) -> io::Result<Vec<SkippedPaths>> {
+        match self {
+            Self::Prepare(setup) => setup.apply(&LockedVolume::open(dir, setup.user)?, store),
+            Self::Preview { namespace, tree } => LockedVolume::open(dir, FileOwner::Daemon)?
+                .preview(read_manifest(&store.scope(namespace)?, tree)?),
+            Self::Claim(user) => super::host_binds::claim(&dir, *user).map(|()| Vec::new()),
+        }
+    }
+}
+
+fn read_manifest(scope: &Scope, digest: &str) -> io::Result<Manifest> {
+    let path = scope.object(digest)?;
+    if path.metadata()?.len() > prism_spec::limits::MANIFEST_MAX {
+        return Err(io::Error::other("the manifest is too large"));
+    }
+    Manifest::parse(&fs::read(path)?).map_err(io::Error::other)
+}
+
+impl VolumeSetup {
+    /// Prepares the volume in `dir`, in the user namespace `users` if there is one.
+    pub fn run(&self, dir: &Path, store: &Store, users: Option<&Path>) -> io::Result<()> {
+        for skipped in SetupTask::Prepare(self.clone()).run(dir, store, users)? {
+            tracing::info!(?dir, ?skipped, "some uploaded changes were not applied");
+        }
+        Ok(())
     }
 
-    fn apply(&self, volume: &LockedVolume, store: &Store) -> io::Result<()> {
+    fn apply(&self, volume: &LockedVolume, store: &Store) -> io::Result<Vec<SkippedPaths>> {
+        let mut skipped = Vec::new();
         if self.writable {
             volume.claim_if_empty()?;
         }
@@ -112,14 +141,13 @@ impl VolumeSetup {
             && !(self.is_restart && volume.was_synced())
         {
             let scope = store.scope(&self.namespace)?;
-            let manifest =
-                Manifest::parse(&fs::read(scope.object(digest)?)?).map_err(io::Error::other)?;
-            volume.sync(manifest, &|sha256| File::open(scope.object(sha256)?))?;
+            let manifest = read_manifest(&scope, digest)?;
+            skipped = volume.sync(manifest, &|sha256| File::open(scope.object(sha256)?))?;
         }
         if !self.subpath.is_empty() {
             volume.create_subpath(&self.subpath)?;
             mount_source(&volume.dir.join("data"), &self.subpath)?;
         }
-        Ok(())
+        Ok(skipped)
     }
 }

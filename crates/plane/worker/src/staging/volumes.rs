@@ -25,7 +25,7 @@ fn owner_of(key: &str) -> Option<Id> {
 }
 
 /// One that is kept outlives a node that is there for one run.
-fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
+pub(super) fn dir(config: &Config, key: &str) -> io::Result<PathBuf> {
     if key.contains('/') || !prism_spec::is_beneath(key) {
         return Err(io::ErrorKind::InvalidData.into());
     }
@@ -202,6 +202,7 @@ pub(crate) fn stage_image_volumes(
 /// Prepares the managed volumes that the driver does not seed: their owner, files and subpaths.
 pub(crate) fn populate(shared: &WorkerShared, record: &SavedInstance) -> Result<(), String> {
     require_named(shared, &record.spec.attached).map_err(|e| e.to_string())?;
+    super::host_binds::prepare(shared, &record.spec)?;
     let mut volumes = Vec::from_iter(&record.spec.attached.volumes);
     // A subpath may name a file that another mount of the volume syncs.
     volumes.sort_by_key(|volume| volume.sync.is_none());

@@ -1,9 +1,9 @@
-//! Binds of the project's files. Uploads come with the revision, and writes go to managed volumes.
+//! Binds of the project's files: paths of a node, or else uploads with managed volumes for writes.
 
-use prism_spec::{ContentMount, NamedVolume, limits};
+use prism_spec::{BIND_ANNOTATION, ContentMount, NamedVolume, limits};
 
 use super::managed_volume;
-use crate::binds::{ancestors, path_below};
+use crate::binds::{ancestors, path_below, source_label};
 use crate::field::{KeyField, KeyResult};
 use crate::names::bind_volume_name;
 use crate::service::ServiceReader;
@@ -18,6 +18,18 @@ impl ServiceReader<'_> {
     ) -> KeyResult {
         self.check_source(field, &source)?;
         let (stack, read_only) = (self.stack, field.flag("read_only"));
+        self.report
+            .binding_services
+            .insert(self.service.key.to_owned());
+        if let Some(host) = stack.options.host_binds.sources.get(&source) {
+            let (key, version) = (format!("{BIND_ANNOTATION}{at}"), host.version.clone());
+            self.draft
+                .instance
+                .annotations
+                .insert(key, version.unwrap_or_default());
+            self.draft.binds.push((source, at.clone(), read_only));
+            return self.host_bind(field, host.path.clone(), at);
+        }
         let (tree, root) = (
             stack.options.trees.get(&source),
             stack.binds.root_of(&source),
@@ -47,7 +59,7 @@ impl ServiceReader<'_> {
                 volume.subpath = Some(rest.to_owned());
                 volume.sync = volume.sync.filter(|_| tree.is_some());
             }
-            self.add_volume(field, volume, &origin(root))?;
+            self.add_volume(field, volume, &source_label(root))?;
         }
         self.draft.binds.push((source, at, read_only));
         Ok(())
@@ -63,7 +75,13 @@ impl ServiceReader<'_> {
         if source.contains('\\') || source.get(1..3) == Some(":/") {
             return Err(field.note("Windows paths cannot be mounted; use a relative path with `/`"));
         }
-        if self.stack.options.trees.contains_key(source) {
+        let host = &self.stack.options.host_binds;
+        let is_mounted = host.sources.contains_key(source);
+        let exists = match is_mounted {
+            true => !host.missing.contains(source),
+            false => self.stack.options.trees.contains_key(source),
+        };
+        if exists {
             return Ok(());
         }
         if field
@@ -75,6 +93,13 @@ impl ServiceReader<'_> {
             return Err(field.note(format!(
                 "{source} does not exist, and `create_host_path` is false; create it"
             )));
+        }
+        if is_mounted {
+            self.report.warn(
+                field,
+                format!("{source} does not exist, so it is created as an empty directory"),
+            );
+            return Ok(());
         }
         let name = source.rsplit('/').next().unwrap_or(source);
         let is_data_directory = self.stack.binds.is_writable(source) && !name.contains('.');
@@ -126,21 +151,11 @@ impl ServiceReader<'_> {
                     let result = self.add_volume(
                         &field,
                         self.root_volume(root, at, read_only),
-                        &origin(root),
+                        &source_label(root),
                     );
                     self.report.record(result);
                 }
             }
         }
     }
-}
-
-/// A source as Compose files write it.
-fn origin(source: &str) -> String {
-    let prefix = if path_below(source, ".").is_some() {
-        "./"
-    } else {
-        ""
-    };
-    format!("{prefix}{source}")
 }

@@ -10,7 +10,7 @@ use crate::decide::replica::derived_id;
 use crate::decide::workload;
 use crate::{Reply, StackRecord, StackRequest, StackVolumes, State, Visibility};
 
-const STACKS_MAX: usize = 10_000;
+pub(super) const STACKS_MAX: usize = 10_000;
 
 pub(in crate::decide) fn apply(
     d: &mut ChangeBuilder<'_>,
@@ -45,6 +45,8 @@ pub(in crate::decide) fn apply(
         volumes: StackVolumes::after_apply(state, old, spec),
         version: old.map_or(0, |old| old.version),
         author: old.and_then(|old| old.author.clone()),
+        files: spec.files.clone(),
+        removed: false,
         deleting: false,
         last_error: None,
         created: old.map_or(d.now, |old| old.created),

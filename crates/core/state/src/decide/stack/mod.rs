@@ -28,6 +28,10 @@ pub(super) fn delete(
         emit(d, old, "stack.deleting", &message);
         let record = StackRecord {
             deleting: true,
+            files: match volumes {
+                true => prism_spec::StackFiles::default(),
+                false => old.files.clone(),
+            },
             updated: d.now,
             ..old.clone()
         };
@@ -90,11 +94,29 @@ fn store_or_remove(d: &mut ChangeBuilder<'_>, stack: StackRecord) {
             release_secret(d, &stack.namespace, secret);
         }
         emit(d, &stack, "stack.deleted", "deleted");
+        if stack.files.has_host_data() {
+            return remember(d, stack);
+        }
         d.changes
             .push(Change::StackRemoved(stack.namespace, stack.name));
     } else {
         d.changes.push(Change::Stack(Box::new(stack)));
     }
+}
+
+/// Keeps the location of a deleted stack's data, so that an apply from another directory finds it.
+fn remember(d: &mut ChangeBuilder<'_>, mut stack: StackRecord) {
+    let removed = &d.state.removed_stacks;
+    if removed.len() >= apply::STACKS_MAX
+        && let Some(oldest) = removed.values().min_by_key(|it| it.updated)
+    {
+        d.changes.push(Change::StackRemoved(
+            oldest.namespace.clone(),
+            oldest.name.clone(),
+        ));
+    }
+    stack.removed = true;
+    d.changes.push(Change::Stack(Box::new(stack)));
 }
 
 /// Removes a secret unless a route, an agent or a retained revision uses it. Returns whether it is gone.

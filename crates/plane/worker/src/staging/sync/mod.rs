@@ -1,21 +1,28 @@
-//! Copies the changes between two uploaded trees into a volume, and leaves all other files alone.
+//! Copies an uploaded tree into a volume. A sync deletes nothing, and skips every path that a
+//! service has written or deleted.
 //!
-//! Beside the volume's `data`, `synced` lists the last complete tree and `syncing` an interrupted
-//! one. `replaced` keeps the last version of each file that both a program and the tree changed.
+//! Beside the volume's `data`, `synced` lists the last version that was copied to each path, and
+//! `syncing` the goal of an interrupted sync. `modes` has the mode that each path was imported with.
 
 mod entry;
+mod install;
+mod plan;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 
+use prism_protocol::SkippedPaths;
 use prism_spec::{Manifest, limits};
 
 use super::volume_files::{LockedVolume, if_present};
 use entry::SyncedEntry;
+use install::TreeInstaller;
+use plan::SyncPlan;
 
 const COMPLETE: &str = "synced";
 const PENDING: &str = "syncing";
+const MODES: &str = "modes";
 const MAX_ENTRIES: usize = 2 * limits::TREE_FILES_MAX;
 
 /// Entries by path, including all directories. Parents sort before their children.
@@ -62,31 +69,57 @@ impl LockedVolume {
         self.dir.join(COMPLETE).exists() && !self.dir.join(PENDING).exists()
     }
 
-    #[doc(hidden)]
-    pub fn sync(&self, manifest: Manifest, open: ContentOpener<'_>) -> io::Result<()> {
-        let (old, new) = (self.recover_listing()?, listing(manifest)?);
-        if old == new && self.was_synced() {
-            return Ok(());
-        }
-        self.save_listing(PENDING, &new)?;
-        for (path, entry) in old.iter().rev() {
-            if new
-                .get(path)
-                .is_none_or(|next| next.is_directory() != entry.is_directory())
-            {
-                entry.remove_unmodified(self, path).map_err(naming(path))?;
+    /// Returns the changes that [`Self::sync`] would skip.
+    pub fn preview(&self, mut manifest: Manifest) -> io::Result<Vec<SkippedPaths>> {
+        let attributes = std::mem::take(&mut manifest.attributes);
+        let mut plan = SyncPlan::new(self, &self.recover_listing()?, &listing(manifest)?)?;
+        for (path, imported) in self.load_modes()? {
+            if let Some(uploaded) = attributes.get(&path) {
+                plan.check_mode(self, &path, imported, uploaded.mode);
             }
         }
-        for (path, entry) in &new {
-            if old.get(path) != Some(entry) {
-                entry
-                    .install(self, path, old.get(path), open)
-                    .map_err(naming(path))?;
+        Ok(plan.skipped.into_values().collect())
+    }
+
+    /// Copies new and changed entries, and returns the changes that it skipped.
+    pub fn sync(
+        &self,
+        mut manifest: Manifest,
+        open: ContentOpener<'_>,
+    ) -> io::Result<Vec<SkippedPaths>> {
+        let mut attributes = std::mem::take(&mut manifest.attributes);
+        let old = self.recover_listing()?;
+        let mut plan = SyncPlan::new(self, &old, &listing(manifest)?)?;
+        if plan.listing != old || !self.was_synced() {
+            let mut modes = self.load_modes()?;
+            // Services may rely on the open modes of a volume that was imported without attributes.
+            if modes.is_empty() && !old.is_empty() {
+                attributes.clear();
             }
+            for (path, entry) in &attributes {
+                modes.entry(path.clone()).or_insert(entry.mode);
+            }
+            prism_content::replace(&self.dir.join(MODES), &serde_json::to_vec(&modes)?)?;
+            self.save_listing(PENDING, &plan.listing)?;
+            let installer = TreeInstaller {
+                volume: self,
+                old: &old,
+                attributes: &attributes,
+            };
+            installer.run(&mut plan, open)?;
+            self.flush()?;
+            self.save_listing(COMPLETE, &plan.listing)?;
+            fs::remove_file(self.dir.join(PENDING))?;
+            File::open(&self.dir)?.sync_all()?;
         }
-        self.flush()?;
-        fs::rename(self.dir.join(PENDING), self.dir.join(COMPLETE))?;
-        File::open(&self.dir)?.sync_all()
+        Ok(plan.skipped.into_values().collect())
+    }
+
+    fn load_modes(&self) -> io::Result<BTreeMap<String, u32>> {
+        match if_present(fs::read(self.dir.join(MODES)))? {
+            Some(bytes) => Ok(serde_json::from_slice(&bytes)?),
+            None => Ok(BTreeMap::new()),
+        }
     }
 
     /// Creates a missing subpath as a directory, unless the tree has a file there.
@@ -110,28 +143,19 @@ impl LockedVolume {
         let Some(pending) = self.load_listing(PENDING)? else {
             return Ok(synced);
         };
-        let paths = synced
-            .keys()
-            .chain(pending.keys().filter(|path| !synced.contains_key(*path)));
-        let changed = Vec::from_iter(
-            paths
-                .filter(|path| synced.get(*path) != pending.get(*path))
-                .cloned(),
-        );
-        for path in changed {
-            let found = self.find(&path).and_then(|at| match at {
-                Some(at) => Ok(at.metadata()?.map(|_| at)),
-                None => Ok(None),
-            });
-            match (found, pending.get(&path)) {
-                (Ok(None), _) => {
-                    synced.remove(&path);
-                }
-                (Ok(Some(at)), Some(entry)) if entry.is_installed(&at)? => {
-                    synced.insert(path.clone(), entry.clone());
+        for (path, entry) in pending {
+            if synced.get(&path) == Some(&entry) {
+                continue;
+            }
+            let is_installed = self
+                .find(&path)
+                .and_then(|at| at.map_or(Ok(false), |at| entry.is_installed(&at)));
+            match is_installed {
+                Ok(true) => {
+                    synced.insert(path, entry);
                 }
                 // A path that the interrupted sync could not reach must not prevent a rollback.
-                (Err(e), _) if e.kind() != io::ErrorKind::PermissionDenied => {
+                Err(e) if e.kind() != io::ErrorKind::PermissionDenied => {
                     return Err(naming(&path)(e));
                 }
                 _ => {}

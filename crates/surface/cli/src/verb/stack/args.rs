@@ -2,6 +2,7 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use prism_api::BindMode;
 use prism_spec::StackEngine;
 use prism_types::{Millis, parse_duration};
 
@@ -37,7 +38,7 @@ pub struct StackArgs {
 pub(super) enum StackCommand {
     /// Create or update a stack and wait until its services are ready
     #[command(after_help = "\
-Uploads relative bind sources, builds images with Docker, and updates only the
+Mounts or copies relative binds, builds images with Docker, and updates the
 services that changed. Services that left the file are removed; their volumes
 stay. If a service fails, prints the cause and its output and exits with
 status 1. A timeout or Ctrl-C stops the wait but not the rollout.")]
@@ -135,6 +136,16 @@ pub(super) struct ProjectArgs {
     /// Engine for `up` and `plan` [default: x-prism.engine, or prism unless a key needs Docker]
     #[arg(long, value_parser = engine_parser(), help_heading = HEADING)]
     pub(super) engine: Option<StackEngine>,
+    /// Make `up` mount relative binds from this directory, or copy them [default: as before; for a new stack, host if a node sees the directory]
+    #[arg(long, value_name = "MODE", value_parser = binds_parser(), help_heading = HEADING)]
+    pub(super) binds: Option<BindMode>,
+}
+
+fn binds_parser() -> impl TypedValueParser<Value = BindMode> {
+    PossibleValuesParser::new(["host", "copy"]).map(|name| match name.as_str() {
+        "host" => BindMode::Host,
+        _ => BindMode::Copy,
+    })
 }
 
 fn engine_parser() -> impl TypedValueParser<Value = StackEngine> {
@@ -154,6 +165,7 @@ impl ProjectArgs {
             env_files: [self.env_files, later.env_files].concat(),
             git: later.git.or(self.git),
             engine: later.engine.or(self.engine),
+            binds: later.binds.or(self.binds),
         }
     }
 

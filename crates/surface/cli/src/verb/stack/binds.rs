@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
 
-use prism_api::UploadedTree;
+use prism_api::{StackBinds, UploadedTree};
 use prism_checkout::DiskFiles;
-use prism_spec::Manifest;
+use prism_spec::{FileAttributes, Manifest};
 use prism_stack::BindInput;
-use prism_types::FailureCause;
+use prism_types::{FailureCause, TimeMs};
 
 use super::local_work::blocking;
 use crate::exit::Failure;
@@ -20,6 +21,8 @@ pub(super) struct ScannedBind {
     root: String,
     pub(super) file: Option<String>,
     pub(super) manifest: Manifest,
+    /// The sockets, pipes and devices.
+    special: Vec<PathBuf>,
 }
 
 impl ScannedBind {
@@ -34,7 +37,9 @@ impl ScannedBind {
             Some((parent, name)) if kind.is_file() => (format!("{parent}/"), Some(name.to_owned())),
             _ => return Err(io::Error::other("it is a socket, pipe or device")),
         };
+        let mut special = Vec::new();
         let skipped = |path: &Path| {
+            special.push(path.to_owned());
             out.note(&format!(
                 "warning: {} is a socket, pipe or device, and is not uploaded",
                 path.display()
@@ -45,13 +50,74 @@ impl ScannedBind {
             root,
             file,
             manifest,
+            special,
         })
+    }
+
+    /// Refuses data that a copy would misrepresent. A socket holds none, and its server recreates it.
+    pub(super) fn check_importable(&self) -> io::Result<()> {
+        let refuse = |path: &Path, why: &str| {
+            Err(io::Error::other(format!(
+                "{} {why}, which a copy cannot represent",
+                path.display()
+            )))
+        };
+        for path in &self.special {
+            if !path.symlink_metadata()?.file_type().is_socket() {
+                return refuse(path, "is a pipe or device");
+            }
+        }
+        for entry in &self.manifest.entries {
+            let path = Path::new(&self.root).join(&entry.path);
+            if entry.link.is_some() && path.read_link()?.to_str().is_none() {
+                return refuse(&path, "links to a name that is not UTF-8");
+            }
+            if entry.sha256.is_some() && path.metadata()?.mode() & 0o6000 != 0 {
+                return refuse(&path, "is a set-user-ID or set-group-ID file");
+            }
+        }
+        Ok(())
+    }
+
+    /// The manifest with file times, and for a writable source with all attributes.
+    fn exact_manifest(&self, writable: bool) -> io::Result<Manifest> {
+        let (mut exact, account) = (self.manifest.clone(), rustix::process::geteuid().as_raw());
+        let read = |path: &str| -> io::Result<FileAttributes> {
+            let meta = Path::new(&self.root).join(path).symlink_metadata();
+            let meta = meta.map_err(|e| io::Error::other(format!("{path}: {e}")))?;
+            Ok(FileAttributes {
+                mode: meta.mode() & 0o3777,
+                uid: meta.uid(),
+                gid: meta.gid(),
+                own: meta.uid() == account,
+                seconds: meta.mtime(),
+                nanos: u32::try_from(meta.mtime_nsec()).unwrap_or(0),
+            })
+        };
+        for entry in &mut exact.entries {
+            let attributes = read(&entry.path)?;
+            if writable {
+                exact.attributes.insert(entry.path.clone(), attributes);
+            } else {
+                entry.modified = TimeMs(
+                    u64::try_from(attributes.seconds)
+                        .unwrap_or(0)
+                        .saturating_mul(1_000),
+                );
+            }
+        }
+        if writable && self.file.is_none() {
+            exact.attributes.insert(String::new(), read("")?);
+        }
+        Ok(exact)
     }
 }
 
 /// A missing source gets no tree; the server reports it or creates an empty volume.
+/// `located` is `None` for an older server.
 pub(super) async fn upload_all(
     binds: &[BindInput],
+    located: Option<&StackBinds>,
     directory: &DiskFiles,
     server: &Server,
     out: &CliOutput,
@@ -63,6 +129,9 @@ pub(super) async fn upload_all(
         .map_or("default", |name| name.as_str());
     let mut trees = BTreeMap::new();
     for bind in binds {
+        if located.is_some_and(|it| it.mounted.contains(&bind.source)) {
+            continue;
+        }
         let Some(path) = directory.resolve(&bind.source)? else {
             continue;
         };
@@ -71,22 +140,33 @@ pub(super) async fn upload_all(
             Failure::file(format!("{subject}: {e}"))
                 .next("use a named volume, or an absolute path to mount it from the node")
         };
-        let out = out.clone();
-        let scanned = blocking(move || ScannedBind::read(&path, &out).map_err(unreadable)).await?;
-        let sent = upload::send(
-            server,
-            namespace,
-            &scanned.root,
-            &scanned.manifest,
-            &BTreeMap::new(),
-        )
-        .await;
-        sent.map_err(|e| match e.has_cause(FailureCause::DigestMismatch) {
-            true => e.next(format!("stop the program that writes to {}", bind.source)),
-            false => e,
-        })?;
+        if located.is_none() && bind.writable {
+            out.note(&format!("warning: {} is a copy, from which this older server deletes the files that you remove; upgrade the server", bind.source));
+        }
+        let (out, writable, is_exact) = (out.clone(), bind.writable, located.is_some());
+        let is_import = writable && located.is_some_and(|it| !it.imported.contains(&bind.source));
+        let read = move || -> io::Result<_> {
+            let scanned = ScannedBind::read(&path, &out)?;
+            if is_import {
+                scanned.check_importable()?;
+            }
+            let exact = is_exact
+                .then(|| scanned.exact_manifest(writable))
+                .transpose()?;
+            Ok((scanned, exact))
+        };
+        let (scanned, exact) = blocking(move || read().map_err(unreadable)).await?;
+        for manifest in exact.iter().chain([&scanned.manifest]) {
+            let sent =
+                upload::send(server, namespace, &scanned.root, manifest, &BTreeMap::new()).await;
+            sent.map_err(|e| match e.has_cause(FailureCause::DigestMismatch) {
+                true => e.next(format!("stop the program that writes to {}", bind.source)),
+                false => e,
+            })?;
+        }
         let tree = UploadedTree {
             digest: scanned.manifest.tree_at("").sha256,
+            exact_digest: exact.map(|it| it.tree_at("").sha256),
             file: scanned.file,
         };
         trees.insert(bind.source.clone(), tree);

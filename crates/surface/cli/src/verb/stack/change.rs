@@ -113,7 +113,7 @@ async fn send<T>(
         .map_err(refusal)
 }
 
-fn refusal(error: ClientError) -> Failure {
+pub(super) fn refusal(error: ClientError) -> Failure {
     let failure = match error.outcome() {
         Outcome::NotApplied => Failure::from(error).state("nothing was changed"),
         _ => Failure::from(error),

@@ -18,7 +18,7 @@ use crate::output::CliOutput;
 
 pub(super) struct GitProject {
     repository: GitRepository,
-    url: GitUrl,
+    pub(super) url: GitUrl,
     options: LoadOptions,
     /// Variables of local env files. All are sent, because a later commit may use them.
     supplied: Variables,
@@ -70,9 +70,12 @@ impl GitProject {
 
     /// Returns the project's name and the request's body.
     pub(super) fn into_body(mut self, out: &CliOutput) -> Result<(String, StackBody), Failure> {
+        let (mut origin, mut name_inferred) = (None, None);
         let (name, used) = match (self.fetch(), &self.options.project_name) {
             (Ok(checkout), _) => {
                 let project = self.load(&checkout)?;
+                origin = Some(project.git_origin(self.url.as_str()).into());
+                name_inferred = Some(project.is_name_inferred());
                 (project.compose.name, project.options.env)
             }
             (Err(e), Some(name)) => {
@@ -94,6 +97,8 @@ impl GitProject {
         let overlay = self.options.dotenv_overlay.take();
         let body = StackBody {
             git: Some(self.repository),
+            origin,
+            name_inferred,
             files: overlay.map(|text| BTreeMap::from([(".env".to_owned(), text)])),
             ..loader_fields(&name, &self.options)
         };

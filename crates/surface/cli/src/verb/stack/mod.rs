@@ -5,9 +5,11 @@ mod args;
 mod binds;
 mod build;
 mod change;
+mod directory;
 mod git;
 mod local_work;
 mod logs;
+mod origin;
 mod project;
 mod request;
 mod show;
@@ -74,7 +76,8 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             volumes,
             wait,
         } => {
-            let name = project::selected_name(stack.stack, &outer.merged(stack.project)).await?;
+            let name = origin::name_to_remove(stack.stack, &outer.merged(stack.project), server()?)
+                .await?;
             change::down(&name, volumes, wait, server()?, out).await?;
         }
     }

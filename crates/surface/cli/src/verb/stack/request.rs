@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use prism_api::StackBody;
+use prism_api::{BindMode, StackBinds, StackBody};
 use prism_compose::{LoadOptions, MAX_FILE_BYTES, clean_path};
 use prism_spec::StackEngine;
 use prism_stack::{BuildInput, SecretBytes, SourceTree, StackInputs, TranslateOptions, stack_name};
+use prism_types::Reason;
 
 use super::args::ProjectArgs;
 use super::git::GitProject;
 use super::local_work::blocking;
 use super::project::{LocalProject, typed_name};
-use super::{binds, build};
+use super::{binds, build, directory};
 use crate::exit::Failure;
 use crate::output::CliOutput;
 use crate::server::Server;
@@ -26,25 +27,50 @@ pub(super) async fn prepare(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(String, StackBody), Failure> {
-    let engine = args.engine;
+    let (engine, mode) = (args.engine, args.binds);
     if let Some(source) = args.git.clone() {
         let (args, out) = (args.clone(), out.clone());
         let (name, body) =
             blocking(move || GitProject::new(&source, &args)?.into_body(&out)).await?;
-        return Ok((typed_name(&name)?, StackBody { engine, ..body }));
+        let (name, mut body) = (
+            typed_name(&name)?,
+            StackBody {
+                engine,
+                binds: mode,
+                ..body
+            },
+        );
+        locate_binds(&name, &mut body, server).await?;
+        return Ok((name, body));
     }
     let project = LocalProject::load(args).await?;
+    let (origin, directory, project) =
+        blocking(move || Ok((project.origin()?, directory::describe(&project), project))).await?;
     let name = stack_name(&project.compose.name).to_string();
     let inputs = prism_stack::inputs(&project.compose);
     let secrets = read_secrets(&project, &inputs)?;
     let mut body = StackBody {
         engine,
         files_base64: Some(encode_files(&project, &secrets)),
-        trees: Some(binds::upload_all(&inputs.binds, &project.directory, server, out).await?),
+        trees: Some(BTreeMap::new()),
+        binds: mode,
+        directory,
+        origin: Some(origin.into()),
+        name_inferred: Some(project.is_name_inferred()),
         ..loader_fields(&project.compose.name, &project.options)
     };
+    let located = locate_binds(&name, &mut body, server).await?;
+    let trees = binds::upload_all(
+        &inputs.binds,
+        located.as_ref(),
+        &project.directory,
+        server,
+        out,
+    );
+    body.trees = Some(trees.await?);
     if !inputs.builds.is_empty() {
-        let engine = predict_engine(&project, &body, &inputs.builds, secrets)?;
+        let mounted = located.map(|it| it.mounted).unwrap_or_default();
+        let engine = predict_engine(&project, &body, mounted, &inputs.builds, secrets)?;
         let built = build::build_all(
             &name,
             &inputs.builds,
@@ -56,6 +82,24 @@ pub(super) async fn prepare(
         body.built_images = Some(built.await?);
     }
     Ok((name, body))
+}
+
+/// Asks which binds need no upload. For an older server, removes the fields that it would refuse.
+async fn locate_binds(
+    name: &str,
+    body: &mut StackBody,
+    server: &Server,
+) -> Result<Option<StackBinds>, Failure> {
+    match server.client().stacks().binds(name, body).await {
+        Err(error) if error.reason() == Some(Reason::NotFound) => {
+            if body.binds.take() == Some(BindMode::Host) {
+                return Err(Failure::from(error).next("older servers do not support --binds host"));
+            }
+            (body.directory, body.origin, body.name_inferred) = (None, None, None);
+            Ok(None)
+        }
+        result => result.map(Some).map_err(super::change::refusal),
+    }
 }
 
 /// The fields with which the server repeats the client's load.
@@ -112,6 +156,7 @@ pub(super) fn encode_files(
 fn predict_engine(
     project: &LocalProject,
     body: &StackBody,
+    mounted: Vec<String>,
     builds: &[BuildInput],
     secrets: SecretFiles,
 ) -> Result<StackEngine, Failure> {
@@ -127,6 +172,9 @@ fn predict_engine(
             file: tree.file.clone(),
         };
         options.trees.insert(source.clone(), tree);
+    }
+    for source in mounted {
+        options.host_binds.sources.entry(source).or_default().path = "/mounted".to_owned();
     }
     for build in builds {
         options

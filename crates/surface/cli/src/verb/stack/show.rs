@@ -66,6 +66,14 @@ fn fields(view: &StackView) -> Table {
     table.row(["version", &view.version.to_string()]);
     section(&mut table, "last applied ID", &view.revision_id);
     section(&mut table, "applied by", &view.author);
+    let location = view.origin.as_ref().and_then(|it| it.locations.first());
+    section(
+        &mut table,
+        "deployed from",
+        location.filter(|_| view.git.is_none()),
+    );
+    section(&mut table, "binds mounted from", &view.directory);
+    section(&mut table, "not applied", view.unapplied.iter().flatten());
     if let Some(git) = &view.git {
         table.row(["repository", &git.url]);
         section(&mut table, "ref", &git.reference);

@@ -147,6 +147,35 @@ fn a_bind_includes_ignored_files_and_reports_sockets() {
 }
 
 #[test]
+fn an_import_refuses_a_pipe_by_name() {
+    let root = directory(&[("a", "")]);
+    rustix::fs::mkfifoat(
+        rustix::fs::CWD,
+        root.path().join("queue"),
+        rustix::fs::Mode::RUSR,
+    )
+    .unwrap();
+    let (out, _notes) = CliOutput::stdio(Format::Table, false).holding_notes();
+    let scanned = ScannedBind::read(root.path(), &out).unwrap();
+    assert!(
+        scanned
+            .check_importable()
+            .unwrap_err()
+            .to_string()
+            .contains("queue")
+    );
+}
+
+#[test]
+fn the_urls_of_one_repository_have_one_identifier() {
+    let id = |url: &str| super::origin::identifier(url, ".").unwrap();
+    let plain = id("https://git.example/team/app");
+    assert_eq!(id("git@git.example:team/app.git"), plain);
+    assert_eq!(id("https://ci:token@git.example:8443/team/app.git/"), plain);
+    assert_ne!(id("https://git.example/other/app"), plain);
+}
+
+#[test]
 fn touching_a_mounted_file_keeps_its_tree() {
     let root = directory(&[("nginx.conf", "a")]);
     let (path, out) = (

@@ -1,0 +1,154 @@
+//! What a stack remembers about its project and the storage of its relative binds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prism_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// Followed by a mount point, this annotation marks a host path as a relative bind. Its value is a
+/// digest of a read-only source, so that an edit creates a revision.
+pub const BIND_ANNOTATION: &str = "bind:";
+
+const LOCATIONS_MAX: usize = 8;
+
+/// A stack's project and binds. Empty before data format 4.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackFiles {
+    /// The project that the stack belongs to, if a client has described it.
+    pub origin: Option<StackOrigin>,
+    /// Where the relative binds are stored.
+    pub storage: BindStorage,
+    /// The last upload of each copied source.
+    pub copies: BTreeMap<String, CopiedSource>,
+    /// Warnings about the changes that the last deploy did not copy.
+    pub unapplied: Vec<String>,
+}
+
+/// Where a stack's relative binds are stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BindStorage {
+    /// In uploads and managed volumes.
+    #[default]
+    Copy,
+    /// The stack has had no relative bind yet.
+    Undecided,
+    /// In the project's directory.
+    Host(HostDirectory),
+}
+
+/// A project's directory on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostDirectory {
+    /// The node.
+    pub node: NodeId,
+    /// The absolute path, without symbolic links.
+    pub path: String,
+    /// The bind sources, including those that hold data and have left the file.
+    pub sources: BTreeMap<String, HostSource>,
+}
+
+/// A bind source that is mounted from a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostSource {
+    /// The absolute path, without symbolic links.
+    pub path: String,
+    /// Whether a service has had write access to it.
+    pub written: bool,
+    /// A digest of a read-only source, unless it is too large or unreadable.
+    pub version: Option<String>,
+    /// The inode of a directory, which reveals another directory at the same path.
+    pub inode: Option<u64>,
+}
+
+/// An uploaded bind source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CopiedSource {
+    /// The digest of its manifest without times, modes and owners.
+    pub content: String,
+    /// The digest of the manifest that services use.
+    pub digest: String,
+    /// If the source is a file, its name in the tree.
+    pub file: Option<String>,
+    /// The location of the project that it came from.
+    pub location: Option<String>,
+}
+
+/// Identifies a Compose project across its checkouts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackOrigin {
+    /// `HOST:PATH` or the Git URL of recent deploys, latest first.
+    pub locations: Vec<String>,
+    /// Opaque identifiers. Checkouts of the same Git project share at least one.
+    pub repositories: Vec<String>,
+    /// Each service's image without its tag, or an empty string if it has none.
+    pub images: BTreeMap<String, String>,
+}
+
+impl StackFiles {
+    /// The directory that the binds are mounted from.
+    pub fn host(&self) -> Option<&HostDirectory> {
+        match &self.storage {
+            BindStorage::Host(host) => Some(host),
+            BindStorage::Copy | BindStorage::Undecided => None,
+        }
+    }
+
+    /// Whether services may have written to the project's directory.
+    pub fn has_host_data(&self) -> bool {
+        self.host()
+            .is_some_and(|host| host.sources.values().any(|source| source.written))
+    }
+}
+
+impl StackOrigin {
+    /// Whether this project owns a stack that has the origin `stored` and these services.
+    pub fn owns(&self, stored: Option<&Self>, services: &[&str]) -> bool {
+        let Some(stored) = stored else {
+            return services.is_empty() || services.iter().any(|it| self.images.contains_key(*it));
+        };
+        let overlap = |a: &[String], b: &[String]| {
+            !BTreeSet::from_iter(a).is_disjoint(&BTreeSet::from_iter(b))
+        };
+        if overlap(&self.locations, &stored.locations) {
+            true
+        } else if self.repositories.is_empty() || stored.repositories.is_empty() {
+            let mut images = stored.images.iter();
+            images.all(|(service, image)| self.images.get(service) == Some(image))
+        } else {
+            overlap(&self.repositories, &stored.repositories)
+        }
+    }
+
+    /// Adds what is known from the project's earlier deploys.
+    pub fn inherit(&mut self, earlier: &Self) {
+        for location in &earlier.locations {
+            if !self.locations.contains(location) {
+                self.locations.push(location.clone());
+            }
+        }
+        self.locations.truncate(LOCATIONS_MAX);
+        if self
+            .repositories
+            .iter()
+            .any(|id| earlier.repositories.contains(id))
+            || self.repositories.is_empty()
+        {
+            // A shallow clone knows less than the first checkout, so the older identifiers stay.
+            let added = std::mem::replace(&mut self.repositories, earlier.repositories.clone());
+            self.repositories.extend(
+                added
+                    .into_iter()
+                    .filter(|id| !earlier.repositories.contains(id)),
+            );
+            self.repositories.truncate(Self::REPOSITORIES_MAX);
+        }
+    }
+
+    /// The limit of [`Self::repositories`].
+    pub const REPOSITORIES_MAX: usize = 32;
+}

@@ -1,0 +1,47 @@
+//! Tests that deploys keep the data in relative binds, and leave other projects alone. Needs root.
+
+use crate::attachments::AS_ROOT;
+use crate::services::run_as;
+
+fn run(lines: &str) {
+    run_as(AS_ROOT, &[include_str!("stacks/binds.sh"), lines].concat());
+}
+
+#[test]
+fn a_bind_is_the_first_directory_until_the_user_moves_it() {
+    run(r#"project one; project two
+stack one up; inside sh -c 'echo row > /data/db'; same "$(cat one/app/data/db)" row
+says 'stays at' stack two up; same "$(inside cat /data/db)" row
+stack two down; stack two up; same "$(inside cat /data/db)" row
+fails accept-data-loss stack two up --binds host
+stack two up --binds host --accept-data-loss; inside touch /data/new
+stack two down --volumes; test -f one/app/data/db; test -f two/app/data/new"#);
+}
+
+#[test]
+fn emptying_the_source_of_a_copy_deletes_nothing() {
+    run(
+        r#"project one; data=one/app/data; mkdir -p $data/empty; echo row > $data/db
+chmod 640 $data/db; chown 70:71 $data/db; touch -d @1000 $data/db
+says 'is a copy' stack one up --binds copy
+touch $data/db; says unchanged stack one up
+rm -r $data/*; says 'not applied' stack one up
+same "$(inside stat -c '%a %u:%g %Y' /data/db)" '640 70:71 1000'; inside test -d /data/empty"#,
+    );
+}
+
+#[test]
+fn a_client_with_another_directory_at_the_same_path_gets_a_copy() {
+    run(
+        r#"project one; project two; mkdir two/app/data; echo client > two/app/data/db
+unshare -m sh -ec 'mount --bind two one; cd one/app; prismctl stack up'
+same "$(inside cat /data/db)" client; test ! -e one/app/data"#,
+    );
+}
+
+#[test]
+fn another_project_with_the_same_directory_name_is_refused() {
+    run(r#"project one; project two other; stack one up
+fails 'another project' stack two up; fails 'another project' stack two down
+stack two up -p second; inside true"#);
+}

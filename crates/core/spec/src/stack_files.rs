@@ -89,6 +89,23 @@ pub struct StackOrigin {
     pub images: BTreeMap<String, String>,
 }
 
+impl crate::InstanceSpec {
+    /// The host paths behind a service's writable relative binds.
+    pub fn writable_binds(&self) -> Vec<&str> {
+        let is_relative = |at: &str| {
+            self.service.stack.is_some()
+                && self
+                    .annotations
+                    .contains_key(&format!("{BIND_ANNOTATION}{at}"))
+        };
+        let paths = self.attached.paths.iter();
+        paths
+            .filter(|it| !it.read_only && is_relative(&it.at))
+            .map(|it| it.path.as_str())
+            .collect()
+    }
+}
+
 impl StackFiles {
     /// The directory that the binds are mounted from.
     pub fn host(&self) -> Option<&HostDirectory> {

@@ -94,7 +94,7 @@ impl State {
         self.stacks.get(&(namespace.clone(), name.clone()))
     }
 
-    /// A deleted stack whose data is still in its project's directory.
+    /// A deleted stack that left data in volumes or in its project's directory.
     pub fn removed_stack(&self, namespace: &Name, name: &Name) -> Option<&StackRecord> {
         self.removed_stacks.get(&(namespace.clone(), name.clone()))
     }

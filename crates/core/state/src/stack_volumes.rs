@@ -52,6 +52,12 @@ impl StackVolumes {
 }
 
 impl State {
+    /// Whether any of the stack's volumes exists.
+    pub fn stack_has_volumes(&self, stack: &StackRecord) -> bool {
+        self.volumes_in(&stack.namespace)
+            .any(|volume| self.stack_releases_volume(stack, &volume.key))
+    }
+
     /// Whether a volume goes with the stack. Image volumes count only once their own workload is gone.
     pub fn stack_releases_volume(&self, stack: &StackRecord, key: &str) -> bool {
         stack.volumes.keys.contains(key)

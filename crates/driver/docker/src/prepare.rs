@@ -55,6 +55,7 @@ impl DockerHost {
         let settings = translate::digest(&body);
         // A volume may have been replaced since the container's last run.
         self.seed_volumes(&engine, id, &body, staged).await?;
+        self.claim_binds(&engine, id, &body, spec).await?;
         if !exists || staged.disk != DiskSource::Existing || record.settings != settings {
             if !record.container.is_empty() {
                 engine.remove(&record.container).await?;

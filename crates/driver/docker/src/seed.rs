@@ -3,10 +3,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Seek};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use bollard::models::{ContainerCreateBody, HostConfig};
 use prism_driver::{DriverResult, StagedInstance};
+use prism_spec::InstanceSpec;
 use prism_types::InstanceId;
 use tar::{EntryType, Header};
 
@@ -38,22 +40,7 @@ impl DockerHost {
             if !blocking("check a volume", move || begin(&paths.0, &paths.1)).await? {
                 continue;
             }
-            let mount = engine
-                .location
-                .bind(&volume.path, Path::new(MOUNT_POINT), false)?;
-            let body = ContainerCreateBody {
-                image: main.image.clone(),
-                labels: main.labels.clone(),
-                entrypoint: Some(vec![MOUNT_POINT.to_owned()]),
-                host_config: Some(HostConfig {
-                    mounts: Some(vec![mount]),
-                    ..Default::default()
-                }),
-                ..Default::default()
-            };
-            let container = self
-                .create(engine, &format!("prism.seed-{id}"), body)
-                .await?;
+            let container = self.create_helper(engine, id, main, &volume.path).await?;
             let copied = self
                 .copy_seed(engine, &container, &volume.at, main.user.as_deref())
                 .await;
@@ -69,6 +56,64 @@ impl DockerHost {
         Ok(())
     }
 
+    /// Gives unused bind directories to the container's user. They get no files from the image.
+    pub(crate) async fn claim_binds(
+        &self,
+        engine: &EngineClient,
+        id: InstanceId,
+        main: &ContainerCreateBody,
+        spec: &InstanceSpec,
+    ) -> DriverResult<()> {
+        let Some(user) = spec.user() else {
+            return Ok(());
+        };
+        for path in spec.writable_binds() {
+            let owned = PathBuf::from(path);
+            let unused = move || {
+                prism_content::open_unused_directory(&owned)
+                    .map(|it| it.metadata())
+                    .transpose()
+            };
+            let Some(meta) = blocking("check a bind", unused).await? else {
+                continue;
+            };
+            let container = self
+                .create_helper(engine, id, main, Path::new(path))
+                .await?;
+            let claimed = match self.resolve_user(engine, &container, Some(user)).await {
+                Ok(owner) if owner.uid != 0 => {
+                    let root = header(EntryType::Directory, owner, meta.mode() & 0o7777);
+                    self.set_root(engine, &container, root).await
+                }
+                other => other.map(drop),
+            };
+            claimed.and(engine.remove(&container).await)?;
+        }
+        Ok(())
+    }
+
+    /// Creates a container of the same image, with `path` at [`MOUNT_POINT`].
+    async fn create_helper(
+        &self,
+        engine: &EngineClient,
+        id: InstanceId,
+        main: &ContainerCreateBody,
+        path: &Path,
+    ) -> DriverResult<String> {
+        let mount = engine.location.bind(path, Path::new(MOUNT_POINT), false)?;
+        let body = ContainerCreateBody {
+            image: main.image.clone(),
+            labels: main.labels.clone(),
+            entrypoint: Some(vec![MOUNT_POINT.to_owned()]),
+            host_config: Some(HostConfig {
+                mounts: Some(vec![mount]),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        self.create(engine, &format!("prism.seed-{id}"), body).await
+    }
+
     async fn copy_seed(
         &self,
         engine: &EngineClient,
@@ -77,7 +122,7 @@ impl DockerHost {
         user: Option<&str>,
     ) -> DriverResult<()> {
         let contents = format!("{}/.", at.display());
-        let mut root = match optional(
+        let root = match optional(
             self.download(engine, container, &contents, MAX_SEED_BYTES)
                 .await,
         )? {
@@ -93,6 +138,15 @@ impl DockerHost {
                 0o755,
             ),
         };
+        self.set_root(engine, container, root).await
+    }
+
+    async fn set_root(
+        &self,
+        engine: &EngineClient,
+        container: &str,
+        mut root: Header,
+    ) -> DriverResult<()> {
         // The engine ignores the owner and mode of an archive's root.
         let archive = self.build_archive(move |builder| {
             builder.append_data(&mut root, &MOUNT_POINT[1..], io::empty())

@@ -7,7 +7,7 @@
 mod bucket;
 mod error;
 mod files;
-mod identity;
+mod host_paths;
 mod images;
 mod registry;
 mod store;
@@ -16,7 +16,7 @@ mod trees;
 pub use bucket::{Bucket, BucketObject, BucketOptions, DownloadSummary};
 pub use error::DigestMismatch;
 pub use files::{entries, private_dir, replace, sha256_of};
-pub use identity::path_identity;
+pub use host_paths::{open_unused_directory, path_identity};
 pub use images::{DEFAULT_MAX_IMAGE_SIZE, IMAGES_SCOPE, ImageCache, Progress};
 pub use prism_http::roots_pem;
 pub use registry::{Reference, Registries};

@@ -88,6 +88,11 @@ impl PreparedStack {
             seed: Id::new(ms, entropy),
         };
         app.control.read(|s| prepared.place_volumes(s)).await?;
+        let inexact = app
+            .control
+            .read(|s| super::binds::inexact_imports(s, &prepared))
+            .await;
+        prepared.warnings.extend(inexact);
         Ok(prepared)
     }
 

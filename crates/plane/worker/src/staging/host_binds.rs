@@ -1,15 +1,16 @@
 //! Inspects and prepares the host paths behind the relative binds of stacks.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
+use prism_content::open_unused_directory;
 use prism_protocol::{BindCall, DataAnswer, PathStatus};
-use prism_spec::{BIND_ANNOTATION, InstanceSpec, NamedVolume};
-use rustix::fs::{Access, CWD, Mode, OFlags, ResolveFlags, access, openat2};
+use prism_spec::{InstanceSpec, NamedVolume};
+use rustix::fs::{Access, access};
 
-use super::ownership::{FileOwner, SANDBOX_IDS};
+use super::ownership::{SANDBOX_IDS, program_owner};
 use super::volume_setup::SetupTask;
 use crate::session::WorkerShared;
 
@@ -68,15 +69,11 @@ fn create(path: &Path) -> io::Result<()> {
     let missing = Vec::from_iter(path.ancestors().take_while(|it| !it.exists()));
     for directory in missing.into_iter().rev() {
         fs::create_dir(directory)?;
-        open_directory(directory)?.set_permissions(fs::Permissions::from_mode(0o755))?;
+        if let Some(created) = open_unused_directory(directory) {
+            created.set_permissions(fs::Permissions::from_mode(0o755))?;
+        }
     }
     Ok(())
-}
-
-/// Follows no links, because a service that mounts a parent can replace any part of the path.
-fn open_directory(path: &Path) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    Ok(openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)?.into())
 }
 
 fn inspect(path: &Path) -> PathStatus {
@@ -107,42 +104,22 @@ fn inspect(path: &Path) -> PathStatus {
     }
 }
 
-/// Gives the instance's unused bind directories to its user, as for a new volume.
+/// Gives unused bind directories to the user of an instance on Prism's engine, as for a new volume.
 pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), String> {
-    if spec.service.stack.is_none() || !shared.config.allow_plain {
+    if !spec.needs_isolation() || !shared.config.allow_plain {
         return Ok(());
     }
-    for bind in spec.attached.paths.iter().filter(|bind| !bind.read_only) {
-        let path = Path::new(&bind.path);
-        if spec
-            .annotations
-            .contains_key(&format!("{BIND_ANNOTATION}{}", bind.at))
-            && open_unused(path).is_some()
+    for path in spec.writable_binds().into_iter().map(Path::new) {
+        if open_unused_directory(path).is_some()
+            && let Some((uid, gid)) = program_owner(shared, spec)
         {
-            let users = shared.runtime.users().filter(|_| spec.needs_isolation());
-            SetupTask::Claim(FileOwner::of_program(shared, spec))
-                .run(path, &super::store(&shared.config), users.as_deref())
-                .map_err(|e| format!("cannot prepare {} for {}: {e}", bind.path, bind.at))?;
+            SetupTask::Claim(uid, gid).run(path, &super::store(&shared.config), shared.runtime.users().as_deref())
+.map_err(|e| format!("cannot give {} to user {uid}: {e}; a rootless node needs subordinate IDs for that", path.display()))?;
         }
     }
     Ok(())
 }
 
-/// Opens a directory if it is empty and belongs to the daemon's account.
-fn open_unused(path: &Path) -> Option<File> {
-    let directory = open_directory(path).ok()?;
-    let is_own = directory.metadata().ok()?.uid() == rustix::process::geteuid().as_raw();
-    (is_own && fs::read_dir(path).ok()?.next().is_none()).then_some(directory)
-}
-
-pub(super) fn claim(path: &Path, user: FileOwner) -> io::Result<()> {
-    let Some(directory) = open_unused(path) else {
-        return Ok(());
-    };
-    let meta = directory.metadata()?;
-    match user {
-        FileOwner::Daemon => Ok(()),
-        FileOwner::Ids(uid, _) if uid == meta.uid() => Ok(()),
-        user => user.apply(&directory, meta.mode()),
-    }
+pub(super) fn claim(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
+    open_unused_directory(path).map_or(Ok(()), |directory| fchown(directory, Some(uid), Some(gid)))
 }

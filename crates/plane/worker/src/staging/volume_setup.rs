@@ -47,8 +47,8 @@ pub(super) enum SetupTask {
         namespace: String,
         tree: String,
     },
-    /// Gives an unused host directory to this user.
-    Claim(FileOwner),
+    /// Gives an unused host directory to this user and group.
+    Claim(u32, u32),
 }
 
 type SetupOutcome = Result<Vec<SkippedPaths>, String>;
@@ -109,7 +109,9 @@ impl SetupTask {
             Self::Prepare(setup) => setup.apply(&LockedVolume::open(dir, setup.user)?, store),
             Self::Preview { namespace, tree } => LockedVolume::open(dir, FileOwner::Daemon)?
                 .preview(read_manifest(&store.scope(namespace)?, tree)?),
-            Self::Claim(user) => super::host_binds::claim(&dir, *user).map(|()| Vec::new()),
+            Self::Claim(uid, gid) => {
+                super::host_binds::claim(&dir, *uid, *gid).map(|()| Vec::new())
+            }
         }
     }
 }

@@ -94,7 +94,9 @@ fn store_or_remove(d: &mut ChangeBuilder<'_>, stack: StackRecord) {
             release_secret(d, &stack.namespace, secret);
         }
         emit(d, &stack, "stack.deleted", "deleted");
-        if stack.files.has_host_data() {
+        if stack.files.has_host_data()
+            || (stack.files.origin.is_some() && d.state.stack_has_volumes(&stack))
+        {
             return remember(d, stack);
         }
         d.changes

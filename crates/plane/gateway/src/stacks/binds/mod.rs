@@ -29,7 +29,7 @@ use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 pub(super) use host::create_missing;
-pub(super) use preview::preview;
+pub(super) use preview::{inexact_imports, preview};
 
 /// The data format from which nodes know [`BindCall`], and never delete in a sync.
 const NODE_FORMAT: u32 = 4;

@@ -23,6 +23,7 @@ fn is_foreign(stack: &StackRecord, body: &StackBody) -> bool {
 pub(super) fn stored_storage(state: &State, key: &StackKey, body: &StackBody) -> BindStorage {
     key.get(state)
         .or_else(|| state.removed_stack(&key.namespace, &key.name))
+        .filter(|stack| !stack.removed || stack.files.has_host_data())
         .filter(|stack| !is_foreign(stack, body))
         .map_or(BindStorage::Undecided, |stack| stack.files.storage.clone())
 }
@@ -34,7 +35,8 @@ pub(in crate::stacks) fn record(
     mut files: StackFiles,
     spec: &mut StackSpec,
 ) -> Option<DataImpact> {
-    let old = state.stack(&spec.namespace, &spec.name);
+    let removed = state.removed_stack(&spec.namespace, &spec.name);
+    let old = state.stack(&spec.namespace, &spec.name).or(removed);
     let earlier = old.and_then(|old| old.files.origin.as_ref());
     let is_takeover = old.is_some_and(|old| is_foreign(old, body));
     files.origin = body.origin.clone().map(StackOrigin::from);
@@ -47,9 +49,12 @@ pub(in crate::stacks) fn record(
     if super::can_store(state) {
         spec.files = files;
     }
+    if removed.is_some_and(|old| !state.stack_has_volumes(old)) {
+        return None;
+    }
     let location = earlier.and_then(|it| it.locations.first());
     let detail = format!(
-        "it belongs to another project{}, whose services would be replaced; give this project its own stack with -p NAME, or use -p {} if they are the same",
+        "it belongs to another project{}, whose services and volumes this one would take over; give this project its own stack with -p NAME, or use -p {} if they are the same",
         location.map(|it| format!(" at {it}")).unwrap_or_default(),
         spec.name
     );

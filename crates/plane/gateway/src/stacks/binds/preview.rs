@@ -1,6 +1,6 @@
 //! Asks the nodes which uploaded changes they will not copy into a stack's volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use prism_protocol::{
@@ -15,6 +15,7 @@ use super::copies::{CurrentTrees, exact_digest};
 use super::{BindChoice, INSPECT_TIMEOUT, NODE_FORMAT, call_node};
 use crate::api_error::{ApiError, ApiResult};
 use crate::stacks::background::LoadTask;
+use crate::stacks::prepare::PreparedStack;
 use crate::{contents, volumes};
 
 /// The node reads every file that has changed in the upload.
@@ -85,6 +86,28 @@ pub(in crate::stacks) async fn preview(
     choice
         .warnings
         .extend(choice.files.unapplied.iter().cloned());
+}
+
+/// Warnings about new copies that will lack their files' attributes.
+pub(in crate::stacks) fn inexact_imports(state: &State, stack: &PreparedStack) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::new();
+    for (_, service) in &stack.services {
+        let mounts = &service.spec.instance.attached.volumes;
+        for volume in service.volumes.iter().filter(|it| it.is_new) {
+            let is_upgraded = super::can_store(state)
+                && state
+                    .node(volume.node)
+                    .is_some_and(|it| it.record().facts.data_format >= NODE_FORMAT);
+            if !is_upgraded
+                && mounts
+                    .iter()
+                    .any(|it| it.name == volume.name && it.sync.is_some())
+            {
+                warnings.insert(format!("Volume {} gets its files without their modes, owners and times, because its node or a server runs an older version.", volume.name));
+            }
+        }
+    }
+    warnings
 }
 
 /// Copies a manifest to a node, without the files that it lists.

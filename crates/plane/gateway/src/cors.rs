@@ -8,7 +8,7 @@ use axum::http::HeaderName;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 /// Headers of answers that a page may read.
-const EXPOSED: [&str; 11] = [
+const EXPOSED: [&str; 12] = [
     "accept-ranges",
     "content-range",
     "etag",

@@ -128,6 +128,27 @@ fn keep_daemon_out(data: &Path) -> Vec<File> {
         .collect()
 }
 
+/// Refuses to delete VM disks that a data directory outside `directories` has taken over.
+fn check_disk_owners(directories: &[PathBuf]) -> Result<(), String> {
+    let workers = Vec::from_iter(
+        directories
+            .iter()
+            .filter_map(|data| data.join("worker").canonicalize().ok()),
+    );
+    for data in directories {
+        if let Some(owner) = prism_daemon::other_disk_owner(&data.join("worker"))
+            && !workers.contains(&owner)
+        {
+            return Err(format!(
+                "{0} shares its VM disks with {1}, which used them last; nothing was removed; delete {0} with rm to keep the disks",
+                data.display(),
+                owner.parent().unwrap_or(&owner).display()
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn only_to_end(data: &Path) -> Result<std::sync::Arc<ProcessRuntime>, String> {
     let mut config = Config::new(data.join("supervisor"), Box::new(|_| {}));
     config.only_ends = true;

@@ -35,7 +35,7 @@ struct TestWorker {
     driver: Arc<RecordingDriver>,
     control: ControlEnd,
     service: Arc<dyn NodeRpc>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl TestWorker {
@@ -65,7 +65,7 @@ impl TestWorker {
             driver,
             control,
             service,
-            _dir: dir,
+            dir,
         }
     }
 
@@ -81,10 +81,14 @@ impl TestWorker {
     }
 
     fn order(&self, spec: InstanceSpec) {
+        self.order_state(spec, 1, DesiredState::Running);
+    }
+
+    fn order_state(&self, spec: InstanceSpec, generation: u64, desired: DesiredState) {
         let order = InstanceOrder {
             id: ID,
-            generation: 1,
-            desired: DesiredState::Running,
+            generation,
+            desired,
             spec: Some(spec.into()),
             replica: Some(ReplicaIdentity {
                 workload: WorkloadId::new(1, 1),
@@ -287,4 +291,20 @@ async fn a_text_mount_and_the_log_limit_reach_the_driver() {
     let mount = staged.volumes.pop().unwrap();
     assert_eq!(std::fs::read_to_string(&mount.path).unwrap(), "a=$b");
     assert_eq!((mount.read_only, staged.logs.max_bytes), (true, 1 << 20));
+}
+
+#[tokio::test]
+async fn a_restart_does_not_recreate_a_deleted_image_volume() {
+    let mut worker = TestWorker::running().await;
+    worker.order_state(database(), 2, DesiredState::Stopped);
+    while !worker.status().await.phase.is_final() {}
+    let volumes = worker.dir.path().join("volumes");
+    std::fs::remove_dir_all(&volumes).unwrap();
+    worker.order_state(database(), 3, DesiredState::Running);
+    let restarted = worker.next(|message| match message {
+        ToControl::Status { status, .. } if status.generation == 3 => Some(status),
+        _ => None,
+    });
+    assert_eq!(restarted.await.cause, Some(WorkloadReason::StartFailed));
+    assert!(!volumes.exists());
 }

@@ -135,7 +135,9 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumeGet,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "Get a managed volume", ).query(&[WITHIN, COPY])
+        "Get a managed volume",
+    )
+    .query(&[WITHIN, COPY])
     .answers(json::<VolumeView>()),
     row(
         Method::Put,
@@ -151,7 +153,9 @@ pub(super) const ROUTES: &[Route] = &[
         Op::VolumeRemove,
         "/api/v1/volumes/{name}",
         Noun::Volumes,
-        "Delete a managed volume and its files", ).query(&[WITHIN, COPY]),
+        "Delete a managed volume and its files",
+    )
+    .query(&[WITHIN, COPY]),
     row(
         Method::Post,
         Op::ImagePull,

@@ -105,19 +105,16 @@ async fn of_volume(app: &App, request: &ApiRequest) -> Entries {
     let name = request.param("name")?.parse::<Name>();
     let name = name.map_err(|why| ApiError::invalid(why.to_string()))?;
     let key = NamedVolume::key(&app.namespace(request).await?, &name, None);
-    let find = |s: &State| {
-        let copy = match request.query.text("node") {
-            Some(node) => s
-                .volume_copies(&key)
-                .find(|it| it.node_name.as_str() == node || it.node.to_string() == node),
-            None => s.volume(&key),
-        };
-        copy.map(|it| it.node)
-    };
-    match app.control.read(find).await {
-        None => Err(ApiError::not_found(format!("there is no volume {name}"))),
-        node => visible(app, request, DataAction::RemoveVolume(&key, node)).await,
-    }
+    let copy = app
+        .control
+        .read(|s| crate::volumes::select(s, request, &key))
+        .await?;
+    visible(
+        app,
+        request,
+        DataAction::RemoveVolume(&key, Some(copy.node)),
+    )
+    .await
 }
 
 async fn of_removal(app: &App, request: &ApiRequest, op: Op) -> Entries {

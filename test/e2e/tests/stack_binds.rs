@@ -1,7 +1,12 @@
 //! Tests that deploys keep the data in relative binds, and leave other projects alone. Needs root.
 
-use crate::attachments::AS_ROOT;
+use prism_driver_kit::docker::DockerEngine;
+
+use crate::attachments::{AS_ACCOUNT, AS_ROOT};
 use crate::services::run_as;
+use crate::stacks::run_with_docker;
+
+const POSTGRES: &str = include_str!("stacks/postgres-bind.sh");
 
 fn run(lines: &str) {
     run_as(AS_ROOT, &[include_str!("stacks/binds.sh"), lines].concat());
@@ -44,4 +49,21 @@ fn another_project_with_the_same_directory_name_is_refused() {
     run(r#"project one; project two other; stack one up
 fails 'another project' stack two up; fails 'another project' stack two down
 stack two up -p second; inside true"#);
+}
+
+#[test]
+fn postgres_keeps_its_bind_on_prisms_engine() {
+    let subordinate_ids = "echo prism-test:200000:65536 > ids; mount --bind ids /etc/subuid; mount --bind ids /etc/subgid\n";
+    for account in [AS_ROOT.to_owned(), [subordinate_ids, AS_ACCOUNT].concat()] {
+        run_as(
+            &account,
+            &["engine=prism; start_server\n", POSTGRES].concat(),
+        );
+    }
+}
+
+#[test]
+fn postgres_keeps_its_bind_on_docker() {
+    let prepare = "engine=docker; cp -r \"$repo/examples/stack\" .\n";
+    run_with_docker(&DockerEngine::start(), &[prepare, POSTGRES].concat());
 }

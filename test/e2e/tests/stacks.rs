@@ -11,7 +11,7 @@ const EXAMPLE: &str = include_str!("stacks/example.sh");
 const REMOVE: &str =
     "\nstack down --volumes; soon lacks guestbook prismctl volume ls; lacks guestbook wl ls\n";
 
-fn run_with_docker(engine: &DockerEngine, lines: &str) {
+pub(crate) fn run_with_docker(engine: &DockerEngine, lines: &str) {
     let start = "export PRISM_DOCKER_HOST=$DOCKER_HOST; start_server\n";
     let script = [HELPERS, start, lines, NO_DOCKER_LEFTOVERS, SHUTDOWN].concat();
     bash_beside(engine, &Place::new(), &script);

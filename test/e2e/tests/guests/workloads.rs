@@ -76,3 +76,23 @@ sed -i 's/httpd -p 9000; //' web.yaml; wl apply web.yaml --detach
 soon says 'no connections on port 9000' wl get web"#,
     );
 }
+
+#[test]
+fn a_shutdown_waits_for_a_guest_and_keeps_its_dependency() {
+    with_service(
+        AS_ROOT,
+        r#"wl apply - << 'END'
+workload: app
+kind: microvm
+image: busybox
+command: trap 'sleep 12; wget -qO- web:8000 > /site/saved; exit' TERM; touch /site/up; while :; do sleep 1; done
+resources: {cpu: 0.5, memory: 128Mi}
+volumes: ["site:/site"]
+depends_on: [web]
+grace: 2m
+END
+soon rm site/up; power_off s1; same "$(< site/saved)" v1; rm site/saved
+serve s1; soon rm site/up; halt s1; kill "$(cut -d ' ' -f 1 s1/data/supervisor/supervisor.lock)"
+soon test ! -e s1/data/supervisor/supervisor.sock; same "$(< site/saved)" v1; serve s1"#,
+    );
+}

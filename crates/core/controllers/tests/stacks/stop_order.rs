@@ -165,3 +165,16 @@ fn a_renamed_service_waits_for_its_volume() {
     cluster.settle();
     assert_eq!(cluster.program("new"), Some("a"));
 }
+
+#[test]
+fn a_drain_lets_a_migration_with_data_finish() {
+    let mut migrate = with_data(service("migrate", "a", &[]));
+    migrate.workload.policy.one_shot = true;
+    let mut cluster = started(vec![migrate]);
+    cluster.run(Command::Drain {
+        id: node(0),
+        limit: None,
+    });
+    cluster.steps(4);
+    assert_eq!(cluster.program("migrate"), Some("a"));
+}

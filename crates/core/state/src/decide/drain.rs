@@ -67,7 +67,9 @@ fn due(state: &State, node: &Node) -> Option<TimeMs> {
 
 fn only_bound_replicas_run(state: &State, node: &Node) -> bool {
     node.tasks == 0
-        && state.instances_on(node).all(|i| state.is_bound_replica(i))
+        && state
+            .instances_on(node)
+            .all(|i| state.is_bound_replica(i) && !state.is_migrating(i))
         && !next_to_stop(state, node).is_empty()
 }
 

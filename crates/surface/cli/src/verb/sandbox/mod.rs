@@ -265,19 +265,21 @@ pub async fn run(command: SandboxCommand, server: &Server, out: &CliOutput) -> C
             return logs(&sandbox, exec.as_deref(), (stderr, follow), server, out).await;
         }
         SandboxCommand::Rm { sandboxes } => {
-            let remove = async |sandbox: &str| {
-                let impact = ImpactReport::of(Op::SandboxDelete, sandbox, server).await?;
-                server
-                    .ask(RawRequest::new(Op::SandboxDelete).at(sandbox))
-                    .await?;
-                impact.print(out);
-                out.note(&format!("removed sandbox {sandbox}"));
-                Ok(())
-            };
+            let remove = async |sandbox: &str| remove(sandbox, server, out).await;
             bulk::each(&sandboxes, ("removed", "prismctl sandbox ls"), out, remove).await?;
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn remove(sandbox: &str, server: &Server, out: &CliOutput) -> Result<(), Failure> {
+    let impact = ImpactReport::of(Op::SandboxDelete, sandbox, server).await?;
+    server
+        .ask(RawRequest::new(Op::SandboxDelete).at(sandbox))
+        .await?;
+    impact.print(out);
+    out.note(&format!("removed sandbox {sandbox}"));
+    Ok(())
 }
 
 async fn logs(

@@ -164,6 +164,10 @@ impl<'a> WorkloadVisit<'a> {
             return self.fail(failure);
         }
         if self.awaits_removed_service() {
+            // The removed service may be a migration, and that wait needs an explanation.
+            if self.workload.rollout.phase == RolloutPhase::Fetching && !self.pass_migrations() {
+                return;
+            }
             return self.record_outcome(&survey);
         }
         match self.workload.rollout.phase {

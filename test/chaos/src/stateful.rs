@@ -79,10 +79,7 @@ impl StatefulLoad {
     /// Reads the counters. Before a fault of their node, also checks the sandboxes and restores their states.
     pub fn before_fault(&self, fault: Option<DatabaseFault>) -> Result<Baseline> {
         if fault.is_some() {
-            for sandbox in &self.sandboxes {
-                sandbox.check(&self.operator)?;
-                sandbox.prepare(&self.operator)?;
-            }
+            self.check_sandboxes(|sandbox| sandbox.prepare(&self.operator))?;
         }
         Ok(Baseline {
             starts: self.events().starts(),
@@ -124,6 +121,22 @@ impl StatefulLoad {
         })
     }
 
+    /// Checks the sandboxes in parallel, and calls `next` for each one that passes.
+    fn check_sandboxes(&self, next: impl Fn(&TestSandbox) -> Result<()> + Sync) -> Result<()> {
+        let next = &next;
+        std::thread::scope(|scope| {
+            let mut checks = Vec::new();
+            for sandbox in &self.sandboxes {
+                checks.push(
+                    scope.spawn(move || sandbox.check(&self.operator).and_then(|()| next(sandbox))),
+                );
+            }
+            checks
+                .into_iter()
+                .try_for_each(|check| check.join().ok().context("a sandbox check panicked")?)
+        })
+    }
+
     fn check_rows(&self) -> Result<()> {
         let acknowledged = self.rows.ledger.acknowledged();
         let stored = eventually("the database's rows", || self.rows.read())?;
@@ -142,10 +155,9 @@ impl StatefulLoad {
     pub fn finish(&self) -> Result<()> {
         self.events().check()?;
         self.check_rows()?;
-        for sandbox in &self.sandboxes {
-            sandbox.check(&self.operator)?;
-            self.operator.run(&["sandbox", "rm", &sandbox.id])?;
-        }
+        self.check_sandboxes(|sandbox| {
+            self.operator.run(&["sandbox", "rm", &sandbox.id]).map(drop)
+        })?;
         self.operator
             .run(&["workload", "rm", service::NAME])
             .map(drop)

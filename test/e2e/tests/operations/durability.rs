@@ -7,14 +7,14 @@ fn work_is_refused_until_its_files_reach_another_server() {
     run(r#"first; servers s1 s2; healthy s1 s2
 mkdir app; echo only-copy > app/a
 printf '%s\n' 'workload: web' 'project: .' 'command: sleep 600' > app/web.yaml
-printf '%s\n' 'job: nightly' 'project: .' 'command: cat a' 'schedule: {cron: "0 3 * * *"}' > app/nightly.yaml
+printf '%s\n' 'job: nightly' 'project: .' 'python: none' 'command: cat a' 'schedule: {cron: "0 3 * * *"}' > app/nightly.yaml
 contents=s2/data/worker/contents; rm -rf $contents; touch $contents
 refused() { PRISM_TIMEOUT=3s fails 'server s2 could not store' "$@"; }
-refused submit s1 --name once --project app -- cat a & job=$!
+refused submit s1 --name once --project app --python none -- cat a & job=$!
 refused on s1 workload apply app/web.yaml & workload=$!
 refused on s1 job submit app/nightly.yaml; wait $job; wait $workload
 lacks once on s1 job ls; lacks web on s1 workload ls; lacks nightly on s1 schedule ls
-rm $contents; submit s1 --project app --queue --gpu 60 -- cat a
+rm $contents; submit s1 --project app --python none --queue --gpu 60 -- cat a
 grep -rq only-copy $contents"#);
 }
 
@@ -23,7 +23,7 @@ fn a_quorum_accepts_uploads_without_a_warning() {
     run(
         r#"first; servers s1 s2 s3; healthy s1 s2; healthy s1 s3; crash s3
 mkdir app; echo only-copy > app/a
-submit s1 --project app --queue --gpu 60 -- cat a 2> said
+submit s1 --project app --python none --queue --gpu 60 -- cat a 2> said
 lacks 'uploaded files' cat said; grep -rq only-copy s2/data/worker/contents"#,
     );
 }
@@ -38,7 +38,7 @@ fn the_last_server_on_etcd_accepts_uploads_with_a_warning() {
         r#"store=(--store=etcd --etcd-endpoints={})
 export PRISM_NODE_LEASE=8s PRISM_TIMEOUT=30s; first; servers s1 s2; healthy s1 s2; crash s2
 mkdir app; echo only-copy > app/a
-submit s1 --project app --queue --gpu 60 -- cat a 2> said
+submit s1 --project app --python none --queue --gpu 60 -- cat a 2> said
 says 'warning: .*1 of 2 servers' cat said
 serve s2; soon grep -rq only-copy s2/data/worker/contents"#,
         etcd.url
@@ -48,9 +48,9 @@ serve s2; soon grep -rq only-copy s2/data/worker/contents"#,
 #[test]
 fn a_submission_waits_beyond_its_timeout_for_a_slow_copy() {
     run(r#"first; servers s1 s2; healthy s1 s2
-mkdir app; echo only-copy > app/a; submit s1 --project app --queue --gpu 60 -- cat a
+mkdir app; echo only-copy > app/a; submit s1 --project app --python none --queue --gpu 60 -- cat a
 exec 9< "$(echo s2/data/worker/contents/default/trees/*)"; flock 9
-PRISM_TIMEOUT=15s submit s1 --name slow --project app --queue --gpu 60 -- cat a 2> said & job=$!
+PRISM_TIMEOUT=15s submit s1 --name slow --project app --python none --queue --gpu 60 -- cat a 2> said & job=$!
 soon grep -q 'waiting for the other servers' said; sleep 6; lacks slow on s1 job ls
 flock -u 9; wait $job; says slow on s1 job ls"#);
 }

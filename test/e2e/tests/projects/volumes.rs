@@ -44,7 +44,7 @@ fn work_does_not_wait_for_the_volume_of_a_node_that_is_removed() {
     bash(
         r#"server; worker far; prismctl node cordon far; prismctl volume create kept --size 1Mi --node far
 echo '{job: it, command: ls, volumes: [{name: kept}]}' > it.yaml; prismctl job submit it.yaml
-kill $!; prismctl node rm far 2>&1 | grep 'volumes: kept'
+kill $!; prismctl node rm far 2>&1 | grep 'volume kept'
 fails 'volume kept' prismctl job wait it; fails 'no longer exists' prismctl job retry it"#,
     );
 }
@@ -83,7 +83,7 @@ fn a_removed_node_brings_its_volume_back() {
     let script = r#"server; worker far; far=$!; prismctl volume create db --size 8Mi --node far; deploy; rows touch
 id=$(prismctl volume get db -o json | jq -r .node_id)
 prismctl node drain far; prismctl node rm far; kill $far; wait $far || true
-states LOST; fails --accept-data-loss deploy
+states LOST; fails --accept-data-loss deploy; prismctl explain db | grep 'db is lost'
 fails 'volume db is lost' job 'volumes: [{name: db, size: 8Mi, keep: true}]' 'command: ls'
 prismctl ca allow "$id"; worker far; soon rows ls; prismctl workload rm db --volumes; states ''"#;
     bash(&[DATABASE, script].concat());

@@ -135,6 +135,7 @@ async fn commit(
         _ => contents::COPY_WAIT,
     };
     contents::replicate(app, &request.effect, &key.namespace, &trees, wait).await?;
+    let changes_volumes = prepared.services.iter().any(|(_, it)| it.changes_volumes());
     prepared.create_volumes(app, request).await?;
     prepared.secrets.write(app, request, &key.namespace).await?;
     let keep_views = |s: &State| {
@@ -153,6 +154,7 @@ async fn commit(
         .await?;
     let applied = outcome(app, key, reply).await?;
     Ok(StackApplied {
+        changed: applied.changed || changes_volumes,
         services: plan.services,
         warnings: [plan.warnings, DataImpactView::lines(&plan.data_impact)].concat(),
         data_impact: plan.data_impact,

@@ -146,6 +146,13 @@ fn describe_workload(view: &WorkloadView) -> String {
     if view.up_to_date < view.ready {
         text += &format!(", {} with the current revision {revision}", view.up_to_date);
     }
+    // A replica that waits for lost data has no instance to explain.
+    if view.reason == Some(prism_types::Reason::Lost)
+        && view.cause == Some(prism_types::WorkloadReason::WaitingForNode)
+        && let Some(message) = &view.message
+    {
+        text += &format!("; {message}");
+    }
     if view.per_node && view.replicas == 0 {
         text += "; no node is eligible";
     }

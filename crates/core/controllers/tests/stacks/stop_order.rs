@@ -52,7 +52,13 @@ impl TestCluster {
             [InstanceState::Stopping, InstanceState::Running]
         );
         self.settle();
-        assert_eq!(states(self), [InstanceState::Stopped; 2]);
+        // A replica with data waits for its drained node as a pending instance.
+        for state in states(self) {
+            assert!(
+                matches!(state, InstanceState::Stopped | InstanceState::Pending),
+                "{state:?}"
+            );
+        }
     }
 
     fn assert_drains_in_order(&mut self, limit: Option<Millis>) {

@@ -1,7 +1,10 @@
 //! Invariant: after all faults heal, each workload runs exactly its replicas of the current revision,
 //! its rollout has ended, stopped instances have their disks, and nothing unwanted remains.
 
+use std::sync::Arc;
+
 use prism_lifecycle::SavedInstance;
+use prism_spec::InstanceSpec;
 use prism_state::{InstanceRecord, Parent, State, WorkloadRecord};
 use prism_types::{InstanceRole, InstanceState, RolloutPhase};
 
@@ -109,10 +112,15 @@ fn check_finished(state: &State, workload: &WorkloadRecord) -> Held {
 fn runs_as_recorded(worker: &Worker, record: &InstanceRecord) -> bool {
     let node = &worker.instances;
     let status = node.journal.get(&record.id).and_then(SavedInstance::status);
+    // Only the leader applies the pause policy, so a change to it does not reach a running sandbox.
+    let is_current = |mut spec: Arc<InstanceSpec>| {
+        Arc::make_mut(&mut spec).pause = record.spec.pause;
+        spec == record.spec
+    };
     record.is_ready()
         && !record.pausing
         && record.is_paused() == node.host.is_paused(record.id)
-        && node.host.running_spec(record.id).as_ref() == Some(&record.spec)
+        && node.host.running_spec(record.id).is_some_and(is_current)
         && (record.spec.health.is_none() || node.host.is_healthy(record.id))
         && status.is_some_and(|status| status.restarts == record.restarts)
 }

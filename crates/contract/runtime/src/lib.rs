@@ -155,7 +155,7 @@ pub struct WorkloadOptions {
     /// Mount paths of the volumes to fill from the image if they are empty.
     pub seed: Vec<PathBuf>,
     /// Orders the stop when the runtime shuts down, and entitles the run to its whole grace period.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub relations: Option<Box<prism_types::ServiceRelations>>,
     /// Changes to the sandbox.
     #[serde(default)]

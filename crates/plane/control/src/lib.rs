@@ -10,6 +10,7 @@ mod agent_calls;
 mod agent_signals;
 mod autoscaler;
 mod backup;
+mod backup_gaps;
 mod blob_backup;
 mod blobs;
 mod borrowed;
@@ -45,6 +46,7 @@ pub use activity::{
 };
 pub use agent_calls::AgentHandler;
 pub use agent_signals::AgentSignal;
+pub use backup_gaps::backup_warning;
 pub use certificates::{
     AcmeHost, CertificateState, CertificateStatus, IssuedCertificate, PublishedChallenge,
     ValidityPeriod,

@@ -108,6 +108,8 @@ impl Control {
         let deadline = Instant::now() + wait;
         let (mut asked, mut copies) = (BTreeSet::new(), FuturesUnordered::new());
         let (mut stored, mut failures) = (0, Vec::<String>::new());
+        // Repeating a request does not repair a full or broken disk.
+        let mut disk_failures = 0;
         loop {
             let quorum = self.read(ServerQuorum::of).await;
             if quorum.servers.len() <= 1 {
@@ -130,7 +132,9 @@ impl Control {
                 if failures.is_empty() {
                     failures.push("the others are not connected (see prismctl peer ls)".to_owned());
                 }
-                return Err(quorum.refusal(stored, &failures.join("; ")));
+                let mut refusal = quorum.refusal(stored, &failures.join("; "));
+                refusal.retryable = quorum.required() + disk_failures <= quorum.healthy.max(1);
+                return Err(refusal);
             }
             if is_late {
                 let refusal = quorum.refusal(stored, "copying continues, so repeat the request");
@@ -139,7 +143,11 @@ impl Control {
             tokio::select! {
                 Some((id, result)) = copies.next() => match result {
                     Ok(()) => stored += 1,
-                    Err(error) => failures.push(self.read(|s| describe(s, id, &error)).await),
+                    Err(error) => {
+                        let is_disk = matches!(error.reason, Reason::Pressure | Reason::Internal);
+                        disk_failures += usize::from(is_disk);
+                        failures.push(self.read(|s| describe(s, id, &error)).await);
+                    }
                 },
                 () = sleep(RECHECK) => {}
             }

@@ -47,6 +47,8 @@ pub struct RestoreOutcome {
     pub ended: u32,
     /// Events.
     pub events: u32,
+    /// Data that the backup refers to but does not contain, and other risks.
+    pub warnings: Vec<String>,
 }
 
 /// A restore that waits for the loop.
@@ -232,6 +234,7 @@ impl Leader {
             state,
             events,
         } = backup;
+        let warnings = crate::backup_gaps::restore_warnings(&state);
         let made = self.made(state, events, &head, origin).await;
         let made = made.and_then(|made| {
             let bytes: usize = made.last.iter().map(pair_bytes).sum();
@@ -256,6 +259,7 @@ impl Leader {
             retried: made.retried,
             ended: made.ended,
             events: made.events,
+            warnings,
         };
         let written = self.write(source, made).await;
         // What is in memory is not what is stored, whatever came of it.

@@ -18,7 +18,7 @@ use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::config::DiskRoom;
 use crate::stream::Sink;
-use crate::{answer, backup_gaps, stream};
+use crate::{answer, stream};
 
 /// The backup that comes in, piece by piece; one at a time.
 #[derive(Debug, Default)]
@@ -84,7 +84,7 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
         items = summary.items,
         "backup taken"
     );
-    if let Some(warning) = app.control.read(backup_gaps::after_backup).await {
+    if let Some(warning) = app.control.read(prism_control::backup_warning).await {
         request.effect.warn(&warning);
     }
     Ok(stream::answer(app, "application/octet-stream", |sink| {
@@ -162,7 +162,7 @@ async fn restore(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Bod
     drop(incoming);
     let done = app.control.restore(Box::new(upload.file), request.origin());
     let done = done.await?;
-    for warning in app.control.read(backup_gaps::after_restore).await {
+    for warning in done.warnings {
         request.effect.warn(&warning);
     }
     answer::json(&RestoreView {

@@ -13,7 +13,6 @@ mod api_request;
 mod app;
 mod attempts;
 mod auth;
-mod backup_gaps;
 mod backups;
 mod body;
 mod ca;

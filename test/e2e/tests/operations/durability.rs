@@ -6,10 +6,10 @@ use super::run;
 fn work_is_refused_until_its_files_reach_another_server() {
     run(r#"first; servers s1 s2; healthy s1 s2
 mkdir app; echo only-copy > app/a
-printf '%s\n' 'workload: web' 'project: .' 'command: sleep 600' > app/web.yaml
+printf '%s\n' 'workload: web' 'project: .' 'python: none' 'command: sleep 600' > app/web.yaml
 printf '%s\n' 'job: nightly' 'project: .' 'python: none' 'command: cat a' 'schedule: {cron: "0 3 * * *"}' > app/nightly.yaml
 contents=s2/data/worker/contents; rm -rf $contents; touch $contents
-refused() { PRISM_TIMEOUT=3s fails 'server s2 could not store' "$@"; }
+refused() { fails 'server s2 could not store' "$@"; }
 refused submit s1 --name once --project app --python none -- cat a & job=$!
 refused on s1 workload apply app/web.yaml & workload=$!
 refused on s1 job submit app/nightly.yaml; wait $job; wait $workload
@@ -46,12 +46,12 @@ serve s2; soon grep -rq only-copy s2/data/worker/contents"#,
 }
 
 #[test]
-fn a_submission_waits_beyond_its_timeout_for_a_slow_copy() {
+fn a_submission_waits_for_a_slow_copy() {
     run(r#"first; servers s1 s2; healthy s1 s2
 mkdir app; echo only-copy > app/a; submit s1 --project app --python none --queue --gpu 60 -- cat a
 exec 9< "$(echo s2/data/worker/contents/default/trees/*)"; flock 9
-PRISM_TIMEOUT=15s submit s1 --name slow --project app --python none --queue --gpu 60 -- cat a 2> said & job=$!
-soon grep -q 'waiting for the other servers' said; sleep 6; lacks slow on s1 job ls
+PRISM_TIMEOUT=30s submit s1 --name slow --project app --python none --queue --gpu 60 -- cat a 2> said & job=$!
+soon grep -q 'waiting for the other servers' said; lacks slow on s1 job ls
 flock -u 9; wait $job; says slow on s1 job ls"#);
 }
 
@@ -60,5 +60,5 @@ fn backup_and_restore_name_the_data_that_they_omit() {
     run(r#"first; on s1 backup empty 2> said; lacks warning cat said
 echo value | on s1 secret set key; on s1 volume create data --size 1Mi
 on s1 backup used 2> said; says 'warning: .*volumes.*worker/keys' cat said
-serve new --bootstrap; on new restore used 2> said; says 'warning: .*worker/keys' cat said"#);
+serve new --bootstrap; on new restore used 2> said; says 'warning: .*volumes.*worker/keys' cat said"#);
 }

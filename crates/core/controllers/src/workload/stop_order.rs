@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use prism_state::{DrainStage, InstanceRecord, WorkloadRecord};
-use prism_types::{DesiredState, GRACE, InstanceRole, InstanceState, Millis, NodeId, TimeMs};
+use prism_types::{
+    DesiredState, GRACE, InstanceRole, InstanceState, Millis, NodeId, RolloutPhase, TimeMs,
+};
 
 use super::strategy::share_writable_mount;
-use super::{PENDING_WAIT, WorkloadVisit, is_rolling_out, revision_of};
+use super::{PENDING_WAIT, WorkloadVisit, is_rolling_out, revision_of, slot_of};
 
 /// Interval between checks, because the exit of another workload's instance causes no visit.
 const EXIT_POLL: Millis = Millis(250);
@@ -75,7 +77,7 @@ impl WorkloadVisit<'_> {
     }
 
     /// A service that has left its stack's file serves the old revisions of its dependents until
-    /// they are replaced, unless the remaining services need its volumes or its capacity.
+    /// they are replaced, unless the remaining services cannot be updated while it runs.
     fn can_outlast_updates(&self) -> bool {
         let state = self.state;
         let Some(stack) = state
@@ -84,13 +86,35 @@ impl WorkloadVisit<'_> {
         else {
             return false;
         };
-        !stack.services.values().any(|id| {
-            state
-                .workload_spec(*id)
-                .is_some_and(|spec| share_writable_mount(self.spec, spec))
-                || state.instances_of(*id).any(|i| {
-                    i.state == InstanceState::Pending && i.created.after(PENDING_WAIT) <= self.now
-                })
+        let members = || stack.services.values().filter_map(|id| state.workload(*id));
+        let has_needed_volume = |removed: &WorkloadRecord| {
+            state.workload_spec(removed.id).is_some_and(|old| {
+                members()
+                    .filter_map(|member| state.workload_spec(member.id))
+                    .any(|new| share_writable_mount(old, new))
+            })
+        };
+        let lacks_capacity = members()
+            .flat_map(|member| state.instances_of(member.id))
+            .any(|i| {
+                i.state == InstanceState::Pending && i.created.after(PENDING_WAIT) <= self.now
+            });
+        if lacks_capacity || has_needed_volume(self.workload) {
+            return false;
+        }
+        // These must stop instances for the update to finish, and they wait for their dependents.
+        let updated = members().filter(|member| {
+            matches!(
+                member.rollout.phase,
+                RolloutPhase::Hook | RolloutPhase::Rolling
+            )
+        });
+        let removed = state
+            .workloads_being_deleted()
+            .filter(|other| other.namespace == stack.namespace && has_needed_volume(other));
+        !updated.chain(removed).any(|other| {
+            let (dependents, _) = state.workload_dependents(other);
+            dependents.iter().any(|it| it.id == self.workload.id)
         })
     }
 
@@ -107,6 +131,7 @@ impl WorkloadVisit<'_> {
         if !is_due
             && (workload.deleting
                 || workload.stopped
+                || (!workload.policy.per_node && slot_of(instance) >= workload.replicas)
                 || self.is_outdated(instance)
                 || !instance.is_ready())
         {

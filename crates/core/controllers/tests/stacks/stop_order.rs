@@ -184,3 +184,38 @@ fn a_drain_lets_a_migration_with_data_finish() {
     cluster.steps(4);
     assert_eq!(cluster.program("migrate"), Some("a"));
 }
+
+#[test]
+fn a_removed_service_does_not_block_the_update_or_renaming_of_its_dependency() {
+    for db in ["db", "renamed"] {
+        let mut cluster = started(vec![
+            service("app", "a", &[("pooler", Healthy)]),
+            service("pooler", "a", &[("db", Healthy)]),
+            with_data(service("db", "a", &[])),
+        ]);
+        cluster.settle();
+        cluster.up(vec![
+            service("app", "b", &[(db, Healthy)]),
+            with_data(service(db, "b", &[])),
+        ]);
+        cluster.settle();
+        assert_eq!(cluster.program(db), Some("b"));
+        assert_eq!(cluster.program("app"), Some("b"));
+    }
+}
+
+#[test]
+fn a_drain_that_cannot_finish_does_not_block_scaling_down() {
+    let mut cluster = started(app_with_db("a"));
+    cluster.run(Command::Drain {
+        id: node(0),
+        limit: None,
+    });
+    cluster.run(Command::ChangeWorkload {
+        id: cluster.member("db").id,
+        expected: None,
+        change: prism_state::WorkloadChange::Scale(0),
+    });
+    cluster.steps(4);
+    assert_eq!(cluster.program("db"), None);
+}

@@ -92,7 +92,7 @@ depends_on: [web]
 grace: 2m
 END
 soon rm site/up; power_off s1; same "$(< site/saved)" v1; rm site/saved
-serve s1; soon rm site/up; halt s1; kill "$(cut -d ' ' -f 1 s1/data/supervisor/supervisor.lock)"
+serve s1; soon serves v1; soon rm site/up; halt s1; kill "$(cut -d ' ' -f 1 s1/data/supervisor/supervisor.lock)"
 soon test ! -e s1/data/supervisor/supervisor.sock; same "$(< site/saved)" v1; serve s1"#,
     );
 }

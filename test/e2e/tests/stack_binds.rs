@@ -16,6 +16,7 @@ fn run(lines: &str) {
 fn a_bind_is_the_first_directory_until_the_user_moves_it() {
     run(r#"project one; project two
 stack one up; inside sh -c 'echo row > /data/db'; same "$(cat one/app/data/db)" row
+fails 'may belong' stack two down --volumes
 says 'stays at' stack two up; same "$(inside cat /data/db)" row
 stack two down; stack two up; same "$(inside cat /data/db)" row
 fails accept-data-loss stack two up --binds host
@@ -66,4 +67,11 @@ fn postgres_keeps_its_bind_on_prisms_engine() {
 fn postgres_keeps_its_bind_on_docker() {
     let prepare = "engine=docker; cp -r \"$repo/examples/stack\" .\n";
     run_with_docker(&DockerEngine::start(), &[prepare, POSTGRES].concat());
+}
+
+#[test]
+fn a_start_refuses_a_bind_that_has_become_a_link() {
+    run(r#"project one; stack one up; prismctl workload stop app-web
+mv one/app/data elsewhere; ln -s "$PWD/elsewhere" one/app/data
+prismctl workload start app-web --detach; soon says 'symbolic link' prismctl workload get app-web -o json"#);
 }

@@ -1,5 +1,6 @@
 //! Tests stacks and the dependencies between their services.
 
+mod kept_data;
 mod stop_order;
 
 use std::sync::Arc;

@@ -92,6 +92,12 @@ pub struct StackOrigin {
 impl crate::InstanceSpec {
     /// The host paths behind a service's writable relative binds.
     pub fn writable_binds(&self) -> Vec<&str> {
+        let writable = self.relative_binds().into_iter().filter(|it| !it.read_only);
+        writable.map(|it| it.path.as_str()).collect()
+    }
+
+    /// A service's relative binds that are mounted from its node.
+    pub fn relative_binds(&self) -> Vec<&crate::VolumeSpec> {
         let is_relative = |at: &str| {
             self.service.stack.is_some()
                 && self
@@ -99,10 +105,7 @@ impl crate::InstanceSpec {
                     .contains_key(&format!("{BIND_ANNOTATION}{at}"))
         };
         let paths = self.attached.paths.iter();
-        paths
-            .filter(|it| !it.read_only && is_relative(&it.at))
-            .map(|it| it.path.as_str())
-            .collect()
+        paths.filter(|it| is_relative(&it.at)).collect()
     }
 }
 
@@ -139,6 +142,16 @@ impl StackOrigin {
         } else {
             overlap(&self.repositories, &stored.repositories)
         }
+    }
+
+    /// The last location of `stored`, if [`Self::owns`] has only services and images to compare.
+    pub fn unconfirmed_location<'a>(&self, stored: &'a Self) -> Option<&'a String> {
+        let is_known = self
+            .locations
+            .iter()
+            .any(|it| stored.locations.contains(it));
+        let lacks_git = self.repositories.is_empty() || stored.repositories.is_empty();
+        stored.locations.first().filter(|_| lacks_git && !is_known)
     }
 
     /// Adds what is known from the project's earlier deploys.

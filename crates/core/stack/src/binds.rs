@@ -93,3 +93,18 @@ pub fn source_label(source: &str) -> String {
         None => source.to_owned(),
     }
 }
+
+/// A warning if a node may be unable to give an import to a Docker container's `USER[:GROUP]`.
+pub fn docker_import_warning(user: &str, at: &str) -> Option<String> {
+    let name = user
+        .split(':')
+        .next()
+        .filter(|name| !matches!(*name, "" | "0" | "root"))?;
+    let cause = match name.parse::<u32>() {
+        Ok(_) => "Unless the node runs as root",
+        Err(_) => "Because the node cannot look up names in a Docker image",
+    };
+    Some(format!(
+        "{cause}, your files in {at} are opened to all of the container's users instead of being given to user {name}. PostgreSQL and some other programs refuse such modes; import with a numeric `user` on a node that runs as root."
+    ))
+}

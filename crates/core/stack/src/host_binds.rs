@@ -61,3 +61,17 @@ pub fn retained_sources(
     };
     binds.values().filter_map(retained).collect()
 }
+
+/// A source whose path has changed although it lies in a directory that services write to. One of
+/// them may have replaced it with a link to other files of the node.
+pub fn redirected_source<'a>(
+    stored: &BTreeMap<String, HostSource>,
+    sources: &'a BTreeMap<String, HostSource>,
+) -> Option<(&'a String, &'a HostSource)> {
+    sources.iter().find(|(name, source)| {
+        stored.get(*name).is_some_and(|old| old.path != source.path)
+            && stored.iter().any(|(parent, it)| {
+                it.written && parent != *name && ancestors(name).any(|path| path == parent.as_str())
+            })
+    })
+}

@@ -18,8 +18,8 @@ mod service;
 mod tests;
 mod translate;
 
-pub use binds::source_label;
-pub use host_binds::{HostBinds, retained_sources, sources_overlap};
+pub use binds::{docker_import_warning, source_label};
+pub use host_binds::{HostBinds, redirected_source, retained_sources, sources_overlap};
 pub use inputs::{BindInput, BuildInput, StackInputs, config_files, inputs, relative_binds};
 pub use names::{bind_volume_name, stack_name};
 pub use options::{SecretBytes, SourceTree, TranslateOptions};

@@ -7,6 +7,7 @@ use prism_spec::{NamedVolume, StackSpec, is_image_volume_of};
 use prism_types::Name;
 use serde::{Deserialize, Serialize};
 
+use crate::impact::KeptMount;
 use crate::{StackRecord, State};
 
 /// The volumes of a stack, including those that have left its file.
@@ -16,6 +17,9 @@ pub struct StackVolumes {
     keys: BTreeSet<String>,
     /// Its present and former workloads, whose names identify their image volumes.
     workloads: BTreeSet<Name>,
+    /// The writable mounts at the time of a `down` that kept the volumes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) kept: BTreeSet<KeptMount>,
 }
 
 impl StackVolumes {

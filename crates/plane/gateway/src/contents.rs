@@ -140,5 +140,5 @@ pub(crate) async fn keep(app: &App, spec: &JobSpec, job: JobId) {
             }
         }));
     }
-    let _they_go_on = tokio::time::timeout(COPY_WAIT, futures::future::join_all(copies)).await;
+    let _copies_continue = tokio::time::timeout(COPY_WAIT, futures::future::join_all(copies)).await;
 }

@@ -50,12 +50,21 @@ pub(crate) fn select(state: &State, request: &ApiRequest, key: &str) -> ApiResul
             .find(|it| it.is_lost())
             .or(state.volume(key)),
     };
-    found.cloned().ok_or_else(|| {
-ApiError::not_found(match state.volume_copies(key).next() {
-Some(copy) => format!("there is no such copy of volume {0}; select the one on node {1} with --node {1}", copy.name(), copy.node_name),
-None => format!("namespace {} has no such persistent volume; a volume owned by a job or sandbox is removed with its owner", key.split('.').next().unwrap_or_default()),
-})
-})
+    if let Some(volume) = found {
+        return Ok(volume.clone());
+    }
+    let message = match state.volume_copies(key).next() {
+        Some(copy) => format!(
+            "there is no such copy of volume {0}; select the one on node {1} with --node {1}",
+            copy.name(),
+            copy.node_name
+        ),
+        None => format!(
+            "namespace {} has no such persistent volume; a volume owned by a job or sandbox is removed with its owner",
+            key.split('.').next().unwrap_or_default()
+        ),
+    };
+    Err(ApiError::not_found(message))
 }
 
 pub(crate) fn refuse_lost(state: &State, key: &str) -> ApiResult<()> {

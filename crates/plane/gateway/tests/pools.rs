@@ -273,3 +273,15 @@ async fn explain_reports_why_a_jobs_pool_does_not_grow() {
             .contains("paused")
     );
 }
+
+#[tokio::test]
+async fn the_preview_of_a_removal_leaves_out_nodes_outside_the_pool() {
+    let f = Fixture::with_pool().await;
+    let volume = Request::put("/api/v1/volumes/db", r#"{"size": "1Gi"}"#);
+    f.server.ask(volume.token(&f.admin)).await.ok();
+    f.start_machine().await;
+    let path = |name: &str| format!("/api/v1/data-impact?operation=PoolRemove&name={name}");
+    let preview = f.ask("GET", &path("burst")).await.ok().json();
+    assert_eq!(preview["data_impact"], json!([]));
+    f.ask("GET", &path("other")).await.error(404);
+}

@@ -96,3 +96,24 @@ fn a_stack_without_an_origin_needs_a_service_in_common() {
     assert!(project.owns(None, &["db", "web"]));
     assert!(!project.owns(None, &["db"]));
 }
+
+#[test]
+fn an_import_for_a_docker_user_other_than_root_has_a_warning() {
+    for (user, warns) in [("postgres", true), ("70:70", true), ("root:root", false)] {
+        assert_eq!(crate::docker_import_warning(user, "/data").is_some(), warns);
+    }
+}
+
+#[test]
+fn a_changed_path_is_suspect_only_inside_a_writable_source() {
+    for (name, is_suspect) in [("data/a", true), ("src/a", false), ("data", false)] {
+        let mut stored = sources("1");
+        stored.entry(name.to_owned()).or_default().path = format!("/srv/{name}");
+        let mut found = stored.clone();
+        found.get_mut(name).unwrap().path = "/elsewhere".to_owned();
+        assert_eq!(
+            crate::redirected_source(&stored, &found).is_some(),
+            is_suspect
+        );
+    }
+}

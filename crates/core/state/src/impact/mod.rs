@@ -1,6 +1,7 @@
 //! Works out what an action would do to stored data. Plans, previews and refusals all use it.
 
 mod entry;
+mod kept;
 mod mounts;
 mod node;
 mod removal;
@@ -12,6 +13,7 @@ use prism_types::{AgentId, InstanceId, JobId, Name, NodeId, WorkloadId};
 
 use crate::{ServiceChange, StackRecord, State};
 pub use entry::{DataEffect, DataImpact, DataKind};
+pub(crate) use kept::KeptMount;
 
 /// A sandbox snapshot. Nodes keep these, so the caller supplies them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use prism_spec::{InstanceSpec, NamedVolume, image_volume_name};
-use prism_types::{InstanceRole, InstanceState, NodeId};
+use prism_types::{InstanceRole, InstanceState, Name, NodeId};
 
 use super::{DataEffect, DataImpact, DataKind};
 use crate::{State, WorkloadRecord};
@@ -35,6 +35,19 @@ impl MountSource<'_> {
     /// Whether each replica has its own.
     pub(super) fn is_per_slot(self) -> bool {
         matches!(self, Self::Image(_) | Self::PoolDisk(_))
+    }
+
+    /// The kind and name of the data that a replica finds here.
+    pub(super) fn identify(self, workload: &Name, slot: u32) -> (DataKind, String) {
+        match self {
+            Self::Named(name, _) => (DataKind::Volume, name.to_owned()),
+            Self::HostPath(path) => (DataKind::HostPath, path.display().to_string()),
+            Self::Image(path) => (
+                DataKind::Volume,
+                image_volume_name(workload, slot, path).to_string(),
+            ),
+            Self::PoolDisk(name) => (DataKind::Disk, disk_name(name, slot)),
+        }
     }
 
     pub(super) fn describe(self) -> String {
@@ -186,15 +199,7 @@ impl<'a> MountedData<'a> {
 
     pub(super) fn entry(&self, effect: DataEffect, detail: &str) -> DataImpact {
         let (workload, slot) = (self.workload, self.slot);
-        let (kind, name) = match self.mount.source {
-            MountSource::Named(name, _) => (DataKind::Volume, name.to_owned()),
-            MountSource::HostPath(path) => (DataKind::HostPath, path.display().to_string()),
-            MountSource::Image(path) => (
-                DataKind::Volume,
-                image_volume_name(&workload.name, slot, path).to_string(),
-            ),
-            MountSource::PoolDisk(name) => (DataKind::Disk, disk_name(name, slot)),
-        };
+        let (kind, name) = self.mount.source.identify(&workload.name, slot);
         of_workload(DataImpact::new(effect, kind, name, detail), workload).on(Some(self.node))
     }
 }

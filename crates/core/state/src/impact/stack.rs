@@ -3,11 +3,12 @@
 use prism_spec::{InstanceSpec, StackSpec, WorkloadSpec};
 
 use super::mounts::{DataMount, MountedData};
-use super::{DataEffect, DataImpact, removal, update};
+use super::{DataEffect, DataImpact, kept, removal, update};
 use crate::{ServiceAction, ServiceChange, StackRecord, State};
 
 pub(super) fn apply(state: &State, spec: &StackSpec, changes: &[ServiceChange]) -> Vec<DataImpact> {
-    let (mut entries, mut created, mut removed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut entries = kept::apply(state, spec);
+    let (mut created, mut removed) = (Vec::new(), Vec::new());
     let services = || spec.services.iter().map(|service| &service.workload);
     for change in changes {
         if change.action == ServiceAction::Remove {

@@ -47,6 +47,8 @@ impl PreparedStack {
         } = loaded;
         let (mut header, mut secrets) = (translation.spec, SecretWrites::default());
         warnings.extend(app.control.read(|s| quota::enforce(s, &mut header)).await?);
+        let assumed = |s: &State| super::binds::origin::assumed_match(s, body, &header);
+        warnings.extend(app.control.read(assumed).await);
         let record = |s: &State| super::binds::origin::record(s, body, binds.files, &mut header);
         binds.impact.extend(app.control.read(record).await);
         warnings.extend(binds.warnings);

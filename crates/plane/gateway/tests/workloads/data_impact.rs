@@ -115,3 +115,64 @@ async fn renaming_a_service_with_an_image_volume_needs_consent() {
         .await
         .ok();
 }
+
+#[tokio::test]
+async fn renaming_a_volume_after_down_needs_consent() {
+    let client = TestClient::new().await;
+    let file = |name: &str| {
+        format!(
+            "services:\n  db: {{image: web, command: [serve], volumes: ['{name}:/data']}}\nvolumes:\n  {name}: {{}}\n"
+        )
+    };
+    client.send(Request::put(SHOP, file("old"))).await.ok();
+    client.json("stacks/shop?wait=20s").await;
+    client.send(Request::new("DELETE", SHOP)).await.ok();
+    client
+        .server
+        .until(|c| async move { c.read(|s| s.stacks().next().is_none()).await })
+        .await;
+    let error = client
+        .send(Request::put(SHOP, file("new")))
+        .await
+        .error(409);
+    assert_eq!(first(&error["details"])[0], "abandon");
+    client.send(Request::put(SHOP, file("old"))).await.ok();
+}
+
+#[tokio::test]
+async fn a_project_that_matches_only_by_its_images_gets_a_warning() {
+    let client = TestClient::new().await;
+    for (location, warns) in [("pc:/a", false), ("pc:/a", false), ("pc:/b", true)] {
+        let body = json!({
+            "compose": "services: {web: {image: web, command: [serve]}}",
+            "name_inferred": true,
+            "origin": {"locations": [location], "repositories": [], "images": {"web": "web"}},
+        });
+        let applied = client.send(Request::put(SHOP, body.to_string())).await;
+        let warnings = applied.ok().json()["warnings"].to_string();
+        assert_eq!(warnings.contains("pc:/a"), warns, "{warnings}");
+    }
+}
+
+#[tokio::test]
+async fn a_peer_removal_names_the_volumes_of_its_node() {
+    let client = with_old_volume().await;
+    let preview = client
+        .json("data-impact?operation=PeerRemove&name=n1")
+        .await;
+    assert_eq!(first(&preview), json!(["abandon", "old"]));
+}
+
+#[tokio::test]
+async fn an_agent_removal_names_its_state() {
+    let client = TestClient::admin().await;
+    let spec = r#"{"agent": "a", "external": true}"#;
+    client
+        .send(Request::put("/api/v1/agents/a", spec))
+        .await
+        .ok();
+    let preview = client
+        .json("data-impact?operation=AgentDelete&name=a")
+        .await;
+    assert_eq!(first(&preview), json!(["delete", "agent a"]));
+}

@@ -104,17 +104,40 @@ fn inspect(path: &Path) -> PathStatus {
     }
 }
 
+/// The paths had no links at `up`. A service that mounts a parent could add one to reach other files.
+fn refuse_links(spec: &InstanceSpec) -> Result<(), String> {
+    for bind in spec.relative_binds() {
+        if let Some(link) = Path::new(&bind.path).ancestors().find(|it| it.is_symlink()) {
+            return Err(format!(
+                "cannot mount {}: {} has become a symbolic link; undo that, or confirm it with `prismctl stack up --binds host`",
+                bind.at,
+                link.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Gives unused bind directories to the user of an instance on Prism's engine, as for a new volume.
 pub(crate) fn prepare(shared: &WorkerShared, spec: &InstanceSpec) -> Result<(), String> {
-    if !spec.needs_isolation() || !shared.config.allow_plain {
+    if !shared.config.allow_plain {
+        return Ok(());
+    }
+    refuse_links(spec)?;
+    if !spec.needs_isolation() {
         return Ok(());
     }
     for path in spec.writable_binds().into_iter().map(Path::new) {
         if open_unused_directory(path).is_some()
             && let Some((uid, gid)) = program_owner(shared, spec)
         {
-            SetupTask::Claim(uid, gid).run(path, &super::store(&shared.config), shared.runtime.users().as_deref())
-.map_err(|e| format!("cannot give {} to user {uid}: {e}; a rootless node needs subordinate IDs for that", path.display()))?;
+            let (store, users) = (super::store(&shared.config), shared.runtime.users());
+            if let Err(e) = SetupTask::Claim(uid, gid).run(path, &store, users.as_deref()) {
+                return Err(format!(
+                    "cannot give {} to user {uid}: {e}; a rootless node needs subordinate IDs for that",
+                    path.display()
+                ));
+            }
         }
     }
     Ok(())

@@ -7,7 +7,8 @@ use prism_types::{Name, Reason, Rejection};
 
 use super::draft::ChangeBuilder;
 use super::workload;
-use crate::{Change, Reply, StackRecord, State, Subject, WorkloadRecord};
+use crate::impact::KeptMount;
+use crate::{Change, DataFormat, Reply, StackRecord, State, Subject, WorkloadRecord};
 
 pub(super) use apply::apply;
 pub use check::check_stack;
@@ -26,7 +27,7 @@ pub(super) fn delete(
         let with = if volumes { ", with its volumes" } else { "" };
         let message = format!("is being deleted {}{with}", d.by_whom());
         emit(d, old, "stack.deleting", &message);
-        let record = StackRecord {
+        let mut record = StackRecord {
             deleting: true,
             files: match volumes {
                 true => prism_spec::StackFiles::default(),
@@ -35,6 +36,9 @@ pub(super) fn delete(
             updated: d.now,
             ..old.clone()
         };
+        if !volumes && d.state.data_format() >= DataFormat::Volumes {
+            record.volumes.kept = KeptMount::all(d.state, old);
+        }
         store_or_remove(d, record);
     }
     // This includes services that have left the file and are still stopping.
@@ -95,6 +99,7 @@ fn store_or_remove(d: &mut ChangeBuilder<'_>, stack: StackRecord) {
         }
         emit(d, &stack, "stack.deleted", "deleted");
         if stack.files.has_host_data()
+            || !stack.volumes.kept.is_empty()
             || (stack.files.origin.is_some() && d.state.stack_has_volumes(&stack))
         {
             return remember(d, stack);

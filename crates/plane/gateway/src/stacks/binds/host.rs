@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prism_protocol::{BindCall, PathStatus};
 use prism_spec::{BindStorage, HostDirectory, HostSource, StackFiles};
-use prism_stack::{TranslateOptions, retained_sources, source_label};
+use prism_stack::{TranslateOptions, redirected_source, retained_sources, source_label};
 use prism_state::{DataEffect, DataImpact, DataKind};
 use prism_types::{NodeId, Reason};
 
@@ -53,6 +53,14 @@ impl BindContext<'_> {
             sources.insert(name, source);
         }
         sources.retain(|name, _| !is_copied(name));
+        if let Some((name, source)) = redirected_source(&stored.sources, &sources) {
+            let message = format!(
+                "{} now leads to {}, and a service may have created that link; remove it, or confirm it with --binds host",
+                source_label(name),
+                source.path
+            );
+            return Err(ApiError::new(Reason::WrongState, message));
+        }
         self.mount(stored.clone(), sources, choice).await?;
         let node = node_name(&self.task.app, stored.node).await;
         choice.copy_reason = format!("it did not come from {} on node {node}", stored.path);

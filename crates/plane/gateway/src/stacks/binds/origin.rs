@@ -28,6 +28,24 @@ pub(super) fn stored_storage(state: &State, key: &StackKey, body: &StackBody) ->
         .map_or(BindStorage::Undecided, |stack| stack.files.storage.clone())
 }
 
+/// A warning if only its services and images suggest that the project owns the stack.
+pub(in crate::stacks) fn assumed_match(
+    state: &State,
+    body: &StackBody,
+    spec: &StackSpec,
+) -> Option<String> {
+    let stack = state
+        .stack(&spec.namespace, &spec.name)
+        .or_else(|| state.removed_stack(&spec.namespace, &spec.name))
+        .filter(|stack| body.name_inferred == Some(true) && !is_foreign(stack, body))?;
+    let origin = StackOrigin::from(body.origin.clone()?);
+    let location = origin.unconfirmed_location(stack.files.origin.as_ref()?)?;
+    Some(format!(
+        "Stack {} was deployed from {location}. This project has the same services and images, so it updates that stack and uses its data. For a separate stack, use -p NAME.",
+        spec.name
+    ))
+}
+
 /// Stores `files` and the request's origin in the spec. Returns the effect on another project.
 pub(in crate::stacks) fn record(
     state: &State,

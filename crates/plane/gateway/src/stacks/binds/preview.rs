@@ -94,15 +94,20 @@ pub(in crate::stacks) fn inexact_imports(state: &State, stack: &PreparedStack) -
     for (_, service) in &stack.services {
         let mounts = &service.spec.instance.attached.volumes;
         for volume in service.volumes.iter().filter(|it| it.is_new) {
+            let is_import = |it: &&NamedVolume| it.name == volume.name && it.sync.is_some();
+            let Some(mount) = mounts.iter().find(is_import) else {
+                continue;
+            };
+            if stack.header.engine == StackEngine::Docker
+                && let Some(user) = service.spec.instance.user()
+            {
+                warnings.extend(prism_stack::docker_import_warning(user, &mount.at));
+            }
             let is_upgraded = super::can_store(state)
                 && state
                     .node(volume.node)
                     .is_some_and(|it| it.record().facts.data_format >= NODE_FORMAT);
-            if !is_upgraded
-                && mounts
-                    .iter()
-                    .any(|it| it.name == volume.name && it.sync.is_some())
-            {
+            if !is_upgraded {
                 warnings.insert(format!("Volume {} gets its files without their modes, owners and times, because its node or a server runs an older version.", volume.name));
             }
         }

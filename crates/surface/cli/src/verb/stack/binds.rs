@@ -1,6 +1,6 @@
 //! Uploads bind sources and config files, each as one tree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -79,6 +79,38 @@ impl ScannedBind {
         Ok(())
     }
 
+    /// Warnings about the hard links and extended attributes that an import does not keep.
+    pub(super) fn import_warnings(&self) -> io::Result<Vec<String>> {
+        let (mut inodes, mut linked, mut attributed) = (BTreeSet::new(), None, None);
+        let root = self.file.is_none().then_some("");
+        for name in self
+            .manifest
+            .entries
+            .iter()
+            .map(|it| it.path.as_str())
+            .chain(root)
+        {
+            let path = Path::new(&self.root).join(name);
+            let meta = path.symlink_metadata()?;
+            if meta.is_file() && meta.nlink() > 1 && !inodes.insert((meta.dev(), meta.ino())) {
+                linked = Some(path.clone());
+            }
+            if attributed.is_none() && has_extended_attributes(&path) {
+                attributed = Some(path);
+            }
+        }
+        let mut warnings = Vec::new();
+        for (example, effect) in [
+            (linked, "hard links become separate files"),
+            (attributed, "extended attributes and ACLs are not copied"),
+        ] {
+            if let Some(path) = example {
+                warnings.push(format!("{effect}, for example at {}", path.display()));
+            }
+        }
+        Ok(warnings)
+    }
+
     /// The manifest with file times, and for a writable source with all attributes.
     fn exact_manifest(&self, writable: bool) -> io::Result<Manifest> {
         let (mut exact, account) = (self.manifest.clone(), rustix::process::geteuid().as_raw());
@@ -110,6 +142,15 @@ impl ScannedBind {
             exact.attributes.insert(String::new(), read("")?);
         }
         Ok(exact)
+    }
+}
+
+/// Ignores SELinux labels, which every file has on some hosts.
+fn has_extended_attributes(path: &Path) -> bool {
+    let mut names = [0_u8; 256];
+    match rustix::fs::llistxattr(path, &mut names[..]) {
+        Ok(length) => !matches!(&names[..length], b"" | b"security.selinux\0"),
+        Err(error) => error == rustix::io::Errno::RANGE,
     }
 }
 
@@ -149,6 +190,9 @@ pub(super) async fn upload_all(
             let scanned = ScannedBind::read(&path, &out)?;
             if is_import {
                 scanned.check_importable()?;
+                for warning in scanned.import_warnings()? {
+                    out.note(&format!("warning: {warning}"));
+                }
             }
             let exact = is_exact
                 .then(|| scanned.exact_manifest(writable))

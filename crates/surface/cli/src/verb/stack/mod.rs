@@ -76,8 +76,9 @@ async fn dispatch(args: StackArgs, server: Option<&Server>, out: &CliOutput) -> 
             volumes,
             wait,
         } => {
-            let name = origin::name_to_remove(stack.stack, &outer.merged(stack.project), server()?)
-                .await?;
+            let project = outer.merged(stack.project);
+            let name =
+                origin::name_to_remove(stack.stack, &project, volumes, server()?, out).await?;
             change::down(&name, volumes, wait, server()?, out).await?;
         }
     }

@@ -13,6 +13,7 @@ use super::git::GitProject;
 use super::local_work::blocking;
 use super::project::{LocalProject, selected_name};
 use crate::exit::Failure;
+use crate::output::CliOutput;
 use crate::server::Server;
 
 pub(super) fn hostname() -> String {
@@ -118,7 +119,9 @@ pub(super) fn identifier(repository: &str, directory: &str) -> Option<String> {
 pub(super) async fn name_to_remove(
     positional: Option<String>,
     args: &ProjectArgs,
+    volumes: bool,
     server: &Server,
+    out: &CliOutput,
 ) -> Result<String, Failure> {
     if positional.is_some() || args.project_name.is_some() {
         return selected_name(positional, args).await;
@@ -137,12 +140,23 @@ pub(super) async fn name_to_remove(
     let stack = server.client().stacks().get(&name).await?;
     let stored = stack.origin.map(StackOrigin::from);
     let services = Vec::from_iter(stack.services.iter().map(|it| it.name.as_str()));
-    if origin.owns(stored.as_ref(), &services) {
+    let owns = origin.owns(stored.as_ref(), &services);
+    let unconfirmed = stored
+        .as_ref()
+        .and_then(|it| origin.unconfirmed_location(it));
+    // Matching services and images are too little evidence for deleting data.
+    if owns && (!volumes || unconfirmed.is_none()) {
+        if let Some(location) = unconfirmed {
+            out.note(&format!(
+                "warning: stack {name} was deployed from {location}"
+            ));
+        }
         return Ok(name);
     }
     let location = stored.and_then(|it| Some(format!(" at {}", it.locations.first()?)));
     let message = format!(
-        "stack {name} belongs to another project{}",
+        "stack {name} {} to another project{}",
+        if owns { "may belong" } else { "belongs" },
         location.unwrap_or_default()
     );
     Err(Failure::invalid(message)

@@ -266,3 +266,24 @@ fn local_variables_are_sent_without_changing_their_values() {
         values
     );
 }
+
+fn import_warnings(root: &TempDir) -> String {
+    let (out, _notes) = CliOutput::stdio(Format::Table, false).holding_notes();
+    let scanned = ScannedBind::read(root.path(), &out).unwrap();
+    scanned.import_warnings().unwrap().concat()
+}
+
+#[test]
+fn an_import_warns_of_hard_links() {
+    let root = directory(&[("a", "")]);
+    assert!(!import_warnings(&root).contains("hard links"));
+    fs::hard_link(root.path().join("a"), root.path().join("b")).unwrap();
+    assert!(import_warnings(&root).contains("hard links"));
+}
+
+#[test]
+fn an_import_warns_of_extended_attributes_where_they_exist() {
+    let (root, flags) = (directory(&[("a", "")]), rustix::fs::XattrFlags::empty());
+    let is_set = rustix::fs::setxattr(root.path().join("a"), "user.tag", b"1", flags).is_ok();
+    assert_eq!(import_warnings(&root).contains("attributes"), is_set);
+}

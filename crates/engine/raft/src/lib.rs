@@ -11,6 +11,7 @@ mod config;
 mod disk;
 mod error;
 mod exchange;
+mod idle_streams;
 #[doc(hidden)]
 pub mod internals;
 mod log;

@@ -20,6 +20,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::exchange::{self, Hello, RaftRequest, RaftResponse, SnapshotChunk, VERSION};
+use crate::idle_streams::IdleStreams;
 use crate::peers::{Dial, PeerStream};
 use crate::raft::{SnapshotMeta, Types, Vote};
 use crate::snapshot::SnapshotFile;
@@ -42,6 +43,7 @@ pub(crate) struct Network {
     pub(crate) me: u64,
     /// `None`: this server is alone, and a call is refused.
     pub(crate) dial: Option<Arc<dyn Dial>>,
+    pub(crate) idle: IdleStreams,
 }
 
 /// A message and who waits for its answer.
@@ -71,7 +73,7 @@ impl RaftNetworkFactory<Types> for Network {
                 from: me,
                 to: target,
             };
-            prism_spawn::task(carry(dial, address, hello, inbox));
+            prism_spawn::task(carry(dial, self.idle.clone(), address, hello, inbox));
         }
         PeerClient { me, target, calls }
     }
@@ -98,15 +100,18 @@ async fn within<T>(
 /// Carries calls one after the other until nobody makes any more.
 async fn carry(
     dial: Arc<dyn Dial>,
+    idle: IdleStreams,
     address: String,
     hello: Hello,
     mut calls: mpsc::Receiver<Call>,
 ) {
+    let peer = (hello.to, address.clone());
     let mut stream: Option<Box<dyn PeerStream>> = None;
     while let Some(call) = calls.recv().await {
         if call.answer.is_closed() {
             continue;
         }
+        stream = stream.or_else(|| idle.take(&peer));
         let asked = ask(&dial, &address, hello, &mut stream, &call).await;
         // Whoever says no may have stopped, and another be there instead.
         let asked = match asked {
@@ -115,6 +120,8 @@ async fn carry(
         };
         if asked.is_err() {
             stream = None;
+        } else if let Some(open) = stream.take_if(|_| matches!(asked, Ok(RaftResponse::Vote(_)))) {
+            idle.put(peer.clone(), open);
         }
         // Whoever asked may have given up meanwhile.
         let _gone = call.answer.send(asked);

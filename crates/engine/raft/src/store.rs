@@ -155,6 +155,7 @@ async fn start(config: &Config, log: Log, machine: StateMachine) -> Result<Raft,
     let network = Network {
         me: server,
         dial: config.dial.clone(),
+        idle: crate::idle_streams::IdleStreams::default(),
     };
     let text = |error: &dyn ToString| error.to_string();
     let settings = raft::config(config.election_timeout_ms);

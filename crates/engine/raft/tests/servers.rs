@@ -405,3 +405,18 @@ async fn what_is_no_store_of_this_server_is_not_recovered() {
     assert!(why.to_string().contains("nothing/format"), "{why}");
     assert!(!nothing.exists(), "nothing is made");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_when_connecting_takes_longer_than_a_vote() {
+    let servers = Servers::new();
+    let (stores, first) = servers.three().await;
+    equal(&stores).await;
+    // A vote times out after 225 ms.
+    *servers.net.dial_delay.lock().unwrap() = Duration::from_millis(250);
+    servers.stop(1).await;
+    let (_, second) = leads(&stores[1..]).await;
+    assert!(second.fence > first.fence);
+    for server in 2..=3 {
+        servers.stop(server).await;
+    }
+}

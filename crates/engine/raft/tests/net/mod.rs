@@ -16,6 +16,8 @@ pub struct Net {
     pub cut: Mutex<BTreeSet<u64>>,
     /// Between whom each stream is, and what serves it. One that is cut may carry a last message until that is finished.
     pub streams: Mutex<Vec<([u64; 2], JoinHandle<()>)>>,
+    /// How long it takes to connect.
+    pub dial_delay: Mutex<std::time::Duration>,
     changed: Notify,
 }
 
@@ -64,6 +66,10 @@ impl Dial for From {
         let (net, me, address) = (self.net.clone(), self.me, address.to_owned());
         Box::pin(async move {
             assert_eq!(address, format!("at-{server}"));
+            let delay = *net.dial_delay.lock().unwrap();
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
             if net.is_cut(me, server) {
                 return Err(io::Error::other("cut off"));
             }

@@ -272,12 +272,11 @@ impl Supervisor {
             Journal::open(&home.dir.join("journal")).map_err(|e| err("open the journal", e))?;
         let kind = (no_namespaces.is_none(), args.user.is_some());
         let (slots, template) = parts(proof, &home, kind, seed)?;
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC);
         let (launcher, table) = records(launcher).map_err(|e| err("map the status table", e))?;
         let mut this = Self {
             proof,
             idle: args.idle,
-            epoll: epoll.map_err(|e| err("create an epoll instance", e.into()))?,
+            epoll: new_epoll().map_err(|e| err("create an epoll instance", e))?,
             signals: process::child_signals().map_err(|e| err("watch children", e))?,
             wake: wake().map_err(|e| err("create an eventfd", e))?,
             table,
@@ -481,4 +480,8 @@ impl Supervisor {
         let _ = point!("sup.leave.before_remove")
             .and_then(|()| std::fs::remove_file(self.home.dir.join("supervisor.sock")));
     }
+}
+
+fn new_epoll() -> std::io::Result<OwnedFd> {
+    Ok(epoll::create(epoll::CreateFlags::CLOEXEC)?)
 }

@@ -26,6 +26,7 @@ impl StackVolumes {
     /// Adds the volumes of `spec`, and forgets those that are gone or have become external.
     pub(crate) fn after_apply(state: &State, old: Option<&StackRecord>, spec: &StackSpec) -> Self {
         let mut new = old.map(|old| old.volumes.clone()).unwrap_or_default();
+        new.kept = KeptMount::after_apply(state, spec);
         let namespace = &spec.namespace;
         let existing: BTreeSet<&str> = state
             .volumes_in(namespace)

@@ -69,3 +69,63 @@ fn a_host_path_can_be_lost_while_the_stack_is_down() {
     remove_node(&mut cluster);
     assert_eq!(effects_of_up(&cluster, "/srv/a"), [DataEffect::Abandon]);
 }
+
+/// A stack that is down and has its data on node 1, although node 0 is filled first.
+fn down_on_second_node() -> TestCluster {
+    let mut cluster = TestCluster::new(&[8, 8]);
+    cluster.register_with(1, 8, |node| node.allow_plain = true);
+    cluster.up(database_on("n1"));
+    assert_eq!(cluster.ready_on(1), 1);
+    down(&mut cluster);
+    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster
+}
+
+fn database_on(node_name: &str) -> Vec<StackService> {
+    let pinned = spec_with("a", &format!("constraints: {{node.name: {node_name}}}"));
+    let mut services = database("/srv/a");
+    Arc::make_mut(&mut services[0].workload.instance)
+        .attached
+        .placement
+        .clone_from(&pinned.instance.attached.placement);
+    services
+}
+
+#[test]
+fn a_service_returns_to_its_host_path_under_any_name() {
+    for called in ["db", "renamed"] {
+        let (mut cluster, mut services) = (down_on_second_node(), database("/srv/a"));
+        services[0].workload.name = name(called);
+        cluster.up(services);
+        assert_eq!(cluster.ready_on(1), 1);
+    }
+}
+
+#[test]
+fn an_up_without_the_service_does_not_forget_its_node() {
+    let mut cluster = down_on_second_node();
+    cluster.up(vec![service("web", "a", &[])]);
+    cluster.up(database("/srv/a"));
+    assert_eq!(cluster.ready_on(1), 1);
+}
+
+#[test]
+fn repeated_downs_do_not_end_the_wait_for_an_offline_node() {
+    let mut cluster = down_on_second_node();
+    cluster.disconnect(1);
+    for _ in 0..2 {
+        cluster.up(database("/srv/a"));
+        assert_eq!(cluster.program("db"), None);
+        down(&mut cluster);
+    }
+}
+
+#[test]
+fn excluding_the_node_after_down_abandons_its_data() {
+    let mut cluster = down_on_second_node();
+    let spec = cluster.request(database_on("n0")).spec;
+    let entries = data_impact(&cluster.state, &DataAction::ApplyStack(&spec, &[]));
+    assert_eq!(entries[0].effect, DataEffect::Abandon);
+    cluster.up(database_on("n0"));
+    assert_eq!(cluster.ready_on(0), 1);
+}

@@ -125,7 +125,7 @@ impl PreparedStack {
     fn group_node(&self, state: &State, group: &Name) -> ApiResult<NodeId> {
         let namespace = &self.header.namespace;
         let mut nodes: Vec<NodeId> = state.nodes().map(|node| node.record().id).collect();
-        let mut new = BTreeSet::new();
+        let (mut new, mut kept) = (BTreeSet::new(), Vec::new());
         for (name, service) in self
             .services
             .iter()
@@ -141,6 +141,7 @@ impl PreparedStack {
                 let message = "no node can run it together with the services that it must share a node with; check their volumes, images and constraints";
                 return Err(about_service(name, ApiError::invalid(message)));
             }
+            kept.extend(state.kept_data_nodes(&service.spec).into_values());
             new.extend(
                 service
                     .volumes
@@ -149,8 +150,10 @@ impl PreparedStack {
                     .map(|it| (&it.name, it.size.0)),
             );
         }
-        if let Some(current) = state
-            .colocation_node(namespace, group)
+        if let Some(current) = kept
+            .first()
+            .copied()
+            .or_else(|| state.colocation_node(namespace, group))
             .filter(|node| nodes.contains(node))
         {
             nodes = vec![current];

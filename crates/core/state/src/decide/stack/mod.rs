@@ -36,7 +36,9 @@ pub(super) fn delete(
             updated: d.now,
             ..old.clone()
         };
-        if !volumes && d.state.data_format() >= DataFormat::Volumes {
+        if volumes {
+            record.volumes.kept.clear();
+        } else if d.state.data_format() >= DataFormat::Volumes {
             record.volumes.kept = KeptMount::all(d.state, old);
         }
         store_or_remove(d, record);

@@ -137,7 +137,7 @@ fn create(
         revision_id: spec.revision_id.clone(),
         stable_revision: None,
         scaled: d.now,
-        data_nodes: BTreeMap::new(),
+        data_nodes: d.state.kept_data_nodes(spec),
         lost_slots: BTreeMap::new(),
         remove_volumes: false,
         removal_error: None,

@@ -66,6 +66,25 @@ impl State {
         ))
     }
 
+    /// Explains the wait, if the workload must outlast a migration that has left its stack's file.
+    pub fn stop_wait(&self, workload: &WorkloadRecord) -> Option<String> {
+        let stops_all = workload.stopped
+            || workload.deleting
+            || (workload.replicas == 0 && !workload.policy.per_node);
+        if !stops_all
+            || !self
+                .instances_of(workload.id)
+                .any(|i| i.state == InstanceState::Running)
+        {
+            return None;
+        }
+        let (dependents, _) = self.workload_dependents(workload);
+        dependents
+            .into_iter()
+            .filter(|it| it.deleting)
+            .find_map(|it| self.migration_wait(it))
+    }
+
     fn migration_of(&self, workload: &WorkloadRecord) -> Option<&InstanceRecord> {
         self.instances_of(workload.id)
             .find(|i| self.is_migrating(i))

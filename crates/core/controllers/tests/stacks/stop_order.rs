@@ -219,3 +219,24 @@ fn a_drain_that_cannot_finish_does_not_block_scaling_down() {
     cluster.steps(4);
     assert_eq!(cluster.program("db"), None);
 }
+
+#[test]
+fn a_stop_names_the_removed_migration_that_it_waits_for() {
+    let mut cluster = started(db_with_migration("a", "old"));
+    cluster.up(vec![service("db", "a", &[])]);
+    assert_eq!(cluster.state.stop_wait(cluster.member("db")), None);
+    for (called, waits) in [("db", true), ("old", false)] {
+        cluster.run(Command::ChangeWorkload {
+            id: cluster.member(called).id,
+            expected: None,
+            change: prism_state::WorkloadChange::Stop,
+        });
+        cluster.steps(20);
+        let why = cluster
+            .state
+            .stop_wait(cluster.member("db"))
+            .unwrap_or_default();
+        assert_eq!(why.contains("workload stop old"), waits);
+        assert_eq!(cluster.program("db").is_some(), waits);
+    }
+}

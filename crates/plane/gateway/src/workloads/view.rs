@@ -111,10 +111,11 @@ fn diagnose_workload(
 }
 
 fn waiting(state: &State, record: &WorkloadRecord) -> Option<String> {
-    if record.deleting {
-        return state.migration_wait(record);
-    }
-    record.rollout.waiting.clone().filter(|_| !record.stopped)
+    let own = match record.deleting {
+        true => state.migration_wait(record),
+        false => record.rollout.waiting.clone().filter(|_| !record.stopped),
+    };
+    own.or_else(|| state.stop_wait(record))
 }
 
 /// Like [`view_with`], with the state of listeners and certificates.

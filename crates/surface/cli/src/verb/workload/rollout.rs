@@ -148,8 +148,8 @@ pub(crate) fn has_deadline(view: &WorkloadView) -> bool {
 
 /// Describes the step or obstacle that the change is waiting for.
 pub(crate) fn activity(view: &WorkloadView, stops: bool) -> String {
-    if let Some(dependency) = view.waiting.as_ref().filter(|_| !stops) {
-        return dependency.clone();
+    if let Some(why) = &view.waiting {
+        return why.clone();
     }
     let obstacle = view
         .instances

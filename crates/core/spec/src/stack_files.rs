@@ -96,6 +96,18 @@ impl crate::InstanceSpec {
         writable.map(|it| it.path.as_str()).collect()
     }
 
+    /// The mount points whose sources another service could replace with a symbolic link.
+    pub fn replaceable_mounts(&self) -> Vec<&str> {
+        let binds = self.relative_binds().into_iter().map(|it| it.at.as_str());
+        self.attached
+            .volumes
+            .iter()
+            .filter(|it| it.subpath.as_ref().is_some_and(|path| !path.is_empty()))
+            .map(|it| it.at.as_str())
+            .chain(binds)
+            .collect()
+    }
+
     /// A service's relative binds that are mounted from its node.
     pub fn relative_binds(&self) -> Vec<&crate::VolumeSpec> {
         let is_relative = |at: &str| {

@@ -1,4 +1,6 @@
-//! Guards mounts of volume subpaths. The engine mounts by path, at each start and each file copy, so
+//! Guards mounts of volume subpaths and relative binds.
+//!
+//! The engine mounts by path, at each start and each file copy, so
 //! a container that can write a parent directory could swap in a link to a host path. Such
 //! containers are paused from the last check until the engine is done.
 
@@ -17,7 +19,8 @@ use crate::labels::{NODE_LABEL, node_filter};
 pub(crate) struct SubpathMount {
     /// Canonical at the time of staging.
     path: PathBuf,
-    root: PathBuf,
+    /// The volume's directory. A relative bind has none.
+    root: Option<PathBuf>,
 }
 
 impl SubpathMount {
@@ -34,19 +37,36 @@ impl SubpathMount {
                 .find(|mount| mount.at == at)?
                 .path
                 .clone();
-            let root = path.ancestors().nth(depth)?.to_owned();
+            let root = Some(path.ancestors().nth(depth)?.to_owned());
             (depth > 0).then_some(Self { path, root })
         };
-        spec.attached.volumes.iter().filter_map(locate).collect()
+        let binds = spec.relative_binds().into_iter().map(|bind| Self {
+            path: PathBuf::from(&bind.path),
+            root: None,
+        });
+        spec.attached
+            .volumes
+            .iter()
+            .filter_map(locate)
+            .chain(binds)
+            .collect()
     }
 
     /// Whether a writable mount of the host path `source` may contain a parent of the subpath.
     fn is_exposed_by(&self, engine: &EngineClient, source: &Path) -> bool {
-        let Some(root) = engine.location.host_path(&self.root) else {
+        let Some(volume) = &self.root else {
+            let bind = engine
+                .location
+                .host_path(&self.path)
+                .unwrap_or_else(|| self.path.clone());
+            let is_above = |path: &Path| bind.parent().is_some_and(|it| it.starts_with(path));
+            return is_above(source) || source.canonicalize().is_ok_and(|path| is_above(&path));
+        };
+        let Some(root) = engine.location.host_path(volume) else {
             return true;
         };
         // A rename can turn any mounted directory of the volume into the parent of a deep subpath.
-        let is_deep = self.path.parent() != Some(self.root.as_path());
+        let is_deep = self.path.parent() != Some(volume.as_path());
         let overlaps = |path: &Path| root.starts_with(path) || (is_deep && path.starts_with(&root));
         overlaps(source) || source.canonicalize().is_ok_and(|path| overlaps(&path))
     }
@@ -58,7 +78,7 @@ impl SubpathMount {
             Err(e) => e.to_string(),
         };
         Err(DriverError::Invalid(format!(
-            "cannot mount the subpath {}: {cause}",
+            "cannot mount {}: {cause}",
             self.path.display()
         )))
     }

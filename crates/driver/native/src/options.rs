@@ -11,11 +11,6 @@ use prism_types::{Bytes, MilliCpu};
 
 pub(crate) fn container_settings(spec: &InstanceSpec) -> DriverResult<ContainerSettings> {
     let options = &spec.options;
-    let subpaths = spec
-        .attached
-        .volumes
-        .iter()
-        .filter(|volume| volume.subpath.as_ref().is_some_and(|path| !path.is_empty()));
     let extra_hosts = options
         .extra_hosts
         .iter()
@@ -31,7 +26,11 @@ pub(crate) fn container_settings(spec: &InstanceSpec) -> DriverResult<ContainerS
         extra_hosts: extra_hosts.collect::<DriverResult<_>>()?,
         read_only: options.read_only,
         tmpfs: options.tmpfs.iter().map(memory_mount).collect(),
-        subpath_mounts: subpaths.map(|volume| volume.at.as_str().into()).collect(),
+        subpath_mounts: spec
+            .replaceable_mounts()
+            .into_iter()
+            .map(Into::into)
+            .collect(),
         shm_size: options.shm_size,
         process: ProcessSettings {
             ulimits: ulimits.collect(),

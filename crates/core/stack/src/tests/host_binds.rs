@@ -39,6 +39,12 @@ fn a_mounted_bind_has_no_volume() {
 }
 
 #[test]
+fn a_mounted_bind_is_guarded_like_a_subpath() {
+    let all = workloads(&[APP], "", &mounted("1"));
+    assert_eq!(all[0].instance.replaceable_mounts(), ["/data", "/src"]);
+}
+
+#[test]
 fn a_mounted_bind_pins_the_services_that_share_its_node() {
     for (rest, pins) in [("", [1, 1]), ("x-prism: {placement: any}", [1, 0])] {
         let all = workloads(&[APP, "b: {image: x}"], rest, &mounted("1"));

@@ -92,6 +92,7 @@ fn open_subpath(volume: Volume, ids: Option<BorrowedFd<'_>>) -> SetupResult<Sour
     if ids.is_some() {
         check_owner(&volume, &found)?;
     }
+    crate::host_mounts::demand_beneath(&volume.path);
     let tree = mounts::clone_opened(source.as_fd(), true).map_err(failed)?;
     restricted_source(volume, &found, tree, ids)
 }

@@ -80,8 +80,12 @@ impl TestCluster {
         }
     }
 
-    fn up(&mut self, services: Vec<StackService>) {
+    fn submit_stack(&mut self, services: Vec<StackService>) {
         self.run(Command::ApplyStack(Box::new(self.request(services))));
+    }
+
+    fn up(&mut self, services: Vec<StackService>) {
+        self.submit_stack(services);
         self.steps(40);
         self.state.check_invariants().unwrap();
     }

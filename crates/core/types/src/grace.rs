@@ -2,14 +2,14 @@
 
 use crate::{Env, Millis};
 
-/// It, unless a job says otherwise.
+/// The default grace period.
 pub const GRACE: Millis = Millis(5_000);
 
 /// The longest grace period of a task or agent whose node shuts down. It is shorter than the node's
 /// lease, after which the work runs elsewhere. Workloads have no such limit.
 pub const SHUTDOWN_GRACE_MAX: Millis = Millis(8_000);
 
-/// The variable by which a program is told of it, in seconds, and whoever ends it too.
+/// The environment variable that holds a program's grace period in seconds.
 pub const GRACE_VARIABLE: &str = "PRISM_GRACE";
 
 /// The value of that variable.

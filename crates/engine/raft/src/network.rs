@@ -113,7 +113,7 @@ async fn carry(
         }
         stream = stream.or_else(|| idle.take(&peer));
         let asked = ask(&dial, &address, hello, &mut stream, &call).await;
-        // Whoever says no may have stopped, and another be there instead.
+        // A server that refuses may have stopped, and another may have taken its address.
         let asked = match asked {
             Ok(RaftResponse::No(why)) => Err(io::Error::other(why)),
             asked => asked,
@@ -123,7 +123,7 @@ async fn carry(
         } else if let Some(open) = stream.take_if(|_| matches!(asked, Ok(RaftResponse::Vote(_)))) {
             idle.put(peer.clone(), open);
         }
-        // Whoever asked may have given up meanwhile.
+        // The caller may have timed out.
         let _gone = call.answer.send(asked);
     }
 }

@@ -27,6 +27,7 @@ impl Keys {
     pub fn holds(&self, state: &State) -> Held {
         let mut seen = BTreeMap::new();
         for job in state.jobs() {
+            // The jobs of a schedule share its name.
             if state.schedules().any(|it| it.name == job.spec().name) {
                 continue;
             }

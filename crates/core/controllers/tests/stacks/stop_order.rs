@@ -13,10 +13,6 @@ fn with_data(mut service: StackService) -> StackService {
 }
 
 impl TestCluster {
-    fn submit_stack(&mut self, services: Vec<StackService>) {
-        self.run(Command::ApplyStack(Box::new(self.request(services))));
-    }
-
     /// Lets ten minutes pass in which no instance starts or exits.
     fn stall(&mut self) {
         for _ in 0..10 {

@@ -75,10 +75,15 @@ fn down_on_second_node() -> TestCluster {
     let mut cluster = TestCluster::new(&[8, 8]);
     cluster.register_with(1, 8, |node| node.allow_plain = true);
     cluster.up(database_on("n1"));
-    assert_eq!(cluster.ready_on(1), 1);
+    assert_eq!(ready_nodes(&cluster), [node(1)]);
     down(&mut cluster);
     cluster.register_with(0, 8, |node| node.allow_plain = true);
     cluster
+}
+
+fn ready_nodes(cluster: &TestCluster) -> Vec<NodeId> {
+    let ready = cluster.state.instances().filter(|i| i.is_ready());
+    ready.filter_map(|i| i.node).collect()
 }
 
 fn database_on(node_name: &str) -> Vec<StackService> {
@@ -97,7 +102,7 @@ fn a_service_returns_to_its_host_path_under_any_name() {
         let (mut cluster, mut services) = (down_on_second_node(), database("/srv/a"));
         services[0].workload.name = name(called);
         cluster.up(services);
-        assert_eq!(cluster.ready_on(1), 1);
+        assert_eq!(ready_nodes(&cluster), [node(1)]);
     }
 }
 
@@ -106,7 +111,7 @@ fn an_up_without_the_service_does_not_forget_its_node() {
     let mut cluster = down_on_second_node();
     cluster.up(vec![service("web", "a", &[])]);
     cluster.up(database("/srv/a"));
-    assert_eq!(cluster.ready_on(1), 1);
+    assert_eq!(ready_nodes(&cluster), [node(1)]);
 }
 
 #[test]
@@ -127,5 +132,5 @@ fn excluding_the_node_after_down_abandons_its_data() {
     let entries = data_impact(&cluster.state, &DataAction::ApplyStack(&spec, &[]));
     assert_eq!(entries[0].effect, DataEffect::Abandon);
     cluster.up(database_on("n0"));
-    assert_eq!(cluster.ready_on(0), 1);
+    assert_eq!(ready_nodes(&cluster), [node(0)]);
 }

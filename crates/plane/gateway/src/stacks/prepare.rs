@@ -107,6 +107,18 @@ impl PreparedStack {
         let groups: BTreeSet<Name> = creating
             .filter_map(|(_, it)| it.spec.policy.colocate.clone())
             .collect();
+        // A new volume must be on the node that has the service's other data.
+        for (_, service) in &mut self.services {
+            if service.volumes.iter().any(|volume| volume.is_new)
+                && let Some(node) = state.kept_data_nodes(&service.spec).into_values().next()
+            {
+                service.volume_node = Some(node);
+                service
+                    .volumes
+                    .iter_mut()
+                    .for_each(|volume| volume.node = node);
+            }
+        }
         for group in groups {
             let node = self.group_node(state, &group)?;
             for (_, service) in &mut self.services {

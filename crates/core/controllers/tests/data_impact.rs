@@ -85,6 +85,21 @@ fn mounting_the_parent_directory_loses_nothing() {
 }
 
 #[test]
+fn moving_a_mount_to_a_parent_or_subdirectory_abandons_its_files() {
+    for (from, to) in [("/db", "/db/data"), ("/db/data", "/db")] {
+        let new = binds(&[("/srv/a", to)]);
+        assert_eq!(effects(binds(&[("/srv/a", from)]), &new), [Abandon]);
+    }
+}
+
+#[test]
+fn a_new_mount_inside_another_is_reported() {
+    let old = binds(&[("/srv/a", "/db")]);
+    let new = binds(&[("/srv/a", "/db"), ("/srv/b", "/db/uploads")]);
+    assert_eq!(effects(old, &new), [Keep]);
+}
+
+#[test]
 fn a_runtime_socket_is_not_data() {
     let old = binds(&[("/run/a.sock", "/s")]);
     let new = binds(&[("/run/b.sock", "/s")]);

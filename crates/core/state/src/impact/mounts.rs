@@ -116,6 +116,12 @@ impl<'a> DataMount<'a> {
         all
     }
 
+    pub(super) fn is_among(&self, mounts: &[Self]) -> bool {
+        mounts
+            .iter()
+            .any(|it| (it.at, it.source) == (self.at, self.source))
+    }
+
     pub(super) fn covers(&self, path: &str) -> bool {
         Path::new(path).starts_with(self.at)
     }

@@ -75,8 +75,10 @@ pub(super) fn change(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<
     };
     let judge = |data: &MountedData<'_>| {
         let (effect, detail) = update
-            .remounted(&data.mount)
-            .or_else(|| update.moved(data))?;
+            .shifted(&data.mount)
+            .or_else(|| update.remounted(&data.mount))
+            .or_else(|| update.moved(data))
+            .or_else(|| update.partly_hidden(&data.mount))?;
         // Correcting a deployment that never worked needs no consent.
         Some(data.entry(if data.has_served { effect } else { Keep }, &detail))
     };
@@ -97,6 +99,39 @@ struct SpecUpdate<'a> {
 }
 
 impl SpecUpdate<'_> {
+    /// A mount that moves to a parent or subdirectory shows other files at the paths in both.
+    fn shifted(&self, old: &DataMount<'_>) -> Option<Finding> {
+        if old.is_among(&self.new_mounts) {
+            return None;
+        }
+        let new = self.new_mounts.iter().find(|new| {
+            new.source == old.source
+                && new.covers(old.at) != old.covers(new.at)
+                && !new.is_among(&self.old_mounts)
+        })?;
+        let detail = format!(
+            "it moves from {} to {}, so its files are no longer at their paths",
+            old.at, new.at
+        );
+        Some((Abandon, detail))
+    }
+
+    /// Needs no consent, because the directory is usually new.
+    fn partly_hidden(&self, old: &DataMount<'_>) -> Option<Finding> {
+        let new = self.new_mounts.iter().find(|new| {
+            new.is_writable
+                && old.covers(new.at)
+                && !old.shows(new)
+                && self.old_mounts.iter().all(|it| it.at != new.at)
+        })?;
+        let detail = format!(
+            "{} hides any files that it has in {}",
+            new.source.describe(),
+            new.at
+        );
+        Some((Keep, detail))
+    }
+
     /// Checks what the program finds where this mount was.
     fn remounted(&self, old: &DataMount<'_>) -> Option<Finding> {
         let at = old.at;
@@ -107,13 +142,9 @@ impl SpecUpdate<'_> {
         }
         let is_mounted = self.new_mounts.iter().any(|new| new.source == old.source);
         let replacement = next.filter(|next| {
-            let was_there = self
-                .old_mounts
-                .iter()
-                .any(|it| (it.at, it.source) == (next.at, next.source));
             // Mounting old and new side by side is how data is migrated. Nobody chose an image volume.
             let is_migration = is_mounted && !matches!(next.source, MountSource::Image(_));
-            next.is_writable && !was_there && !is_migration
+            next.is_writable && !next.is_among(&self.old_mounts) && !is_migration
         });
         Some(match replacement {
             Some(next) => (

@@ -98,6 +98,16 @@ fn data_stays_in_its_volume_when_an_outer_bind_comes_or_goes() {
 }
 
 #[test]
+fn a_written_file_stays_in_its_volume_when_it_becomes_read_only() {
+    let mut options = options();
+    upload(&mut options, "app.db", 1, Some("app.db"));
+    let volume = crate::bind_volume_name(&options.name, "app.db");
+    options.existing_volumes.insert(volume.clone());
+    let all = mounting(&["./app.db:/app.db:ro"], "", &options);
+    assert_eq!(all[0].instance.attached.volumes[0].name, volume);
+}
+
+#[test]
 fn a_changed_file_changes_only_the_service_that_mounts_it() {
     let mut options = options();
     upload(&mut options, "a.conf", 1, Some("a.conf"));

@@ -35,8 +35,9 @@ impl ServiceReader<'_> {
             stack.binds.root_of(&source),
         );
         // Such a file stays out of a surrounding volume, whose every change would restart the service.
-        let is_fixed_file =
-            tree.is_some_and(|tree| tree.file.is_some()) && !stack.binds.is_writable(&source);
+        let is_fixed_file = tree.is_some_and(|tree| tree.file.is_some())
+            && !stack.binds.is_writable(&source)
+            && root != Some(source.as_str());
         if let Some(tree) = tree.filter(|_| root.is_none() || is_fixed_file) {
             if let Some(root) = root.filter(|root| stack.binds.is_writable(root)) {
                 self.report.warn(field, format!("shows the uploaded file, without changes that services make through the bind of {root}"));

@@ -120,6 +120,15 @@ impl BindContext<'_> {
                     }),
             };
             if let Some(copy) = copy {
+                // Services that already use the uploaded file must not go back to an old volume.
+                let volume = bind_volume_name(&key.name, source);
+                if !bind.writable
+                    && copy.file.is_some()
+                    && !current.digests.is_empty()
+                    && !current.synced.contains_key(&volume)
+                {
+                    options.existing_volumes.remove(&volume);
+                }
                 let tree = SourceTree {
                     digest: copy.digest.clone(),
                     file: copy.file.clone(),
@@ -128,7 +137,7 @@ impl BindContext<'_> {
                 choice.files.copies.insert(source.clone(), copy);
             }
             if bind.writable {
-                choice.warnings.push(format!("{label} is a copy in a managed volume, because {}. What services write there does not reach the project's directory.", choice.copy_reason));
+                choice.warnings.push(format!("{label} is a copy in a managed volume, because {}. What services write there does not reach the project's directory, and `down --volumes` deletes it.", choice.copy_reason));
             } else if old.is_none() && body.directory.is_some() {
                 read_only.push(label);
             }

@@ -121,7 +121,7 @@ impl BindContext<'_> {
         let is_gone = found.iter().all(|it| it.missing);
         if is_gone {
             choice.warnings.push(format!(
-                "The data that this stack had in {} is no longer there.",
+                "The data that this stack had in {} was moved or removed, so it now uses this project's files.",
                 stored.path
             ));
         }

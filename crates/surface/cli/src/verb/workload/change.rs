@@ -160,6 +160,9 @@ impl WorkloadAction {
                     .await?
             }
         };
+        if matches!(self, Self::Restart(_)) && applied.workload.stack.is_some() {
+            out.note("warning: unlike `docker compose restart`, this discards files outside volumes; `workload stop` and `start` keep them");
+        }
         let mut goal = WaitGoal::of(&applied);
         goal.stops = matches!(self, Self::Stop | Self::Scale(0));
         args.finish(applied, self.verb(), goal, limit, server, out)

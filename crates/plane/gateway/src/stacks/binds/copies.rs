@@ -55,6 +55,13 @@ impl CurrentTrees {
             .retain(|_, copy| trees.digests.contains(&copy.digest));
         trees
     }
+
+    /// Services that already use an uploaded file must not go back to its old volume.
+    fn ignore_unused(&self, volume: &Name, options: &mut TranslateOptions) {
+        if !self.digests.is_empty() && !self.synced.contains_key(volume) {
+            options.existing_volumes.remove(volume);
+        }
+    }
 }
 
 /// The digest of the source's manifest with times, modes and owners.
@@ -120,14 +127,8 @@ impl BindContext<'_> {
                     }),
             };
             if let Some(copy) = copy {
-                // Services that already use the uploaded file must not go back to an old volume.
-                let volume = bind_volume_name(&key.name, source);
-                if !bind.writable
-                    && copy.file.is_some()
-                    && !current.digests.is_empty()
-                    && !current.synced.contains_key(&volume)
-                {
-                    options.existing_volumes.remove(&volume);
+                if !bind.writable && copy.file.is_some() {
+                    current.ignore_unused(&bind_volume_name(&key.name, source), options);
                 }
                 let tree = SourceTree {
                     digest: copy.digest.clone(),
@@ -143,11 +144,9 @@ impl BindContext<'_> {
             }
         }
         if !read_only.is_empty() {
-            choice.warnings.push(format!(
-                "Services see a copy of {}, because {}.",
-                read_only.join(", "),
-                choice.copy_reason
-            ));
+            let (labels, reason) = (read_only.join(", "), &choice.copy_reason);
+            let warning = format!("Services see a copy of {labels}, because {reason}.");
+            choice.warnings.push(warning);
         }
         Ok(())
     }

@@ -371,7 +371,10 @@ async fn lists_and_events_leave_other_namespaces_out() {
     ];
     let mut seen = BTreeSet::new();
     for route in ROUTES {
-        let lists = route.method == Method::Get && route.path_params().next().is_none();
+        // A preview names its one resource in the query.
+        let lists = route.method == Method::Get
+            && route.path_params().next().is_none()
+            && !route.path.ends_with("/data-impact");
         let has_no_resources = matches!(route.op, Op::EventVerify | Op::SandboxKeyGet);
         if route.access == Access::Open || !lists || has_no_resources {
             continue;

@@ -102,7 +102,7 @@ fn a_drain_names_what_only_its_node_has() {
         r#"
 sb snapshot box --name base; sb stop box
 prismctl node drain $(prismctl node ls | awk 'NR == 2 { print $1 }') 2> said
-grep 'sandboxes: box' said; grep 'snapshots: base' said
+grep 'files of sandbox box' said; grep 'snapshot base' said
 "#,
     );
 }

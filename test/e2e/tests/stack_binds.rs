@@ -75,3 +75,11 @@ fn a_start_refuses_a_bind_that_has_become_a_link() {
 mv one/app/data elsewhere; ln -s "$PWD/elsewhere" one/app/data
 prismctl workload start app-web --detach; soon says 'symbolic link' prismctl workload get app-web -o json"#);
 }
+
+#[test]
+fn up_follows_a_project_that_was_moved() {
+    run(
+        r#"project one; stack one up; inside sh -c 'echo row > /data/db'
+mv one two; stack two up; same "$(inside cat /data/db)" row"#,
+    );
+}

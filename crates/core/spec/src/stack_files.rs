@@ -49,6 +49,23 @@ pub struct HostDirectory {
     pub sources: BTreeMap<String, HostSource>,
 }
 
+impl HostDirectory {
+    /// The same sources after the directory was renamed to `path`.
+    #[must_use]
+    pub fn moved_to(&self, path: &str) -> Self {
+        let mut moved = self.clone();
+        path.clone_into(&mut moved.path);
+        for source in moved.sources.values_mut() {
+            if let Some(rest) = source.path.strip_prefix(self.path.as_str())
+                && (rest.is_empty() || rest.starts_with('/'))
+            {
+                source.path = format!("{path}{rest}");
+            }
+        }
+        moved
+    }
+}
+
 /// A bind source that is mounted from a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -59,7 +76,7 @@ pub struct HostSource {
     pub written: bool,
     /// A digest of a read-only source, unless it is too large or unreadable.
     pub version: Option<String>,
-    /// The inode of a directory, which reveals another directory at the same path.
+    /// A directory's inode mixed with its birth time, which reveals a move or a replacement.
     pub inode: Option<u64>,
 }
 

@@ -94,6 +94,7 @@ pub(super) fn dry_run(
     let stack = prepared.request();
     let changes = check_stack(state, &stack, now)?;
     let mut entries = data_impact(state, &DataAction::ApplyStack(&stack.spec, &changes));
+    entries.retain(|it| !prepared.moved_paths.contains(&it.name));
     entries.extend_from_slice(&prepared.impact);
     plan.data_impact = crate::impact::views(state, DataImpact::merged(entries));
     let former: Vec<_> = changes

@@ -27,6 +27,8 @@ pub(super) struct PreparedStack {
     pub warnings: Vec<String>,
     /// Effects on data that the services' specs do not show.
     pub impact: Vec<prism_state::DataImpact>,
+    /// Host paths whose data the services still get, at another path.
+    pub moved_paths: Vec<String>,
     /// The mounted bind sources to create.
     missing_binds: BTreeSet<String>,
     seed: Id,
@@ -86,6 +88,7 @@ impl PreparedStack {
             secrets,
             warnings,
             impact: binds.impact,
+            moved_paths: binds.moved_paths,
             missing_binds: binds.host.missing,
             seed: Id::new(ms, entropy),
         };

@@ -8,7 +8,7 @@ use std::path::Path;
 use prism_content::open_unused_directory;
 use prism_protocol::{BindCall, DataAnswer, PathStatus};
 use prism_spec::{InstanceSpec, NamedVolume};
-use rustix::fs::{Access, access};
+use rustix::fs::{Access, AtFlags, CWD, StatxFlags, access, statx};
 
 use super::ownership::{SANDBOX_IDS, program_owner};
 use super::volume_setup::SetupTask;
@@ -93,10 +93,13 @@ fn inspect(path: &Path) -> PathStatus {
     };
     let lacks_mapping = rustix::fs::statfs(path)
         .is_ok_and(|it| UNMAPPED_FILE_SYSTEMS.contains(&(it.f_type as u32)));
+    // A new directory often gets the inode of a removed one.
+    let birth = statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME)
+        .map_or(0, |it| u64::from(it.stx_btime.tv_nsec));
     PathStatus {
         missing: false,
         identity: prism_content::path_identity(path).ok(),
-        inode: meta.is_dir().then(|| meta.ino()),
+        inode: meta.is_dir().then(|| meta.ino() ^ (birth << 32)),
         readable: access(path, Access::READ_OK).is_ok(),
         writable: may_write(path) || path.parent().is_some_and(is_in_own_directory),
         unmapped: rustix::process::geteuid().is_root()

@@ -28,6 +28,47 @@ impl BindContext<'_> {
         self.mount(host, sources, choice).await
     }
 
+    /// The stack's directory at the client's path, if it was moved there with all of its data.
+    pub(super) async fn follow_move(
+        &self,
+        stored: &HostDirectory,
+        choice: &mut BindChoice,
+    ) -> Option<HostDirectory> {
+        let (app, local) = (&self.task.app, self.task.body.directory.as_ref()?);
+        if local.path == stored.path
+            || !self.task.host_access
+            || app.control.read(|s| s.node(stored.node).is_none()).await
+        {
+            return None;
+        }
+        let moved = stored.moved_to(&local.path);
+        let mut paths = Vec::from_iter(moved.sources.values().map(|it| it.path.clone()));
+        paths.extend([stored.path.clone(), local.path.clone()]);
+        let mut found = path_statuses(app, stored.node, BindCall::Inspect, paths)
+            .await
+            .ok()?;
+        let (new, old) = (found.pop()?, found.pop()?);
+        if !old.missing || new.identity.as_ref() != Some(&local.identity) {
+            return None;
+        }
+        let (mut is_proven, mut former) = (false, Vec::new());
+        for ((name, source), status) in stored.sources.iter().zip(found) {
+            let is_same = !status.missing && status.inode == source.inode;
+            if source.written && !is_same {
+                return None;
+            }
+            if moved.sources[name].path != source.path && self.binds.contains_key(name) {
+                is_proven |= is_same && source.inode.is_some();
+                former.push(source.path.clone());
+            }
+        }
+        if !is_proven {
+            return None;
+        }
+        choice.moved_paths = former;
+        Some(moved)
+    }
+
     /// Returns `false` if the directory is gone, and the stack must choose again.
     pub(super) async fn keep_directory(
         &self,

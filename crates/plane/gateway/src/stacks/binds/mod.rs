@@ -43,6 +43,8 @@ pub(super) struct BindChoice {
     pub host: HostBinds,
     pub warnings: Vec<String>,
     pub impact: Vec<DataImpact>,
+    /// The former paths of sources that moved with the project's directory.
+    pub moved_paths: Vec<String>,
     /// Why the other sources are copied.
     copy_reason: String,
 }
@@ -100,8 +102,14 @@ impl<'a> BindContext<'a> {
                 origin::stored_storage(s, &task.key, &task.body),
             )
         };
-        let (is_supported, is_live, stored) = task.app.control.read(read).await;
+        let (is_supported, is_live, mut stored) = task.app.control.read(read).await;
         let requested = task.body.binds;
+        if requested != Some(BindMode::Copy)
+            && let BindStorage::Host(host) = &stored
+            && let Some(moved) = self.follow_move(host, &mut choice).await
+        {
+            stored = BindStorage::Host(moved);
+        }
         if let (BindStorage::Host(host), None) = (&stored, requested)
             && self
                 .keep_directory(host, is_live, options, &mut choice)

@@ -1,10 +1,10 @@
 //! The effects of applying and deleting a stack.
 
-use prism_spec::{InstanceSpec, StackSpec, WorkloadSpec};
+use prism_spec::{InstanceSpec, StackSpec, WorkloadSpec, is_image_volume_of};
 
 use super::mounts::{DataMount, MountedData};
-use super::{DataEffect, DataImpact, kept, removal, update};
-use crate::{ServiceAction, ServiceChange, StackRecord, State};
+use super::{DataEffect, DataImpact, DataKind, kept, removal, update};
+use crate::{ServiceAction, ServiceChange, StackRecord, State, WorkloadRecord};
 
 pub(super) fn apply(state: &State, spec: &StackSpec, changes: &[ServiceChange]) -> Vec<DataImpact> {
     let mut entries = kept::apply(state, spec);
@@ -70,5 +70,40 @@ pub(super) fn remove(state: &State, stack: &StackRecord, volumes: bool) -> Vec<D
                 .origin_stack(w)
                 .is_some_and(|it| it.name == stack.name)
     });
-    removal::workloads(state, &Vec::from_iter(members), Some(stack), volumes)
+    let members = Vec::from_iter(members);
+    let mut entries = removal::workloads(state, &members, Some(stack), volumes);
+    for entry in &mut entries {
+        if (entry.effect, entry.kind) == (DataEffect::Delete, DataKind::Volume) {
+            entry.detail = deletion_note(state, stack, &members, &entry.name);
+        }
+    }
+    entries
+}
+
+/// Points out the volumes that `docker compose down --volumes` would keep.
+fn deletion_note(
+    state: &State,
+    stack: &StackRecord,
+    members: &[&WorkloadRecord],
+    volume: &str,
+) -> String {
+    let mount = stack
+        .services
+        .values()
+        .filter_map(|id| state.workload_spec(*id))
+        .flat_map(|spec| &spec.attached.volumes)
+        .find(|it| it.name.as_str() == volume);
+    match mount {
+        Some(mount) if mount.sync.is_some() => {
+            format!("it is the copy of the bind at {}", mount.at)
+        }
+        Some(mount) if mount.no_copy => format!("it has the files at {}", mount.at),
+        None if !members
+            .iter()
+            .any(|it| is_image_volume_of(&it.name, volume)) =>
+        {
+            "it has left the Compose file".to_owned()
+        }
+        _ => String::new(),
+    }
 }

@@ -176,3 +176,18 @@ async fn an_agent_removal_names_its_state() {
         .await;
     assert_eq!(first(&preview), json!(["delete", "agent a"]));
 }
+
+#[tokio::test]
+async fn down_points_out_a_volume_that_has_left_the_file() {
+    let client = TestClient::admin().await;
+    for file in [
+        "services: {db: {image: web, command: [serve], volumes: ['old:/data']}}\nvolumes: {old: {}}",
+        "services: {db: {image: web, command: [serve]}}",
+    ] {
+        client.send(Request::put(SHOP, file)).await.ok();
+    }
+    let preview = client
+        .json("data-impact?operation=StackDelete&name=shop&volumes=true")
+        .await;
+    assert!(preview.to_string().contains("left the Compose file"));
+}

@@ -31,7 +31,7 @@ pub struct PathStatus {
     pub missing: bool,
     /// `BOOT_ID:DEVICE:INODE`.
     pub identity: Option<String>,
-    /// The inode of a directory.
+    /// The inode of a directory, mixed with its birth time.
     pub inode: Option<u64>,
     /// Whether the node's account may read it.
     pub readable: bool,

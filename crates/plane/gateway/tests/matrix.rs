@@ -374,7 +374,7 @@ async fn lists_and_events_leave_other_namespaces_out() {
         // A preview names its one resource in the query.
         let lists = route.method == Method::Get
             && route.path_params().next().is_none()
-            && !route.path.ends_with("/data-impact");
+            && route.op != Op::DataImpactGet;
         let has_no_resources = matches!(route.op, Op::EventVerify | Op::SandboxKeyGet);
         if route.access == Access::Open || !lists || has_no_resources {
             continue;

@@ -420,3 +420,32 @@ fn a_slow_start_outlasts_repeated_ups_and_then_releases_its_dependents() {
         assert_eq!(cluster.member("db").rollout.phase, RolloutPhase::Complete);
     }
 }
+
+#[test]
+fn up_starts_a_crashed_service_with_its_files() {
+    for called in ["app", "db"] {
+        let mut cluster = started(app_with_db("a"));
+        let id = cluster.ready_replica(called).unwrap().id;
+        cluster.exit_with(called, ExitStatus::Code(1));
+        assert!(
+            cluster
+                .plan(app_with_db("a"))
+                .unwrap()
+                .contains(&ServiceAction::Restart)
+        );
+        cluster.up(app_with_db("a"));
+        assert_eq!(cluster.ready_replica(called).unwrap().id, id);
+        assert_eq!(cluster.member(called).rollout.phase, RolloutPhase::Complete);
+    }
+}
+
+#[test]
+fn a_resumed_service_that_crashes_again_fails_its_rollout() {
+    let mut cluster = started(app_with_db("a"));
+    cluster.exit_with("db", ExitStatus::Code(1));
+    cluster.submit_stack(app_with_db("a"));
+    cluster.steps(3);
+    cluster.exit_with("db", ExitStatus::Code(1));
+    let failure = cluster.member("db").rollout.failure.as_ref().unwrap();
+    assert_eq!(failure.reason, WorkloadReason::Exited);
+}

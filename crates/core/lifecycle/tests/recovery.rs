@@ -1,8 +1,9 @@
 //! Daemon restarts and reboots.
 
-use prism_lifecycle::{Effect, ExecAdmission, Input, SavedInstance};
+use prism_lifecycle::{Effect, ExecAdmission, Input, ObservedRun, SavedInstance};
+use prism_spec::{InstanceSpec, RestartMode};
 use prism_types::DesiredState::{Deleted, Running, Stopped};
-use prism_types::{Health, InstancePhase};
+use prism_types::{Health, InstancePhase, StopCause};
 
 use crate::node::{ID, TestNode, sandbox, workload};
 
@@ -143,4 +144,33 @@ fn a_lost_link_restarts_only_workloads_that_are_members() {
         assert!(node.is_running());
         assert_eq!(node.status().restarts, restarts);
     }
+}
+
+fn service_without_restarts() -> TestNode {
+    let mut spec = InstanceSpec::clone(&workload(""));
+    spec.restart.policy = RestartMode::Never;
+    spec.restart.on_unhealthy = true;
+    TestNode::running(spec.into())
+}
+
+#[test]
+fn a_service_without_restarts_resumes_after_a_reboot() {
+    let mut node = service_without_restarts();
+    node.reboot();
+    node.wait(100);
+    node.settle();
+    assert!(node.is_running());
+}
+
+#[test]
+fn a_service_without_restarts_resumes_after_its_node_stopped_it() {
+    let mut node = service_without_restarts();
+    let Some(ObservedRun::Exited(mut report)) = node.exit_silently(0) else {
+        panic!("the service was not running");
+    };
+    report.cause = StopCause::Requested;
+    node.observe(ObservedRun::Exited(report));
+    node.wait(100);
+    node.settle();
+    assert!(node.is_running());
 }

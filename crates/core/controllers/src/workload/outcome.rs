@@ -28,13 +28,18 @@ impl WorkloadVisit<'_> {
         {
             return Some(self.blame(hook, WorkloadReason::HookFailed, "update.before failed"));
         }
+        let since = self.workload.rollout.started;
+        let was_resumed = |i: &InstanceRecord| {
+            (i.restarts == 0 && i.started >= Some(since))
+                || (has_failed(i) && i.finished >= Some(since))
+        };
         let unstable = survey
             .open_slots()
             .filter(|slot| slot.stable_since.is_none());
         unstable
             .filter_map(|slot| slot.current)
             // A rollback adopts instances whose past restarts say nothing about this rollout.
-            .filter(|new| new.created >= self.workload.rollout.started && !was_interrupted(new))
+            .filter(|new| (new.created >= since || was_resumed(new)) && !was_interrupted(new))
             .find_map(|new| {
                 let reason = new.cause.unwrap_or(WorkloadReason::Exited);
                 if self.state.is_migrating(new) {

@@ -55,7 +55,9 @@ impl ManagedInstance {
             }
             // The greeting omits the instance. The leader then records it as lost, or repeats the
             // order if it never saw the start.
-            None | Some(InstancePhase::Running { .. }) if !self.may_restart(true) => {
+            None | Some(InstancePhase::Running { .. })
+                if !self.may_restart(true) && !self.resumes_in_place() =>
+            {
                 self.record.phase = Some(InstancePhase::Gone);
                 self.record.reset_health();
             }

@@ -2,7 +2,7 @@
 
 use prism_spec::RestartMode;
 use prism_types::{
-    DesiredState, InstancePhase, Millis, RunReport, StopCause, TimeMs, WorkloadReason,
+    DesiredState, InstancePhase, Millis, Reason, RunReport, StopCause, TimeMs, WorkloadReason,
 };
 
 use super::{ManagedInstance, RunState};
@@ -97,7 +97,10 @@ impl ManagedInstance {
         } else {
             self.record.reset_health();
         }
-        if self.may_restart(report.failure().is_some()) {
+        let was_interrupted = matches!(report.failure(), Some(Reason::Lost | Reason::Cancelled));
+        if self.may_restart(report.failure().is_some())
+            || (was_interrupted && self.resumes_in_place())
+        {
             self.schedule_restart(report, now);
         } else {
             self.record.phase = Some(InstancePhase::Exited(report));
@@ -140,6 +143,13 @@ impl ManagedInstance {
             restart.policy = RestartMode::Always;
         }
         record.desired == DesiredState::Running && restart.allows_restart(failed, record.restarts)
+    }
+
+    /// Whether a run that the node interrupted starts again, whatever the restart policy. The leader
+    /// would replace the instance and discard its files, which a Compose container keeps.
+    pub(super) fn resumes_in_place(&self) -> bool {
+        // Only a stack's replicas set `on_unhealthy`. Its hooks do not, and must not be repeated.
+        self.record.desired == DesiredState::Running && self.record.spec.restart.on_unhealthy
     }
 
     pub(crate) fn on_link_lost(&mut self, now: NodeTime) {

@@ -50,7 +50,10 @@ fn action(after: &WorkloadOverlay<'_>, new: &WorkloadRecord) -> ServiceAction {
         true => after
             .target(new)
             .is_some_and(|target| target.cause == RevisionCause::Restart),
-        false => old.stopped && !new.stopped && new.revision == old.revision,
+        false => {
+            let is_resumed = new.rollout.started != old.rollout.started;
+            (is_resumed || (old.stopped && !new.stopped)) && new.revision == old.revision
+        }
     };
     if new.deleting {
         ServiceAction::Remove

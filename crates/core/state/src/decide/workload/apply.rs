@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prism_spec::WorkloadSpec;
-use prism_types::{Reason, Rejection, RevisionCause, RolloutPhase, WorkloadId};
+use prism_types::{DesiredState, Reason, Rejection, RevisionCause, RolloutPhase, WorkloadId};
 
 use super::{admission, change, ports, revision};
 use crate::decide::draft::ChangeBuilder;
 use crate::decide::token::{may_expose, may_start};
-use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, WorkloadRecord};
+use crate::{ExpectedVersion, Reply, RevisionRecord, Rollout, State, WorkloadRecord};
 
 const WORKLOADS_MAX: usize = 10_000;
 
@@ -85,6 +85,9 @@ fn retry(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<(),
         i.state.is_final() && !i.is_evicted() && !(workload.policy.one_shot && i.has_succeeded())
     });
     if !is_busy && (has_exited || workload.rollout.phase == RolloutPhase::Failed) {
+        if can_resume(d.state, workload, super::target(d.state, workload)?) {
+            return resume(d, workload);
+        }
         return change::start_again(d, workload, "because it had failed or exited");
     }
     // The file matches the restored revision, so the failure no longer applies.
@@ -94,6 +97,52 @@ fn retry(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<(),
         _ => return Ok(()),
     };
     workload.rollout.failure = None;
+    Ok(())
+}
+
+/// Whether the service has worked before, and its exited replicas can run again as they are.
+fn can_resume(state: &State, workload: &WorkloadRecord, target: &RevisionRecord) -> bool {
+    let has_current_secrets = target
+        .spec
+        .resolved
+        .secret_versions
+        .iter()
+        .all(|(name, version)| {
+            state
+                .secret(&workload.namespace, name)
+                .is_none_or(|secret| secret.updated == *version)
+        });
+    target.completed
+        && has_current_secrets
+        && workload.rollout.hook_done
+        && !workload.policy.one_shot
+        && state.target_replicas(workload).any(|i| i.is_kept())
+}
+
+/// Marks the exited replicas as stopped, so that the controller starts them with their files.
+fn resume(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<(), Rejection> {
+    let state = d.state;
+    for replica in state.target_replicas(workload) {
+        if replica.state.is_final() && !replica.is_evicted() {
+            crate::decide::replica::set_desired(d, replica.id, DesiredState::Stopped)?;
+        }
+    }
+    workload.rollout = Rollout::begin(RolloutPhase::Rolling, true, d.now);
+    if !super::target(state, workload)?
+        .spec
+        .service
+        .depends_on
+        .is_empty()
+    {
+        workload.rollout.phase = RolloutPhase::Fetching;
+        workload.rollout.awaits_dependencies = true;
+    }
+    super::emit(
+        d,
+        workload,
+        "workload.started",
+        "started because it had exited",
+    );
     Ok(())
 }
 

@@ -5,7 +5,7 @@ mod large;
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, FileTypeExt};
 use std::time::{Duration, Instant};
 
 use prism_spec::{Submission, limits};
@@ -101,6 +101,16 @@ pub fn note_unused(out: &CliOutput) {
     };
     if is_meant {
         out.note("jobs defined in a file do not read standard input: list the data in `files` and read it in `command`");
+    }
+}
+
+/// Whether a file or pipeline was redirected to this process and is still unread. Does not wait
+/// for an idle pipe that a parent program keeps open.
+pub fn is_unread() -> bool {
+    let is_pipe = std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.file_type().is_fifo());
+    match is_pipe {
+        true => !is_at_end() && matches!(held_by_parent(), PipeUse::No),
+        false => is_file() && matches!(look(), Input::Whole(_)),
     }
 }
 

@@ -100,6 +100,9 @@ impl ExecOptions {
         let (stdin, tty) = (self.stdin || self.tty, self.tty);
         needs_terminal(tty, out)?;
         let stream = execs.stream(&self.into_body(false)?).await?;
+        if !stdin && crate::input::is_unread() {
+            out.note("warning: standard input is not sent to the command: use -i to send it, or </dev/null for no input");
+        }
         let forwarder = InputForwarder {
             server,
             execs,

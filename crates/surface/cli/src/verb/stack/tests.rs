@@ -287,3 +287,11 @@ fn an_import_warns_of_extended_attributes_where_they_exist() {
     let is_set = rustix::fs::setxattr(root.path().join("a"), "user.tag", b"1", flags).is_ok();
     assert_eq!(import_warnings(&root).contains("attributes"), is_set);
 }
+
+#[test]
+fn a_crash_after_a_completed_rollout_is_a_failure() {
+    let mut view = stack(RolloutPhase::Complete, RolloutPhase::Complete);
+    view.services[0].workload.instances[0].status = prism_api::ReplicaState::Failed;
+    assert!(super::wait::late_failure(&view.services[0]).is_some());
+    assert!(super::wait::late_failure(&view.services[1]).is_none());
+}

@@ -90,6 +90,17 @@ impl PendingServices {
     }
 }
 
+/// Judges a ready service again, because it may have crashed while the others were starting.
+pub(super) fn late_failure(service: &ServiceView) -> Option<ServiceWait> {
+    let mut goal = WaitGoal::new(&service.workload, false);
+    let verdict = goal.judge(&service.workload, Duration::ZERO);
+    matches!(verdict, Verdict::Failed(_)).then(|| ServiceWait {
+        service: service.clone(),
+        goal,
+        verdict,
+    })
+}
+
 /// Keeps `applied.stack` current while it waits.
 pub(super) async fn until_ready(
     applied: &mut StackApplied,
@@ -103,7 +114,16 @@ pub(super) async fn until_ready(
         .iter()
         .map(|wait| wait.service.workload.id)
         .collect();
-    if let Some(mut failed) = watch(&mut applied.stack, pending, limit, server, out).await? {
+    let failed = watch(&mut applied.stack, pending, limit, server, out).await?;
+    let failed = failed.or_else(|| {
+        applied
+            .stack
+            .services
+            .iter()
+            .filter(|service| awaited.contains(&service.workload.id))
+            .find_map(late_failure)
+    });
+    if let Some(mut failed) = failed {
         out.note(&format!(
             "service {} did not become ready",
             failed.service.name

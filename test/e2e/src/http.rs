@@ -28,6 +28,8 @@ pub struct Answer {
     pub headers: Vec<(String, String)>,
     /// The whole body.
     pub body: Vec<u8>,
+    /// Whether the connection closed before the body was complete.
+    pub is_cut: bool,
 }
 
 /// The lines of an answer that goes on, as they come.
@@ -36,6 +38,7 @@ pub struct Lines {
     reader: BufReader<TcpStream>,
     chunked: bool,
     chunk: usize,
+    has_last_chunk: bool,
     line: Vec<u8>,
 }
 
@@ -107,6 +110,25 @@ impl Api {
         )
     }
 
+    /// Repeats a request while a leader change refuses it or cuts the response, as clients do.
+    ///
+    /// # Panics
+    /// When there is no answer.
+    #[track_caller]
+    pub fn send_with_retries(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Answer {
+        crate::wait::until(&format!("a whole response to {method} {path}"), || {
+            let answer = self.send(method, path, headers, body);
+            let is_transient = answer.is_cut || matches!(answer.status, 503 | 504);
+            (!is_transient).then_some(answer)
+        })
+    }
+
     /// Sends bytes as they are and reads an answer.
     ///
     /// # Errors
@@ -119,16 +141,21 @@ impl Api {
         let head = head(&mut reader).with_context(|| format!("no answer (sent: {sent:?})"))?;
         let mut lines = Lines::new(reader, &head.1);
         let mut body = Vec::new();
-        match header(&head.1, "content-length").and_then(|l| l.parse::<u64>().ok()) {
+        let is_cut = match header(&head.1, "content-length").and_then(|l| l.parse::<u64>().ok()) {
             Some(length) => {
                 lines.reader.take(length).read_to_end(&mut body)?;
+                (body.len() as u64) < length
             }
-            None => while lines.fill(&mut body)? {},
-        }
+            None => {
+                while lines.fill(&mut body)? {}
+                lines.chunked && !lines.has_last_chunk
+            }
+        };
         Ok(Answer {
             status: head.0,
             headers: head.1,
             body,
+            is_cut,
         })
     }
 
@@ -209,6 +236,7 @@ impl Lines {
             reader,
             chunked: header(headers, "transfer-encoding") == Some("chunked"),
             chunk: 0,
+            has_last_chunk: false,
             line: Vec::new(),
         }
     }
@@ -224,6 +252,7 @@ impl Lines {
             }
             self.chunk = usize::from_str_radix(size.trim(), 16).unwrap_or(0);
             if self.chunk == 0 {
+                self.has_last_chunk = size.trim() == "0";
                 return Ok(false);
             }
         }

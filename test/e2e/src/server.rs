@@ -1,6 +1,7 @@
 //! Starts, kills and restarts a `prismd dev` in its own directory. Also provides a server shared between tests.
 
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::process::Command;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -200,7 +201,7 @@ impl Server {
         until(&format!("the end of job {job}"), || {
             let view = self
                 .api
-                .get(&format!("/api/v1/jobs/{job}"))
+                .send_with_retries("GET", &format!("/api/v1/jobs/{job}"), &[], b"")
                 .expect(200)
                 .json();
             let over = !matches!(view["status"].as_str(), Some("QUEUED" | "RUNNING"));
@@ -225,7 +226,17 @@ impl Server {
     /// When it is refused.
     #[track_caller]
     pub fn submit(&self, spec: &Value) -> String {
-        let view = self.api.post("/api/v1/jobs", spec).expect(201).json();
+        let body = spec.to_string();
+        let key = format!("submit-{:016x}", RandomState::new().hash_one(&body));
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", &key),
+        ];
+        let answer = self
+            .api
+            .send_with_retries("POST", "/api/v1/jobs", &headers, body.as_bytes());
+        assert!(matches!(answer.status, 200 | 201), "{}", answer.text());
+        let view = answer.json();
         view["id"].as_str().expect("a job has an id").to_owned()
     }
 
@@ -237,7 +248,7 @@ impl Server {
     pub fn results(&self, job: &str) -> Vec<Value> {
         let answer = self
             .api
-            .get(&format!("/api/v1/jobs/{job}/results"))
+            .send_with_retries("GET", &format!("/api/v1/jobs/{job}/results"), &[], b"")
             .expect(200);
         let text = answer.text();
         text.lines()

@@ -205,7 +205,16 @@ fn health_metrics_and_openapi_are_served_and_true() {
         if methods.get("get").is_none() || path.contains('{') {
             continue;
         }
-        assert_eq!(server.api().get(path).status, 200, "{path}");
+        let mut parameters = methods["get"]["parameters"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let expected = if parameters.any(|it| it["required"] == true) {
+            400
+        } else {
+            200
+        };
+        assert_eq!(server.api().get(path).status, expected, "{path}");
     }
 }
 

@@ -5,8 +5,9 @@ for applet in cat sh sleep stat test touch true; do ln -s busybox "image/bin/$ap
 tar -C image -cf layer.tar .
 echo "{\"os\": \"linux\", \"architecture\": \"$(dpkg --print-architecture)\", \"config\": {\"Env\": [\"PATH=/bin\"]},
     \"rootfs\": {\"type\": \"layers\", \"diff_ids\": [\"sha256:$(sha256sum layer.tar | cut -d ' ' -f 1)\"]}}" > config.json
-echo '[{"RepoTags": ["tiny:latest"], "Config": "config.json", "Layers": ["layer.tar"]}]' > manifest.json
-tar -cf tiny.tar manifest.json config.json layer.tar; prismctl image load tiny.tar
+config=$(sha256sum config.json | cut -d ' ' -f 1).json; mv config.json "$config"
+printf '[{"RepoTags": ["tiny:latest"], "Config": "%s", "Layers": ["layer.tar"]}]' "$config" > manifest.json
+tar -cf tiny.tar manifest.json "$config" layer.tar; prismctl image load tiny.tar
 
 # project PARENT [SERVICE]
 project() {

@@ -216,7 +216,7 @@ fn query_parameter(param: &Param) -> Value {
         ParamKind::Choice(words) => json!({"type": "string", "enum": words}),
     };
     json!({
-        "name": param.name, "in": "query", "required": param.name == "path",
+        "name": param.name, "in": "query", "required": matches!(param.name, "path" | "operation"),
         "description": param.doc, "schema": schema,
     })
 }

@@ -371,12 +371,9 @@ async fn lists_and_events_leave_other_namespaces_out() {
     ];
     let mut seen = BTreeSet::new();
     for route in ROUTES {
-        // A preview names its one resource in the query.
-        let lists = route.method == Method::Get
-            && route.path_params().next().is_none()
-            && route.op != Op::DataImpactGet;
-        let has_no_resources = matches!(route.op, Op::EventVerify | Op::SandboxKeyGet);
-        if route.access == Access::Open || !lists || has_no_resources {
+        let lists = route.method == Method::Get && route.path_params().next().is_none();
+        let not_lists = [Op::EventVerify, Op::SandboxKeyGet, Op::DataImpactGet];
+        if route.access == Access::Open || !lists || not_lists.contains(&route.op) {
             continue;
         }
         for good in Good::EACH {

@@ -59,7 +59,9 @@ sb stop box; sb start box; inside 'grep work f'
 
 #[test]
 fn files_outlast_a_reboot() {
-    let mut server = with_box("inside 'echo work > f'; sb exec -d box -- sleep 600 > command");
+    // For a microVM, the kill is a power cut, which loses unsynced writes.
+    let mut server =
+        with_box("inside 'echo work > f; sync f .'; sb exec -d box -- sleep 600 > command");
     server.kill();
     server.place.kill_all();
     let data = server.place.data();

@@ -28,6 +28,7 @@ mod lenient;
 mod login;
 mod namespace;
 mod node_work;
+mod op;
 mod openapi;
 mod overview;
 mod pool;

@@ -29,7 +29,7 @@ pub struct StatefulLoad {
 
 /// The database's counters before a fault.
 #[derive(Debug)]
-pub struct Baseline {
+pub struct CountersBeforeFault {
     starts: usize,
     failed_writes: usize,
     disk_errors: usize,
@@ -77,11 +77,11 @@ impl StatefulLoad {
     }
 
     /// Reads the counters. Before a fault of their node, also checks the sandboxes and restores their states.
-    pub fn before_fault(&self, fault: Option<DatabaseFault>) -> Result<Baseline> {
+    pub fn before_fault(&self, fault: Option<DatabaseFault>) -> Result<CountersBeforeFault> {
         if fault.is_some() {
             self.check_sandboxes(|sandbox| sandbox.prepare(&self.operator))?;
         }
-        Ok(Baseline {
+        Ok(CountersBeforeFault {
             starts: self.events().starts(),
             failed_writes: self.rows.failed_writes.load(Ordering::Relaxed),
             disk_errors: self.rows.disk_errors.load(Ordering::Relaxed),
@@ -89,7 +89,11 @@ impl StatefulLoad {
     }
 
     /// Waits for writes to resume, then checks the data and the fault's effect.
-    pub fn after_fault(&self, fault: Option<DatabaseFault>, before: &Baseline) -> Result<()> {
+    pub fn after_fault(
+        &self,
+        fault: Option<DatabaseFault>,
+        before: &CountersBeforeFault,
+    ) -> Result<()> {
         let resumed = self.wait_for_rows();
         // A replaced volume would explain why writes did not resume, so report it first.
         self.events().check()?;

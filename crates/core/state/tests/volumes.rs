@@ -99,7 +99,7 @@ fn a_lost_volume_returns_under_any_node_id() {
 }
 
 #[test]
-fn a_volume_that_has_returned_is_not_given_up() {
+fn a_volume_that_has_returned_is_not_abandoned() {
     let mut w = with_lost_volume(DB);
     let late = abandon(&w, DB);
     w.ok(report(0, &[DB]));

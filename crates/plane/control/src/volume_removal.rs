@@ -140,7 +140,7 @@ fn disk_calls(state: &State, id: WorkloadId) -> Vec<(NodeId, DataCall)> {
 }
 
 /// Returns the calls that nodes must answer, and the commands that come first. A lost volume has
-/// no files to delete, and is only given up.
+/// no files to delete, and is only abandoned.
 fn record_removals(
     state: &State,
     mut calls: Vec<(NodeId, DataCall)>,

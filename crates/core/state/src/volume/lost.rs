@@ -36,7 +36,7 @@ pub enum LostSource {
     },
 }
 
-/// Data that must come back, or be given up, before work can start.
+/// Data that must come back, or be abandoned, before work can start.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LostData {
     /// Where the loss is recorded.
@@ -109,7 +109,7 @@ impl State {
         !workload.lost_slots.is_empty() || self.volumes.has_lost(&workload.namespace)
     }
 
-    /// The lost data that applying `spec` has to give up.
+    /// The lost data that applying `spec` has to abandon.
     pub fn lost_data_for(&self, spec: &WorkloadSpec) -> Vec<LostData> {
         let old = self.workload_named(&spec.instance.namespace, &spec.name);
         let replicas = replicas_after_apply(old.map(|old| old.replicas), spec);

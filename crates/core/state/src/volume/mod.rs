@@ -18,7 +18,7 @@ pub use users::VolumeUser;
 /// A command on volume records. Nodes' registrations create and update the records.
 #[derive(Clone, Debug)]
 pub enum VolumeCommand {
-    /// Gives up lost data, so that empty data can take its place. Skips data that has come back.
+    /// Abandons lost data, so that empty data can take its place. Skips data that has come back.
     Abandon(Vec<LostData>),
     /// Sets [`VolumeRecord::removing`] before a node is asked to delete its copy.
     SetRemoving {

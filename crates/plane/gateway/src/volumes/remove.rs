@@ -1,4 +1,4 @@
-//! Deletes a volume, or gives up a lost one.
+//! Deletes a volume, or abandons a lost one.
 
 use axum::body::Body;
 use axum::http::Response;

@@ -42,7 +42,7 @@ pub enum VolumeCommand {
         #[arg(long)]
         node: Option<String>,
     },
-    /// Remove a managed volume with its files, or give up a lost one
+    /// Remove a managed volume with its files, or abandon a lost one
     Rm {
         /// Remove the copy on this node
         #[arg(long)]

@@ -54,7 +54,7 @@ fn abandon(d: &mut ChangeBuilder<'_>, all: &[LostData]) -> Result<(), Rejection>
             }
             LostSource::Volume(key) => {
                 if let Some(volume) = state.volume_on(key, lost.node).filter(|it| it.is_lost()) {
-                    let what = format!("was given up {}", d.by_whom());
+                    let what = format!("was abandoned {}", d.by_whom());
                     emit(d, volume, "volume.abandoned", &what);
                     enter(d, volume, VolumeState::Abandoned);
                     instances.extend(image_volume_users(state, key, lost.node));
@@ -68,7 +68,7 @@ fn abandon(d: &mut ChangeBuilder<'_>, all: &[LostData]) -> Result<(), Rejection>
             d,
             id,
             Some(Reason::Cancelled),
-            "its lost volume was given up",
+            "its lost volume was abandoned",
         )?;
     }
     for (id, slots) in slots {

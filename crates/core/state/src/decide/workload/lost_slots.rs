@@ -107,7 +107,7 @@ pub(in crate::decide) fn abandon(d: &mut ChangeBuilder<'_>, id: WorkloadId, slot
     for slot in slots {
         if let Some(lost) = new.lost_slots.remove(slot) {
             let message = format!(
-                "the data of replica {slot} on node {} was given up {}",
+                "the data of replica {slot} on node {} was abandoned {}",
                 lost.node_name,
                 d.by_whom()
             );

@@ -59,7 +59,7 @@ wire! {
         pub reason: Option<Reason>,
         /// Human-readable explanation of `reason`.
         pub message: Option<String>,
-        /// Conditions that `message` describes.
+        /// Conditions that `message` describes, and `background_output`, which has no message.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub notes: Option<RunNotes>,
         /// Start time.

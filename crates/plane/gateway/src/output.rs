@@ -17,7 +17,7 @@ pub(crate) fn exit(report: &RunReport) -> ExitView {
         signal,
         reason: report.failure(),
         message: some(&report.detail),
-        notes: (!report.detail.is_empty()).then_some(report.notes),
+        notes: (!report.detail.is_empty() || !report.notes.is_empty()).then_some(report.notes),
         started: report.started,
         wall_ms: report.wall.0,
         cpu_us: report.cpu_us,

@@ -337,3 +337,15 @@ timeout 60 python3 window.py; soon inside 'test -e ended'
 "#,
     );
 }
+
+#[test]
+fn exec_warns_only_if_background_output_will_be_discarded() {
+    with_box(
+        r#"
+prismctl sandbox exec box -- sh -c 'sleep 600 & echo started' > out 2> said
+same "$(cat out)" started; grep 'later output is discarded' said
+prismctl sandbox exec box -- sh -c 'exec > log 2>&1; sleep 600 &' 2> said
+same "$(grep -c discarded said)" 0
+"#,
+    );
+}

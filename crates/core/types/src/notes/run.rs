@@ -88,6 +88,9 @@ notes! {
     DirectoryNotFound = "directory_not_found",
     /// An input in the bucket was written after the job was submitted.
     InputChanged = "input_changed",
+    /// A background process still held an exec's output, and what it writes later is discarded.
+    /// The message omits this, because clients may treat any message as an error.
+    BackgroundOutput = "background_output",
 }
 
 const _: () = assert!(RunNote::ALL.len() <= u32::BITS as usize);

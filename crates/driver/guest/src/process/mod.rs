@@ -76,12 +76,15 @@ pub fn run(
     let stop_signal = root.setup.workload.as_ref().map(|it| it.stop_signal);
     let leftovers = settle(table, &process, &mut relay, stop_signal, grace);
     relay.flush();
+    let has_survivors =
+        !request.main && !process.terminated.load(Ordering::SeqCst) && !group.is_empty();
     let conditions = RunConditions {
         is_main: request.main,
         oom_killed: group.counter("memory.events", "oom_kill") > 0,
         disk_full: is_full(Path::new("/")),
         pids_limit: (refused_forks() > refused_before).then_some(root.setup.pids),
         leftovers,
+        output_held: has_survivors && process.terminal.is_none() && !relay.is_output_closed(),
     };
     relay.send(&ProcessEvent::Exited(ProcessExit {
         cpu_us: group.counter("cpu.stat", "usage_usec"),

@@ -19,6 +19,8 @@ pub struct RunConditions {
     pub pids_limit: Option<u32>,
     /// A description of the background processes that were stopped.
     pub leftovers: Option<String>,
+    /// Whether background processes keep running with the program's output pipes.
+    pub output_held: bool,
 }
 
 impl RunConditions {
@@ -50,6 +52,9 @@ impl RunConditions {
         if let Some(leftovers) = self.leftovers {
             notes.insert(RunNote::LeftRunning);
             details.push(leftovers);
+        }
+        if self.output_held {
+            notes.insert(RunNote::BackgroundOutput);
         }
         ProcessExit {
             exit,

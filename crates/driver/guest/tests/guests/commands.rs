@@ -93,7 +93,10 @@ fn closing_the_stream_kills_the_tree_despite_unread_input(guest: &Guest) {
 }
 
 fn a_background_process_can_still_print(guest: &Guest) {
-    guest.sh("mkfifo go; (cat go; head -c 200000 /dev/zero && touch printed) &");
+    let script = "mkfifo go; (cat go; head -c 200000 /dev/zero && touch printed) &";
+    let (_, report) = finish(&guest.start(script, |_| {}));
+    assert!(report.notes.has(RunNote::BackgroundOutput), "{report:?}");
+    assert_eq!(report.detail, "");
     guest.sh("echo > go");
     guest.wait_for("test -e printed");
 }

@@ -197,6 +197,8 @@ impl Supervisor {
     /// Reads them to their end; answers what of them waits for room on the disk.
     fn close_streams(&mut self, run: &mut Run) -> Vec<Segments> {
         let mut unsaved = std::mem::take(&mut run.unsaved);
+        let outlasted_wait =
+            run.left.is_some() && run.streams.iter().flatten().any(Stream::has_writers);
         // What it left running in its sandbox may go on writing, to its terminal too.
         let others_write = matches!(run.kind, RunKind::Exec(_));
         for (n, stream) in run.streams.iter_mut().enumerate() {
@@ -214,6 +216,10 @@ impl Supervisor {
                     self.hear_no_more(source, flow);
                 }
             }
+        }
+        if others_write && outlasted_wait {
+            let (notes, _) = run.trouble.get_or_insert_default();
+            notes.insert(RunNote::BackgroundOutput);
         }
         if let Some(input) = run.input.take() {
             unwatch(self.epoll.as_fd(), input.fd());

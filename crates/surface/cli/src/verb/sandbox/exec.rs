@@ -298,6 +298,9 @@ fn over(exit: &ExitView, missed: u64, target: ExecTarget<'_>, out: &CliOutput) -
         (Some(message), None) if notes.has(RunNote::ProcessKilled) => out.note(message),
         _ => {}
     }
+    if notes.has(RunNote::BackgroundOutput) {
+        out.note("a background process is still running and its later output is discarded; to keep it, redirect it: COMMAND > FILE 2>&1 &");
+    }
     match (status(exit), missed) {
         (Exit::Ok, 1..) => Err(Failure::failed(
             Fault::AnswerLost,

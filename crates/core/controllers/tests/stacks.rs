@@ -77,6 +77,7 @@ impl TestCluster {
             spec: Arc::new(spec),
             seed: Id::new(self.now.0, 0),
             expected_version: None,
+            checked_services: Vec::new(),
         }
     }
 
@@ -283,6 +284,31 @@ fn a_group_with_data_stays_on_its_offline_node() {
     cluster.disconnect(0);
     cluster.settle();
     assert!(cluster.state.instances().all(|i| i.node == Some(node(0))));
+}
+
+#[test]
+fn a_rollback_after_the_data_check_refuses_the_apply() {
+    let mut cluster = started(app_with_db("a"));
+    cluster.up(app_with_db("b"));
+    let db = cluster.member("db");
+    let id = db.id;
+    let checked = prism_state::ExpectedVersion {
+        revision: db.revision,
+        version: Some(db.version),
+    };
+    let mut request = cluster.request(app_with_db("c"));
+    request.checked_services.push((id, checked));
+    check_stack(&cluster.state, &request, cluster.now).unwrap();
+    cluster.run(Command::ChangeWorkload {
+        id,
+        expected: None,
+        change: prism_state::WorkloadChange::Rollback { to: Some(1) },
+    });
+    let refusal = check_stack(&cluster.state, &request, cluster.now).unwrap_err();
+    assert_eq!(
+        (refusal.reason, refusal.retryable),
+        (Reason::Conflict, true)
+    );
 }
 
 #[test]

@@ -58,6 +58,8 @@ pub struct StackRequest {
     pub seed: Id,
     /// Refuses the request unless the stack has this version. Version 0 means that it does not exist.
     pub expected_version: Option<u64>,
+    /// Refuses the request if one of these workloads has changed since its data was checked.
+    pub checked_services: Vec<(WorkloadId, crate::ExpectedVersion)>,
 }
 
 /// The effect of an apply on one service.

@@ -1,12 +1,14 @@
 //! Handlers that apply and redeploy a stack.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Response;
 use prism_api::{DataImpactView, Op, ServiceAction, StackApplied, StackBody};
-use prism_state::{Command, Reply, State};
+use prism_state::{Command, Reply, State, WorkloadRecord};
 use prism_types::Reason;
+use tokio::sync::OwnedMutexGuard;
 
 use super::load::LoadedStack;
 use super::prepare::{PreparedStack, is_skipped};
@@ -119,11 +121,15 @@ async fn commit(
 ) -> ApiResult<StackApplied> {
     let mut prepared = PreparedStack::new(app, request, body, loaded).await?;
     // Nothing would remove the volumes and secrets after a refusal.
-    let plan = app
-        .control
-        .read(|s| plan::dry_run(s, request, key, &prepared, app.control.now()))
-        .await?;
-    impact::require_consent(request, &plan.data_impact)?;
+    let check = |s: &State| {
+        let plan = plan::dry_run(s, request, key, &prepared, app.control.now())?;
+        impact::require_consent(request, &plan.data_impact)?;
+        let versions = members(s, key)
+            .into_iter()
+            .filter_map(|it| Some((it.id, workloads::checked_version(s, it)?)));
+        ApiResult::Ok((plan, Vec::from_iter(versions)))
+    };
+    app.control.read(check).await?;
     let trees: Vec<&str> = prepared
         .services
         .iter()
@@ -135,6 +141,9 @@ async fn commit(
         _ => contents::COPY_WAIT,
     };
     contents::replicate(app, &request.effect, &key.namespace, &trees, wait).await?;
+    // Copying can take minutes, during which the services must remain free to change.
+    let _locks = lock_services(app, key).await;
+    let (plan, checked_services) = app.control.read(check).await?;
     let changes_volumes = prepared.services.iter().any(|(_, it)| it.changes_volumes());
     prepared.create_volumes(app, request).await?;
     prepared.secrets.write(app, request, &key.namespace).await?;
@@ -149,8 +158,10 @@ async fn commit(
         }
     };
     app.control.read(keep_views).await;
+    let mut stack = prepared.request();
+    stack.checked_services = checked_services;
     let reply = app
-        .propose(request, Command::ApplyStack(Box::new(prepared.request())))
+        .propose(request, Command::ApplyStack(Box::new(stack)))
         .await?;
     let applied = outcome(app, key, reply).await?;
     Ok(StackApplied {
@@ -160,6 +171,26 @@ async fn commit(
         data_impact: plan.data_impact,
         ..applied
     })
+}
+
+fn members<'a>(state: &'a State, key: &StackKey) -> Vec<&'a WorkloadRecord> {
+    let ids = key
+        .get(state)
+        .into_iter()
+        .flat_map(|it| it.services.values());
+    ids.filter_map(|id| state.workload(*id)).collect()
+}
+
+/// Locks in name order, which prevents deadlocks.
+async fn lock_services(app: &App, key: &StackKey) -> Vec<OwnedMutexGuard<()>> {
+    let read =
+        |s: &State| BTreeSet::from_iter(members(s, key).into_iter().map(|it| it.name.clone()));
+    let names = app.control.read(read).await;
+    let mut held = Vec::new();
+    for name in names {
+        held.push(workloads::lock(app, &key.namespace, &name).await);
+    }
+    held
 }
 
 async fn outcome(app: &App, key: &StackKey, reply: Reply) -> ApiResult<StackApplied> {

@@ -220,6 +220,7 @@ fn state_request(spec: StackSpec, seed: Id) -> StackRequest {
         spec: Arc::new(spec),
         seed,
         expected_version: None,
+        checked_services: Vec::new(),
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) use change::{change, delete, deletes_volumes, impact_of_change, keep_
 pub(crate) use explain::{explain, explanation, instance_explanation};
 pub(crate) use image::SuspendedLookups;
 pub(crate) use plan::plan;
-pub(crate) use preconditions::needs_allow_plain;
+pub(crate) use preconditions::{checked_version, lock, needs_allow_plain};
 pub(crate) use view::{live_view, pinned_image, view};
 
 /// Every workload with the spec of its current revision.

@@ -13,7 +13,7 @@ use crate::conditions::failed;
 
 /// Serialises the changes to one name. Commands carry no condition for creating or deleting, so
 /// this lock makes those checks atomic. It is never held during a pull.
-pub(super) async fn lock(app: &App, namespace: &Name, name: &Name) -> OwnedMutexGuard<()> {
+pub(crate) async fn lock(app: &App, namespace: &Name, name: &Name) -> OwnedMutexGuard<()> {
     app.locks.turn(format!("workload {namespace} {name}")).await
 }
 
@@ -65,7 +65,7 @@ pub(super) fn check(
 
 /// Ties a command to the version whose effects on data were checked, because an automatic rollback
 /// does not take the lock.
-pub(super) fn checked_version(state: &State, workload: &WorkloadRecord) -> Option<ExpectedVersion> {
+pub(crate) fn checked_version(state: &State, workload: &WorkloadRecord) -> Option<ExpectedVersion> {
     let has_data = state
         .revisions_of(workload.id)
         .any(|revision| revision.spec.has_node_data());

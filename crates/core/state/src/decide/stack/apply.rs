@@ -26,6 +26,7 @@ pub(in crate::decide) fn apply(
             changed: false,
         });
     }
+    require_unchanged(state, request)?;
     let services = apply_services(d, request, old)?;
     let workloads_changed = !d.changes.is_empty();
     let mut secrets: BTreeSet<String> = spec.secrets.iter().cloned().collect();
@@ -70,6 +71,21 @@ pub(in crate::decide) fn apply(
         super::store_or_remove(d, new);
     }
     Ok(Reply::StackApplied { version, changed })
+}
+
+fn require_unchanged(state: &State, request: &StackRequest) -> Result<(), Rejection> {
+    for (id, checked) in &request.checked_services {
+        if let Some(changed) = state.workload(*id).filter(|it| !checked.matches(it)) {
+            let message = format!(
+                "workload {} changed during the deployment; try again",
+                changed.name
+            );
+            let mut rejection = Rejection::new(Reason::Conflict, message);
+            rejection.retryable = true;
+            return Err(rejection);
+        }
+    }
+    Ok(())
 }
 
 fn apply_services(

@@ -25,6 +25,7 @@ pub use crate::service::followers::LogFollowers;
 pub use crate::service::fork_snapshots::{ORDER_WAIT, remove_unused};
 pub use crate::service::output::{FastPollGuard, FastPollers};
 pub use crate::session::now;
+pub use crate::staging::directory_keys::parent_directories;
 pub use crate::staging::gpus::DRIVER;
 pub use crate::staging::gpus::driver_files::find;
 pub use crate::staging::mount_points::copy_with_points;

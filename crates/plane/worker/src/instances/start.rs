@@ -47,7 +47,7 @@ pub(super) async fn run(
         return Ok(());
     }
     let mut _volume_locks = Vec::new();
-    if !spec.attached.volumes.is_empty() || !spec.is_sandbox() {
+    if spec.attached.needs_staging() || !spec.is_sandbox() {
         let admit = Box::pin(staging::subpath_guard::admit_instance(&shared, &record));
         let admitted = cancel.run_until_cancelled(admit).await;
         _volume_locks = admitted.ok_or_else(cancelled)??;

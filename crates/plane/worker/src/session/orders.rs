@@ -154,7 +154,7 @@ impl Worker {
             self.unwritten.insert(job, e);
         }
         self.logs.note(job.0, spec.namespace.clone());
-        if spec.needs_staging() {
+        if crate::staging::is_needed(&spec) {
             self.staging.want(job);
         }
         if !spec.attached.services.is_empty() {
@@ -197,7 +197,7 @@ impl Worker {
         if self
             .jobs
             .remove(&job)
-            .is_none_or(|spec| spec.needs_staging())
+            .is_none_or(|spec| crate::staging::is_needed(&spec))
         {
             self.staging.forget(job);
             crate::staging::release(&self.shared, job);

@@ -2,6 +2,7 @@
 //! (blocking). `kept/ID` holds its outputs and links to its image and trees until it is removed.
 
 pub(crate) mod bucket_inputs;
+pub(crate) mod directory_keys;
 pub(crate) mod gpus;
 pub(crate) mod host_binds;
 pub(crate) mod images;
@@ -140,7 +141,7 @@ pub(crate) fn stage_job(
         return Err("this node's supervisor is too old for image settings; restart prismd while the node is idle".to_owned());
     }
     fetch_image(shared, job.0, &spec.image)?;
-    subpath_guard::admit_job(shared, job, &spec.attached).map_err(of("volumes"))?;
+    subpath_guard::admit_job(shared, job, spec).map_err(of("volumes"))?;
     stage(shared, job.0, inputs, SecretSource::Leader, &mut staged)?;
     if spec.attached.start.may_change_user() {
         secrets::share_files(&shared.config, job.0).map_err(of("secrets"))?;
@@ -189,6 +190,11 @@ pub(crate) fn hold(
         tree.hold(&kept(&shared.config, owner).join("trees"))
     })?;
     Ok(tree)
+}
+
+/// A job that writes to a host path is staged too, so that it passes the subpath guard.
+pub(crate) fn is_needed(spec: &JobSpec) -> bool {
+    spec.needs_staging() || spec.volumes.iter().any(|volume| !volume.read_only)
 }
 
 /// Nothing of a job runs here any more.

@@ -1,4 +1,4 @@
-//! Docker mounts a subpath by name, so a writer of the volume could swap in a link to a host path.
+//! Docker mounts subpaths and relative binds by name, so a writer of a parent could swap in a link.
 //! The driver pauses its own containers. This module keeps other writers out during the start.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,10 +7,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use prism_lifecycle::SavedInstance;
-use prism_spec::{Attachments, DockerSpec, NamedVolume};
+use prism_spec::{Attachments, DockerSpec, JobSpec, NamedVolume};
 use prism_types::JobId;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
+use super::directory_keys::{OfferedDirectories, parent_directories, written_directories};
 use super::volume_files::if_present;
 use crate::session::WorkerShared;
 
@@ -65,24 +66,24 @@ fn is_docker(record: &SavedInstance) -> bool {
     record.spec.kind.name() == DockerSpec::KIND
 }
 
-fn written_outside_docker(record: &SavedInstance) -> VolumeKeys {
+fn written_outside_docker(offered: &OfferedDirectories, record: &SavedInstance) -> VolumeKeys {
     if is_docker(record) || record.spec.fetch_only {
         return VolumeKeys::new();
     }
+    let attached = &record.spec.attached;
     record
         .managed_volumes()
         .into_iter()
         .map(|(_, key)| key)
+        .chain(written_directories(offered, attached, &attached.paths))
         .collect()
 }
 
 /// Registers a job as a writer, and blocks while Docker mounts a subpath of its volumes.
-pub(super) fn admit_job(
-    shared: &WorkerShared,
-    job: JobId,
-    attached: &Attachments,
-) -> io::Result<()> {
-    let written = keys(attached, |volume| volume.read_only != Some(true));
+pub(super) fn admit_job(shared: &WorkerShared, job: JobId, spec: &JobSpec) -> io::Result<()> {
+    let offered = &shared.config.offers.volumes;
+    let mut written = keys(&spec.attached, |volume| volume.read_only != Some(true));
+    written.extend(written_directories(offered, &spec.attached, &spec.volumes));
     if written.is_empty() {
         return Ok(());
     }
@@ -101,11 +102,16 @@ pub(crate) async fn admit_instance(
     shared: &WorkerShared,
     record: &SavedInstance,
 ) -> Result<Vec<OwnedMutexGuard<()>>, String> {
-    drop(shared.subpaths.lock(&written_outside_docker(record)).await);
+    let offered = &shared.config.offers.volumes;
+    let written = written_outside_docker(offered, record);
+    drop(shared.subpaths.lock(&written).await);
     let attached = &record.spec.attached;
-    let mounted = keys(attached, |volume| {
+    let mut mounted = keys(attached, |volume| {
         is_docker(record) && volume.subpath.as_ref().is_some_and(|path| !path.is_empty())
     });
+    if is_docker(record) {
+        mounted.extend(parent_directories(offered, &record.spec));
+    }
     // A sync can create links, even for a read-only mount.
     let exclusive = &mounted | &keys(attached, |volume| volume.sync.is_some());
     let mut waited = 0;
@@ -118,7 +124,7 @@ pub(crate) async fn admit_instance(
         drop(held);
         if waited == WAIT_SECONDS {
             return Err(format!(
-                "volumes: Docker cannot mount a subpath while {writer} can write to the volume; stop it or make its mount read-only"
+                "volumes: Docker cannot mount a subpath or relative bind while {writer} can write to the volume or directory that contains it; stop it or make its mount read-only"
             ));
         }
         waited += 1;
@@ -141,15 +147,25 @@ fn find_writer(shared: &WorkerShared, mounted: &VolumeKeys) -> io::Result<Option
             return Ok(Some(format!("job {}", job.0)));
         }
     }
-    Ok(shared
-        .table
-        .select(|record| writer_name(record, mounted))
-        .pop())
+    // Resolving paths can block, so it happens outside the table's lock.
+    let candidates = shared.table.select(|record| {
+        (record.is_active() && !is_docker(record) && record.spec.needs_staging())
+            .then(|| record.clone())
+    });
+    let offered = &shared.config.offers.volumes;
+    Ok(candidates
+        .iter()
+        .find_map(|record| writer_name(offered, record, mounted)))
 }
 
 #[doc(hidden)]
-pub fn writer_name(record: &SavedInstance, mounted: &VolumeKeys) -> Option<String> {
-    let writes = record.is_active() && !written_outside_docker(record).is_disjoint(mounted);
+pub fn writer_name(
+    offered: &OfferedDirectories,
+    record: &SavedInstance,
+    mounted: &VolumeKeys,
+) -> Option<String> {
+    let writes =
+        record.is_active() && !written_outside_docker(offered, record).is_disjoint(mounted);
     writes.then(|| match (&record.spec.agent, &record.spec.name) {
         (Some(agent), _) => format!("agent {}", agent.name),
         (_, Some(name)) if !record.spec.is_sandbox() => format!("workload {name}"),

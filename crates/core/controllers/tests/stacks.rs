@@ -1,6 +1,7 @@
 //! Tests stacks and the dependencies between their services.
 
 mod kept_data;
+mod replaced_files;
 mod stop_order;
 
 use std::sync::Arc;

@@ -71,6 +71,8 @@ pub struct ServiceChange {
     pub workload: Name,
     /// The kind of change.
     pub action: ServiceAction,
+    /// Whether instances are replaced, which discards their files outside volumes.
+    pub discards_files: bool,
     /// Its published ports afterwards.
     pub publish: Vec<PublishedPort>,
 }

@@ -50,11 +50,17 @@ pub fn preview(state: &State, spec: &WorkloadSpec) -> RolloutPreview {
     match workload {
         Some(old) if spec.revision_id.is_some() && spec.revision_id == old.revision_id => {
             builder.result.replicas = state.desired_replicas(old);
+            return builder.result;
         }
         Some(old) if old.stopped => {
             builder.warn("The workload is stopped; changes take effect when it starts.")
         }
         _ => builder.describe(),
+    }
+    // A stack has one warning for all its services.
+    if let Some(old) = workload.filter(|_| spec.instance.service.stack.is_none()) {
+        let warning = state.replacement_warning(old, builder.reused_revision());
+        builder.result.warnings.extend(warning);
     }
     builder.result
 }

@@ -1,9 +1,9 @@
 //! Applies the status that a worker reports for an instance.
 
 use prism_types::{
-    DriftReport, ExitStatus, Health, InstanceId, InstancePhase, InstanceState, InstanceStatus,
-    NodeId, Reason, Rejection, RunReport, StopCause, TimeMs, WorkloadReason, exit_text,
-    signal_text,
+    DesiredState, DriftReport, ExitStatus, Health, InstanceId, InstancePhase, InstanceState,
+    InstanceStatus, NodeId, Reason, Rejection, RunReport, StopCause, TimeMs, WorkloadReason,
+    exit_text, signal_text,
 };
 
 use super::agent::runs;
@@ -238,12 +238,34 @@ fn exit(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord, report: &RunReport
         None | Some(Reason::Cancelled) => InstanceState::Stopped,
         Some(_) => InstanceState::Failed,
     };
-    end(d, instance, state, reason, message);
+    end(
+        d,
+        instance,
+        state,
+        reason,
+        with_file_loss(instance, reason, message),
+    );
+}
+
+/// No command causes the replacement of a replica that its node ended, so the event has to warn.
+fn with_file_loss(
+    instance: &InstanceRecord,
+    reason: Option<Reason>,
+    mut message: String,
+) -> String {
+    if matches!(reason, Some(Reason::Lost | Reason::Cancelled))
+        && instance.desired == DesiredState::Running
+        && instance.has_own_files()
+    {
+        message.push_str("; replacing it discards its files outside volumes");
+    }
+    message
 }
 
 fn lose(d: &mut ChangeBuilder<'_>, instance: &InstanceRecord, why: &str) {
     let reason = Some(Reason::Lost);
-    end(d, instance, InstanceState::Failed, reason, why.to_owned());
+    let message = with_file_loss(instance, reason, why.to_owned());
+    end(d, instance, InstanceState::Failed, reason, message);
 }
 
 fn sandbox_exit_message(report: &RunReport) -> String {

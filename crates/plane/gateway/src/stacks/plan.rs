@@ -97,6 +97,8 @@ pub(super) fn dry_run(
     entries.retain(|it| !prepared.moved_paths.contains(&it.name));
     entries.extend_from_slice(&prepared.impact);
     plan.data_impact = crate::impact::views(state, DataImpact::merged(entries));
+    plan.warnings
+        .extend(ServiceChange::replacement_warning(&changes));
     let former: Vec<_> = changes
         .iter()
         .filter_map(|it| state.workload_named(&key.namespace, &it.workload))

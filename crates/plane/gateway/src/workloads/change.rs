@@ -117,6 +117,7 @@ fn resolve(
             if let Some(target) = state.revision(workload.id, workload.revision) {
                 *secret_versions = versions(target)?;
             }
+            warnings.extend(state.replacement_warning(workload, None));
         }
         WorkloadChange::Rollback { to } => {
             let target = match to {
@@ -130,6 +131,10 @@ fn resolve(
                 let preview =
                     prism_controllers::preview(state, &revisions::spec_of(workload, target));
                 warnings.extend(preview.gap.into_iter().chain(preview.warnings));
+                // The preview omits this warning for a stack's service.
+                if target.spec.service.stack.is_some() {
+                    warnings.extend(state.replacement_warning(workload, Some(target.number)));
+                }
             }
         }
         WorkloadChange::Scale(_) if workload.stopped => {

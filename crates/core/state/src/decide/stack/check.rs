@@ -33,6 +33,7 @@ pub fn check_stack(
         service: service.clone(),
         workload: new.name.clone(),
         action: action(&after, new),
+        discards_files: state.discards_files(new),
         publish: if new.deleting {
             Vec::new()
         } else {

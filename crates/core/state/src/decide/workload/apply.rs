@@ -100,7 +100,7 @@ fn retry(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<(),
     Ok(())
 }
 
-/// Whether the service has worked before, and its exited replicas can run again as they are.
+/// Whether the exited replicas of a one-shot, or of a service that has worked, can run again as they are.
 fn can_resume(state: &State, workload: &WorkloadRecord, target: &RevisionRecord) -> bool {
     let has_current_secrets = target
         .spec
@@ -112,10 +112,13 @@ fn can_resume(state: &State, workload: &WorkloadRecord, target: &RevisionRecord)
                 .secret(&workload.namespace, name)
                 .is_none_or(|secret| secret.updated == *version)
         });
-    target.completed
+    let is_repeatable = match workload.policy.one_shot {
+        true => state.target_replicas(workload).all(|i| i.is_kept()),
+        false => target.completed,
+    };
+    is_repeatable
         && has_current_secrets
         && workload.rollout.hook_done
-        && !workload.policy.one_shot
         && state.target_replicas(workload).any(|i| i.is_kept())
 }
 
@@ -127,7 +130,12 @@ fn resume(d: &mut ChangeBuilder<'_>, workload: &mut WorkloadRecord) -> Result<()
             crate::decide::replica::set_desired(d, replica.id, DesiredState::Stopped)?;
         }
     }
-    workload.rollout = Rollout::begin(RolloutPhase::Rolling, true, d.now);
+    let phase = match workload.policy.one_shot {
+        // This phase waits for other migrations.
+        true => RolloutPhase::Fetching,
+        false => RolloutPhase::Rolling,
+    };
+    workload.rollout = Rollout::begin(phase, true, d.now);
     if !super::target(state, workload)?
         .spec
         .service

@@ -59,7 +59,7 @@ pub(super) fn restart_dependents(d: &mut ChangeBuilder<'_>) -> Result<(), Reject
 }
 
 /// Each direct or indirect follower of a retargeted workload, with the dependency that it follows.
-fn due_restarts(after: &WorkloadOverlay<'_>) -> Vec<(WorkloadRecord, Name)> {
+pub(super) fn due_restarts(after: &WorkloadOverlay<'_>) -> Vec<(WorkloadRecord, Name)> {
     let mut updated: Vec<_> = after
         .changed
         .values()

@@ -7,6 +7,7 @@ mod change;
 mod conflicts;
 pub(super) mod data;
 mod dependencies;
+mod discarded_files;
 mod disks;
 pub(super) mod lost_slots;
 mod overlay;

@@ -161,7 +161,7 @@ impl WorkloadAction {
             }
         };
         if matches!(self, Self::Restart(_)) && applied.workload.stack.is_some() {
-            out.note("warning: unlike `docker compose restart`, this discards files outside volumes; `workload stop` and `start` keep them");
+            out.note("to keep all files as `docker compose restart` does, use `workload stop` and `start`");
         }
         let mut goal = WaitGoal::of(&applied);
         goal.stops = matches!(self, Self::Stop | Self::Scale(0));

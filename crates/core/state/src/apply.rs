@@ -90,6 +90,13 @@ impl State {
             Change::TemplateRemoved(namespace, name) => {
                 drop(self.templates.remove(&(namespace.clone(), name.clone())))
             }
+            Change::KeptMounts(r) => {
+                let key = (r.namespace.clone(), r.name.clone());
+                self.kept_mounts.insert(key, (**r).clone());
+            }
+            Change::KeptMountsRemoved(namespace, name) => {
+                self.kept_mounts.remove(&(namespace.clone(), name.clone()));
+            }
             Change::Stack(record) => self.put_stack(record),
             Change::StackRemoved(namespace, name) => self.take_stack(namespace, name),
             Change::Workload(record) => self.put_workload(record),

@@ -120,6 +120,10 @@ pub enum Change {
     Stack(Box<crate::StackRecord>),
     /// `stacks/NAMESPACE/NAME` removed.
     StackRemoved(Name, Name),
+    /// `kept-mounts/NAMESPACE/NAME`.
+    KeptMounts(Box<crate::KeptMountsRecord>),
+    /// `kept-mounts/NAMESPACE/NAME` removed.
+    KeptMountsRemoved(Name, Name),
     /// `schedules/ID`.
     Schedule(Box<crate::ScheduleRecord>),
     /// `scheduled/ID`: the job that a schedule submits.

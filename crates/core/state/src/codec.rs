@@ -347,6 +347,8 @@ impl Change {
             Self::VolumeRemoved(volume, node) => delete(key::volume(volume, *node)),
             Self::Template(r) => put(key::template(&r.namespace, &r.name), encode_named(r)),
             Self::TemplateRemoved(namespace, name) => delete(key::template(namespace, name)),
+            Self::KeptMounts(r) => put(key::kept_mounts(&r.namespace, &r.name), encode_named(r)),
+            Self::KeptMountsRemoved(namespace, name) => delete(key::kept_mounts(namespace, name)),
             Self::Stack(r) => put(key::stack(&r.namespace, &r.name), encode_named(r)),
             Self::StackRemoved(namespace, name) => delete(key::stack(namespace, name)),
             Self::Schedule(r) => put(key::schedule(r.id), encode_named(r)),

@@ -59,6 +59,10 @@ pub(crate) fn stack(namespace: &Name, name: &Name) -> String {
     format!("stacks/{namespace}/{name}")
 }
 
+pub(crate) fn kept_mounts(namespace: &Name, name: &Name) -> String {
+    format!("kept-mounts/{namespace}/{name}")
+}
+
 pub(crate) fn schedule(id: ScheduleId) -> String {
     format!("schedules/{id}")
 }

@@ -37,6 +37,7 @@ mod job;
 mod job_dependencies;
 mod job_message;
 mod job_stats;
+mod kept_mounts;
 mod key;
 mod legacy_records;
 mod load;
@@ -114,6 +115,7 @@ pub use instance::{INSTANCES_MAX, InstanceRecord, LastExit, NodeAffinity, Parent
 pub use job::Job;
 pub use job_dependencies::{ResolvedAfter, SelectedJob};
 pub use job_stats::JobStats;
+pub use kept_mounts::KeptMountsRecord;
 pub use key::{
     blob_key, event_key, events_prefix, history_key, job_results_prefix, meta_key, record_prefixes,
     results_prefix,

@@ -60,6 +60,7 @@ impl State {
         "revisions/",
         "schedules/",
         "scheduled/",
+        "kept-mounts/",
         "stacks/",
         "templates/",
         "agent-jobs/",
@@ -266,6 +267,8 @@ impl State {
         }
         let stacks = self.stacks().chain(self.removed_stacks.values());
         out.extend(stacks.cloned().map(Box::new).map(Change::Stack));
+        let kept = self.kept_mounts.values().cloned();
+        out.extend(kept.map(Box::new).map(Change::KeptMounts));
         out.extend(self.pools.changes());
         if self.stores_volumes() {
             out.extend(self.volume_changes());
@@ -426,6 +429,7 @@ fn decode_independent(key: &[u8], kind: &str, value: &[u8]) -> Result<Change, Co
     Ok(match kind {
         "templates" => Change::Template(decode_named(key, value)?),
         "volumes" => Change::Volume(decode_named(key, value)?),
+        "kept-mounts" => Change::KeptMounts(decode_named(key, value)?),
         "stacks" => Change::Stack(decode_named(key, value)?),
         "schedules" => Change::Schedule(decode_named(key, value)?),
         "pools" => Change::Pool(crate::PoolChange::Pool(decode_named(key, value)?)),

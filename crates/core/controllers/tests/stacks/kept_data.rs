@@ -1,4 +1,4 @@
-//! Tests that `up` knows the host paths that a stack had before `down`.
+//! Tests that host paths are remembered after `stack down` and `workload rm`.
 
 use prism_spec::VolumeSpec;
 use prism_state::{DataAction, DataEffect, data_impact};
@@ -41,9 +41,7 @@ fn remove_node(cluster: &mut TestCluster) {
 }
 
 fn effects_of_up(cluster: &TestCluster, path: &str) -> Vec<DataEffect> {
-    let spec = cluster.request(database(path)).spec;
-    let entries = data_impact(&cluster.state, &DataAction::ApplyStack(&spec, &[]));
-    entries.iter().map(|entry| entry.effect).collect()
+    effects_of(cluster, database(path))
 }
 
 #[test]
@@ -133,4 +131,105 @@ fn excluding_the_node_after_down_abandons_its_data() {
     assert_eq!(entries[0].effect, DataEffect::Abandon);
     cluster.up(database_on("n0"));
     assert_eq!(ready_nodes(&cluster), [node(0)]);
+}
+
+fn effects_of(cluster: &TestCluster, services: Vec<StackService>) -> Vec<DataEffect> {
+    let spec = cluster.request(services).spec;
+    let entries = data_impact(&cluster.state, &DataAction::ApplyStack(&spec, &[]));
+    entries.iter().map(|entry| entry.effect).collect()
+}
+
+fn shifted(mut services: Vec<StackService>) -> Vec<StackService> {
+    Arc::make_mut(&mut services[0].workload.instance)
+        .attached
+        .paths[0]
+        .at
+        .push_str("/sub");
+    services
+}
+
+#[test]
+fn shifting_a_mount_after_down_abandons_its_data() {
+    let mut cluster = running_on("/srv/a");
+    down(&mut cluster);
+    assert_eq!(
+        effects_of(&cluster, shifted(database("/srv/a"))),
+        [DataEffect::Abandon]
+    );
+}
+
+#[test]
+fn an_accepted_shift_is_not_reported_again() {
+    let mut cluster = running_on("/srv/a");
+    down(&mut cluster);
+    cluster.up(database("/srv/a"));
+    cluster.up(shifted(database("/srv/a")));
+    down(&mut cluster);
+    assert!(effects_of(&cluster, shifted(database("/srv/a"))).is_empty());
+}
+
+#[test]
+fn a_global_service_is_compared_after_down() {
+    let global = || {
+        let mut services = database("/srv/a");
+        services[0].workload.policy.per_node = true;
+        services
+    };
+    let mut cluster = TestCluster::new(&[8]);
+    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster.up(global());
+    down(&mut cluster);
+    assert!(effects_of(&cluster, global()).is_empty());
+    assert_eq!(
+        effects_of(&cluster, shifted(global())),
+        [DataEffect::Abandon]
+    );
+    remove_node(&mut cluster);
+    assert_eq!(effects_of(&cluster, global()), [DataEffect::Keep]);
+}
+
+fn standalone(path: &str) -> prism_spec::WorkloadSpec {
+    let mut spec = database(path).remove(0).workload;
+    Arc::make_mut(&mut spec.instance).service.stack = None;
+    spec
+}
+
+fn after_rm(volumes: bool) -> TestCluster {
+    let mut cluster = TestCluster::new(&[8]);
+    cluster.register_with(0, 8, |node| node.allow_plain = true);
+    cluster.apply(standalone("/srv/a"));
+    cluster.steps(40);
+    cluster.run(Command::DeleteWorkload {
+        id: WORKLOAD,
+        volumes,
+    });
+    cluster.settle();
+    cluster
+}
+
+fn effects_of_apply(state: &State, path: &str) -> Vec<DataEffect> {
+    let entries = data_impact(state, &DataAction::Apply(&standalone(path)));
+    entries.iter().map(|entry| entry.effect).collect()
+}
+
+#[test]
+fn another_source_after_rm_is_reported_even_after_a_reload() {
+    let state = State::load(after_rm(false).state.entries()).unwrap();
+    assert!(effects_of_apply(&state, "/srv/a").is_empty());
+    assert_eq!(effects_of_apply(&state, "/srv/b"), [DataEffect::Keep]);
+}
+
+#[test]
+fn a_lost_host_path_is_reported_after_rm() {
+    let mut cluster = after_rm(false);
+    remove_node(&mut cluster);
+    assert_eq!(
+        effects_of_apply(&cluster.state, "/srv/a"),
+        [DataEffect::Keep]
+    );
+}
+
+#[test]
+fn rm_with_volumes_keeps_no_mounts() {
+    assert!(effects_of_apply(&after_rm(true).state, "/srv/b").is_empty());
 }

@@ -249,6 +249,7 @@ impl<'a> ChangeBuilder<'a> {
         changes.extend(super::workload::unused_revisions(self.state, &changes));
         changes.extend(super::agent::programs::unused(self.state, &changes));
         changes.extend(super::volume::of_removed_owners(self.state, &changes));
+        changes.extend(self.state.obsolete_mounts(&changes));
         self.number_events(&mut changes);
         if self.meta != self.state.meta {
             changes.push(Change::Meta(self.meta));

@@ -1,95 +1,34 @@
-//! Remembers a stack's mounts at `down`, so that the next `up` returns to their data or reports the loss.
+//! Compares a spec with the mounts kept at `stack down` or `workload rm`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_spec::{NamedVolume, StackSpec, WorkloadSpec};
+use prism_spec::{StackSpec, WorkloadSpec};
 use prism_types::{Name, NodeId};
-use serde::{Deserialize, Serialize};
 
-use super::DataEffect::{self, Abandon, Keep};
-use super::mounts::{DataMount, MountSource, MountedData};
-use super::{DataImpact, DataKind};
-use crate::{StackRecord, State, unmet_constraint};
-
-/// The data behind one writable mount at the time of a stack's `down`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct KeptMount {
-    workload: Name,
-    slot: u32,
-    at: String,
-    /// A volume's name, or an absolute host path.
-    source: String,
-    is_managed: bool,
-    node: NodeId,
-}
+use super::DataEffect::{Abandon, Keep};
+use super::mounts::DataMount;
+use super::remount::{Finding, MountChange};
+use super::update::{FROM_PER_NODE, TO_PER_NODE};
+use super::{DataImpact, KeptMount};
+use crate::{State, replicas_after_apply, unmet_constraint};
 
 impl KeptMount {
-    pub(crate) fn all(state: &State, stack: &StackRecord) -> BTreeSet<Self> {
-        // A service may not have run since the previous `down`.
-        let mut all = stack.volumes.kept.clone();
-        all.retain(|kept| {
-            state
-                .workload_named(&stack.namespace, &kept.workload)
-                .is_none_or(|it| it.data_nodes.get(&kept.slot) == Some(&kept.node))
-        });
-        for workload in stack.services.values().filter_map(|id| state.workload(*id)) {
-            let kept = |mount: &DataMount<'_>, slot: u32, node: NodeId| Self {
-                workload: workload.name.clone(),
-                slot,
-                at: mount.at.to_owned(),
-                source: mount.source.identify(&workload.name, slot).1,
-                is_managed: mount.managed.is_some()
-                    || matches!(mount.source, MountSource::Image(_)),
-                node,
-            };
-            for data in MountedData::all(state, workload) {
-                // A global service is not tied to any one node.
-                if data.has_served && !workload.policy.per_node {
-                    all.insert(kept(&data.mount, data.slot, data.node));
-                }
-            }
-            let Some(spec) = state.workload_spec(workload.id) else {
-                continue;
-            };
-            for mount in DataMount::all(spec).iter().filter(|it| it.is_writable) {
-                for (slot, lost) in &workload.lost_slots {
-                    all.insert(kept(mount, *slot, lost.node));
-                }
-            }
-        }
-        all
-    }
-
     /// The unmanaged data that `spec` still uses, or whose service it leaves out.
     pub(crate) fn after_apply(state: &State, spec: &StackSpec) -> BTreeSet<Self> {
-        let mut all = BTreeSet::new();
-        for kept in stored(state, &spec.namespace, &spec.name) {
-            let is_left_out = spec
-                .services
-                .iter()
-                .all(|it| it.workload.name != kept.workload);
-            if !kept.is_managed
-                && kept
-                    .check(state, spec)
+        let all = stored(state, &spec.namespace, &spec.name);
+        let next = Redeploy::of_stack(state, spec, &all);
+        let is_needed = |kept: &Self| {
+            let is_left_out = !next.changes.contains_key(&kept.workload);
+            !kept.is_managed
+                && next
+                    .check(kept)
                     .is_none_or(|(effect, _)| effect == Keep && is_left_out)
-            {
-                all.insert(kept.clone());
-            }
-        }
-        all
-    }
-
-    /// Whether the service's constraints and managed volumes allow the node that has this data.
-    fn is_reachable_by(&self, state: &State, service: &WorkloadSpec) -> bool {
-        let attached = &service.instance.attached;
-        let mut volume_nodes = attached
-            .volumes
-            .iter()
-            .filter_map(|it| state.volume_node_for(it.managed.as_deref()?, &service.instance));
-        volume_nodes.all(|node| node == self.node)
-            && state
-                .node(self.node)
-                .is_some_and(|node| unmet_constraint(node.record(), attached).is_none())
+        };
+        all.iter()
+            .copied()
+            .filter(|it| is_needed(it))
+            .cloned()
+            .collect()
     }
 
     fn is_mounted_by(&self, service: &WorkloadSpec) -> bool {
@@ -98,45 +37,141 @@ impl KeptMount {
             .any(|it| it.source.identify(&service.name, self.slot).1 == self.source)
     }
 
-    fn check(&self, state: &State, spec: &StackSpec) -> Option<(DataEffect, String)> {
-        let services = || spec.services.iter().map(|service| &service.workload);
-        let has_node = state.node(self.node).is_some();
-        let mut users = Vec::from_iter(services().filter(|it| self.is_mounted_by(it)));
-        if users.iter().any(|it| it.name == self.workload) {
-            users.retain(|it| it.name == self.workload);
-        }
-        if !users.is_empty() {
-            // A managed volume's own record reports its loss.
-            if self.is_managed || users.iter().any(|it| self.is_reachable_by(state, it)) {
-                return None;
+    fn entry(&self, namespace: &Name, (effect, detail): Finding) -> DataImpact {
+        let (kind, name) = self.mount().source.identify(&self.workload, self.slot);
+        DataImpact::new(effect, kind, name, detail)
+            .within(namespace)
+            .on(Some(self.node))
+            .used_by(format!("workload {}", self.workload))
+    }
+}
+
+/// Whether the service's constraints and managed volumes allow a node.
+fn can_run_on(state: &State, service: &WorkloadSpec, id: NodeId) -> bool {
+    let attached = &service.instance.attached;
+    let mut volume_nodes = attached
+        .volumes
+        .iter()
+        .filter_map(|it| state.volume_node_for(it.managed.as_deref()?, &service.instance));
+    volume_nodes.all(|node| node == id)
+        && state
+            .node(id)
+            .is_some_and(|node| unmet_constraint(node.record(), attached).is_none())
+}
+
+/// The workloads that take the place of removed ones.
+struct Redeploy<'a> {
+    state: &'a State,
+    namespace: &'a Name,
+    services: Vec<&'a WorkloadSpec>,
+    changes: BTreeMap<Name, MountChange<'a>>,
+}
+
+impl<'a> Redeploy<'a> {
+    fn new(
+        state: &'a State,
+        namespace: &'a Name,
+        services: Vec<&'a WorkloadSpec>,
+        kept: &[&'a KeptMount],
+    ) -> Self {
+        let mut changes = BTreeMap::new();
+        for &service in &services {
+            let mut old = Vec::new();
+            for &it in kept {
+                if it.workload == service.name && !it.mount().is_among(&old) {
+                    old.push(it.mount());
+                }
             }
-            let cause = match has_node {
-                true => "its constraints or volumes exclude that node".to_owned(),
-                false => format!("node {} was removed", self.node),
-            };
-            let detail = format!("the service starts without that data, because {cause}");
-            return Some((Abandon, detail));
+            changes.insert(
+                service.name.clone(),
+                MountChange::new(old, &service.instance),
+            );
         }
-        let volume = self
-            .source
-            .parse::<Name>()
-            .ok()
-            .and_then(|name| state.volume(&NamedVolume::key(&spec.namespace, &name, None)));
-        if !has_node || (self.is_managed && volume.is_none_or(|it| it.is_lost())) {
+        Self {
+            state,
+            namespace,
+            services,
+            changes,
+        }
+    }
+
+    fn of_stack(state: &'a State, spec: &'a StackSpec, kept: &[&'a KeptMount]) -> Self {
+        let services = spec.services.iter().map(|it| &it.workload).collect();
+        Self::new(state, &spec.namespace, services, kept)
+    }
+
+    fn exists(&self, kept: &KeptMount) -> bool {
+        match kept.volume_key(self.namespace) {
+            Some(key) => self.state.volume(&key).is_some_and(|it| !it.is_lost()),
+            None => self.state.node(kept.node).is_some(),
+        }
+    }
+
+    fn check(&self, kept: &KeptMount) -> Option<Finding> {
+        let mut users = self.services.clone();
+        users.retain(|it| kept.is_mounted_by(it));
+        if users.iter().any(|it| it.name == kept.workload) {
+            users.retain(|it| it.name == kept.workload);
+        }
+        if !self.exists(kept) {
+            return self.unreachable(kept, &users);
+        }
+        let unmounted = || (Keep, format!("it is no longer mounted as {}", kept.at));
+        self.remounted(kept)
+            .into_iter()
+            .chain(self.unreachable(kept, &users))
+            .chain(users.first().and_then(|it| self.renumbered(kept, it)))
+            .min_by_key(|(effect, _)| *effect)
+            .or_else(|| users.is_empty().then(unmounted))
+    }
+
+    fn remounted(&self, kept: &KeptMount) -> Option<Finding> {
+        let (change, mount) = (self.changes.get(&kept.workload)?, kept.mount());
+        change.shifted(&mount).or_else(|| {
+            let (effect, detail) = change.remounted(&mount, kept.was_declared)?;
+            // The user may have moved a host directory in the meantime.
+            Some((if kept.is_managed { effect } else { Keep }, detail))
+        })
+    }
+
+    fn partly_hidden(&self, kept: &KeptMount) -> Option<Finding> {
+        let change = self.changes.get(&kept.workload)?;
+        change
+            .partly_hidden(&kept.mount())
+            .filter(|_| self.exists(kept))
+    }
+
+    fn unreachable(&self, kept: &KeptMount, users: &[&WorkloadSpec]) -> Option<Finding> {
+        // A managed volume's own record reports its loss.
+        if kept.is_managed
+            || users.is_empty()
+            || users.iter().any(|it| can_run_on(self.state, it, kept.node))
+        {
             return None;
         }
-        let replacement = services()
-            .filter(|it| it.name == self.workload)
-            .flat_map(|it| DataMount::all(&it.instance))
-            .find(|it| it.is_writable && it.at == self.at);
-        Some(match replacement {
-            // The user may have moved a host directory while the stack was down.
-            Some(next) => (
-                if self.is_managed { Abandon } else { Keep },
-                format!("{} takes its place as {}", next.source.describe(), self.at),
-            ),
-            None => (Keep, format!("it is no longer mounted as {}", self.at)),
-        })
+        let cause = match self.state.node(kept.node) {
+            Some(_) => "its constraints or volumes exclude that node".to_owned(),
+            None => format!("node {} was removed", kept.node),
+        };
+        // The other replicas of a global service still have their own data.
+        let stays_global = kept.per_node && users.iter().all(|it| it.policy.per_node);
+        let detail = format!("the service starts without that data, because {cause}");
+        Some((if stays_global { Keep } else { Abandon }, detail))
+    }
+
+    fn renumbered(&self, kept: &KeptMount, new: &WorkloadSpec) -> Option<Finding> {
+        let is_per_slot = kept.mount().source.is_per_slot();
+        if new.name != kept.workload || (kept.is_managed && !is_per_slot) {
+            return None;
+        }
+        let node = self.state.node(kept.node)?.record();
+        let is_dropped = is_per_slot && kept.slot >= replicas_after_apply(None, new);
+        let detail = match (kept.per_node, new.policy.per_node) {
+            (false, true) if is_per_slot && kept.slot != node.no.0 => TO_PER_NODE,
+            (true, false) if is_dropped || self.state.nodes().nth(1).is_some() => FROM_PER_NODE,
+            _ => return None,
+        };
+        Some((Abandon, detail.to_owned()))
     }
 }
 
@@ -158,6 +193,7 @@ impl State {
         let mut kept = stored(self, &spec.namespace, &member.stack);
         kept.retain(|it| {
             !it.is_managed
+                && !it.per_node
                 && it.is_mounted_by(service)
                 && self.workload_named(&spec.namespace, &it.workload).is_none()
         });
@@ -165,7 +201,7 @@ impl State {
         if kept.iter().any(|it| it.workload == service.name) {
             kept.retain(|it| it.workload == service.name);
         }
-        kept.retain(|it| it.is_reachable_by(self, service));
+        kept.retain(|it| can_run_on(self, service, it.node));
         kept.iter().map(|it| (it.slot, it.node)).collect()
     }
 }
@@ -173,28 +209,46 @@ impl State {
 /// The effects of applying a stack on the data that it kept at `down`.
 pub(super) fn apply(state: &State, spec: &StackSpec) -> Vec<DataImpact> {
     let is_down = state.stack(&spec.namespace, &spec.name).is_none();
+    let mut all = stored(state, &spec.namespace, &spec.name);
+    all.retain(|it| {
+        state
+            .workload_named(&spec.namespace, &it.workload)
+            .is_none()
+    });
+    let next = Redeploy::of_stack(state, spec, &all);
     let entry = |kept: &KeptMount| {
-        let (effect, detail) = kept
-            .check(state, spec)
-            .filter(|(effect, _)| is_down || effect.is_loss())?;
-        let kind = match kept.source.starts_with('/') {
-            true => DataKind::HostPath,
-            false => DataKind::Volume,
-        };
-        let entry = DataImpact::new(effect, kind, &kept.source, detail).within(&spec.namespace);
-        Some(
-            entry
-                .on(Some(kept.node))
-                .used_by(format!("workload {}", kept.workload)),
-        )
+        let finding = next.check(kept).or_else(|| next.partly_hidden(kept))?;
+        (is_down || finding.0.is_loss()).then(|| kept.entry(&spec.namespace, finding))
     };
-    stored(state, &spec.namespace, &spec.name)
-        .into_iter()
-        .filter(|it| {
-            state
-                .workload_named(&spec.namespace, &it.workload)
-                .is_none()
-        })
-        .filter_map(entry)
-        .collect()
+    all.iter().copied().filter_map(entry).collect()
+}
+
+/// The effects of reusing a removed workload's name. None needs consent, because the new workload
+/// may be unrelated.
+pub(super) fn recreate(state: &State, spec: &WorkloadSpec) -> Vec<DataImpact> {
+    let namespace = &spec.instance.namespace;
+    let Some(record) = state
+        .kept_mounts
+        .get(&(namespace.clone(), spec.name.clone()))
+    else {
+        return Vec::new();
+    };
+    let all = Vec::from_iter(&record.mounts);
+    let next = Redeploy::new(state, namespace, vec![spec], &all);
+    let mut nodes = state
+        .nodes()
+        .filter(|it| can_run_on(state, spec, it.record().id));
+    let can_move = !spec.policy.per_node && nodes.nth(1).is_some();
+    let entry = |kept: &KeptMount| {
+        let detail = match next.check(kept).or_else(|| next.partly_hidden(kept)) {
+            Some((_, detail)) => detail,
+            None if can_move && !kept.is_managed && next.exists(kept) => {
+                "the workload may start on another node without it; constrain it to that node"
+                    .to_owned()
+            }
+            None => return None,
+        };
+        Some(kept.entry(namespace, (Keep, detail)))
+    };
+    record.mounts.iter().filter_map(entry).collect()
 }

@@ -2,8 +2,10 @@
 
 mod entry;
 mod kept;
+mod kept_mount;
 mod mounts;
 mod node;
+mod remount;
 mod removal;
 mod stack;
 mod update;
@@ -13,7 +15,7 @@ use prism_types::{AgentId, InstanceId, JobId, Name, NodeId, WorkloadId};
 
 use crate::{ServiceChange, StackRecord, State};
 pub use entry::{DataEffect, DataImpact, DataKind};
-pub(crate) use kept::KeptMount;
+pub(crate) use kept_mount::KeptMount;
 
 /// A sandbox snapshot. Nodes keep these, so the caller supplies them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,16 +2,17 @@
 
 use prism_spec::{InstanceSpec, NamedVolume, WorkloadSpec, image_volume_name};
 
-use super::DataEffect::{self, Abandon, Keep};
-use super::mounts::{DataMount, MountSource, MountedData, ROOT_DISK};
+use super::DataEffect::{Abandon, Keep};
+use super::mounts::{DataMount, MountedData};
+use super::remount::{Finding, MountChange, image_declares};
 use super::{DataImpact, DataKind};
 use crate::{LostSource, State, replicas_after_apply, unmet_constraint};
 
 const EXCLUDED: &str =
     "the constraints exclude that node, so the replica starts elsewhere without it";
-
-/// An effect and its cause.
-type Finding = (DataEffect, String);
+pub(super) const TO_PER_NODE: &str = "per_node renumbers the replicas, so none of them gets it";
+pub(super) const FROM_PER_NODE: &str =
+    "without per_node, the replicas are renumbered and can start on other nodes";
 
 /// Only an apply replaces lost data. After other changes, the replicas keep waiting for it.
 pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<DataImpact> {
@@ -41,7 +42,7 @@ pub(super) fn apply(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<D
 
 /// A workload that was removed without its volumes finds them again, if it may run on their node.
 fn recreate(state: &State, spec: &WorkloadSpec) -> Vec<DataImpact> {
-    let mut entries = Vec::new();
+    let mut entries = super::kept::recreate(state, spec);
     for path in spec.instance.image_volumes() {
         for slot in 0..replicas_after_apply(None, spec) {
             let name = image_volume_name(&spec.name, slot, path);
@@ -69,16 +70,15 @@ pub(super) fn change(state: &State, spec: &WorkloadSpec, restarts: bool) -> Vec<
         state,
         old,
         new: spec,
-        old_mounts: DataMount::all(old),
-        new_mounts: DataMount::all(&spec.instance),
         rolls_out: restarts || same.is_none_or(|same| same.number != workload.revision),
     };
+    let mounts = MountChange::new(DataMount::all(old), &spec.instance);
     let judge = |data: &MountedData<'_>| {
-        let (effect, detail) = update
+        let (effect, detail) = mounts
             .shifted(&data.mount)
-            .or_else(|| update.remounted(&data.mount))
+            .or_else(|| mounts.remounted(&data.mount, image_declares(old, data.mount.source)))
             .or_else(|| update.moved(data))
-            .or_else(|| update.partly_hidden(&data.mount))?;
+            .or_else(|| mounts.partly_hidden(&data.mount))?;
         // Correcting a deployment that never worked needs no consent.
         Some(data.entry(if data.has_served { effect } else { Keep }, &detail))
     };
@@ -92,82 +92,11 @@ struct SpecUpdate<'a> {
     state: &'a State,
     old: &'a InstanceSpec,
     new: &'a WorkloadSpec,
-    old_mounts: Vec<DataMount<'a>>,
-    new_mounts: Vec<DataMount<'a>>,
     /// A change of revision releases slots from nodes that fail the constraints.
     rolls_out: bool,
 }
 
 impl SpecUpdate<'_> {
-    /// A mount that moves to a parent or subdirectory shows other files at the paths in both.
-    fn shifted(&self, old: &DataMount<'_>) -> Option<Finding> {
-        if old.is_among(&self.new_mounts) {
-            return None;
-        }
-        let new = self.new_mounts.iter().find(|new| {
-            new.source == old.source
-                && new.covers(old.at) != old.covers(new.at)
-                && !new.is_among(&self.old_mounts)
-        })?;
-        let detail = format!(
-            "it moves from {} to {}, so its files are no longer at their paths",
-            old.at, new.at
-        );
-        Some((Abandon, detail))
-    }
-
-    /// Needs no consent, because the directory is usually new.
-    fn partly_hidden(&self, old: &DataMount<'_>) -> Option<Finding> {
-        let new = self.new_mounts.iter().find(|new| {
-            new.is_writable
-                && old.covers(new.at)
-                && !old.shows(new)
-                && self.old_mounts.iter().all(|it| it.at != new.at)
-        })?;
-        let detail = format!(
-            "{} hides any files that it has in {}",
-            new.source.describe(),
-            new.at
-        );
-        Some((Keep, detail))
-    }
-
-    /// Checks what the program finds where this mount was.
-    fn remounted(&self, old: &DataMount<'_>) -> Option<Finding> {
-        let at = old.at;
-        let covering = self.new_mounts.iter().filter(|new| new.covers(at));
-        let next = covering.max_by_key(|new| new.at.len());
-        if next.is_some_and(|next| next.shows(old)) {
-            return None;
-        }
-        let is_mounted = self.new_mounts.iter().any(|new| new.source == old.source);
-        let replacement = next.filter(|next| {
-            // Mounting old and new side by side is how data is migrated. Nobody chose an image volume.
-            let is_migration = is_mounted && !matches!(next.source, MountSource::Image(_));
-            next.is_writable && !next.is_among(&self.old_mounts) && !is_migration
-        });
-        Some(match replacement {
-            Some(next) => (
-                Abandon,
-                format!("{} takes its place as {at}", next.source.describe()),
-            ),
-            None if is_mounted => return None,
-            None if at == ROOT_DISK => (Abandon, "the workload no longer boots from it".to_owned()),
-            None if self.image_drops(old.source) => {
-                (Abandon, format!("the new image has no VOLUME {at}"))
-            }
-            None => (Keep, format!("it is no longer mounted as {at}")),
-        })
-    }
-
-    fn image_drops(&self, source: MountSource<'_>) -> bool {
-        let declares = |spec: &InstanceSpec| {
-            let mut paths = spec.resolved.image_config.volumes.iter();
-            paths.any(|path| source == MountSource::Image(path))
-        };
-        declares(self.old) && !declares(&self.new.instance)
-    }
-
     /// Checks that the replica stays with data that the new spec still mounts.
     fn moved(&self, data: &MountedData<'_>) -> Option<Finding> {
         // Work with a managed volume can only be scheduled on that volume's node.
@@ -188,18 +117,12 @@ impl SpecUpdate<'_> {
                 (Keep, "the constraints exclude that node")
             }
             (false, per_node) if is_excluded && (self.rolls_out || per_node) => (Abandon, EXCLUDED),
-            (false, true) if is_renumbered => (
-                Abandon,
-                "per_node renumbers the replicas, so none of them gets it",
-            ),
+            (false, true) if is_renumbered => (Abandon, TO_PER_NODE),
             (true, false)
                 if self.state.nodes().nth(1).is_some()
                     || (is_per_slot && data.slot >= replicas) =>
             {
-                (
-                    Abandon,
-                    "without per_node, the replicas are renumbered and can start on other nodes",
-                )
+                (Abandon, FROM_PER_NODE)
             }
             (false, false) if is_per_slot && (replicas..workload.replicas).contains(&data.slot) => {
                 (Keep, "scaling up uses it again")

@@ -209,6 +209,8 @@ fn create(
     admission::check_limits(d, &record, &spec.instance)?;
     let first = applied_revision(d, 1, spec);
     revision::store(d, id, first);
+    d.changes
+        .extend(d.state.forget_mounts(&record.namespace, &record.name));
     announce(d, &record, "workload.created");
     super::store(d, record);
     Ok(Reply::WorkloadApplied {

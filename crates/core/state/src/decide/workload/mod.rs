@@ -89,7 +89,10 @@ pub(super) fn delete(
     id: WorkloadId,
     volumes: bool,
 ) -> Result<Reply, Rejection> {
-    super::stack::check_standalone(d.state, known(d.state, id)?)?;
+    let workload = known(d.state, id)?;
+    super::stack::check_standalone(d.state, workload)?;
+    d.changes
+        .extend(d.state.keep_mounts(workload, volumes, d.now));
     begin_delete(d, id, volumes)
 }
 

@@ -1,0 +1,93 @@
+//! Compares a spec's mounts with earlier ones, of a running or a removed workload.
+
+use prism_spec::InstanceSpec;
+
+use super::DataEffect::{self, Abandon, Keep};
+use super::mounts::{DataMount, MountSource, ROOT_DISK};
+
+/// An effect and its cause.
+pub(super) type Finding = (DataEffect, String);
+
+pub(super) struct MountChange<'a> {
+    new: &'a InstanceSpec,
+    old_mounts: Vec<DataMount<'a>>,
+    new_mounts: Vec<DataMount<'a>>,
+}
+
+impl<'a> MountChange<'a> {
+    pub(super) fn new(old_mounts: Vec<DataMount<'a>>, new: &'a InstanceSpec) -> Self {
+        Self {
+            new,
+            old_mounts,
+            new_mounts: DataMount::all(new),
+        }
+    }
+
+    /// A mount that moves to a parent or subdirectory shows other files at the paths in both.
+    pub(super) fn shifted(&self, old: &DataMount<'_>) -> Option<Finding> {
+        if old.is_among(&self.new_mounts) {
+            return None;
+        }
+        let new = self.new_mounts.iter().find(|new| {
+            new.source == old.source
+                && new.covers(old.at) != old.covers(new.at)
+                && !new.is_among(&self.old_mounts)
+        })?;
+        let detail = format!(
+            "it moves from {} to {}, so its files are no longer at their paths",
+            old.at, new.at
+        );
+        Some((Abandon, detail))
+    }
+
+    /// Needs no consent, because the directory is usually new.
+    pub(super) fn partly_hidden(&self, old: &DataMount<'_>) -> Option<Finding> {
+        let new = self.new_mounts.iter().find(|new| {
+            new.is_writable
+                && old.covers(new.at)
+                && !old.shows(new)
+                && self.old_mounts.iter().all(|it| it.at != new.at)
+        })?;
+        let detail = format!(
+            "{} hides any files that it has in {}",
+            new.source.describe(),
+            new.at
+        );
+        Some((Keep, detail))
+    }
+
+    /// Checks what the program finds where this mount was. `was_declared` is [`image_declares`]
+    /// for the old spec.
+    pub(super) fn remounted(&self, old: &DataMount<'_>, was_declared: bool) -> Option<Finding> {
+        let at = old.at;
+        let covering = self.new_mounts.iter().filter(|new| new.covers(at));
+        let next = covering.max_by_key(|new| new.at.len());
+        if next.is_some_and(|next| next.shows(old)) {
+            return None;
+        }
+        let is_mounted = self.new_mounts.iter().any(|new| new.source == old.source);
+        let replacement = next.filter(|next| {
+            // Mounting old and new side by side is how data is migrated. Nobody chose an image volume.
+            let is_migration = is_mounted && !matches!(next.source, MountSource::Image(_));
+            next.is_writable && !next.is_among(&self.old_mounts) && !is_migration
+        });
+        Some(match replacement {
+            Some(next) => (
+                Abandon,
+                format!("{} takes its place as {at}", next.source.describe()),
+            ),
+            None if is_mounted => return None,
+            None if at == ROOT_DISK => (Abandon, "the workload no longer boots from it".to_owned()),
+            None if was_declared && !image_declares(self.new, old.source) => {
+                (Abandon, format!("the new image has no VOLUME {at}"))
+            }
+            None => (Keep, format!("it is no longer mounted as {at}")),
+        })
+    }
+}
+
+/// Whether the source is a `VOLUME` of the spec's image.
+pub(super) fn image_declares(spec: &InstanceSpec, source: MountSource<'_>) -> bool {
+    let mut paths = spec.resolved.image_config.volumes.iter();
+    paths.any(|path| source == MountSource::Image(path))
+}

@@ -48,10 +48,11 @@ impl ExitReport {
         {
             report.cause = self.cause;
         }
+        report.notes.insert(self.notes);
         if !self.detail.is_empty() {
             let printable = |c: char| if c.is_control() { ' ' } else { c };
             let detail = self.detail.chars().take(MAX_DETAIL_CHARS).map(printable);
-            report.add_note(self.notes, &detail.collect::<String>());
+            report.add_detail(&detail.collect::<String>());
         }
         if let Some(usage) = self.usage {
             (report.cpu_us, report.memory_peak) = usage;

@@ -71,6 +71,8 @@ pub struct BeginStep {
     pub name: Text,
     /// The digest of the canonical input and action.
     pub input: Digest,
+    /// The masked start of the input.
+    pub preview: Option<Text>,
     /// Identifies a resend.
     pub token: Option<Text>,
     /// The fiber's stash number as the caller knows it.

@@ -116,6 +116,9 @@ pub struct StepRecord {
     /// The short digest of the input. Absent if an operator accepted a change.
     #[serde(rename = "i", default, skip_serializing_if = "is_default")]
     pub input: Option<u64>,
+    /// The masked start of the latest attempt's input.
+    #[serde(rename = "pv", default, skip_serializing_if = "is_default")]
+    pub preview: Option<Text>,
     /// The same for all attempts. Also the id of a call or approval.
     #[serde(rename = "e")]
     pub effect_key: Id,

@@ -75,6 +75,7 @@ pub fn set_budget(id: AgentId, edit: impl FnOnce(&mut Budget)) -> C {
 
 pub fn begin_with(name: &str, action: A, edit: impl FnOnce(&mut BeginStep)) -> P {
     let mut begin = BeginStep {
+        preview: None,
         name: name.into(),
         input: Digest::of(b"input"),
         token: Some("token".into()),

@@ -108,6 +108,7 @@ impl AgentService {
         let begin = Box::new(BeginStep {
             name: step.name.as_str().into(),
             input: Digest::of(step.canonical_input().as_bytes()),
+            preview: preview(context, step),
             token: step.token.as_deref().map(Text::from),
             stash: step.stash,
             on_crash: match step.on_crash {
@@ -236,6 +237,15 @@ impl AgentService {
             directory,
         })))
     }
+}
+
+/// Only a run's host knows its secrets, so the input from an older host gets no preview.
+fn preview(context: &CallContext, step: &StepCall) -> Option<Text> {
+    let text = match context.caller.instance {
+        Some(_) => api::preview::shorten(step.preview.as_deref()?),
+        None => api::preview::of_step(step, &[]),
+    };
+    (!text.is_empty()).then(|| text.into())
 }
 
 pub(crate) fn texts(names: Vec<String>) -> Vec<Text> {

@@ -107,6 +107,7 @@ pub fn step(step: &StepRecord, result: Option<Json>) -> StepView {
         },
         attempt: step.attempt,
         effect_key: step.effect_key.to_string(),
+        preview: step.preview.as_deref().map(str::to_owned),
         result,
         error: step.error.as_deref().map(error),
         started: step.started,

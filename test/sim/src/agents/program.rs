@@ -164,6 +164,7 @@ impl Program {
             Some(Operation::Join(child)) => StepAction::Join(child),
         };
         ProgramCall::Begin(Box::new(BeginStep {
+            preview: None,
             name: name.into(),
             input: Digest([self.position; 32]),
             token: Some(sim.instance_rng.draw().to_string().into()),

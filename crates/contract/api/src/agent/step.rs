@@ -55,6 +55,9 @@ wire! {
         pub name: String,
         /// Input. Using the name again with another input parks the agent.
         pub input: Option<Json>,
+        /// Text that shows people what the step does. It is masked and shortened, and may differ on a
+        /// replay. Default: the input or action. An empty string records no preview.
+        pub preview: Option<String>,
         /// A unique string that identifies a resend of this request.
         pub token: Option<String>,
         /// The fiber's stash number as the caller knows it.
@@ -172,6 +175,9 @@ wire! {
         pub attempt: u32,
         /// Idempotency key for outside services, the same for all attempts.
         pub effect_key: String,
+        /// The start of the step's input, with secrets masked.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub preview: Option<String>,
         /// Recorded result. Absent if there is none or the response omits it.
         #[serde(default, deserialize_with = "super::json::present", skip_serializing_if = "Option::is_none")]
         pub result: Option<Json>,
@@ -207,6 +213,9 @@ pub struct StepCall {
     pub name: String,
     /// Input; `null` counts as none.
     pub input: Option<Json>,
+    /// Describes the input. A host that records previews always sets it, after masking.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preview: Option<String>,
     /// Identifies a resend.
     pub token: Option<String>,
     /// The fiber's stash number as the caller knows it.
@@ -275,6 +284,7 @@ impl TryFrom<StepBody> for StepCall {
         Ok(Self {
             name: body.name,
             input: body.input,
+            preview: body.preview,
             token: body.token,
             stash: body.stash,
             on_crash: body.on_crash.unwrap_or(OnCrash::Park),

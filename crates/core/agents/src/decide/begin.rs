@@ -154,6 +154,7 @@ impl Draft<'_> {
             kind,
             state: StepState::Running,
             input: Some(begin.input.short()),
+            preview: begin.preview.clone(),
             effect_key: self.effect_key(id, &begin.name),
             stash,
             attempt: 0,
@@ -186,6 +187,7 @@ impl Draft<'_> {
 
     fn attempt(&mut self, mut step: StepRecord, begin: &BeginStep, token: Option<u64>) -> Result {
         step.attempt = step.attempt.saturating_add(1);
+        step.preview.clone_from(&begin.preview);
         step.cleanup = begin.cleanup;
         step.error = None;
         if step.kind.is_local() {

@@ -32,6 +32,7 @@ fn create(n: u128, fields: &str) -> Command {
 
 fn step(action: StepAction) -> BeginStep {
     BeginStep {
+        preview: None,
         name: "step".into(),
         input: Digest::default(),
         token: None,

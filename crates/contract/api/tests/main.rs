@@ -6,6 +6,7 @@ mod schema;
 
 mod agents;
 mod openapi;
+mod previews;
 mod submissions;
 mod table;
 mod workloads;

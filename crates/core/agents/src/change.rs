@@ -177,6 +177,7 @@ impl Record {
                 .sum(),
             Self::Step(r) => {
                 r.name.len()
+                    + r.preview.as_deref().map_or(0, str::len)
                     + match (r.wait.as_deref(), &r.error) {
                         (Some(StepWait::Approval { prompt, .. }), _) => prompt.len(),
                         (_, Some(error)) => error.message.len(),

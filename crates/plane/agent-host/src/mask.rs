@@ -1,20 +1,31 @@
 //! Replaces secrets with one asterisk per byte in the values that get recorded. Names are left
-//! alone because they identify things, and a step's input and command because only a digest is kept.
+//! alone because they identify things, and a step's input and command because only a digest and
+//! a preview are kept.
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
+use prism_api::agent::preview::{self, SecretFragments};
 use prism_api::agent::{Action, AgentCall, FinishBody, Json};
 
-pub(crate) struct SecretMask(Vec<Finder<'static>>);
+pub(crate) struct SecretMask(Vec<Finder<'static>>, SecretFragments);
 
 impl SecretMask {
     pub fn new(patterns: Vec<Vec<u8>>) -> Self {
+        let fragments = SecretFragments::new(&patterns);
         let patterns = patterns.iter().filter(|pattern| !pattern.is_empty());
         Self(
             patterns
                 .map(|pattern| Finder::new(pattern).into_owned())
                 .collect(),
+            fragments,
         )
+    }
+
+    /// Gives a `step` call the preview to record.
+    pub fn set_preview(&self, call: &mut AgentCall) {
+        if let AgentCall::Step(step) = call {
+            step.preview = Some(preview::of_step(step, &self.1));
+        }
     }
 
     pub fn longest(&self) -> usize {

@@ -168,6 +168,7 @@ impl SocketClient {
         let (name, size, client) = (name.to_owned(), body.len(), self.clone());
         let parse = move || {
             let mut call = AgentCall::parse(&name, &body)?;
+            client.run.mask.set_preview(&mut call);
             let masked_result = client.run.mask.call(&mut call);
             Ok::<_, Rejection>((call, masked_result, memory))
         };

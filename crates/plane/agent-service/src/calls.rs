@@ -243,7 +243,7 @@ impl AgentService {
 fn preview(context: &CallContext, step: &StepCall) -> Option<Text> {
     let text = match context.caller.instance {
         Some(_) => api::preview::shorten(step.preview.as_deref()?),
-        None => api::preview::of_step(step, &[]),
+        None => api::preview::of_step(step, &api::preview::SecretFragments::default()),
     };
     (!text.is_empty()).then(|| text.into())
 }

@@ -1,8 +1,8 @@
 //! Converts records to the API's views.
 
 use prism_agents::{
-    AgentReason, AgentRecord, AgentState, Payload, SharedKey, StepError, StepRecord, StepState,
-    StepWait,
+    AgentCause, AgentReason, AgentRecord, AgentState, Payload, SharedKey, StepError, StepRecord,
+    StepState, StepWait,
 };
 use prism_api::agent::{
     self as api, AgentUsage, AgentView, ApprovalState, ApprovalView, BudgetView, Json, KeyView,
@@ -33,7 +33,7 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         parent: agent.name.parent().map(|name| name.to_string()),
         state: agent_state(agent),
         reason: cause.map(|cause| cause.reason.to_string()),
-        message: cause.map(|cause| cause.message.to_string()),
+        message: cause.map(|cause| message(state, agent, cause)),
         step: cause
             .and_then(|cause| cause.step.as_deref())
             .map(str::to_owned),
@@ -73,6 +73,24 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         finished: agent.is_finished().then_some(agent.updated),
         input: None,
         result: None,
+    }
+}
+
+/// Explains a cause, with its step's preview. The stored message has none, because it also goes
+/// to events and webhooks, whose readers may have no access to agents.
+pub fn message(state: &State, agent: &AgentRecord, cause: &AgentCause) -> String {
+    let label = match cause.reason {
+        AgentReason::UnknownOutcome | AgentReason::AttemptsExhausted => "input",
+        AgentReason::InputChanged => "recorded input",
+        _ => return cause.message.to_string(),
+    };
+    let step = cause
+        .step
+        .as_deref()
+        .and_then(|name| state.agents().step(agent.id, name));
+    match step.and_then(|step| step.preview.as_deref()) {
+        Some(preview) => format!("{}; {label}: {preview}", cause.message),
+        None => cause.message.to_string(),
     }
 }
 

@@ -7,6 +7,7 @@ mod action;
 mod call;
 mod json;
 mod manage;
+pub mod preview;
 mod program;
 mod span;
 mod step;

@@ -28,6 +28,7 @@ impl HtmlSafe for Timeline {}
 #[template(path = "agents/step.html")]
 struct StepPage {
     facts: Facts,
+    preview: Option<String>,
     error: Option<String>,
     result: Option<JsonBlock>,
 }
@@ -54,6 +55,7 @@ impl Timeline {
             Column::text(axis),
             Column::number("Duration").secondary(),
             Column::number("Attempts").secondary(),
+            Column::wide("Input").secondary(),
             Column::wide("Result or error").secondary(),
         ];
         let mut table = Table::new(cx, "Steps", columns)
@@ -72,6 +74,9 @@ impl Timeline {
                 Cell::interval(tone(step), step.started.0 - first..end(step) - first, span),
                 Cell::optional(elapsed(cx, agent, step).map(format::duration)),
                 Cell::text(step.attempt),
+                step.preview
+                    .as_deref()
+                    .map_or_else(Cell::empty, |text| Cell::code(shorten(text, PREVIEW_CHARS))),
                 outcome(cx, agent, step),
             ];
             table.row(&step.name, row);
@@ -164,6 +169,7 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let download_url = agent_url(&cx, &agent, "/value", &[("step", step.name.as_str())]);
     let page = StepPage {
         facts,
+        preview: step.preview.clone(),
         error: step
             .error
             .as_ref()

@@ -69,6 +69,7 @@ pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {
         ("attempt", Column::Right),
         ("age", Column::ExtraRight),
         ("took", Column::Right),
+        ("input", Column::Cut),
         ("result", Column::Cut),
     ]);
     for item in items {
@@ -88,6 +89,7 @@ pub(super) fn steps(items: &[Value]) -> Result<Table, Failure> {
             step.attempt.to_string(),
             human::age(step.started, now()),
             took.unwrap_or_default(),
+            step.preview.unwrap_or_default(),
             result,
         ]);
     }

@@ -3,6 +3,7 @@
 //! The scripts in `agents/shell` are read at run time, so editing one needs no rebuild.
 
 mod python;
+mod replay;
 
 use prism_e2e::{Place, is_long};
 

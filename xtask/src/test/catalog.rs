@@ -91,11 +91,6 @@ impl TestRun {
         }
     }
 
-    /// Whether this run starts the released binaries.
-    pub fn needs_released(&self) -> bool {
-        self.program.package == "prism-e2e" && self.module() == "upgrade"
-    }
-
     /// Whether to repeat this run as an ordinary user. Protocols and storage do not depend on the account.
     pub fn depends_on_account(&self) -> bool {
         const MODULES: &[&str] = &[

@@ -1,4 +1,4 @@
-//! Provides the released binaries that the upgrade test starts from.
+//! Provides the released binaries that the upgrade tests start from.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,21 +8,55 @@ use anyhow::{Context, Result, ensure};
 
 use super::session::{BUILD_LIMIT, Session};
 
-/// Names a directory with the released `prismd` and `prismctl`.
-pub const VARIABLE: &str = "PRISM_RELEASED_BIN_DIR";
-const COMMIT: &str = "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb";
+/// An earlier release that tests upgrade from.
+pub struct Release {
+    /// Names a directory with the release's `prismd` and `prismctl`.
+    pub variable: &'static str,
+    commit: &'static str,
+    /// The group of those tests, and the start of their labels.
+    group: &'static str,
+    tests: &'static str,
+}
 
-/// The directory in [`VARIABLE`], or else a cached build of the released commit.
-pub fn binaries(session: &Session<'_>) -> Result<PathBuf> {
-    if let Some(directory) = std::env::var_os(VARIABLE).filter(|value| !value.is_empty()) {
-        return fs::canonicalize(&directory).with_context(|| format!("{VARIABLE}={directory:?}"));
+/// The releases that tests start.
+pub const RELEASES: [Release; 2] = [
+    Release {
+        variable: "PRISM_RELEASED_BIN_DIR",
+        commit: "2cf3f6e3e0d0991aa9bfdbf69a891bae064962eb",
+        group: "cluster",
+        tests: "prism-e2e upgrade::",
+    },
+    Release {
+        variable: "PRISM_AGENTS_RELEASED_BIN_DIR",
+        commit: "97f93f767db78b53eef9bc0031677425ddef0cb9",
+        group: "agents",
+        tests: "prism-e2e agents::replay::released_",
+    },
+];
+
+impl Release {
+    /// Whether a selected test starts this release.
+    pub fn is_needed(&self, session: &Session<'_>) -> bool {
+        session.options.has_group(self.group)
+            && session
+                .runs
+                .iter()
+                .any(|run| run.label().starts_with(self.tests))
     }
-    let cache = session.repo.root.join("target/released").join(COMMIT);
+}
+
+/// The directory in the release's variable, or else a cached build of its commit.
+pub fn binaries(session: &Session<'_>, release: &Release) -> Result<PathBuf> {
+    let (variable, commit) = (release.variable, release.commit);
+    if let Some(directory) = std::env::var_os(variable).filter(|value| !value.is_empty()) {
+        return fs::canonicalize(&directory).with_context(|| format!("{variable}={directory:?}"));
+    }
+    let cache = session.repo.root.join("target/released").join(commit);
     if cache.is_dir() {
         return Ok(cache);
     }
-    let built = build(session).with_context(|| {
-        format!("building commit {COMMIT}; set {VARIABLE} to use existing binaries")
+    let built = build(session, commit).with_context(|| {
+        format!("building commit {commit}; set {variable} to use existing binaries")
     })?;
     let partial = cache.with_extension("partial");
     fs::create_dir_all(&partial)?;
@@ -34,7 +68,7 @@ pub fn binaries(session: &Session<'_>) -> Result<PathBuf> {
 }
 
 /// Builds outside the checkout, whose cargo configuration would otherwise apply.
-fn build(session: &Session<'_>) -> Result<PathBuf> {
+fn build(session: &Session<'_>, commit: &str) -> Result<PathBuf> {
     let run = |command: &mut Command| -> Result<()> {
         let ended = session.run_within(command, BUILD_LIMIT)?;
         ensure!(ended.ok, "{:?}: {}", command.get_program(), ended.output);
@@ -43,7 +77,7 @@ fn build(session: &Session<'_>) -> Result<PathBuf> {
     let source = session.directory()?;
     run(Command::new("git")
         .current_dir(&session.repo.root)
-        .args(["archive", COMMIT, "--output"])
+        .args(["archive", commit, "--output"])
         .arg(source.join("source.tar")))?;
     run(Command::new("tar")
         .current_dir(&source)

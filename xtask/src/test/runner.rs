@@ -102,8 +102,8 @@ fn command(session: &Session<'_>, run: &TestRun, uid: Option<u32>) -> Result<Com
         .env("CARGO_MANIFEST_DIR", package)
         .env("PRISM_BIN_DIR", binaries)
         .env("PRISM_REPO_DIR", repo);
-    if let Some(released) = &session.released {
-        command.env(super::released::VARIABLE, released);
+    for (variable, directory) in &session.released {
+        command.env(variable, directory);
     }
     Ok(command)
 }

@@ -56,8 +56,8 @@ pub struct Session<'a> {
     pub timings: Timings,
     /// Copies of the programs and examples that every account can read.
     pub stage: PathBuf,
-    /// The directory of the released binaries, if a selected test needs them.
-    pub released: Option<PathBuf>,
+    /// The variable and the directory of each release that a selected test needs.
+    pub released: Vec<(&'static str, PathBuf)>,
     built: Option<BuildArtifacts>,
     scratch: PathBuf,
     directories: AtomicUsize,
@@ -78,7 +78,7 @@ impl<'a> Session<'a> {
             skips: SkipLog::default(),
             timings: Timings::default(),
             stage: scratch.join("stage"),
-            released: None,
+            released: Vec::new(),
             built: None,
             scratch,
             directories: AtomicUsize::new(0),
@@ -103,8 +103,11 @@ impl<'a> Session<'a> {
         if !self.options.no_run {
             self.fill_stage(&built)?;
         }
-        if self.options.has_group("cluster") && self.runs.iter().any(TestRun::needs_released) {
-            self.released = Some(super::released::binaries(self)?);
+        for release in &super::released::RELEASES {
+            if release.is_needed(self) {
+                let directory = super::released::binaries(self, release)?;
+                self.released.push((release.variable, directory));
+            }
         }
         self.built = Some(built);
         Ok(Outcome::empty())

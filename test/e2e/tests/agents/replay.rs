@@ -1,0 +1,44 @@
+//! Tests that a replay follows its journal, for generated programs and for journals of an earlier release.
+
+use prism_e2e::Place;
+
+use crate::attachments::{AS_ROOT, on_machine_as};
+
+/// Runs shell commands among the files of `replay/`.
+fn run(commands: &str) {
+    let tests = Place::repo("test/e2e/tests");
+    let prepare = format!(
+        "cp '{tests}'/{{operations/machines.sh,agents/{{shell/helpers.sh,python/outside_world.py,replay/*.*}}}} ."
+    );
+    let lines = format!(". ./machines.sh; . ./helpers.sh; {commands}; shut_down");
+    on_machine_as(AS_ROOT, &prepare, &lines);
+}
+
+/// `PRISM_AGENT_REPLAY` overrides the size: the first seed, the number of seeds and the stops per agent.
+#[test]
+fn small_programs_survive_a_stop_at_every_point() {
+    let size = std::env::var("PRISM_AGENT_REPLAY").unwrap_or_else(|_| "0 10 20".to_owned());
+    run(&format!(". ./property.sh {size}"));
+}
+
+#[test]
+fn small_programs_survive_each_stop_alone() {
+    run(". ./property.sh 0 11 1");
+}
+
+#[test]
+fn nested_programs_survive_a_stop_at_every_point() {
+    run(". ./property.sh 11 33 10");
+}
+
+#[test]
+fn released_journals_keep_their_step_names_and_effect_keys() {
+    let released = std::env::var_os("PRISM_AGENTS_RELEASED_BIN_DIR").expect(
+        "PRISM_AGENTS_RELEASED_BIN_DIR names the released binaries; `cargo xtask test` sets it",
+    );
+    let released = std::fs::canonicalize(released).expect("PRISM_AGENTS_RELEASED_BIN_DIR exists");
+    run(&format!(
+        "ln -s '{}' released; . ./released.sh",
+        released.display()
+    ));
+}

@@ -1,0 +1,91 @@
+"""Stops generated programs at every point. Usage: driver.py FIRST_SEED SEEDS STOPS_PER_AGENT
+
+The points of a program depend on its races, so they are found while it runs. New agents run the
+program until one passes no point that still lacks a stop.
+"""
+
+import asyncio
+import random
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+from generate import generate
+from trial import Trial
+from wire import api
+
+FIRST_SEED, SEEDS, STOPS_PER_AGENT = map(int, sys.argv[1:])
+AT_ONCE = 6
+AGENTS_MAX = 1000
+totals = Counter()
+# These points come before or after all of a program's own code, so one program covers them.
+COMMON = ("start", "complete", "step end", "finish last", "last. after its write")
+common_covered = set()
+
+
+class StopPlan:
+    """Chooses one agent's stops. Gaps between them let work finish undisturbed before the next replay."""
+
+    def __init__(self, name, covered):
+        self.random, self.covered = random.Random(name), covered
+        self.left, self.gap, self.missed = STOPS_PER_AGENT, 0, set()
+
+    def should_stop(self, point):
+        covered = common_covered if point.endswith(COMMON) else self.covered
+        if point in covered:
+            return False
+        if self.gap or not self.left:
+            self.gap = max(self.gap - 1, 0)
+            self.missed.add(point)
+            return False
+        self.left, self.gap = self.left - 1, self.random.randrange(3)
+        self.missed.discard(point)
+        covered.add(point)
+        return True
+
+
+async def describe(seed, trial):
+    steps = [f"{step['name']} {step['state']} {step.get('sequence')}" for step in await trial.journal()]
+    output = ""
+    with suppress(RuntimeError):
+        output = await api("GET", f"{trial.name}/logs?stream=stderr&tail_bytes=2000")
+    summary = f"seed {seed} failed: {trial.failure!r}\nStopped at: {trial.stops}"
+    repeat = f"Repeat with PRISM_AGENT_REPLAY='{seed} 1 {STOPS_PER_AGENT}'"
+    sections = [generate(seed), "History:", *trial.history, "Journal:", *steps, "Output:", output]
+    return "\n".join([f"== seed {seed}", *sections, summary, repeat])
+
+
+async def check(seed):
+    Path(f"outside/seed_{seed}.py").write_text(generate(seed))
+    covered = set()
+    for number in range(AGENTS_MAX):
+        name = f"seed-{seed}-{number}"
+        plan = StopPlan(name, covered)
+        trial = Trial(name, f"seed_{seed}.py", plan.should_stop)
+        await trial.run()
+        totals.update(agents=1, stops=len(trial.stops), idle_stops=trial.idle_stops)
+        if trial.failure:
+            totals.update(failures=1)
+            print(await describe(seed, trial), file=sys.stderr, flush=True)
+        await api("DELETE", name)
+        if trial.failure or not plan.missed:
+            return
+    raise AssertionError(f"seed {seed} still has new points after {AGENTS_MAX} agents")
+
+
+async def main():
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(4 * AT_ONCE))
+    seeds = iter(range(FIRST_SEED, FIRST_SEED + SEEDS))
+
+    async def work():
+        for seed in seeds:
+            await check(seed)
+
+    await asyncio.gather(*(work() for _ in range(AT_ONCE)))
+    print(dict(totals))
+
+
+asyncio.run(main())
+sys.exit(totals["failures"] > 0)

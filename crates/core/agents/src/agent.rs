@@ -68,6 +68,9 @@ pub struct AgentRecord {
     /// Whether the agent was cancelled after it failed, so that it cannot be resumed.
     #[serde(rename = "ab", default, skip_serializing_if = "is_default")]
     pub abandoned: bool,
+    /// Whether the agent or an ancestor came from a backup, and the agent has not been released.
+    #[serde(rename = "bk", default, skip_serializing_if = "is_default")]
+    pub restored: bool,
     /// Whether the agent is deleted once it has stopped.
     #[serde(rename = "rm", default, skip_serializing_if = "is_default")]
     pub deleting: bool,

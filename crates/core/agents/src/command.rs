@@ -22,6 +22,10 @@ pub enum AgentCommand {
     Pause(AgentId),
     /// Resumes a paused, parked or failed agent, or changes its budget.
     Resume(AgentId, Box<Resume>),
+    /// Makes the steps of an agent from a backup wait for decisions. Its instance must have ended.
+    MarkRestored(AgentId),
+    /// Lets a restored agent run its steps without decisions.
+    Release(AgentId),
     /// Cancels an agent and its descendants.
     Cancel(AgentId),
     /// Cancels an agent and its descendants, then deletes them.

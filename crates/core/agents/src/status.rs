@@ -99,6 +99,8 @@ named_enum! {
         UnknownOutcome = "unknown_outcome",
         /// A recorded step was requested with different input.
         InputChanged = "input_changed",
+        /// A step may have run after the restored backup was taken.
+        Restored = "restored",
         /// A step used all its attempts.
         AttemptsExhausted = "attempts_exhausted",
         /// The process crashed and will restart.

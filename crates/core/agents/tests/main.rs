@@ -4,6 +4,7 @@ mod lifecycle;
 mod limits;
 mod messaging;
 mod properties;
+mod restored;
 mod stashes;
 mod steps;
 mod trees;

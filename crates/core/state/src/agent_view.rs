@@ -139,6 +139,10 @@ impl State {
     pub fn agent_job_change(&self, job: JobId) -> Option<JobWant> {
         let (step, record) = (self.agents.job_step(job)?, self.job(job)?.record());
         let want = self.agents.agent(step.agent)?.job_want(step.cleanup);
+        let want = match (want, step.blocked) {
+            (JobWant::Run, Some(prism_agents::AgentReason::Restored)) => JobWant::Pause,
+            _ => want,
+        };
         let has = if record.paused {
             JobWant::Pause
         } else {

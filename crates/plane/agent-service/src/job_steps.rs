@@ -57,7 +57,7 @@ impl AgentService {
             .control
             .read(|s| decide(s.agents(), &command, self.control.now()))
             .await?;
-        if preview.reply == CommandReply::Held {
+        if preview.reply == CommandReply::Held && preview.changes.is_empty() {
             return Ok(CommandReply::Held);
         }
         let new_job = preview.changes.iter().find_map(|change| match change {

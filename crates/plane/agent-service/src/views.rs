@@ -41,8 +41,9 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
             matches!(
                 cause.reason,
                 AgentReason::UnknownOutcome | AgentReason::InputChanged
-            )
+            ) || (cause.reason == AgentReason::Restored && cause.step.is_some())
         }),
+        restored: agent.restored && agent.can_continue(),
         external: agent.external,
         image: spec.and_then(|spec| match spec.image() {
             ImageRef::Named(name) => Some(name.clone()),

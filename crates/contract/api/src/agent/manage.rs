@@ -43,6 +43,10 @@ wire! {
         pub result: Option<Json>,
         /// Record the step as failed.
         pub fail: Option<bool>,
+        /// Let a restored agent run its steps without further decisions. A paused or failed agent
+        /// stays so. Excludes the other fields.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub release: Option<bool>,
         /// Limits to change. The others stay.
         pub budget: Option<BudgetBody>,
     }

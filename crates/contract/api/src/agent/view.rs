@@ -68,6 +68,9 @@ wire! {
         pub step: Option<String>,
         /// Whether a resume must give `retry`, `result` or `fail` for that step.
         pub needs_decision: bool,
+        /// Whether the agent came from a backup and parks before each step that may have run since.
+        #[serde(default)]
+        pub restored: bool,
         /// Whether the program runs outside Prism.
         pub external: bool,
         /// Pinned image of the program.

@@ -186,6 +186,9 @@ impl Draft<'_> {
     }
 
     fn attempt(&mut self, mut step: StepRecord, begin: &BeginStep, token: Option<u64>) -> Result {
+        if self.may_have_run(&step) {
+            return Ok(self.hold_restored(step));
+        }
         step.attempt = step.attempt.saturating_add(1);
         step.preview.clone_from(&begin.preview);
         step.cleanup = begin.cleanup;

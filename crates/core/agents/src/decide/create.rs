@@ -76,6 +76,7 @@ impl Draft<'_> {
             self.insert(&new)?;
             self.update(new.id, |agent| {
                 agent.parent = Some(id);
+                agent.restored = parent.restored;
                 agent.last_node = parent.last_node;
                 agent.entry = (!is_default(&child.entry)).then(|| Arc::new(child.entry.clone()));
             });
@@ -130,6 +131,7 @@ impl Draft<'_> {
             pause: None,
             parent_paused: false,
             abandoned: false,
+            restored: false,
             deleting: false,
             cascade: false,
             fence: 0,

@@ -170,6 +170,9 @@ pub(super) fn blocked_cause(step: &StepRecord, reason: AgentReason) -> AgentCaus
         AgentReason::UnknownOutcome => {
             format!("the process stopped during step {name:?}, so its outcome is unknown")
         }
+        AgentReason::Restored => {
+            format!("step {name:?} may have run after the restored backup was taken")
+        }
         AgentReason::InputChanged => {
             format!("step {name:?} is already recorded with different input")
         }

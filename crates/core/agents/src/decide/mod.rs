@@ -14,6 +14,7 @@ mod keys;
 mod lifecycle;
 mod mailbox;
 mod program;
+mod restored;
 mod resume;
 mod runs;
 mod timers;
@@ -72,6 +73,8 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::Upgrade(id, upgrade) => d.upgrade(d.known(*id)?, upgrade)?,
         C::Pause(id) => d.pause(d.known(*id)?)?,
         C::Resume(id, resume) => d.resume(d.known(*id)?, resume)?,
+        C::MarkRestored(id) => d.mark_restored(d.known(*id)?),
+        C::Release(id) => d.release_restored(d.known(*id)?)?,
         C::Cancel(id) => d.cancel(d.known(*id)?, AgentReason::Requested),
         C::Delete(id) => d.delete(d.known(*id)?),
         C::Park(id, reason, message) => d.cannot_run(d.known(*id)?, *reason, message),

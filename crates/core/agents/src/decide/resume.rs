@@ -94,10 +94,19 @@ impl Draft<'_> {
         }
     }
 
-    fn resolve(&mut self, mut step: StepRecord, resolution: Option<&Resolution>) -> Result<()> {
+    pub fn resolve(&mut self, mut step: StepRecord, resolution: Option<&Resolution>) -> Result<()> {
+        if self.continue_restored_job(&step, resolution) {
+            return Ok(());
+        }
         let reason = step.blocked.take();
-        if let (Some(reason @ (AgentReason::UnknownOutcome | AgentReason::InputChanged)), None) =
-            (reason, resolution)
+        if let (
+            Some(
+                reason @ (AgentReason::UnknownOutcome
+                | AgentReason::Restored
+                | AgentReason::InputChanged),
+            ),
+            None,
+        ) = (reason, resolution)
         {
             return reject(
                 Reason::Invalid,
@@ -111,7 +120,7 @@ impl Draft<'_> {
             return reject(
                 Reason::WrongState,
                 format!(
-                    "step {:?} is waiting for job {job}; cancel the job or wait for it",
+                    "step {:?} is waiting for job {job}; cancel the job or let it finish",
                     step.name
                 ),
             );

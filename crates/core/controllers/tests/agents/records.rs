@@ -19,7 +19,7 @@ fn cancel(n: u128) -> Command {
 }
 
 /// Restores a backup into a new cluster a day later.
-fn restored(old: &TestCluster) -> TestCluster {
+pub(super) fn restored(old: &TestCluster) -> TestCluster {
     let mut entries = old.state.entries();
     entries.retain(|(key, _)| {
         BACKUP_PREFIXES

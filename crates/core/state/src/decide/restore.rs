@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use prism_agents::AgentCommand;
 use prism_types::{AttemptCause, NodeNo, Outcome, Reason, Rejection, TimeMs};
 
 use super::draft::ChangeBuilder;
 use super::node::lose;
 use crate::{
-    Change, Command, KeyValue, MetaRecord, Node, NodeRecord, Origin, Reply, RetentionRecord, State,
-    Subject, event_key,
+    Change, Command, DataFormat, KeyValue, MetaRecord, Node, NodeRecord, Origin, Reply,
+    RetentionRecord, State, Subject, event_key,
 };
 
 /// What the keys of a backup begin with; there is nothing else in one.
@@ -204,6 +205,7 @@ pub fn restore(
     work.leave_nodes(of);
     work.take(super::pool::after_restore(&work.state, now));
     work.end_agent_runs()?;
+    work.hold_agents()?;
     work.take(super::agent::runs::skip_fences(&work.state, own));
     work.become_of(own)?;
     work.tell(of, origin);
@@ -294,6 +296,24 @@ impl RestoreBuilder {
             for command in [Command::StopAgentRun(agent), Command::EndAgentRun(agent)] {
                 self.take(super::decide(&self.state, &command, self.now)?.changes);
             }
+        }
+        Ok(())
+    }
+
+    /// Pauses the agents' jobs here, because the scheduler could otherwise start them first.
+    fn hold_agents(&mut self) -> Result<(), Rejection> {
+        let table = &self.state.agents;
+        let agents = table
+            .agents()
+            .map(|agent| Command::Agent(AgentCommand::MarkRestored(agent.id)));
+        let jobs = table.job_steps().filter_map(|step| step.job());
+        let commands = Vec::from_iter(agents.chain(jobs.map(Command::SyncAgentJob)));
+        if !commands.is_empty() {
+            // An older server would ignore the marks, and this server is the only one so far.
+            self.state.meta.data_format = self.state.data_format().max(DataFormat::Volumes);
+        }
+        for command in commands {
+            self.take(super::decide(&self.state, &command, self.now)?.changes);
         }
         Ok(())
     }

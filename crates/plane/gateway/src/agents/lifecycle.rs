@@ -17,10 +17,22 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let command = match request.route.op {
         Op::AgentPause => AgentCommand::Pause(agent.id),
         Op::AgentCancel => AgentCommand::Cancel(agent.id),
+        _ if is_release(request)? => AgentCommand::Release(agent.id),
         _ => AgentCommand::Resume(agent.id, Box::new(resume(app, request, &agent).await?)),
     };
     propose(app, request, command).await?;
     answer::json(&read::view(app, agent.id).await?)
+}
+
+fn is_release(request: &ApiRequest) -> ApiResult<bool> {
+    let mut body: ResumeBody = parse_body(&request.body)?;
+    let is_release = body.release.take() == Some(true);
+    if is_release && body != ResumeBody::default() {
+        return Err(ApiError::invalid(
+            "`release` cannot be combined with other fields",
+        ));
+    }
+    Ok(is_release)
 }
 
 async fn resume(app: &App, request: &ApiRequest, agent: &AgentRecord) -> ApiResult<Resume> {

@@ -51,7 +51,8 @@ Examples:
 
 The cluster must be new: one server with no jobs, sandboxes, namespaces or
 members. It keeps its own ID and tokens. Finished work is restored, running
-tasks are retried, and sandboxes are not restarted. An interrupted restore
+tasks are retried, and sandboxes are not restarted. Agents park before each step
+that may have run since the backup; see `agent release`. An interrupted restore
 leaves the cluster either empty or fully restored.")]
 pub struct RestoreArgs {
     /// Backup file to restore

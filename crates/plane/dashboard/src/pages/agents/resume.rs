@@ -18,6 +18,7 @@ struct ResumePage {
     message: Option<String>,
     /// The step that needs a decision, with a link to it.
     step: Option<(String, Cell)>,
+    is_restored: bool,
     /// Set if the budget is used up.
     usage: Option<Facts>,
 }
@@ -63,6 +64,7 @@ async fn render(cx: &PageContext, form: FormData, error: Option<PageError>) -> P
         error: error.map(|error| format::capitalize(&error.message)),
         message: agent.message.as_deref().map(format::capitalize),
         step: step.map(|name| (name.to_owned(), super::steps::link(cx, &agent, name))),
+        is_restored: agent.reason.as_deref() == Some("restored"),
         usage: usage::is_over_budget(&agent).then(|| usage::facts(&agent)),
     };
     subpage(cx, &agent, "Resume")
@@ -89,7 +91,8 @@ pub(super) fn request(form: &FormData) -> PageResult<ResumeBody> {
         return Err(PageError::invalid("invalid cost: enter a finite number"));
     }
     Ok(ResumeBody {
-        step: (!step.is_empty()).then(|| step.to_owned()),
+        release: (decision == "release").then_some(true),
+        step: (!step.is_empty() && decision != "release").then(|| step.to_owned()),
         retry: (decision == "retry").then_some(true),
         result,
         fail: (decision == "fail").then_some(true),

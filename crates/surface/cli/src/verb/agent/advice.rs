@@ -29,6 +29,10 @@ pub(super) fn status(agent: &AgentView) -> String {
 pub(super) fn next_step(agent: &AgentView) -> Option<String> {
     let resume = command("resume", agent);
     Some(match agent.state {
+        AgentState::Parked if agent.reason.as_deref() == Some("restored") => format!(
+            "check whether the step took effect, then run one of:\n{resume} --result JSON   # it did\n{resume} --retry   # run only this step\n{}   # run it and all later steps",
+            command("release", agent)
+        ),
         AgentState::Parked | AgentState::Failed if agent.needs_decision => {
             format!(
                 "decide the step with one of:\n{resume} --retry\n{resume} --result JSON\n{resume} --fail"

@@ -100,6 +100,7 @@ pub(super) async fn resume(
         retry: args.retry.then_some(true),
         result: args.result.as_deref().map(json_arg::read).transpose()?,
         fail: args.fail.then_some(true),
+        release: None,
         budget: args.budget.body(),
     };
     let agent = get::view(&args.agent, server).await?;

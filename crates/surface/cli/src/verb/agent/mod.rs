@@ -9,6 +9,7 @@ mod get;
 mod logs;
 mod message;
 mod program;
+mod release;
 pub(super) mod show;
 mod start;
 mod state;
@@ -69,6 +70,8 @@ pub enum AgentCommand {
     Pause(change::AgentNames),
     /// Resume a paused, parked or failed agent
     Resume(change::ResumeArgs),
+    /// Let agents from a restored backup run without a decision for each step
+    Release(release::ReleaseArgs),
     /// Replace an agent's program, keeping its journal and directory
     Upgrade(Box<program::ProgramArgs>),
     /// Cancel agents with their sub-agents and jobs
@@ -156,6 +159,7 @@ pub async fn run(command: AgentCommand, server: &Server, out: &CliOutput) -> Cli
                 .await?
         }
         AgentCommand::Resume(args) => change::resume(args, server, out).await?,
+        AgentCommand::Release(args) => release::run(&args, server, out).await?,
         AgentCommand::Upgrade(args) => start::upgrade(&args, server, out).await?,
         AgentCommand::Rm(args) => change::remove(&args, server, out).await?,
     }

@@ -127,6 +127,14 @@ pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {
         ("namespace", agent.namespace.clone()),
         ("state", agent.state.to_string()),
         ("message", optional(&agent.message)),
+        (
+            "restored",
+            optional(
+                &agent
+                    .restored
+                    .then(|| "steps need decisions until `agent release`".to_owned()),
+            ),
+        ),
         ("owner", optional(&agent.owner)),
         ("image", optional(&agent.image)),
         ("node", optional(&agent.node_name)),

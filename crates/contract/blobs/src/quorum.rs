@@ -1,4 +1,5 @@
-//! Writes objects to a majority of the servers, and reads them from any.
+//! Writes objects to a majority of the servers, and reads them from any. While a cluster works
+//! without a majority, its running servers suffice, and a repair adds the other copies later.
 
 use std::collections::{HashMap, HashSet};
 
@@ -61,16 +62,18 @@ impl ReplicatedBlobs {
         let (servers, mut calls) = self
             .broadcast(namespace, BlobRequest::Put(batch.to_vec()))
             .await;
-        let (mut copies, mut cause) = (0, "start or remove the offline servers".to_owned());
+        let (mut copies, mut cause) = (0, None);
         while copies < servers.majority() {
             match calls.next().await {
                 Some(Ok(_)) => copies += 1,
-                Some(Err(BlobError::Unavailable(why))) => cause = why,
+                Some(Err(BlobError::Unavailable(why))) => cause = Some(why),
                 Some(Err(error)) => return Err(error),
+                None if copies >= servers.required => break,
                 None => {
                     return Err(BlobError::Unavailable(format!(
-                        "only {copies} of {} servers stored it; {cause}",
-                        servers.total
+                        "{copies} of the {} required servers stored it; {}",
+                        servers.required,
+                        cause.unwrap_or_else(|| servers.describe_offline())
                     )));
                 }
             }
@@ -87,13 +90,13 @@ impl ReplicatedBlobs {
         Ok(())
     }
 
-    /// Pins objects, and returns those that fewer than a majority of the servers have.
+    /// Pins objects, and returns those that too few servers have.
     async fn touch(&self, namespace: &Name, ids: &[ObjectId]) -> Vec<ObjectId> {
         self.ledger.pins.renew(namespace, ids);
         let (servers, mut calls) = self
             .broadcast(namespace, BlobRequest::Touch(ids.to_vec()))
             .await;
-        let mut needed: HashMap<_, _> = ids.iter().map(|id| (*id, servers.majority())).collect();
+        let mut needed: HashMap<_, _> = ids.iter().map(|id| (*id, servers.required)).collect();
         while !needed.is_empty()
             && let Some(answer) = calls.next().await
         {
@@ -168,7 +171,8 @@ impl ReplicatedBlobs {
         let error = |id: &ObjectId| match &failure {
             Some(error) => error.clone(),
             None if servers.connected.len() < servers.total => BlobError::Unavailable(format!(
-                "no connected server has object {id}; start or remove the offline servers"
+                "no connected server has object {id}; {}",
+                servers.describe_offline()
             )),
             None => BlobError::Lost(format!("no server has an intact copy of object {id}")),
         };

@@ -25,11 +25,24 @@ pub struct ServerSet {
     pub connected: Vec<NodeId>,
     /// How many there are, including offline ones.
     pub total: usize,
+    /// The names of the unreachable ones.
+    pub offline: Vec<String>,
+    /// The copies that a write needs, at least 1. Below a majority only while the cluster works
+    /// without one, as it can on etcd.
+    pub required: usize,
 }
 
 impl ServerSet {
     pub(crate) fn majority(&self) -> usize {
         self.total / 2 + 1
+    }
+
+    pub(crate) fn describe_offline(&self) -> String {
+        match self.offline.as_slice() {
+            [] => "the server's own node is not connected yet".to_owned(),
+            [name] => format!("start server {name}, which is offline"),
+            names => format!("start the offline servers {}", names.join(", ")),
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use prism_types::{Id, Name, NodeId};
 pub struct TestCluster {
     dir: tempfile::TempDir,
     connected: Mutex<Vec<NodeId>>,
+    pub required: Mutex<usize>,
     /// `None` for a deposed leader.
     pub roots: Mutex<Option<Vec<Root>>>,
 }
@@ -31,6 +32,7 @@ impl TestCluster {
         let cluster = Arc::new(Self {
             dir: tempfile::tempdir().unwrap(),
             connected: Mutex::default(),
+            required: Mutex::new(2),
             roots: Mutex::new(Some(Vec::new())),
         });
         cluster.connect(connected);
@@ -76,6 +78,8 @@ impl BlobCluster for TestCluster {
         Box::pin(ready(ServerSet {
             connected,
             total: 3,
+            offline: vec!["other".to_owned()],
+            required: *self.required.lock().unwrap(),
         }))
     }
 

@@ -99,3 +99,11 @@ async fn an_incomplete_version_is_refused() {
     let result = blobs.make_version_durable(&team(), version, None).await;
     assert!(matches!(result, Err(BlobError::Lost(_))));
 }
+
+#[tokio::test]
+async fn a_cluster_that_works_without_a_majority_stores_fewer_copies() {
+    let (cluster, blobs) = TestCluster::start(&[0]);
+    *cluster.required.lock().unwrap() = 1;
+    blobs.put(&team(), "a".into()).await.unwrap();
+    assert_eq!(cluster.copies("a"), 1);
+}

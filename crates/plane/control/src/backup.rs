@@ -8,7 +8,7 @@ use prism_store::{KeyRange, SnapshotPin, StoreError};
 use prism_types::{Reason, Rejection};
 
 use crate::blobs::live_roots;
-use crate::{Control, blob_backup};
+use crate::{Control, blob_backup, program_backup};
 
 /// Items read at once.
 const PAGE: usize = 256;
@@ -20,11 +20,16 @@ fn unread(why: &StoreError) -> Rejection {
 
 impl Control {
     /// Writes a backup to a sink that takes it as fast as a disk: what is replaced meanwhile stays in memory until it is done. Nothing in
-    /// it lets anybody in: tokens, join tokens, members and keys are left out.
+    /// it lets anybody in: tokens, join tokens, members and keys are left out. Also returns a warning if
+    /// agents' program files are unavailable.
     ///
     /// # Errors
     /// When the sink does not take it, or this server leads no more.
-    pub async fn backup<W>(&self, sink: W, version: &str) -> Result<(Summary, W), Rejection>
+    pub async fn backup<W>(
+        &self,
+        sink: W,
+        version: &str,
+    ) -> Result<(Summary, W, Option<String>), Rejection>
     where
         W: Write + Send + 'static,
     {
@@ -35,8 +40,14 @@ impl Control {
         let blobs = self.blobs();
         let suspension = blobs.suspend_collection().await;
         // The state lock excludes commits, so the roots belong to the pinned revision.
-        let (pin, roots) = self
-            .read(|s| (self.shared.store.snapshot(), live_roots(s)))
+        let (pin, roots, trees) = self
+            .read(|s| {
+                (
+                    self.shared.store.snapshot(),
+                    live_roots(s),
+                    program_backup::program_trees(s),
+                )
+            })
             .await;
         let pin = pin.map_err(|why| unread(&why))?;
         let _suspension = (!roots.is_empty()).then_some(suspension);
@@ -48,16 +59,25 @@ impl Control {
             made_ms: ms,
             prism: version.to_owned(),
         };
+        let control = self.clone();
         let written = prism_spawn::blocking(move || {
             let mut writer = Writer::new(sink, head).map_err(unwritten)?;
             copy(pin, &mut writer)?;
             blob_backup::export(&blobs, &roots, &mut writer)?;
-            writer.finish().map_err(unwritten)
+            let missing = program_backup::export(&control, trees, &mut writer)?;
+            writer
+                .finish()
+                .map(|done| (done, missing))
+                .map_err(unwritten)
         });
-        written.await.unwrap_or_else(|_| {
+        let ((summary, sink), missing) = written.await.unwrap_or_else(|_| {
             let why = "the backup failed with an internal error; nothing was changed";
             Err(Rejection::new(Reason::Internal, why))
-        })
+        })?;
+        let warning = self
+            .read(|s| program_backup::missing_warning(s, &missing))
+            .await;
+        Ok((summary, sink, warning))
     }
 }
 

@@ -2,13 +2,14 @@
 
 use prism_state::State;
 
+use crate::program_backup::{Digests, missing_warning, program_trees};
+
 /// Lists the omitted kinds of data, if the cluster has any.
 fn omitted(state: &State) -> Option<String> {
     let programs = || {
         state
             .retained_revisions()
             .map(|(_, revision)| &*revision.spec)
-            .chain(state.agent_specs())
     };
     let jobs = || {
         state
@@ -30,7 +31,13 @@ fn omitted(state: &State) -> Option<String> {
             state.sandboxes().next().is_some(),
             "sandbox files and snapshots",
         ),
-        (has_uploads, "uploaded projects"),
+        (has_uploads, "uploaded projects of jobs and workloads"),
+        (
+            state
+                .agent_specs()
+                .any(|spec| spec.written_image().is_some()),
+            "agents' images",
+        ),
         (jobs().any(|spec| spec.has_outputs()), "output files"),
         (has_keys, "the keys that decrypt secrets (worker/keys)"),
     ];
@@ -45,7 +52,25 @@ pub fn backup_warning(state: &State) -> Option<String> {
     })
 }
 
-pub(crate) fn restore_warnings(state: &State) -> Vec<String> {
+fn agent_warnings(state: &State) -> Vec<String> {
+    let count = state
+        .agents()
+        .agents()
+        .filter(|agent| agent.can_continue())
+        .count();
+    let agents = match count {
+        0 => return Vec::new(),
+        1 => "1 agent".to_owned(),
+        _ => format!("{count} agents"),
+    };
+    vec![
+        format!("{agents} will park before each step that may have run since the backup; record a step that did with `prismctl agent resume NAME --result JSON`, then run `prismctl agent release NAME` (or --all)"),
+        "a backup has no tokens, so a restored agent can submit new jobs only after you take it over with `prismctl agent upgrade`".to_owned(),
+    ]
+}
+
+/// `files` are the program files that the backup contains.
+pub(crate) fn restore_warnings(state: &State, files: &Digests) -> Vec<String> {
     let data = omitted(state).map(|kinds| {
         format!("the backup omitted {kinds}; keep a copy of the old data directories, because nodes delete the files of unknown work after a week")
     });
@@ -55,5 +80,10 @@ pub(crate) fn restore_warnings(state: &State) -> Vec<String> {
     let fences = has_fences.then(|| {
         "restored single_instance jobs can repeat the old cluster's PRISM_FENCE values; cancel and resubmit them to get higher ones".to_owned()
     });
-    data.into_iter().chain(fences).collect()
+    let programs = missing_warning(state, &(&program_trees(state) - files));
+    data.into_iter()
+        .chain(fences)
+        .chain(programs)
+        .chain(agent_warnings(state))
+        .collect()
 }

@@ -11,10 +11,11 @@ use prism_blobs::{
 };
 use prism_protocol::{DataAnswer, DataCall};
 use prism_state::{DataFormat, State};
-use prism_types::{InstanceId, NodeId};
+use prism_types::{InstanceId, NodeId, NodeState};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Control;
+use crate::replication::{ServerQuorum, server_name};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest pause between collection passes. An upload must be committed within three.
@@ -39,21 +40,68 @@ pub(crate) fn live_roots(state: &State) -> LiveRoots {
     roots
 }
 
+async fn call_store(
+    control: &Control,
+    server: NodeId,
+    call: BlobCall,
+) -> Result<BlobAnswer, BlobError> {
+    let failed = |why: &str| BlobError::Unavailable(why.to_owned());
+    let node = control
+        .node(server)
+        .ok_or_else(|| failed("not connected"))?;
+    match timeout(CALL_TIMEOUT, node.data(DataCall::Blobs(call))).await {
+        Ok(Ok(DataAnswer::Blobs(result))) => result,
+        Ok(Ok(_)) => Err(BlobError::unexpected_answer()),
+        Ok(Err(error)) => Err(failed(&error.message)),
+        Err(_) => Err(failed("timed out")),
+    }
+}
+
+/// A server that loses power misses its heartbeats long before its connection breaks.
+async fn until_silent(control: &Control, server: NodeId) {
+    let is_healthy = |s: &State| {
+        s.node(server)
+            .is_some_and(|node| node.record().state == NodeState::Healthy)
+    };
+    loop {
+        sleep(SERVER_CHECK_INTERVAL).await;
+        if !control.read(is_healthy).await {
+            return;
+        }
+    }
+}
+
 struct LeaderCluster(Control);
 
 impl BlobCluster for LeaderCluster {
     fn servers(&self) -> BoxFuture<'_, ServerSet> {
         Box::pin(async move {
-            let members = |s: &State| Vec::from_iter(s.servers().map(|server| server.id));
-            let mut connected = self.0.read(members).await;
-            let (total, sessions) = (connected.len().max(1), self.0.sessions());
+            let members = |s: &State| {
+                let named = s
+                    .servers()
+                    .map(|server| (server.id, server_name(s, server.id)));
+                (Vec::from_iter(named), ServerQuorum::of(s).required())
+            };
+            let (members, required) = self.0.read(members).await;
+            let (total, sessions) = (members.len().max(1), self.0.sessions());
+            let (mut connected, mut offline) = (Vec::new(), Vec::new());
             // A standalone server has no member record.
-            if connected.is_empty() {
+            if members.is_empty() {
                 connected.extend(sessions.iter().find(|(_, s)| !s.bound).map(|(id, _)| *id));
             }
-            connected.retain(|id| sessions.get(id).is_some());
+            for (id, name) in members {
+                match sessions.get(&id) {
+                    Some(_) => connected.push(id),
+                    None => offline.push(name),
+                }
+            }
             connected.sort_by_key(|id| sessions.get(id).map(|s| s.bound));
-            ServerSet { connected, total }
+            ServerSet {
+                connected,
+                offline,
+                total,
+                required,
+            }
         })
     }
 
@@ -62,18 +110,17 @@ impl BlobCluster for LeaderCluster {
         server: NodeId,
         call: BlobCall,
     ) -> BoxFuture<'static, Result<BlobAnswer, BlobError>> {
-        let node = self.0.node(server);
+        let control = self.0.clone();
         Box::pin(async move {
-            let failed = |why: &str| BlobError::Unavailable(format!("server {server}: {why}"));
-            let node = node.ok_or_else(|| failed("not connected"))?;
-            let answer = timeout(CALL_TIMEOUT, node.data(DataCall::Blobs(call))).await;
-            match answer {
-                Ok(Ok(DataAnswer::Blobs(Err(BlobError::Unavailable(why))))) => Err(failed(&why)),
-                Ok(Ok(DataAnswer::Blobs(result))) => result,
-                Ok(Ok(_)) => Err(BlobError::unexpected_answer()),
-                Ok(Err(error)) => Err(failed(&error.message)),
-                Err(_) => Err(failed("timed out")),
-            }
+            let result = tokio::select! {
+                result = call_store(&control, server, call) => result,
+                () = until_silent(&control, server) => Err(BlobError::Unavailable("not responding".to_owned())),
+            };
+            let Err(BlobError::Unavailable(why)) = result else {
+                return result;
+            };
+            let name = control.read(|s| server_name(s, server)).await;
+            Err(BlobError::Unavailable(format!("server {name}: {why}")))
         })
     }
 
@@ -98,8 +145,11 @@ impl Control {
     }
 
     /// Whether the state names any agent data that is kept outside it.
-    pub async fn has_agent_blobs(&self) -> bool {
-        !self.read(live_roots).await.is_empty()
+    pub async fn has_agent_data(&self) -> bool {
+        self.read(|s| {
+            s.agent_specs().any(|spec| !spec.tree_digests().is_empty()) || !live_roots(s).is_empty()
+        })
+        .await
     }
 
     /// Serves a request in the namespace of an agent's run, if that run is on the requesting node.
@@ -128,7 +178,11 @@ pub(crate) async fn maintain(control: Control) {
     let (blobs, cluster) = (control.blobs(), LeaderCluster(control.clone()));
     let (mut known, mut next_pass) = (ServerSet::default(), Instant::now() + MIN_PAUSE);
     loop {
-        sleep(SERVER_CHECK_INTERVAL).await;
+        // A server can return with another disk between two checks.
+        let connected = control.shared.server_connected.notified();
+        if timeout(SERVER_CHECK_INTERVAL, connected).await.is_ok() {
+            known = ServerSet::default();
+        }
         if control.read(State::data_format).await == DataFormat::Legacy {
             continue;
         }
@@ -138,8 +192,9 @@ pub(crate) async fn maintain(control: Control) {
             result = blobs.collect().await;
             let pause = started.elapsed() * PAUSE_FACTOR;
             next_pass = Instant::now() + pause.clamp(MIN_PAUSE, MAX_PAUSE);
-        } else if servers != known && servers.connected.len() > 1 {
-            result = blobs.repair(None).await;
+        }
+        if servers != known && servers.connected.len() > 1 {
+            result = result.and(blobs.repair(None).await);
         }
         known = servers;
         if let Err(error) = result {

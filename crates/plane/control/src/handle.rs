@@ -55,6 +55,8 @@ pub(crate) struct ControlShared {
     /// The images and trees of all retained revisions. `None` until they are first collected.
     pub(crate) retained: watch::Sender<Option<Arc<RetainedInputs>>>,
     pub(crate) revisions_changed: Notify,
+    /// Starts a repair of agent data.
+    pub(crate) server_connected: Notify,
     pub(crate) copies: Arc<crate::replication::ActiveCopies>,
     pub(crate) blobs: Arc<prism_blobs::BlobLedger>,
     /// A workload whose volumes are to be removed has no instances left.

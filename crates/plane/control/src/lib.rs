@@ -7,6 +7,7 @@
 mod act;
 mod activity;
 mod agent_calls;
+mod agent_handover;
 mod agent_signals;
 mod autoscaler;
 mod backup;
@@ -25,6 +26,7 @@ mod handle;
 pub mod internals;
 mod leader;
 mod leader_state;
+mod program_backup;
 mod replication;
 mod restore;
 mod results;

@@ -155,9 +155,13 @@ impl Control {
     }
 }
 
-fn describe(state: &State, id: NodeId, error: &Rejection) -> String {
-    let name = state
+pub(crate) fn server_name(state: &State, id: NodeId) -> String {
+    state
         .node(id)
-        .map_or_else(|| id.to_string(), |node| node.record().name.to_string());
+        .map_or_else(|| id.to_string(), |node| node.record().name.to_string())
+}
+
+fn describe(state: &State, id: NodeId, error: &Rejection) -> String {
+    let name = server_name(state, id);
     format!("server {name} could not store them ({})", error.message)
 }

@@ -7,7 +7,6 @@ use std::io::{Read, Seek};
 use std::sync::atomic::Ordering;
 
 use prism_backup::{BackupError, BackupHeader, Item, Reader};
-use prism_blobs::ReplicatedBlobs;
 use prism_state::{
     BACKUP_PREFIXES, BackupOf, KeyValue, Origin, RESTORED_FIRST, RestoredRecords, State,
     decode_blob, decode_results,
@@ -18,6 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::handle::{gone, stopped};
 use crate::leader::Leader;
+use crate::program_backup::{self, Digests};
 use crate::{Control, ControlError, blob_backup};
 
 /// Says that a restore is under way.
@@ -64,6 +64,7 @@ struct VerifiedBackup {
     head: BackupHeader,
     state: State,
     events: BTreeMap<Vec<u8>, Vec<u8>>,
+    warnings: Vec<String>,
 }
 
 pub(crate) fn invalid(why: impl std::fmt::Display) -> Rejection {
@@ -83,17 +84,23 @@ fn is_payload(key: &[u8]) -> bool {
 }
 
 /// Reads all of it, and keeps what is not to be read again. Stores the agent data of a valid backup.
-fn load(mut source: Box<dyn Source>, blobs: &ReplicatedBlobs) -> Result<VerifiedBackup, Rejection> {
+fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup, Rejection> {
     source.rewind().map_err(invalid)?;
     let mut reader = Reader::open(&mut source).map_err(invalid)?;
     let head = reader.head().clone();
     let (mut state, mut events, mut bytes) = (Vec::new(), BTreeMap::new(), 0usize);
-    let mut has_objects = false;
+    let (mut has_objects, mut files) = (false, Digests::new());
     while let Some(Item { key, value }) = reader.next().map_err(invalid)? {
         if key.starts_with(blob_backup::PREFIX.as_bytes()) {
             blob_backup::decode(Item { key, value })
                 .ok_or_else(|| invalid("it contains damaged agent data"))?;
             has_objects = true;
+            continue;
+        }
+        if key.starts_with(program_backup::PREFIX.as_bytes()) {
+            let (namespace, piece) = program_backup::decode(&Item { key, value })
+                .ok_or_else(|| invalid("it contains damaged program files"))?;
+            files.insert((namespace, piece.sha256));
             continue;
         }
         let known = |prefix: &&str| key.starts_with(prefix.as_bytes());
@@ -124,9 +131,14 @@ fn load(mut source: Box<dyn Source>, blobs: &ReplicatedBlobs) -> Result<Verified
     let state = State::load(state).map_err(invalid)?;
     if has_objects {
         source.rewind().map_err(invalid)?;
-        blob_backup::import(blobs, &mut source)?;
+        blob_backup::import(&control.blobs(), &mut source)?;
+    }
+    if !files.is_empty() {
+        source.rewind().map_err(invalid)?;
+        program_backup::import(control, &mut source)?;
     }
     Ok(VerifiedBackup {
+        warnings: crate::backup_gaps::restore_warnings(&state, &files),
         source,
         head,
         state,
@@ -148,10 +160,10 @@ impl Control {
     ) -> BoxFuture<'_, Result<RestoreOutcome, Rejection>> {
         Box::pin(async move {
             self.read(prism_state::is_restorable).await?;
-            let blobs = self.blobs();
+            let (blobs, control) = (self.blobs(), self.clone());
             // Nothing names the restored agent data until the last commit.
             let _suspension = blobs.suspend_collection().await;
-            let backup = prism_spawn::blocking(move || load(source, &blobs));
+            let backup = prism_spawn::blocking(move || load(source, &control));
             let backup = backup.await.unwrap_or_else(|_| Err(defect()))?;
             let (answer, done) = oneshot::channel();
             let job = Job {
@@ -233,8 +245,8 @@ impl Leader {
             head,
             state,
             events,
+            warnings,
         } = backup;
-        let warnings = crate::backup_gaps::restore_warnings(&state);
         let made = self.made(state, events, &head, origin).await;
         let made = made.and_then(|made| {
             let bytes: usize = made.last.iter().map(pair_bytes).sum();

@@ -97,7 +97,7 @@ async fn led(store: Arc<dyn Store>) -> Control {
 }
 
 async fn taken(control: &Control) -> Vec<u8> {
-    let (summary, bytes) = control.backup(Vec::new(), "test").await.unwrap();
+    let (summary, bytes, _) = control.backup(Vec::new(), "test").await.unwrap();
     assert_eq!(summary.size, bytes.len() as u64);
     bytes
 }

@@ -60,13 +60,13 @@ pub(crate) async fn act(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
 async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
     // What is left of a disk that is low is for work that was accepted; the state fits in memory once already.
     let room = app.config.disk.as_ref().map(|gauge| gauge.read());
-    let fits_in_memory = !app.control.has_agent_blobs().await;
+    let fits_in_memory = !app.control.has_agent_data().await;
     let dir = match room {
         Some(DiskRoom::Low(_)) if fits_in_memory => "/dev/shm".into(),
         _ => app.config.spool.clone(),
     };
     let sink = blocking(move || Ok(BufWriter::new(tempfile::tempfile_in(&dir)?))).await?;
-    let (summary, sink) = app.control.backup(sink, &app.config.version).await?;
+    let (summary, sink, missing) = app.control.backup(sink, &app.config.version).await?;
     let file = blocking(move || {
         let mut file = sink.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.rewind()?;
@@ -84,7 +84,8 @@ async fn backup(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body
         items = summary.items,
         "backup taken"
     );
-    if let Some(warning) = app.control.read(prism_control::backup_warning).await {
+    let omitted = app.control.read(prism_control::backup_warning).await;
+    for warning in missing.into_iter().chain(omitted) {
         request.effect.warn(&warning);
     }
     Ok(stream::answer(app, "application/octet-stream", |sink| {

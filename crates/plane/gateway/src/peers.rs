@@ -118,18 +118,36 @@ async fn remove(app: &Arc<App>, request: ApiRequest) -> ApiResult<Response<Body>
                 ),
             ));
         }
-        // The remaining servers may have joined too recently to have all agent data.
-        if app.control.node(id).is_some() && app.control.has_agent_blobs().await {
-            let blobs = app.control.blobs();
-            blobs
-                .repair(Some(id))
-                .await
-                .map_err(prism_types::Rejection::from)?;
-        }
+        keep_agent_data(app, &request, id, text).await?;
     }
     app.propose(&request, Command::RemoveMember { id }).await?;
     until_out(app, peer.number).await?;
     Ok(answer::nothing())
+}
+
+/// The remaining servers may have joined recently, or been offline during a save.
+async fn keep_agent_data(
+    app: &App,
+    request: &ApiRequest,
+    id: prism_types::NodeId,
+    name: &str,
+) -> ApiResult<()> {
+    let asked = Instant::now();
+    loop {
+        match app.control.hand_over_agent_data(id).await {
+            Ok(()) => return Ok(()),
+            // After a change of leader, the servers take a moment to connect.
+            Err(_) if asked.elapsed() < THERE => tokio::time::sleep(LOOK * 50).await,
+            Err(_) if crate::impact::is_accepted(request) => return Ok(()),
+            Err(why) => {
+                let message = format!(
+                    "server {name} may have the only copy of agents' data ({}). To remove it anyway, pass --accept-data-loss (in the API, accept_data_loss)",
+                    why.message
+                );
+                return Err(ApiError::new(Reason::Conflict, message));
+            }
+        }
+    }
 }
 
 /// Refuses to keep out a server without whose vote, which goes on counting, nobody would lead.

@@ -2,6 +2,7 @@
 
 use prism_types::{Noun, Verb};
 
+use super::impact::ACCEPT_DATA_LOSS;
 use crate::route::{Method, Op, ParamKind, Payload, Route, json};
 use crate::row::{LIST, OFFSET, get, param, post, row};
 use crate::{
@@ -77,6 +78,7 @@ pub(super) const ROUTES: &[Route] = &[
         Noun::Cluster,
         "Permanently remove a server by ID, name or peer number",
     )
+    .query(&[ACCEPT_DATA_LOSS])
     .role(Role::Admin),
     get(
         Op::KeyList,

@@ -74,6 +74,7 @@ fn handle(store: Arc<dyn Store>, state: State, fence: Fence) -> Handle {
         blobs: Arc::default(),
         copies: Arc::default(),
         revisions_changed: Notify::new(),
+        server_connected: Notify::new(),
         volumes_released: Notify::new(),
         agent_handler: Default::default(),
         services: std::sync::Mutex::default(),

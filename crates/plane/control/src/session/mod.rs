@@ -105,6 +105,9 @@ impl Control {
         // Catching up is as slow as the worker, so its reports are read meanwhile.
         let updates = async {
             self.catch_up(node, &held, &to).await;
+            if self.read(|s| s.server(node).is_some()).await {
+                self.shared.server_connected.notify_one();
+            }
             if self.read(|s| s.pool_of(node).is_none()).await {
                 self.share_keys(node).await;
                 tokio::join!(self.share_trees(node), self.send_retained(node));

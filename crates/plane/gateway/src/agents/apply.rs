@@ -191,6 +191,10 @@ async fn pin(app: &App, request: &ApiRequest, mut spec: AgentSpec) -> ApiResult<
             .map_err(|why| ApiError::invalid(why).detail("field", "image"))?;
     }
     contents::replicate(app, &request.effect, namespace, &trees, contents::COPY_WAIT).await?;
+    let is_on_etcd = app.config.store.is_some();
+    if is_on_etcd && app.control.read(|s| s.servers().count() <= 1).await {
+        request.effect.warn("agents' directories and programs are not in etcd, so this server's disk has the only copy; join a second server before you replace it");
+    }
     Ok(spec)
 }
 

@@ -6,7 +6,7 @@ use prism_client::RawRequest;
 use serde_json::Value;
 
 use crate::exit::{CliResult, Exit, Failure};
-use crate::impact::ImpactReport;
+use crate::impact::{DataLossArgs, ImpactReport};
 use crate::listing::{ListArgs, show};
 use crate::output::{CliOutput, Column, Table};
 use crate::server::{Server, typed_all};
@@ -25,6 +25,9 @@ pub enum PeerCommand {
     Rm {
         /// Server name, ID or number
         peer: String,
+        /// Consent to losing agents' data.
+        #[command(flatten)]
+        loss: DataLossArgs,
     },
     /// List and rotate gossip encryption keys
     #[command(subcommand)]
@@ -36,7 +39,7 @@ impl PeerCommand {
     pub fn about(&self) -> (Option<String>, bool) {
         match self {
             Self::Ls(_) => (None, false),
-            Self::Rm { peer } => (Some(peer.clone()), true),
+            Self::Rm { peer, .. } => (Some(peer.clone()), true),
             Self::Key(command) => (None, command.changes()),
         }
     }
@@ -59,10 +62,15 @@ pub async fn run(command: PeerCommand, server: &Server, out: &CliOutput) -> CliR
             };
             show(server, out, ask, list.limit, list.watch, listing).await?;
         }
-        PeerCommand::Rm { peer } => {
+        PeerCommand::Rm { peer, loss } => {
+            let accepted = loss.applies(server).await.then_some(true);
             let impact = ImpactReport::of(Op::PeerRemove, &peer, server).await?;
             server
-                .ask(RawRequest::new(Op::PeerRemove).at(&*peer))
+                .ask(
+                    RawRequest::new(Op::PeerRemove)
+                        .at(&*peer)
+                        .maybe("accept_data_loss", accepted),
+                )
                 .await?;
             impact.print(out);
             out.note(&format!("server {peer} is removed from the cluster"));

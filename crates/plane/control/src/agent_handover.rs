@@ -1,0 +1,46 @@
+//! Ensures that agents' data outlives the removal of a server.
+
+use prism_protocol::{DataCall, NodeRpc};
+use prism_types::{Name, NodeId, Reason, Rejection};
+
+use crate::Control;
+use crate::program_backup::{Digests, program_trees, users};
+
+async fn hold(server: &dyn NodeRpc, (namespace, digest): &(Name, String)) -> bool {
+    let call = DataCall::Hold(namespace.clone(), vec![digest.clone()], None);
+    server.data(call).await.is_ok()
+}
+
+impl Control {
+    /// Copies agents' directories, values and programs to the connected servers that stay.
+    ///
+    /// # Errors
+    /// If `leaving` may have the only copy of something.
+    pub async fn hand_over_agent_data(&self, leaving: NodeId) -> Result<(), Rejection> {
+        if !self.has_agent_data().await {
+            return Ok(());
+        }
+        self.blobs().repair(Some(leaving)).await?;
+        let mut staying = self.data_nodes().await;
+        staying.retain(|node| node.is_server && node.id != leaving);
+        let mut at_risk = Digests::new();
+        for tree in self.read(program_trees).await {
+            let mut is_safe = false;
+            for server in &staying {
+                is_safe |= hold(&*server.service, &tree).await;
+            }
+            if !is_safe && let Some(server) = self.node(leaving) {
+                // The removal cannot lose what is already lost.
+                is_safe = !hold(&*server, &tree).await && self.node(leaving).is_some();
+            }
+            at_risk.extend((!is_safe).then_some(tree));
+        }
+        match self.read(|s| users(s, &at_risk)).await {
+            Some(agents) => Err(Rejection::new(
+                Reason::Conflict,
+                format!("no other server has the program files of {agents}"),
+            )),
+            None => Ok(()),
+        }
+    }
+}

@@ -83,6 +83,7 @@ pub const fn status_of(reason: Reason) -> u16 {
         | Reason::TooManyFailures
         | Reason::Fenced
         | Reason::StepInProgress
+        | Reason::StepCancelled
         | Reason::InputChanged
         | Reason::CircularCall
         | Reason::JournalFull

@@ -446,6 +446,8 @@ NodeLabel,
     AgentFinish,
     /// `POST /agents/{name}/wait`
     AgentWait,
+    /// `POST /agents/{name}/cancel_steps`
+    AgentCancelSteps,
     /// `POST /agents/{name}/stash`
     AgentStash,
     /// `POST /agents/{name}/complete`

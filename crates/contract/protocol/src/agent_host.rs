@@ -56,6 +56,11 @@ pub enum HostCall {
     },
     /// The small fields of a `finish` call that was too large to read. Its step fails as `too_large`.
     Oversized(Box<AgentCall>),
+    /// Reports a local step that has exceeded its timeout. The leader then ends the run.
+    TimedOut {
+        /// The step.
+        step: String,
+    },
 }
 
 /// The answer to a [`HostRequest`].
@@ -87,4 +92,9 @@ pub struct OpenStep {
     pub name: String,
     /// As declared when the step began.
     pub writes: Option<bool>,
+    /// Whether it is a cleanup step.
+    #[serde(default)]
+    pub cleanup: bool,
+    /// The time limit of the attempt.
+    pub timeout: Option<Millis>,
 }

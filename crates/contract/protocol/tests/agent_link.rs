@@ -79,6 +79,8 @@ fn reply(size: u64) -> Reply {
     status.open_steps.push(OpenStep {
         name: "xyz".repeat(size as usize),
         writes: None,
+        cleanup: false,
+        timeout: None,
     });
     Ok(HostReply::Status(status))
 }

@@ -138,6 +138,9 @@ pub struct RecordCounts {
     /// Steps that the process is executing.
     #[serde(rename = "r", default, skip_serializing_if = "is_default")]
     pub running_steps: u32,
+    /// Running steps that have exceeded their timeout.
+    #[serde(rename = "od", default, skip_serializing_if = "is_default")]
+    pub overdue_steps: u32,
     /// Steps in archives.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
     pub archived_steps: u32,
@@ -161,6 +164,9 @@ impl RecordCounts {
                 add(&mut self.steps);
                 if step.is_open() {
                     add(&mut self.open_steps);
+                }
+                if step.overdue {
+                    add(&mut self.overdue_steps);
                 }
                 if step.state == StepState::Running {
                     add(&mut self.running_steps);

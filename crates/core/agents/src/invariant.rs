@@ -104,10 +104,19 @@ impl AgentTable {
         };
         let waiting = step.state == StepState::Waiting;
         first_broken([
-            (!waiting || must_wait, "missed its event"),
-            (waiting || step.wait.is_none(), "has a stale wait"),
             (
-                step.result.is_some() == (step.state == StepState::Completed),
+                !waiting || must_wait || step.is_set_aside(),
+                "missed its event",
+            ),
+            (
+                waiting
+                    || step.wait.is_none()
+                    || (step.state.is_finished() && step.job().is_some()),
+                "has a stale wait",
+            ),
+            (
+                step.is_withdrawn()
+                    || step.result.is_some() == (step.state == StepState::Completed),
                 "the result does not match the state",
             ),
             (

@@ -37,7 +37,9 @@ pub const COMMAND_BYTES_MAX: usize = 64 << 10;
 pub const INLINE_MAX: usize = 1_024;
 /// Consecutive starts without progress that park an agent.
 pub const FAILED_STARTS_MAX: u8 = 5;
-/// The longest delay before a restart or a step's next attempt.
+/// The time that a program has to report a step's timeout before Prism ends its run.
+pub const TIMEOUT_GRACE: Millis = Millis(2_000);
+/// The longest delay before a restart or, by default, a step's next attempt.
 pub const BACKOFF_MAX: Millis = Millis(30_000);
 /// Time without a process before a journal is archived.
 pub const ARCHIVE_AFTER: Millis = Millis(30_000);

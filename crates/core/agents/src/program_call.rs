@@ -3,7 +3,8 @@
 use prism_types::{AgentId, Id, InstanceId, Millis};
 
 use crate::{
-    BlobRef, Digest, KeyWrite, NewMessage, OnCrash, Payload, StepAction, StepError, Text, Usage,
+    BlobRef, Digest, KeyWrite, NewMessage, OnCrash, Payload, StepAction, StepError, StepOptions,
+    Text, Usage,
 };
 
 /// The run that makes a call.
@@ -31,6 +32,12 @@ pub enum ProgramCall {
     Finish(Box<FinishStep>),
     /// Replies with the `Step` that finished first and marks it delivered, or `Held`.
     Wait(Vec<Text>),
+    /// Replies with the finished `Step` that has the lowest sequence, or `Held`. Changes no step.
+    Peek(Vec<Text>),
+    /// Cancels steps for good. Replies `Done` or `Held`.
+    CancelSteps(Box<CancelSteps>),
+    /// Replaces the process, because this running step has exceeded its timeout.
+    TimeOut(Text),
     /// Saves a fiber's state. Replies `Stashed` or `Held`.
     Stash(Box<NewStash>),
     /// Commits a directory version.
@@ -85,6 +92,8 @@ pub struct BeginStep {
     pub cleanup: bool,
     /// Whether a local step declared that it writes to the directory.
     pub writes: Option<bool>,
+    /// The timeout, the backoff and how the outcome is read.
+    pub options: StepOptions,
     /// The step's action.
     pub action: StepAction,
 }
@@ -123,6 +132,19 @@ pub struct NewStash {
     pub state: Payload,
     /// The full names of finished steps to keep.
     pub keep: Vec<Text>,
+    /// The new directory version, if it changed.
+    pub directory: Option<BlobRef>,
+}
+
+/// Work whose outcome the program will not use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CancelSteps {
+    /// Steps in any state, including those that have not begun.
+    pub steps: Vec<Text>,
+    /// A fiber other than the root.
+    pub fiber: Option<Text>,
+    /// The usage of the cancelled attempts.
+    pub usage: Usage,
     /// The new directory version, if it changed.
     pub directory: Option<BlobRef>,
 }

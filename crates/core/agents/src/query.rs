@@ -102,6 +102,16 @@ impl AgentTable {
         self.steps.get(&(agent, name.into()))
     }
 
+    /// Whether the program has cancelled a step or fiber that encloses this name.
+    pub fn is_below_withdrawn(&self, agent: AgentId, name: &str) -> bool {
+        name.match_indices('/')
+            .flat_map(|(at, _)| [&name[..at], &name[..=at]])
+            .any(|outer| {
+                self.step(agent, outer)
+                    .is_some_and(|step| step.is_withdrawn())
+            })
+    }
+
     /// An agent's steps by name, without the archived ones.
     pub fn steps(&self, agent: AgentId) -> impl Iterator<Item = &Arc<StepRecord>> {
         of_agent(&self.steps, agent)

@@ -1,11 +1,15 @@
 //! The record of a step in an agent's journal.
 
-use prism_types::{AgentId, Id, JobId, Name, TimeMs, is_default};
+use std::sync::Arc;
+
+use prism_types::{AgentId, Id, JobId, Name, Reason, TimeMs, is_default};
 use serde::{Deserialize, Serialize};
 
-use crate::limits::BACKOFF_MAX;
 use crate::status::named_enum;
-use crate::{AgentReason, Payload, StepError, StepResult, Text, Usage};
+use crate::{
+    AgentReason, MessageRecord, Payload, Rank, Receiver, StepError, StepPolicy, StepResult, Text,
+    Usage,
+};
 
 named_enum! {
     /// The state of a step.
@@ -22,7 +26,7 @@ named_enum! {
         Failed = "FAILED",
         /// The process stopped before it recorded the outcome.
         Unknown = "UNKNOWN",
-        /// The agent finished or was cancelled first.
+        /// The program cancelled the step, or the agent finished or was cancelled first.
         Cancelled = "CANCELLED",
     }
 }
@@ -161,7 +165,22 @@ pub struct StepRecord {
     /// Whether the program has yet to see the outcome of an action.
     #[serde(rename = "ud", default, skip_serializing_if = "is_default")]
     pub undelivered: bool,
-    /// The result of a completed step.
+    /// See [`Self::policy()`].
+    #[serde(rename = "po", default, skip_serializing_if = "is_default")]
+    pub policy: Option<Box<StepPolicy>>,
+    /// Present while the outcome of a `receive` is unread.
+    #[serde(rename = "rc", default, skip_serializing_if = "is_default")]
+    pub receiver: Option<Box<Receiver>>,
+    /// See [`Self::rank()`]. Absent if it follows from `sequence`.
+    #[serde(rename = "rk", default, skip_serializing_if = "is_default")]
+    pub rank: Option<Box<Rank>>,
+    /// Whether the running attempt has exceeded its timeout.
+    #[serde(rename = "od", default, skip_serializing_if = "is_default")]
+    pub overdue: bool,
+    /// Whether a cancelled attempt may still report its usage.
+    #[serde(rename = "us", default, skip_serializing_if = "is_default")]
+    pub unsettled: bool,
+    /// The result of a completed step, which a later cancellation keeps.
     #[serde(rename = "r", default, skip_serializing_if = "is_default")]
     pub result: Option<StepResult>,
     /// The latest error.
@@ -230,14 +249,58 @@ pub enum StepWait {
 }
 
 impl StepRecord {
-    /// Whether the step is unfinished or needs a decision. Stashes and archives leave such steps.
+    /// Whether the step is unfinished, needs a decision or has a job that is still stopping.
     pub fn is_open(&self) -> bool {
-        !self.state.is_finished() || self.blocked.is_some()
+        !self.state.is_finished() || self.blocked.is_some() || self.wait.is_some()
     }
 
     /// Whether a replay returns the recorded result or error.
     pub(crate) fn has_outcome(&self) -> bool {
-        !self.is_open() && self.state != StepState::Cancelled
+        self.is_final() && (self.state != StepState::Cancelled || self.is_withdrawn())
+    }
+
+    /// Whether the step is finished and needs no decision.
+    pub(crate) fn is_final(&self) -> bool {
+        self.state.is_finished() && self.blocked.is_none()
+    }
+
+    /// Whether the program cancelled the step.
+    pub fn is_withdrawn(&self) -> bool {
+        self.state == StepState::Cancelled && self.failed_with(Reason::StepCancelled)
+    }
+
+    pub(crate) fn failed_with(&self, code: Reason) -> bool {
+        self.error.as_ref().is_some_and(|error| error.code == code)
+    }
+
+    /// Whether this is a `receive` that lost a wait and has not been awaited since.
+    pub fn is_set_aside(&self) -> bool {
+        self.state == StepState::Waiting
+            && self
+                .receiver
+                .as_ref()
+                .is_some_and(|receiver| receiver.set_aside.is_some())
+    }
+
+    /// The policy of a local step's latest attempt.
+    pub fn policy(&self) -> StepPolicy {
+        self.policy.as_deref().copied().unwrap_or_default()
+    }
+
+    /// The finished step with the lowest rank wins a wait.
+    pub fn rank(&self) -> Rank {
+        let sequence = self.sequence.unwrap_or(u64::MAX);
+        self.rank
+            .as_deref()
+            .copied()
+            .unwrap_or((sequence, sequence))
+    }
+
+    pub(crate) fn message(&self) -> Option<&Arc<MessageRecord>> {
+        match self.result.as_ref()? {
+            StepResult::Message(message) => Some(message),
+            _ => None,
+        }
     }
 
     /// A delay above the maximum means that the clock was set back, and is ignored.
@@ -245,7 +308,7 @@ impl StepRecord {
         self.state == StepState::Retrying
             && self
                 .due
-                .is_some_and(|due| due > now && due.since(now) <= BACKOFF_MAX)
+                .is_some_and(|due| due > now && due.since(now) <= self.policy().backoff.max)
     }
 
     /// Enters a state and clears the fields of the previous one, except the latest error.
@@ -259,6 +322,9 @@ impl StepRecord {
         self.result = None;
         self.finished = None;
         self.sequence = None;
+        self.rank = None;
+        self.overdue = false;
+        self.unsettled = false;
     }
 
     /// The job that the step waits for.

@@ -98,7 +98,7 @@ impl AgentTable {
                 self.link_step(r, add);
                 deadline = r
                     .due
-                    .filter(|_| r.state == StepState::Waiting || r.awaited != 0);
+                    .filter(|_| r.state != StepState::Retrying || r.awaited != 0);
             }
             Record::Stash(r) => in_map(&mut self.stashes, (r.agent, r.fiber.clone()), r, add),
             Record::Message(r) => {
@@ -183,7 +183,7 @@ impl AgentTable {
         if step.is_open() {
             in_set(&mut self.open_steps, (agent, name.clone()), add);
         }
-        let Some(wait) = step.wait.as_deref() else {
+        let Some(wait) = step.wait.as_deref().filter(|_| !step.is_set_aside()) else {
             return;
         };
         let (event, order) = match wait {

@@ -84,6 +84,7 @@ pub fn begin_with(name: &str, action: A, edit: impl FnOnce(&mut BeginStep)) -> P
         max_attempts: 3,
         cleanup: false,
         writes: None,
+        options: Default::default(),
         action,
     };
     edit(&mut begin);

@@ -138,7 +138,10 @@ impl State {
     /// What an agent requires of a step's job, unless the job already complies.
     pub fn agent_job_change(&self, job: JobId) -> Option<JobWant> {
         let (step, record) = (self.agents.job_step(job)?, self.job(job)?.record());
-        let want = self.agents.agent(step.agent)?.job_want(step.cleanup);
+        let want = match step.state.is_finished() {
+            true => JobWant::Cancel,
+            false => self.agents.agent(step.agent)?.job_want(step.cleanup),
+        };
         let want = match (want, step.blocked) {
             (JobWant::Run, Some(prism_agents::AgentReason::Restored)) => JobWant::Pause,
             _ => want,

@@ -82,6 +82,8 @@ pub enum Reason {
     StepFailed,
     /// The two runs of a task with `verify: 2` differ, or cannot be compared.
     VerificationFailed,
+    /// An agent's program cancelled the step.
+    StepCancelled,
 }
 
 impl Reason {
@@ -121,6 +123,7 @@ impl Reason {
         (Self::LimitReached, "PRISM-G007"),
         (Self::TooLarge, "PRISM-G008"),
         (Self::StepFailed, "PRISM-G009"),
+        (Self::StepCancelled, "PRISM-G010"),
         (Self::VerificationFailed, "PRISM-T013"),
         (Self::Internal, "PRISM-I001"),
     ];
@@ -170,6 +173,7 @@ impl Reason {
             Self::LimitReached => "limit_reached",
             Self::TooLarge => "too_large",
             Self::StepFailed => "step_failed",
+            Self::StepCancelled => "step_cancelled",
             Self::VerificationFailed => "verification_failed",
             Self::Internal => "internal",
         }

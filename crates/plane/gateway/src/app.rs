@@ -446,6 +446,7 @@ pub(crate) async fn dispatch(
         | Op::AgentStep
         | Op::AgentFinish
         | Op::AgentWait
+        | Op::AgentCancelSteps
         | Op::AgentStash
         | Op::AgentComplete
         | Op::AgentFail => boxed(|| agents::program::call(app, &request)).await,

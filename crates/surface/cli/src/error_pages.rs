@@ -40,6 +40,7 @@ pages![
     "PRISM-G007",
     "PRISM-G008",
     "PRISM-G009",
+    "PRISM-G010",
     "PRISM-I001",
     "PRISM-N001",
     "PRISM-P001",

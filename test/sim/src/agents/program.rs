@@ -173,6 +173,7 @@ impl Program {
             max_attempts: 3,
             cleanup: false,
             writes: None,
+            options: Default::default(),
             action,
         }))
     }

@@ -5,8 +5,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CompleteBody, EmptyBody, FailBody, FinishBody, Json, StartBody, StartReply, StashBody,
-    StashReply, StepBody, StepCall, StepView, StreamBody, WaitBody,
+    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, Json, StartBody, StartReply,
+    StashBody, StashReply, StepBody, StepCall, StepView, StreamBody, WaitBody,
 };
 
 /// Bounds error messages, which can quote the request.
@@ -33,6 +33,8 @@ pub enum AgentCall {
     Fail(FailBody),
     /// Appends to a step's stream.
     Stream(StreamBody),
+    /// Cancels steps or a fiber.
+    CancelSteps(CancelStepsBody),
 }
 
 // Costs are the only floats, and JSON has no NaN.
@@ -45,6 +47,7 @@ impl AgentCall {
         "step",
         "finish",
         "wait",
+        "cancel_steps",
         "stash",
         "checkpoint",
         "complete",
@@ -61,7 +64,9 @@ impl AgentCall {
             "start" => Self::Start(parse_body(body)?),
             "step" => {
                 let step: StepBody = parse_body(body)?;
-                Self::Step(Box::new(step.try_into().map_err(invalid)?))
+                let step = StepCall::try_from(step).map_err(invalid)?;
+                step.check_policy().map_err(invalid)?;
+                Self::Step(Box::new(step))
             }
             "finish" => {
                 let finish: FinishBody = parse_body(body)?;
@@ -74,6 +79,11 @@ impl AgentCall {
                     return Err(invalid("`steps` must name at least one step"));
                 }
                 Self::Wait(wait)
+            }
+            "cancel_steps" => {
+                let cancel: CancelStepsBody = parse_body(body)?;
+                cancel.check().map_err(invalid)?;
+                Self::CancelSteps(cancel)
             }
             "stash" => Self::Stash(parse_body(body)?),
             "checkpoint" => parse_body(body).map(|EmptyBody {}| Self::Checkpoint)?,
@@ -95,6 +105,7 @@ impl AgentCall {
             Self::Step(_) => "step",
             Self::Finish(_) => "finish",
             Self::Wait(_) => "wait",
+            Self::CancelSteps(_) => "cancel_steps",
             Self::Stash(_) => "stash",
             Self::Checkpoint => "checkpoint",
             Self::Complete(_) => "complete",

@@ -7,6 +7,7 @@ mod action;
 mod call;
 mod json;
 mod manage;
+mod policy;
 pub mod preview;
 mod program;
 mod span;
@@ -24,6 +25,7 @@ pub use manage::{
     ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,
     KeyBody, KeyView, MessageBody, MessageSent, PublishBody, Published, ResumeBody,
 };
+pub use policy::{CancelStepsBody, OnExhausted, StepBackoff};
 pub use program::{
     CompleteBody, EmptyBody, FailBody, MethodSchemas, StartBody, StartReply, StashBody, StashReply,
     StashView, StreamBody, WaitBody,

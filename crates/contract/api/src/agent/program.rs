@@ -64,6 +64,9 @@ wire! {
         pub timeout: Option<Span>,
         /// Allow Prism to stop the process during the wait. Default: `true`.
         pub suspend: Option<bool>,
+        /// Only look: omit the result, leave it unread, and let no `receive` lose.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub peek: Option<bool>,
     }
 
     /// State that replaces a fiber's finished steps.

@@ -4,9 +4,9 @@ use prism_types::{JobId, TimeMs};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Action, ApprovalAction, CallAction, CommandAction, GetAction, Json, PublishAction,
-    ReceiveAction, ReplyAction, SendAction, SetAction, SleepAction, SpawnAction, TargetAction,
-    TimerAction, TopicAction, WatchAction,
+    Action, ApprovalAction, CallAction, CommandAction, GetAction, Json, OnExhausted, PublishAction,
+    ReceiveAction, ReplyAction, SendAction, SetAction, SleepAction, Span, SpawnAction, StepBackoff,
+    TargetAction, TimerAction, TopicAction, WatchAction,
 };
 
 const DEFAULT_ATTEMPTS: u32 = 3;
@@ -66,6 +66,14 @@ wire! {
         pub on_crash: Option<OnCrash>,
         /// Default: 3.
         pub max_attempts: Option<u32>,
+        /// Time limit of each attempt of a local step, or of the action.
+        pub timeout: Option<Span>,
+        /// Delays between attempts. If given, Prism may stop the process during them.
+        pub backoff: Option<StepBackoff>,
+        /// Default: `park`.
+        pub on_exhausted: Option<OnExhausted>,
+        /// Leave the action's outcome unread, so that a stash keeps it.
+        pub peek: Option<bool>,
         /// Whether to save the directory with the result. By default, it is saved if it has changed
         /// and no step with `writes: true` is open.
         pub writes: Option<bool>,
@@ -151,6 +159,9 @@ wire! {
         pub message: String,
         /// Whether another attempt may succeed. Default: `true`.
         pub retry: Option<bool>,
+        /// Whether the program stopped the attempt at its time limit, so that it may have taken effect.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub timed_out: Option<bool>,
     }
 
     /// Usage that a program reports.
@@ -224,6 +235,15 @@ pub struct StepCall {
     pub on_crash: OnCrash,
     /// At least 1.
     pub max_attempts: u32,
+    /// The time limit of each attempt.
+    pub timeout: Option<Span>,
+    /// The delays between attempts.
+    pub backoff: Option<StepBackoff>,
+    /// What happens when no attempt is left.
+    pub on_exhausted: Option<OnExhausted>,
+    /// Whether the outcome stays unread.
+    #[serde(default)]
+    pub peek: bool,
     /// Whether to save the directory with the result, if declared.
     pub writes: Option<bool>,
     /// Whether the step may run during cancellation.
@@ -290,6 +310,10 @@ impl TryFrom<StepBody> for StepCall {
             on_crash: body.on_crash.unwrap_or(OnCrash::Park),
             max_attempts: body.max_attempts.unwrap_or(DEFAULT_ATTEMPTS),
             writes: body.writes,
+            timeout: body.timeout,
+            backoff: body.backoff,
+            on_exhausted: body.on_exhausted,
+            peek: body.peek.unwrap_or(false),
             cleanup: body.cleanup.unwrap_or(false),
             wait: body.wait.unwrap_or(true),
             suspend: body.suspend.unwrap_or(true),

@@ -156,6 +156,7 @@ fn agent_example(op: Op) -> Value {
         Op::AgentStep => json!({"name": "search", "input": "tides", "on_crash": "retry"}),
         Op::AgentFinish => json!({"name": "search", "result": 3, "usage": {"tokens": 120}}),
         Op::AgentWait => json!({"steps": ["search"], "timeout": "10s"}),
+        Op::AgentCancelSteps => json!({"steps": ["fetch"]}),
         Op::AgentStash => json!({"number": 1, "state": {"page": 2}}),
         Op::AgentComplete => json!({"result": {"sources": 3}}),
         Op::AgentFail => json!({"message": "no source was found"}),

@@ -4,8 +4,8 @@
 use prism_types::Noun;
 
 use crate::agent::{
-    CompleteBody, EmptyBody, FailBody, FinishBody, StartBody, StartReply, StashBody, StashReply,
-    StepBody, StepView, WaitBody,
+    CancelStepsBody, CompleteBody, EmptyBody, FailBody, FinishBody, StartBody, StartReply,
+    StashBody, StashReply, StepBody, StepView, WaitBody,
 };
 use crate::route::{Op, Param, ParamKind, Route, json};
 use crate::row::{WITHIN, param, post};
@@ -60,6 +60,13 @@ pub(super) const ROUTES: &[Route] = &[
     )
     .takes(json::<WaitBody>())
     .answers(json::<StepView>()),
+    call(
+        Op::AgentCancelSteps,
+        "/api/v1/agents/{name}/cancel_steps",
+        "Cancel steps or a fiber",
+    )
+    .takes(json::<CancelStepsBody>())
+    .answers(json::<EmptyBody>()),
     call(
         Op::AgentStash,
         "/api/v1/agents/{name}/stash",

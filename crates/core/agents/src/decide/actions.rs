@@ -26,6 +26,11 @@ impl Draft<'_> {
             }
             other => other?,
         }
+        if let Some(timeout) = begin.options.policy.timeout
+            && step.wait.is_some()
+        {
+            step.due = step.due.into_iter().chain([self.now.after(timeout)]).min();
+        }
         if step.due.is_some_and(|due| due <= self.now) {
             self.time_out(step);
         }

@@ -1,10 +1,10 @@
 //! Begins a step, or replays it from the journal.
 
-use prism_types::{AgentId, Id, Reason, Rejection};
+use prism_types::{AgentId, Id, Reason, Rejection, is_default};
 
 use super::lifecycle::blocked_cause;
 use super::{Draft, Result, check_limit, reject};
-use crate::limits::{OPEN_STEPS_MAX, STEPS_MAX};
+use crate::limits::{OPEN_STEPS_MAX, STEPS_MAX, TIMEOUT_GRACE};
 use crate::name::check_name;
 use crate::{
     AgentReason, BeginStep, CommandReply, Digest, OnCrash, StepKind, StepRecord, StepState,
@@ -28,6 +28,11 @@ impl Draft<'_> {
             .as_ref()
             .map(|token| Digest::of(token.as_bytes()).short());
         let Some(mut step) = known else {
+            if !begin.cleanup && self.table.is_below_withdrawn(id, name) {
+                let mut step = self.new_step(id, begin, stash)?;
+                self.withdraw(&mut step);
+                return Ok(self.deliver(step));
+            }
             self.check_not_cancelled(id, begin.cleanup)?;
             if self.holds_steps(id) {
                 return Ok(CommandReply::Held);
@@ -35,6 +40,9 @@ impl Draft<'_> {
             let step = self.new_step(id, begin, stash)?;
             return self.attempt(step, begin, token);
         };
+        if step.is_withdrawn() && step.has_outcome() {
+            return Ok(self.deliver(step));
+        }
         if step
             .input
             .is_some_and(|input| input != begin.input.short() || step.kind != begin.action.kind())
@@ -55,11 +63,12 @@ impl Draft<'_> {
             );
         }
         if step.has_outcome() {
-            return Ok(self.deliver(step));
+            return Ok(self.answer_begin(step, begin));
         }
         self.check_not_cancelled(id, begin.cleanup && step.blocked.is_none())?;
         if step.state == StepState::Waiting || step.backs_off(self.now) {
-            return Ok(self.deliver(step));
+            self.track_receiver(&mut step, begin);
+            return Ok(self.answer_begin(step, begin));
         }
         if self.holds_steps(id) {
             return Ok(CommandReply::Held);
@@ -70,6 +79,9 @@ impl Draft<'_> {
     /// Returns a step to the program, after which a stash may drop its outcome.
     pub fn deliver(&mut self, mut step: StepRecord) -> CommandReply {
         step.undelivered = false;
+        if step.state.is_finished() {
+            step.receiver = None;
+        }
         CommandReply::Step(self.put_step(step))
     }
 
@@ -93,7 +105,7 @@ impl Draft<'_> {
     }
 
     /// Keeps a request from before a stash from running its step a second time.
-    fn check_stash_number(
+    pub fn check_stash_number(
         &self,
         id: AgentId,
         begin: &BeginStep,
@@ -127,7 +139,7 @@ impl Draft<'_> {
         ))
     }
 
-    fn new_step(&self, id: AgentId, begin: &BeginStep, stash: u64) -> Result<StepRecord> {
+    pub fn new_step(&self, id: AgentId, begin: &BeginStep, stash: u64) -> Result<StepRecord> {
         let (agent, kind) = (self.agent(id), begin.action.kind());
         if agent.counts.steps >= STEPS_MAX {
             return reject(
@@ -142,7 +154,7 @@ impl Draft<'_> {
             agent.counts.open_steps,
             OPEN_STEPS_MAX,
             "open steps",
-            "wait for some to finish",
+            "wait for some to finish, or cancel them",
         )?;
         // Receiving is how a namespace that is full of messages recovers.
         if kind != StepKind::Receive {
@@ -169,6 +181,11 @@ impl Draft<'_> {
             awaited: 0,
             blocked: None,
             undelivered: false,
+            policy: None,
+            receiver: None,
+            rank: None,
+            overdue: false,
+            unsettled: false,
             result: None,
             error: None,
             started: self.now,
@@ -193,6 +210,7 @@ impl Draft<'_> {
         step.preview.clone_from(&begin.preview);
         step.cleanup = begin.cleanup;
         step.error = None;
+        step.receiver = None;
         if step.kind.is_local() {
             step.enter(StepState::Running);
             step.used_attempts = step.used_attempts.saturating_add(1);
@@ -200,11 +218,17 @@ impl Draft<'_> {
             step.on_crash = begin.on_crash;
             step.writes = begin.writes;
             step.token = token;
+            let policy = begin.options.policy;
+            step.policy = (!is_default(&policy)).then(|| Box::new(policy));
+            // A host times its own steps, because only it knows that an outcome is being saved.
+            let timeout = policy.timeout.filter(|_| self.agent(step.agent).external);
+            step.due = timeout.map(|timeout| self.now.after(timeout).after(TIMEOUT_GRACE));
         } else {
             step.enter(StepState::Waiting);
             self.perform(&mut step, begin)?;
+            self.track_receiver(&mut step, begin);
             self.mark_progress(step.agent);
         }
-        Ok(self.deliver(step))
+        Ok(self.answer_begin(step, begin))
     }
 }

@@ -1,10 +1,7 @@
 //! Records the outcomes of steps.
 
-use std::sync::Arc;
-
 use prism_types::{AgentId, JobId, Reason, TimeMs};
 
-use super::runs::backoff;
 use super::{Draft, Result, reject};
 use crate::limits::FINISH_WRITES_MAX;
 use crate::{
@@ -61,7 +58,8 @@ impl Draft<'_> {
         }
         self.commit_directory(id, finish.directory);
         if step.state != StepState::Running {
-            return Ok(CommandReply::Step(Arc::new(step)));
+            self.settle(&mut step, finish);
+            return Ok(CommandReply::Step(self.put_step(step)));
         }
         let outcome = bounded(&finish.outcome);
         let too_large = matches!(&outcome, Err(error) if error.code == Reason::TooLarge);
@@ -69,10 +67,7 @@ impl Draft<'_> {
             self.commit_writes(id, finish)?;
         }
         match outcome {
-            Err(error) if finish.retry && !too_large => {
-                let due = self.now.after(backoff(step.used_attempts));
-                self.fail_attempt(&mut step, error, Some(due));
-            }
+            Err(error) if finish.retry && !too_large => self.retry_later(&mut step, error),
             outcome => self.conclude(&mut step, outcome),
         }
         self.charge(id, finish.usage);
@@ -116,7 +111,9 @@ impl Draft<'_> {
             step.due = due;
         } else {
             self.conclude(step, Err(error));
-            self.block(step, AgentReason::AttemptsExhausted);
+            if !step.policy().raise {
+                self.block(step, AgentReason::AttemptsExhausted);
+            }
         }
     }
 
@@ -171,16 +168,19 @@ impl Draft<'_> {
         self.deliver(step);
     }
 
+    pub fn job_step(&self, job: JobId) -> Option<StepRecord> {
+        let step = self.table.job_step(job)?;
+        self.step(step.agent, &step.name)
+    }
+
     pub fn finish_job(&mut self, job: JobId, outcome: &Outcome<Payload>) {
-        let Some(step) = self
-            .table
-            .job_step(job)
-            .and_then(|step| self.still_waiting(step))
-        else {
+        let Some(step) = self.job_step(job) else {
             return;
         };
         let id = step.agent;
-        if outcome.is_err() && self.agent(id).job_want(step.cleanup) == JobWant::Cancel {
+        if step.state.is_finished() {
+            self.put_step(StepRecord { wait: None, ..step });
+        } else if outcome.is_err() && self.agent(id).job_want(step.cleanup) == JobWant::Cancel {
             self.cancel_step(step);
         } else {
             self.end_wait(step, bounded(outcome));

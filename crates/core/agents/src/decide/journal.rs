@@ -14,7 +14,7 @@ use crate::{
     Text,
 };
 
-fn with_prefix<'a, V>(
+pub(super) fn with_prefix<'a, V>(
     map: &'a PerAgent<Text, V>,
     id: AgentId,
     prefix: &str,
@@ -74,8 +74,11 @@ impl Draft<'_> {
         };
         let keep: BTreeSet<_> = new.keep.iter().collect();
         for step in with_prefix(&self.table.steps, id, &prefix) {
-            if !(step.is_open() || step.undelivered || keep.contains(&step.name)) {
+            let cancels_fiber = *step.name == *prefix && step.is_withdrawn();
+            if step.is_final() && !(step.undelivered || cancels_fiber || keep.contains(&step.name))
+            {
                 self.remove(RecordKey::Step(id, step.name.clone()));
+                self.keep_stopping_job(step, &prefix);
             }
         }
         for stash in with_prefix(&self.table.stashes, id, &prefix) {

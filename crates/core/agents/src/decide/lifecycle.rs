@@ -5,7 +5,9 @@ use std::sync::Arc;
 use prism_types::{AgentId, Reason, TimeMs};
 
 use super::{Draft, Result, reject};
-use crate::{AgentCause, AgentPhase, AgentReason, RunEnd, StepRecord, StepState, Text, Upgrade};
+use crate::{
+    AgentCause, AgentPhase, AgentReason, OnCrash, RunEnd, StepRecord, StepState, Text, Upgrade,
+};
 
 impl Draft<'_> {
     pub fn wrong_state<T>(&self, id: AgentId, action: &str) -> Result<T> {
@@ -76,10 +78,17 @@ impl Draft<'_> {
                 .max_by_key(|step| step.sequence)
                 .map(|step| &step.name)
         };
-        let mut step = self
-            .step(id, name.or_else(last)?)
-            .filter(|step| step.state == StepState::Failed)?;
-        step.blocked.get_or_insert(AgentReason::ProgramFailed);
+        let mut step = self.step(id, name.or_else(last)?).filter(|step| {
+            step.state == StepState::Failed || (name.is_some() && step.is_withdrawn())
+        })?;
+        let cut_short = step.is_withdrawn() || step.failed_with(Reason::Timeout);
+        let at_most_once = step.kind.is_local() && step.on_crash == OnCrash::Park;
+        let may_have_worked =
+            step.result.is_some() || (cut_short && at_most_once && step.attempt > 0);
+        step.blocked.get_or_insert(match may_have_worked {
+            true => AgentReason::UnknownOutcome,
+            false => AgentReason::ProgramFailed,
+        });
         Some(self.put_step(step).name.clone())
     }
 
@@ -167,6 +176,12 @@ impl Draft<'_> {
 pub(super) fn blocked_cause(step: &StepRecord, reason: AgentReason) -> AgentCause {
     let name = &step.name;
     let message = match reason {
+        AgentReason::UnknownOutcome if step.failed_with(Reason::Timeout) => {
+            format!("step {name:?} timed out, but may have taken effect")
+        }
+        AgentReason::UnknownOutcome if step.is_withdrawn() => {
+            format!("step {name:?} was cancelled, but may have taken effect")
+        }
         AgentReason::UnknownOutcome => {
             format!("the process stopped during step {name:?}, so its outcome is unknown")
         }

@@ -74,7 +74,8 @@ impl<'a> Draft<'a> {
         let first = |subject| {
             self.table
                 .waiting_for(WaitKey::Message(to, subject))
-                .find_map(|step| self.still_waiting(step))
+                .filter_map(|step| self.still_waiting(step))
+                .find(|step| !step.is_set_aside())
         };
         [None, subject.cloned()]
             .into_iter()
@@ -85,26 +86,66 @@ impl<'a> Draft<'a> {
             })
     }
 
+    /// Puts unread messages back in their places, even if the mailbox is full. Drops ended calls.
+    pub fn return_messages(&mut self, mut messages: Vec<Arc<MessageRecord>>) {
+        messages.sort_by_key(|message| message.id);
+        messages.dedup_by_key(|message| message.id);
+        for message in messages {
+            if message
+                .call
+                .is_some_and(|call| !self.awaits_reply(message.agent, call, message.id))
+            {
+                continue;
+            }
+            match self.receiver(message.agent, message.subject.as_ref()) {
+                Some(step) => self.end_wait(step, Ok(StepResult::Message(message))),
+                None => self.put(Record::Message(message)),
+            }
+        }
+    }
+
+    /// A retried call has the same id, but another message.
+    fn awaits_reply(&self, callee: AgentId, call: Id, id: u64) -> bool {
+        let mut callers = self.table.waiting_for(WaitKey::Call(callee, call));
+        self.table.open_requests.contains(&(callee, call))
+            || callers.any(|step| matches!(step.wait.as_deref(), Some(StepWait::Call { message, .. }) if *message == id))
+    }
+
+    pub fn oldest_message(
+        &self,
+        id: AgentId,
+        subject: Option<&Text>,
+    ) -> Option<Arc<MessageRecord>> {
+        let remaining = |number: u64| match self.get(&RecordKey::Message(id, number))? {
+            Record::Message(message) => Some(message),
+            _ => None,
+        };
+        match subject {
+            None => self
+                .table
+                .messages(id)
+                .find_map(|message| remaining(message.id)),
+            Some(subject) => self
+                .table
+                .subjects
+                .range((id, subject.clone(), 0)..=(id, subject.clone(), u64::MAX))
+                .find_map(|(_, _, number)| remaining(*number)),
+        }
+    }
+
     pub fn receive(
         &mut self,
         step: &mut StepRecord,
         subject: Option<&Text>,
         timeout: Option<Millis>,
     ) -> Result<()> {
-        let (table, id) = (self.table, step.agent);
-        let oldest = match subject {
-            None => table.messages(id).next(),
-            Some(subject) => {
-                check_name("subject", subject)?;
-                table
-                    .subjects
-                    .range((id, subject.clone(), 0)..=(id, subject.clone(), u64::MAX))
-                    .find_map(|(_, _, number)| table.messages.get(&(id, *number)))
-            }
-        };
-        if let Some(message) = oldest {
+        let id = step.agent;
+        if let Some(subject) = subject {
+            check_name("subject", subject)?;
+        }
+        if let Some(message) = self.oldest_message(id, subject) {
             self.remove(RecordKey::Message(id, message.id));
-            self.conclude(step, Ok(StepResult::Message(message.clone())));
+            self.conclude(step, Ok(StepResult::Message(message)));
         } else {
             let wait = StepWait::Message {
                 subject: subject.cloned(),

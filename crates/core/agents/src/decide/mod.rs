@@ -2,8 +2,10 @@
 
 mod actions;
 mod approvals;
+mod attempts;
 mod begin;
 mod calls;
+mod cancel;
 mod cascade;
 mod create;
 mod cycles;
@@ -14,6 +16,7 @@ mod keys;
 mod lifecycle;
 mod mailbox;
 mod program;
+mod races;
 mod restored;
 mod resume;
 mod runs;

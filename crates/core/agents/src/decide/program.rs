@@ -1,5 +1,7 @@
 //! Checks the fence of a program's call, and handles the calls that concern the whole run.
 
+use std::collections::BTreeSet;
+
 use prism_types::{AgentId, Reason};
 
 use super::{Draft, Result, reject};
@@ -54,6 +56,9 @@ impl Draft<'_> {
             P::Begin(begin) => return self.begin(id, begin),
             P::Finish(finish) => return self.finish(id, finish),
             P::Wait(names) => return self.wait(id, names),
+            P::Peek(names) => return self.peek(id, names),
+            P::CancelSteps(cancel) => return self.cancel_steps(id, cancel),
+            P::TimeOut(name) => self.stop_overdue(self.require_step(id, name)?),
             P::Stash(stash) => return self.stash(id, stash),
             P::Suspend { awaited, directory } => {
                 return self
@@ -140,17 +145,9 @@ impl Draft<'_> {
     }
 
     fn awaited_steps(&self, id: AgentId, names: &[Text]) -> Result<Vec<StepRecord>> {
-        if !(1..=OPEN_STEPS_MAX as usize).contains(&names.len()) {
-            return reject(
-                Reason::Invalid,
-                format!(
-                    "a wait needs 1 to {OPEN_STEPS_MAX} steps, not {}",
-                    names.len()
-                ),
-            );
-        }
-        names
-            .iter()
+        check_step_count(names)?;
+        BTreeSet::from_iter(names)
+            .into_iter()
             .map(|name| self.require_step(id, name))
             .collect()
     }
@@ -158,11 +155,7 @@ impl Draft<'_> {
     fn wait(&mut self, id: AgentId, names: &[Text]) -> Result {
         let steps = self.awaited_steps(id, names)?;
         let cleanup = steps.iter().any(|step| step.cleanup);
-        match steps
-            .into_iter()
-            .filter(StepRecord::has_outcome)
-            .min_by_key(|step| step.sequence)
-        {
+        match self.race(steps) {
             Some(step) => Ok(self.deliver(step)),
             None => self
                 .check_not_cancelled(id, cleanup)
@@ -172,7 +165,12 @@ impl Draft<'_> {
 
     /// Commits the directory even if the process must stay, so that every success means "saved".
     fn suspend(&mut self, id: AgentId, names: &[Text], directory: Option<BlobRef>) -> Result<bool> {
-        let steps = self.awaited_steps(id, names)?;
+        let mut steps = self.awaited_steps(id, names)?;
+        // A receive can lose one wait while another still needs it.
+        for step in steps.iter_mut().filter(|step| step.is_set_aside()) {
+            self.revive(step);
+            self.put_step(step.clone());
+        }
         self.commit_directory(id, directory);
         let agent = self.agent(id);
         let idle = agent.phase == AgentPhase::Active && agent.counts.running_steps == 0;
@@ -190,4 +188,15 @@ impl Draft<'_> {
         self.break_deadlock(id);
         Ok(self.agent(id).phase == AgentPhase::Waiting)
     }
+}
+
+pub(super) fn check_step_count(names: &[Text]) -> Result<()> {
+    let count = names.len();
+    if (1..=OPEN_STEPS_MAX as usize).contains(&count) {
+        return Ok(());
+    }
+    reject(
+        Reason::Invalid,
+        format!("`steps` needs 1 to {OPEN_STEPS_MAX} names, not {count}"),
+    )
 }

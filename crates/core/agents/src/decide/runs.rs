@@ -3,19 +3,14 @@
 use prism_types::{AgentId, InstanceId, Millis, Reason, TimeMs};
 
 use super::{Draft, Result};
-use crate::limits::{BACKOFF_MAX, FAILED_STARTS_MAX};
+use crate::limits::FAILED_STARTS_MAX;
 use crate::{
-    AgentCause, AgentPhase, AgentReason, AgentRecord, AgentRun, CommandReply, OnCrash, ProcessWant,
-    RunEnd, StepError, StepRecord, StepState, Text,
+    AgentCause, AgentPhase, AgentReason, AgentRecord, AgentRun, Backoff, CommandReply, OnCrash,
+    ProcessWant, RunEnd, StepError, StepRecord, StepState, Text,
 };
 
 /// The time that a program has to exit after it calls `complete` or `fail`.
 const EXIT_GRACE: Millis = Millis(5_000);
-
-/// The delay after a number of consecutive failures: 500 ms, doubling.
-pub(super) fn backoff(failures: u32) -> Millis {
-    Millis(250 << failures.min(16)).min(BACKOFF_MAX)
-}
 
 /// Derives from the rest of the record whether and when the process must stop.
 pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
@@ -34,7 +29,7 @@ pub(super) fn plan_stop(agent: &mut AgentRecord, now: TimeMs) {
     let grace = match agent.phase {
         AgentPhase::Completed | AgentPhase::Failed => EXIT_GRACE,
         AgentPhase::Cancelled => Millis(0),
-        _ if agent.counts.running_steps == 0 => Millis(0),
+        _ if agent.counts.running_steps == agent.counts.overdue_steps => Millis(0),
         _ => agent.grace,
     };
     let deadline = now
@@ -132,6 +127,10 @@ impl Draft<'_> {
         }
         let error = StepError::new(Reason::Lost, cause);
         match step.on_crash {
+            _ if step.overdue => {
+                let message = "the attempt timed out, so Prism ended its run";
+                self.retry_later(&mut step, StepError::new(Reason::Timeout, message));
+            }
             OnCrash::Retry => self.fail_attempt(&mut step, error, None),
             OnCrash::Park => {
                 step.enter(StepState::Unknown);
@@ -152,7 +151,7 @@ impl Draft<'_> {
             return;
         }
         let failures = self.agent(id).failed_starts + 1;
-        let due = self.now.after(backoff(failures.into()));
+        let due = self.now.after(Backoff::default().delay(failures.into()));
         self.update(id, |agent| {
             agent.failed_starts = failures;
             agent.due = due;

@@ -33,6 +33,10 @@ impl Draft<'_> {
                     let mut step = Arc::unwrap_or_clone(step);
                     match step.state {
                         StepState::Waiting => self.time_out(&mut step),
+                        StepState::Running => {
+                            self.stop_overdue(step);
+                            continue;
+                        }
                         _ => self.wake(&mut step),
                     }
                     self.put_step(step);
@@ -61,13 +65,15 @@ impl Draft<'_> {
     }
 
     pub fn time_out(&mut self, step: &mut StepRecord) {
+        // The message came in time, and the program may still return for it.
+        if self.missed_message(step).is_some() {
+            step.due = None;
+            return;
+        }
         let outcome = match step.kind {
             StepKind::Sleep => Ok(StepResult::Value(Payload::null())),
             StepKind::Approval => Ok(self.expire_approval(step)),
-            kind => {
-                self.abandon_wait(step);
-                Err(timed_out(kind))
-            }
+            kind => return self.end_early(step, timed_out(kind)),
         };
         self.conclude(step, outcome);
     }

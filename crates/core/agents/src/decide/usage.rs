@@ -73,10 +73,7 @@ impl Draft<'_> {
     }
 
     pub fn charge_job(&mut self, job: JobId, total: Usage) {
-        if let Some(mut step) = self
-            .table
-            .job_step(job)
-            .and_then(|step| self.still_waiting(step))
+        if let Some(mut step) = self.job_step(job)
             && let Some(StepWait::Job { charged, .. }) = step.wait.as_deref_mut()
         {
             let added = total.minus(*charged);

@@ -41,6 +41,7 @@ fn step(action: StepAction) -> BeginStep {
         max_attempts: 3,
         cleanup: false,
         writes: None,
+        options: Default::default(),
         action,
     }
 }

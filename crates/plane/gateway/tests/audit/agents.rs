@@ -57,6 +57,8 @@ pub async fn program_calls() -> Vec<Op> {
         .await;
     a.unaudited(Op::AgentWait, RUN, r#"{"steps": ["s"]}"#).await;
     assert_eq!(a.get("agents/a/steps").await["items"][0]["name"], "s");
+    a.unaudited(Op::AgentCancelSteps, RUN, r#"{"steps": ["s"]}"#)
+        .await;
     a.unaudited(Op::AgentStash, RUN, r#"{"number": 1, "state": 1}"#)
         .await;
     a.unaudited(Op::AgentComplete, RUN, "").await;

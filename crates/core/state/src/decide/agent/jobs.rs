@@ -61,7 +61,7 @@ pub(in crate::decide) fn sync(d: &mut ChangeBuilder<'_>, id: JobId) -> Reply {
                 d,
                 id,
                 Reason::Cancelled,
-                "its agent finished or was cancelled".to_owned(),
+                "its agent no longer needs it".to_owned(),
             );
         }
         Some(JobWant::Pause) => {

@@ -1,0 +1,42 @@
+//! Decides what follows a failed or overdue attempt of a local step.
+
+use prism_types::Reason;
+
+use super::Draft;
+use crate::{AgentReason, OnCrash, RunEnd, StepError, StepRecord, StepState};
+
+impl Draft<'_> {
+    /// Handles an attempt that has stopped with an error. The caller stores the step.
+    pub fn retry_later(&mut self, step: &mut StepRecord, error: StepError) {
+        let policy = step.policy();
+        // Like a crash, a timeout can hide a success.
+        let may_repeat = error.code != Reason::Timeout || step.on_crash == OnCrash::Retry;
+        if may_repeat {
+            let due = self.now.after(policy.backoff.delay(step.used_attempts));
+            self.fail_attempt(step, error, Some(due));
+        } else if policy.raise {
+            self.conclude(step, Err(error));
+        } else {
+            step.enter(StepState::Unknown);
+            step.error = Some(Box::new(error));
+            self.block(step, AgentReason::UnknownOutcome);
+        }
+    }
+
+    /// Ends the run, which is the only way to stop the program's own code. Until then the attempt
+    /// stays open, so that it can still succeed and no other starts beside it.
+    pub fn stop_overdue(&mut self, mut step: StepRecord) {
+        if step.state != StepState::Running {
+            return;
+        }
+        let id = step.agent;
+        step.overdue = true;
+        step.due = None;
+        self.put_step(step);
+        if self.agent(id).external {
+            self.end_run(id, &RunEnd::Lost);
+        } else {
+            self.update_run(id, |run| run.replace = true);
+        }
+    }
+}

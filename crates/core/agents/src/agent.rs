@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{ARCHIVE_AFTER, BACKOFF_MAX};
 use crate::{
     AgentCause, AgentName, AgentPhase, AgentReason, AgentState, BlobRef, Budget, Digest, Payload,
-    Record, StepState, Text, Usage,
+    ProgramEpochs, Record, ReplayStage, StepState, Text, Usage,
 };
 
 /// An agent, without its journal and mailbox.
@@ -29,6 +29,9 @@ pub struct AgentRecord {
     /// The pinned program.
     #[serde(rename = "pr")]
     pub program: Digest,
+    /// The versions of the program.
+    #[serde(rename = "ep", default, skip_serializing_if = "is_default")]
+    pub epochs: ProgramEpochs,
     /// [`Digest::short`] of the request that created or last upgraded the agent.
     #[serde(rename = "rq")]
     pub request: u64,
@@ -197,6 +200,9 @@ pub struct AgentRun {
     /// Whether the run recorded a result, an action or a stash.
     #[serde(rename = "p", default, skip_serializing_if = "is_default")]
     pub progressed: bool,
+    /// How far the replay is.
+    #[serde(rename = "rp", default, skip_serializing_if = "is_default")]
+    pub replay: ReplayStage,
     /// Whether an upgrade or a drain needs a new process.
     #[serde(rename = "r", default, skip_serializing_if = "is_default")]
     pub replace: bool,
@@ -295,6 +301,13 @@ impl AgentRecord {
     /// Whether children and jobs must wait for a resume.
     pub(crate) fn pauses_dependents(&self) -> bool {
         self.is_paused() || (self.is_ending() && self.can_continue())
+    }
+
+    /// How far the current run's replay is.
+    pub fn replay_stage(&self) -> ReplayStage {
+        self.run
+            .as_ref()
+            .map_or(ReplayStage::Done, |run| run.replay)
     }
 
     /// The instance of the current run.

@@ -131,6 +131,8 @@ pub struct Resume {
     pub step: Option<Text>,
     /// Required for an unknown outcome or changed input.
     pub resolution: Option<Resolution>,
+    /// Lets a diverged program leave its recorded path.
+    pub accept_divergence: bool,
     /// The limits to change.
     pub budget: Budget,
 }

@@ -21,6 +21,7 @@ mod program_call;
 mod query;
 mod receiver;
 mod record;
+mod replay;
 mod result;
 mod status;
 mod step;
@@ -42,6 +43,10 @@ pub use prism_types::{AgentId, Digest};
 pub use program_call::{BeginStep, Caller, CancelSteps, FinishStep, NewStash, ProgramCall};
 pub use receiver::{Rank, Receiver};
 pub use record::{MessageRecord, RequestRecord, SharedKey, StashRecord, Subscription, TimerRecord};
+pub use replay::{
+    Divergence, ProgramEpochs, ReplayMark, ReplayOptions, ReplayRule, ReplayStage, ReplayTracker,
+    ReplayUpdate, ReplayVerdict, StepSummary,
+};
 pub use result::{ApprovalAnswer, ApprovalOutcome, KeyResult, StepError, StepResult};
 pub use status::{AgentCause, AgentPhase, AgentReason, AgentState};
 pub use step::{OnCrash, StepKind, StepRecord, StepState, StepWait};

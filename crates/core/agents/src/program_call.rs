@@ -3,8 +3,8 @@
 use prism_types::{AgentId, Id, InstanceId, Millis};
 
 use crate::{
-    BlobRef, Digest, KeyWrite, NewMessage, OnCrash, Payload, StepAction, StepError, StepOptions,
-    Text, Usage,
+    BlobRef, Digest, KeyWrite, NewMessage, OnCrash, Payload, ReplayOptions, ReplayUpdate,
+    StepAction, StepError, StepOptions, Text, Usage,
 };
 
 /// The run that makes a call.
@@ -65,6 +65,8 @@ pub enum ProgramCall {
     },
     /// Reports the run's cumulative CPU time.
     ReportCpu(Millis),
+    /// Records a fact about the run's replay.
+    Replay(ReplayUpdate),
     /// Treats a running step as a crash would, for the given cause, and replaces the process.
     Interrupt(Text, Text),
     /// Fails a queued call that does not match the agent's methods.
@@ -84,6 +86,8 @@ pub struct BeginStep {
     pub token: Option<Text>,
     /// The fiber's stash number as the caller knows it.
     pub stash: Option<u64>,
+    /// How replays treat the step.
+    pub replay: ReplayOptions,
     /// The crash policy of a local step.
     pub on_crash: OnCrash,
     /// The attempts of a local step before the agent parks.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Text;
+use crate::{Divergence, Text};
 
 /// Defines an enum whose variants have fixed names in records and in the API.
 macro_rules! named_enum {
@@ -99,6 +99,8 @@ named_enum! {
         UnknownOutcome = "unknown_outcome",
         /// A recorded step was requested with different input.
         InputChanged = "input_changed",
+        /// A run left the path that its journal records.
+        Diverged = "diverged",
         /// A step may have run after the restored backup was taken.
         Restored = "restored",
         /// A step used all its attempts.
@@ -127,6 +129,9 @@ pub struct AgentCause {
     pub message: Text,
     /// The step concerned.
     pub step: Option<Text>,
+    /// Set for [`AgentReason::Diverged`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub divergence: Option<Box<Divergence>>,
 }
 
 impl AgentCause {
@@ -135,6 +140,7 @@ impl AgentCause {
             reason,
             message: crate::name::truncate(message),
             step: None,
+            divergence: None,
         }
     }
 }

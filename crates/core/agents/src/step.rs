@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::named_enum;
 use crate::{
-    AgentReason, MessageRecord, Payload, Rank, Receiver, StepError, StepPolicy, StepResult, Text,
-    Usage,
+    AgentReason, MessageRecord, Payload, Rank, Receiver, ReplayMark, StepError, StepPolicy,
+    StepResult, Text, Usage,
 };
 
 named_enum! {
@@ -129,6 +129,9 @@ pub struct StepRecord {
     /// The fiber's stash number when the step began.
     #[serde(rename = "f", default, skip_serializing_if = "is_default")]
     pub stash: u64,
+    /// Whether a replay must request the step.
+    #[serde(rename = "rp", default, skip_serializing_if = "is_default")]
+    pub replay: ReplayMark,
     /// The latest attempt, from 1.
     #[serde(rename = "a")]
     pub attempt: u32,

@@ -80,6 +80,7 @@ pub fn begin_with(name: &str, action: A, edit: impl FnOnce(&mut BeginStep)) -> P
         input: Digest::of(b"input"),
         token: Some("token".into()),
         stash: None,
+        replay: ReplayOptions::default(),
         on_crash: OnCrash::Park,
         max_attempts: 3,
         cleanup: false,

@@ -7,7 +7,8 @@ use super::{Draft, Result, check_limit, reject};
 use crate::limits::{OPEN_STEPS_MAX, STEPS_MAX, TIMEOUT_GRACE};
 use crate::name::check_name;
 use crate::{
-    AgentReason, BeginStep, CommandReply, Digest, OnCrash, StepKind, StepRecord, StepState,
+    AgentReason, BeginStep, CommandReply, Digest, OnCrash, StepKind, StepRecord, StepResult,
+    StepState,
 };
 
 pub(super) fn hash_id(bytes: &[u8]) -> Id {
@@ -37,7 +38,12 @@ impl Draft<'_> {
             if self.holds_steps(id) {
                 return Ok(CommandReply::Held);
             }
-            let step = self.new_step(id, begin, stash)?;
+            let mut step = self.new_step(id, begin, stash)?;
+            if let Some(patched) = begin.replay.patch {
+                step.attempt = 1;
+                self.conclude(&mut step, Ok(StepResult::small(&patched.into())));
+                return Ok(self.deliver(step));
+            }
             return self.attempt(step, begin, token);
         };
         if step.is_withdrawn() && step.has_outcome() {
@@ -48,6 +54,9 @@ impl Draft<'_> {
             .is_some_and(|input| input != begin.input.short() || step.kind != begin.action.kind())
         {
             return Ok(self.input_changed(step));
+        }
+        if step.replay.is_waived(self.agent(id).epochs) {
+            step.replay = self.replay_mark(id, begin);
         }
         if step.input.is_none() {
             step.input = Some(begin.input.short());
@@ -169,6 +178,7 @@ impl Draft<'_> {
             preview: begin.preview.clone(),
             effect_key: self.effect_key(id, &begin.name),
             stash,
+            replay: self.replay_mark(id, begin),
             attempt: 0,
             used_attempts: 0,
             max_attempts: 0,

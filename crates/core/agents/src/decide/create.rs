@@ -8,8 +8,8 @@ use super::{Draft, Result, check_limit, reject};
 use crate::limits::{AGENTS_MAX, CHILDREN_MAX, COMMAND_BYTES_MAX};
 use crate::name::check_name;
 use crate::{
-    AgentName, AgentPhase, AgentRecord, CommandReply, Digest, NewAgent, NewChild, RecordCounts,
-    Usage,
+    AgentName, AgentPhase, AgentRecord, CommandReply, Digest, NewAgent, NewChild, ProgramEpochs,
+    RecordCounts, Usage,
 };
 
 impl Draft<'_> {
@@ -118,6 +118,10 @@ impl Draft<'_> {
             name: new.name.clone(),
             parent: None,
             program: new.program,
+            epochs: ProgramEpochs {
+                current: 1,
+                ..ProgramEpochs::default()
+            },
             request: new.request.short(),
             external: new.external,
             grace: new.grace,

@@ -10,8 +10,8 @@ use crate::limits::FIBERS_MAX;
 use crate::name::check_name;
 use crate::table::PerAgent;
 use crate::{
-    AgentPhase, BlobRef, CommandReply, JournalArchive, NewStash, Record, RecordKey, StashRecord,
-    Text,
+    AgentPhase, BlobRef, CommandReply, JournalArchive, NewStash, Record, RecordKey, ReplayRule,
+    StashRecord, Text,
 };
 
 pub(super) fn with_prefix<'a, V>(

@@ -103,6 +103,7 @@ impl Draft<'_> {
                 self.put_step(step);
             }
             self.update(id, |agent| {
+                agent.epochs.current += 1;
                 agent.failed_starts = 0;
                 agent.due = TimeMs(0);
             });

@@ -17,6 +17,7 @@ mod lifecycle;
 mod mailbox;
 mod program;
 mod races;
+mod replay;
 mod restored;
 mod resume;
 mod runs;

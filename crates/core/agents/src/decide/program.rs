@@ -71,6 +71,7 @@ impl Draft<'_> {
                 self.complete(id, result.as_ref());
             }
             P::Fail { message, step } => self.fail(id, message, step.as_ref()),
+            P::Replay(update) => self.update_replay(id, update),
             P::ReportCpu(total) => self.charge_cpu(id, *total),
             P::Interrupt(step, cause) => self.interrupt_command(id, step, cause)?,
             P::RefuseCall(call, error) => _ = self.reply(id, *call, &Err(error.clone())),

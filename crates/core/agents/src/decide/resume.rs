@@ -12,6 +12,9 @@ use crate::{
 impl Draft<'_> {
     pub fn resume(&mut self, id: AgentId, resume: &Resume) -> Result<()> {
         self.check_resumable(id, "be resumed")?;
+        if resume.accept_divergence {
+            self.accept_divergence(id)?;
+        }
         let agent = self.agent(id);
         let stopped = matches!(agent.phase, AgentPhase::Parked | AgentPhase::Failed);
         let only_inherited = agent.parent_paused && agent.pause.is_none() && !stopped;

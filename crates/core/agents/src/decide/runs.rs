@@ -6,7 +6,7 @@ use super::{Draft, Result};
 use crate::limits::FAILED_STARTS_MAX;
 use crate::{
     AgentCause, AgentPhase, AgentReason, AgentRecord, AgentRun, Backoff, CommandReply, OnCrash,
-    ProcessWant, RunEnd, StepError, StepRecord, StepState, Text,
+    ProcessWant, ReplayStage, RunEnd, StepError, StepRecord, StepState, Text,
 };
 
 /// The time that a program has to exit after it calls `complete` or `fail`.
@@ -61,6 +61,10 @@ impl Draft<'_> {
             agent.fence += 1;
             agent.run = Some(Box::new(AgentRun {
                 instance,
+                replay: match agent.counts.steps {
+                    0 => ReplayStage::Done,
+                    _ => ReplayStage::Fresh,
+                },
                 ..AgentRun::default()
             }));
         });

@@ -37,6 +37,7 @@ fn step(action: StepAction) -> BeginStep {
         input: Digest::default(),
         token: None,
         stash: None,
+        replay: Default::default(),
         on_crash: OnCrash::Retry,
         max_attempts: 3,
         cleanup: false,

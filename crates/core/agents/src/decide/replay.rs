@@ -1,0 +1,107 @@
+//! Records the progress of replays, parks diverged runs and waives recorded steps.
+
+use prism_types::{AgentId, Reason};
+
+use super::{Draft, Result, reject};
+use crate::replay::label;
+use crate::{
+    AgentCause, AgentReason, BeginStep, Divergence, ReplayMark, ReplayRule, ReplayUpdate, RunEnd,
+    StepRecord,
+};
+
+impl Draft<'_> {
+    pub fn update_replay(&mut self, id: AgentId, update: &ReplayUpdate) {
+        match update {
+            ReplayUpdate::Version(version) => self.update(id, |agent| {
+                agent.epochs.current += u32::from(agent.epochs.version != *version);
+                agent.epochs.version = *version;
+            }),
+            ReplayUpdate::Stage(stage) => {
+                self.update_run(id, |run| run.replay = run.replay.max(*stage));
+            }
+            ReplayUpdate::Restart if self.agent(id).external => self.end_run(id, &RunEnd::Lost),
+            ReplayUpdate::Restart => self.update_run(id, |run| run.replace = true),
+            ReplayUpdate::Diverged(divergence) => self.park(id, diverged_cause(divergence)),
+        }
+    }
+
+    /// Waives by epoch, because the steps may be archived.
+    pub fn accept_divergence(&mut self, id: AgentId) -> Result<()> {
+        let agent = self.agent(id);
+        if agent
+            .cause()
+            .is_none_or(|cause| cause.reason != AgentReason::Diverged)
+        {
+            let message = format!("agent {} has no divergence to accept", agent.name);
+            return reject(Reason::WrongState, message);
+        }
+        self.update(id, |agent| {
+            agent.epochs.current += 1;
+            agent.epochs.accepted = agent.epochs.current;
+        });
+        Ok(())
+    }
+
+    pub fn replay_mark(&self, id: AgentId, begin: &BeginStep) -> ReplayMark {
+        ReplayMark {
+            rule: match begin.replay.patch {
+                Some(_) => ReplayRule::Skippable,
+                None => begin.replay.rule,
+            },
+            epoch: self.agent(id).epochs.current,
+        }
+    }
+
+    /// Gives a step a rule under which a replay need not request it.
+    pub fn relax_step(&mut self, step: &StepRecord, rule: ReplayRule) {
+        if let Some(mut step) = self.step(step.agent, &step.name)
+            && step.replay.rule != ReplayRule::Skippable
+        {
+            step.replay.rule = rule;
+            self.put_step(step);
+        }
+    }
+
+    /// Waives the steps that may have handled a failure, since its retry may succeed.
+    pub fn waive_error_handling(&mut self, failed: &StepRecord) {
+        let table = self.table;
+        for step in table.steps(failed.agent) {
+            let later = Some(step.started) >= failed.finished
+                && (step.sequence.is_none() || step.sequence > failed.sequence);
+            if later && !are_parallel_items(&step.name, &failed.name) {
+                self.relax_step(step, ReplayRule::Waived);
+            }
+        }
+    }
+}
+
+/// Whether two steps are in different fibers with the same label.
+fn are_parallel_items(left: &str, right: &str) -> bool {
+    let (Some((left, _)), Some((right, _))) = (left.rsplit_once('/'), right.rsplit_once('/'))
+    else {
+        return false;
+    };
+    let mut pairs = left.split('/').zip(right.split('/'));
+    pairs
+        .find(|(a, b)| a != b)
+        .is_some_and(|(a, b)| label(a) == label(b))
+}
+
+/// The message has no previews, because events and webhooks repeat it.
+fn diverged_cause(divergence: &Divergence) -> AgentCause {
+    let (recorded, requested) = (&divergence.recorded, &divergence.requested);
+    let call = match &*requested.kind {
+        "complete" => "tried to complete".to_owned(),
+        "stash" => format!("tried to stash fiber {:?}", requested.name),
+        _ => format!("requested the new step {:?}", requested.name),
+    };
+    let message = format!(
+        "the replay diverged: the program {call} instead of replaying step {:?}",
+        recorded.name
+    );
+    AgentCause {
+        step: Some(recorded.name.clone()),
+        divergence: Some(Box::new(divergence.clone())),
+        ..AgentCause::new(AgentReason::Diverged, &message)
+    }
+}

@@ -1,0 +1,222 @@
+//! Follows one run through its journal, and decides which of its calls must wait.
+
+use prism_types::{AgentId, Millis, TimeMs};
+
+use super::history::{ExpectedStep, enclosing_steps, expected_steps, split};
+use super::unvisited::UnvisitedSteps;
+use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, StepSummary};
+use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepState, Text};
+
+/// The least time that an idle program has to request another recorded step.
+const PATIENCE_MIN: Millis = Millis(5_000);
+/// Bounds the addition for a branch that was slow when it was recorded.
+const LEAD_TIME_MAX: Millis = Millis(120_000);
+/// The time that a program has while it computes or runs steps.
+const PATIENCE_MAX: Millis = Millis(600_000);
+
+/// What to do with a call that [`ReplayTracker::admit`] did not admit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplayVerdict {
+    /// Propose the call.
+    Proceed,
+    /// Check the call again soon.
+    Hold,
+    /// Commit this update, and hold the call.
+    Report(ReplayUpdate),
+}
+
+/// A period in which calls are held and no recorded step is requested.
+#[derive(Clone, Copy, Debug)]
+struct Stall {
+    unvisited: usize,
+    began: TimeMs,
+    cpu_time: Millis,
+    idle_since: TimeMs,
+}
+
+/// The leader's knowledge of one run's replay.
+#[derive(Debug)]
+pub struct ReplayTracker {
+    agent: AgentId,
+    fence: u64,
+    accepted: u32,
+    /// Whether an earlier leader served part of the replay.
+    partial: bool,
+    unvisited: UnvisitedSteps,
+    stall: Option<Stall>,
+}
+
+impl ReplayTracker {
+    /// Reads the journal for the agent's current run. Without `checks`, it admits every call.
+    pub fn new(table: &AgentTable, agent: &AgentRecord, checks: bool) -> Self {
+        let stage = agent.replay_stage();
+        Self {
+            agent: agent.id,
+            fence: agent.fence,
+            accepted: agent.epochs.accepted,
+            partial: stage == ReplayStage::Begun,
+            unvisited: match checks && stage != ReplayStage::Done {
+                true => UnvisitedSteps::new(expected_steps(table, agent)),
+                false => UnvisitedSteps::default(),
+            },
+            stall: None,
+        }
+    }
+
+    /// The stage to commit before the run gets a reply.
+    pub fn stage(&self) -> ReplayStage {
+        match self.unvisited.is_caught_up() {
+            true => ReplayStage::Done,
+            false => ReplayStage::Begun,
+        }
+    }
+
+    /// Notes the steps that a call names, and sets the result of a patch marker. Returns false if
+    /// the call needs [`Self::judge`].
+    pub fn admit(&mut self, call: &mut ProgramCall) -> bool {
+        if self.unvisited.count() == 0 {
+            self.decide_patch(call);
+            return true;
+        }
+        match &*call {
+            ProgramCall::Begin(begin) if self.unvisited.visit(&begin.name) => return true,
+            ProgramCall::Wait(names) => self.visit_all(names),
+            _ => {}
+        }
+        self.decide_patch(call);
+        if self.conflict(call).is_some() {
+            return false;
+        }
+        if let ProgramCall::Stash(stash) = &*call {
+            self.unvisited.visit_fiber(&stash.fiber);
+        }
+        true
+    }
+
+    fn visit_all(&mut self, names: &[Text]) {
+        for name in names {
+            self.unvisited.visit(name);
+        }
+    }
+
+    fn decide_patch(&self, call: &mut ProgramCall) {
+        if let ProgramCall::Begin(begin) = call
+            && begin.replay.patch.is_some()
+        {
+            // A parallel fiber may have reached the end first.
+            let fiber = split(&begin.name).0;
+            let behind = !fiber.is_empty() && self.unvisited.below(fiber).next().is_some();
+            begin.replay.patch = Some(self.unvisited.is_caught_up() && !behind);
+        }
+    }
+
+    fn conflict(&self, call: &ProgramCall) -> Option<&ExpectedStep> {
+        let steps = &self.unvisited;
+        match call {
+            ProgramCall::Begin(begin) => match (begin.replay.rule, begin.action.kind()) {
+                (ReplayRule::Skippable, StepKind::Sleep) => None,
+                _ if self.partial && !steps.is_caught_up() && begin.replay.patch.is_some() => {
+                    steps.earliest()
+                }
+                _ => steps.conflict(begin),
+            },
+            // The steps that the stash drops would run again.
+            ProgramCall::Stash(stash) if !steps.is_caught_up() => steps.below(&stash.fiber).next(),
+            ProgramCall::Complete { .. } => steps.first_strict(),
+            _ => None,
+        }
+    }
+
+    /// Decides about a call that was not admitted. `now` must not jump.
+    pub fn judge(&mut self, table: &AgentTable, call: &ProgramCall, now: TimeMs) -> ReplayVerdict {
+        let current = table
+            .agent(self.agent)
+            .filter(|agent| agent.fence == self.fence);
+        let Some(agent) = current.filter(|agent| !is_exempt(table, agent, call)) else {
+            return ReplayVerdict::Proceed;
+        };
+        if agent.epochs.accepted != self.accepted {
+            self.unvisited = UnvisitedSteps::default();
+        }
+        let Some(expected) = self.conflict(call) else {
+            return ReplayVerdict::Proceed;
+        };
+        let (step, upgraded) = (expected.step.clone(), !expected.strict);
+        let lead_time = expected.lead_time;
+        if !agent.needs_run() || agent.run.as_ref().is_some_and(|run| run.stop_by.is_some()) {
+            self.stall = None;
+            return ReplayVerdict::Hold;
+        }
+        // A restart would interrupt open steps.
+        let can_restart = self.partial && agent.counts.running_steps == 0;
+        if !can_restart && !self.has_stalled(agent, lead_time, now) {
+            return ReplayVerdict::Hold;
+        }
+        self.stall = None;
+        if self.partial {
+            return ReplayVerdict::Report(ReplayUpdate::Restart);
+        }
+        ReplayVerdict::Report(ReplayUpdate::Diverged(Box::new(Divergence {
+            recorded: StepSummary {
+                kind: step.kind.as_str().into(),
+                name: step.name.clone(),
+                preview: step.preview.clone(),
+            },
+            requested: summary(call),
+            upgraded,
+        })))
+    }
+
+    fn has_stalled(&mut self, agent: &AgentRecord, lead_time: Millis, now: TimeMs) -> bool {
+        let unvisited = self.unvisited.count();
+        let cpu_time = agent.run.as_ref().map_or(Millis(0), |run| run.cpu_time);
+        self.stall.take_if(|stall| stall.unvisited != unvisited);
+        let stall = self.stall.get_or_insert(Stall {
+            unvisited,
+            began: now,
+            cpu_time,
+            idle_since: now,
+        });
+        // A branch may be computing, or waiting for a lock that an open step holds.
+        if stall.cpu_time != cpu_time || agent.counts.running_steps > 0 {
+            (stall.cpu_time, stall.idle_since) = (cpu_time, now);
+        }
+        let next = self
+            .unvisited
+            .earliest()
+            .map_or(lead_time, |next| next.lead_time);
+        let extra = next.max(lead_time).0.saturating_mul(2).min(LEAD_TIME_MAX.0);
+        now.since(stall.idle_since).0 >= PATIENCE_MIN.0 + extra
+            || now.since(stall.began) >= PATIENCE_MAX
+    }
+}
+
+/// Whether the call is not new, cannot take effect, or is free to leave the recorded path.
+fn is_exempt(table: &AgentTable, agent: &AgentRecord, call: &ProgramCall) -> bool {
+    if agent.is_ending() || agent.run.as_ref().is_none_or(|run| run.stopping) {
+        return true;
+    }
+    let ProgramCall::Begin(begin) = call else {
+        return false;
+    };
+    table.step(agent.id, &begin.name).is_some()
+        || (!begin.cleanup && table.is_below_withdrawn(agent.id, &begin.name))
+        || enclosing_steps(table, agent, &begin.name).any(|step| step.state == StepState::Running)
+}
+
+fn summary(call: &ProgramCall) -> StepSummary {
+    let (kind, name, preview) = match call {
+        ProgramCall::Begin(begin) => (
+            begin.action.kind().as_str(),
+            &*begin.name,
+            begin.preview.clone(),
+        ),
+        ProgramCall::Stash(stash) => ("stash", &*stash.fiber, None),
+        _ => ("complete", "", None),
+    };
+    StepSummary {
+        kind: kind.into(),
+        name: crate::name::truncate(name),
+        preview,
+    }
+}

@@ -1,0 +1,178 @@
+//! Indexes the expected steps that a run has yet to request, to find conflicts without a scan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ReplayRule;
+use super::history::{ExpectedStep, split};
+use crate::{BeginStep, StepKind, Text};
+
+/// The fewest hexadecimal digits after a colon that count as a digest.
+const DIGEST_MIN: usize = 8;
+
+/// A property that steps share.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    Strict,
+    Last,
+    Undeclared,
+    Receive,
+    /// The labels of all segments of the name.
+    Shape(String),
+    /// The input and the last label.
+    Call(u64, String),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct UnvisitedSteps {
+    /// By position in the history.
+    steps: BTreeMap<usize, ExpectedStep>,
+    names: BTreeMap<Text, usize>,
+    groups: BTreeSet<(Group, usize)>,
+}
+
+/// Returns the label of `LABEL:DIGEST@STASH#REPEAT`, whose other parts are optional.
+pub(crate) fn label(mut segment: &str) -> &str {
+    for (separator, radix, min) in [('#', 10, 1), ('@', 10, 1), (':', 16, DIGEST_MIN)] {
+        if let Some((rest, suffix)) = segment.rsplit_once(separator)
+            && suffix.len() >= min
+            && suffix.chars().all(|c| c.is_digit(radix))
+        {
+            segment = rest;
+        }
+    }
+    segment
+}
+
+fn shape(name: &str) -> Group {
+    Group::Shape(Vec::from_iter(name.split('/').map(label)).join("/"))
+}
+
+fn call(name: &str, input: u64) -> Group {
+    Group::Call(input, label(split(name).1).to_owned())
+}
+
+fn groups(expected: &ExpectedStep) -> Vec<Group> {
+    let step = &expected.step;
+    let mut groups = Vec::from_iter(expected.last.then_some(Group::Last));
+    groups.extend(expected.strict.then_some(Group::Strict));
+    groups.push(shape(&step.name));
+    if step.replay.rule == ReplayRule::Undeclared {
+        groups.push(Group::Undeclared);
+    }
+    match step.kind {
+        StepKind::Receive => groups.push(Group::Receive),
+        _ => groups.extend(step.input.map(|input| call(&step.name, input))),
+    }
+    groups
+}
+
+impl UnvisitedSteps {
+    pub fn new(history: Vec<ExpectedStep>) -> Self {
+        let mut all = Self::default();
+        for (at, expected) in history.into_iter().enumerate() {
+            all.names.insert(expected.step.name.clone(), at);
+            all.groups
+                .extend(groups(&expected).into_iter().map(|group| (group, at)));
+            all.steps.insert(at, expected);
+        }
+        all
+    }
+
+    pub fn count(&self) -> usize {
+        self.steps.len()
+    }
+
+    pub fn earliest(&self) -> Option<&ExpectedStep> {
+        self.steps.values().next()
+    }
+
+    fn first(&self, group: Group) -> Option<&ExpectedStep> {
+        let mut members = self.groups.range((group.clone(), 0)..=(group, usize::MAX));
+        self.steps.get(&members.next()?.1)
+    }
+
+    pub fn first_strict(&self) -> Option<&ExpectedStep> {
+        self.first(Group::Strict)
+    }
+
+    /// Whether the run has reached the end of the history. Steps that an upgrade removed may remain.
+    pub fn is_caught_up(&self) -> bool {
+        self.first_strict().is_none() && self.first(Group::Last).is_none()
+    }
+
+    /// The steps of a fiber and its sub-fibers, by name.
+    pub fn below(&self, fiber: &str) -> impl Iterator<Item = &ExpectedStep> + use<'_> {
+        let prefix: Text = match fiber {
+            "" => Text::default(),
+            _ => format!("{fiber}/").into(),
+        };
+        self.names
+            .range(prefix.clone()..)
+            .take_while(move |(name, _)| name.starts_with(&*prefix))
+            .filter_map(|(_, at)| self.steps.get(at))
+    }
+
+    fn remove(&mut self, name: &str) -> Option<()> {
+        let at = self.names.remove(name)?;
+        for group in groups(&self.steps.remove(&at)?) {
+            self.groups.remove(&(group, at));
+        }
+        Some(())
+    }
+
+    /// Returns whether the step was expected.
+    pub fn visit(&mut self, name: &str) -> bool {
+        let found = self.remove(name).is_some();
+        // Older journals hold steps that their programs skip or have abandoned.
+        while self.is_caught_up()
+            && let Some(expected) = self.first(Group::Undeclared)
+        {
+            let name = expected.step.name.clone();
+            self.remove(&name);
+        }
+        found
+    }
+
+    pub fn visit_fiber(&mut self, fiber: &str) {
+        let names = Vec::from_iter(self.below(fiber).map(|expected| expected.step.name.clone()));
+        for name in names {
+            self.visit(&name);
+        }
+    }
+
+    /// Returns a recorded step whose effect the new step might repeat or replace.
+    pub fn conflict(&self, begin: &BeginStep) -> Option<&ExpectedStep> {
+        let (rule, kind) = (begin.replay.rule, begin.action.kind());
+        let strict = self
+            .first_strict()
+            .filter(|_| rule != ReplayRule::Undeclared);
+        // An added receive would take a live message into an old turn.
+        let steals = kind == StepKind::Receive && !self.is_caught_up();
+        self.first(shape(&begin.name))
+            .or_else(|| self.first(call(&begin.name, begin.input.short())))
+            .or_else(|| self.first(Group::Receive).filter(|_| steals))
+            .or_else(|| self.renamed(begin))
+            // An undeclared step that resembles a skippable one was skippable too.
+            .filter(|old| {
+                rule != ReplayRule::Skippable || old.step.replay.rule == ReplayRule::Required
+            })
+            .or(strict)
+    }
+
+    /// Finds a step with the same input, and a label that the program no longer defines.
+    fn renamed(&self, begin: &BeginStep) -> Option<&ExpectedStep> {
+        let (defined, input) = (begin.replay.defined.as_ref()?, begin.input.short());
+        let mut from = (Group::Call(input, String::new()), 0);
+        loop {
+            match self.groups.range(from..).next()? {
+                (Group::Call(other, old), at) if *other == input => {
+                    if !defined.iter().any(|name| label(name) == old.as_str()) {
+                        return self.steps.get(at);
+                    }
+                    from = (Group::Call(input, old.clone()), usize::MAX);
+                }
+                _ => return None,
+            }
+        }
+    }
+}

@@ -33,12 +33,19 @@ impl AgentService {
         directory: Option<BlobRef>,
     ) -> CallResult {
         let store = self.payloads(&context.namespace);
-        let call = match call {
+        let mut call = match call {
             AgentCall::Start(start) => {
                 let methods = store.store_methods(start.methods.as_ref()).await?;
                 let reply = self
                     .long_poll(context, ProgramCall::Start { methods }, None, POLL_MAX)
                     .await?;
+                if let CommandReply::Started(fence) = reply {
+                    let caller = Caller {
+                        fence,
+                        ..context.caller
+                    };
+                    self.start_replay(caller, start.version.as_deref()).await?;
+                }
                 return self.to_reply(context, reply).await;
             }
             AgentCall::Step(step) => return self.step(context, &step).await,
@@ -62,6 +69,9 @@ impl AgentService {
                 return Err(invalid("`stream` is available only on the agent's socket"));
             }
         };
+        if !self.check_replay(context.caller, &mut call).await? {
+            return Ok(None);
+        }
         // No long poll: the host holds the directory's lock, which open steps need to finish.
         let reply = self
             .propose(AgentCommand::Program(context.caller, call))
@@ -111,6 +121,7 @@ impl AgentService {
             preview: preview(context, step),
             token: step.token.as_deref().map(Text::from),
             stash: step.stash,
+            replay: crate::replays::options(step),
             on_crash: match step.on_crash {
                 api::OnCrash::Park => OnCrash::Park,
                 api::OnCrash::Retry => OnCrash::Retry,

@@ -70,6 +70,7 @@ impl AgentService {
             )
         };
         Ok(StartReply {
+            features: self.control.read(crate::replays::features).await,
             open_steps: self.control.read(open).await,
             name: agent.name.to_string(),
             namespace: agent.namespace.to_string(),

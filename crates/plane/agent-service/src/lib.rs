@@ -15,6 +15,7 @@ mod journal;
 mod long_poll;
 mod methods;
 mod payloads;
+mod replays;
 mod schema;
 mod service;
 pub mod views;

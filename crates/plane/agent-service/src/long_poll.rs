@@ -22,6 +22,10 @@ impl AgentService {
         job: Option<&Json>,
         limit: Duration,
     ) -> Result<CommandReply> {
+        let starts = matches!(call, ProgramCall::Start { .. });
+        if !starts && !self.check_replay(context.caller, &mut call).await? {
+            return Ok(CommandReply::Held);
+        }
         let deadline = Instant::now() + limit.min(POLL_MAX);
         loop {
             let reply = match (&call, job) {

@@ -1,6 +1,6 @@
 //! The service of one leadership.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use prism_agents::{AgentCommand, AgentReason, AgentRecord, Caller, CommandReply};
 use prism_control::Control;
@@ -8,6 +8,7 @@ use prism_state::{Command, Reply, State};
 use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
 
 use crate::hosts::VerifiedRuns;
+use crate::replays::Replays;
 use crate::{JobAdmission, PayloadStore, Result};
 
 /// Serves agents' programs while this server is the leader.
@@ -16,6 +17,7 @@ pub struct AgentService {
     pub(crate) control: Control,
     pub(crate) admission: Weak<dyn JobAdmission>,
     pub(crate) verified: VerifiedRuns,
+    pub(crate) replays: Mutex<Replays>,
 }
 
 /// The authenticated source of a program's call.
@@ -36,6 +38,7 @@ impl AgentService {
             control,
             admission,
             verified: VerifiedRuns::default(),
+            replays: Mutex::default(),
         }
     }
 

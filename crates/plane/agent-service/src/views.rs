@@ -2,7 +2,7 @@
 
 use prism_agents::{
     AgentCause, AgentReason, AgentRecord, AgentState, Payload, SharedKey, StepError, StepRecord,
-    StepState, StepWait,
+    StepState, StepSummary, StepWait,
 };
 use prism_api::agent::{
     self as api, AgentUsage, AgentView, ApprovalState, ApprovalView, BudgetView, Json, KeyView,
@@ -44,6 +44,7 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
             ) || (cause.reason == AgentReason::Restored && cause.step.is_some())
         }),
         restored: agent.restored && agent.can_continue(),
+        divergence: divergence(agent),
         external: agent.external,
         image: spec.and_then(|spec| match spec.image() {
             ImageRef::Named(name) => Some(name.clone()),
@@ -93,6 +94,21 @@ pub fn message(state: &State, agent: &AgentRecord, cause: &AgentCause) -> String
         Some(preview) => format!("{}; {label}: {preview}", cause.message),
         None => cause.message.to_string(),
     }
+}
+
+/// The divergence that parked an agent.
+pub fn divergence(agent: &AgentRecord) -> Option<api::DivergenceView> {
+    let found = agent.phase_cause.as_ref()?.divergence.as_ref()?;
+    let side = |step: &StepSummary| api::DivergentStep {
+        kind: step.kind.to_string(),
+        name: step.name.to_string(),
+        preview: step.preview.as_deref().map(str::to_owned),
+    };
+    Some(api::DivergenceView {
+        recorded: side(&found.recorded),
+        requested: side(&found.requested),
+        upgraded: found.upgraded,
+    })
 }
 
 /// An agent's state.

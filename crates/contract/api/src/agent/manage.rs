@@ -43,6 +43,9 @@ wire! {
         pub result: Option<Json>,
         /// Record the step as failed.
         pub fail: Option<bool>,
+        /// Let a diverged program run its new steps, which can repeat recorded effects.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub accept_divergence: Option<bool>,
         /// Let a restored agent run its steps without further decisions. A paused or failed agent
         /// stays so. Excludes the other fields.
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,6 +5,7 @@
 
 mod action;
 mod call;
+mod divergence;
 mod json;
 mod manage;
 mod policy;
@@ -20,6 +21,7 @@ pub use action::{
     TimerAction, TopicAction, WatchAction,
 };
 pub use call::{AgentCall, AgentReply, parse_body};
+pub use divergence::{DivergenceView, DivergentStep};
 pub use json::Json;
 pub use manage::{
     ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,

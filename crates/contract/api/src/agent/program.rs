@@ -15,6 +15,10 @@ wire! {
     pub struct StartBody {
         /// Methods that the agent accepts, by name.
         pub methods: Option<BTreeMap<String, MethodSchemas>>,
+        /// Version of code that Prism does not pin, such as a commit ID. A change counts as an
+        /// upgrade. Without it, every start of an external agent does.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub version: Option<String>,
     }
 
     /// The JSON Schemas of a method.
@@ -45,6 +49,9 @@ wire! {
         pub stashes: BTreeMap<String, StashView>,
         /// Steps that have not finished.
         pub open_steps: Vec<StepView>,
+        /// Optional parts of the API that the servers and the node support: `replay`.
+        #[serde(default)]
+        pub features: Vec<String>,
     }
 
     /// The saved state of a fiber.

@@ -79,6 +79,14 @@ wire! {
         pub writes: Option<bool>,
         /// Allow the step while the agent is being cancelled.
         pub cleanup: Option<bool>,
+        /// A replay need not request this step, because the program keeps its own progress.
+        pub skippable: Option<bool>,
+        /// Complete the step at once: with `false` while the run replays steps that an earlier
+        /// program recorded, and otherwise with `true`.
+        pub patch: Option<bool>,
+        /// Labels of the program's local steps. A recorded step with the same input and an unlisted
+        /// label counts as renamed, which is a divergence.
+        pub defined: Option<Vec<String>>,
         /// Wait for the action to finish. Default: `true`.
         pub wait: Option<bool>,
         /// Allow Prism to stop the process during the wait. Default: `true`.
@@ -248,6 +256,15 @@ pub struct StepCall {
     pub writes: Option<bool>,
     /// Whether the step may run during cancellation.
     pub cleanup: bool,
+    /// Whether a replay may skip the step. `None` comes from a host that predates the option.
+    #[serde(default)]
+    pub skippable: Option<bool>,
+    /// Whether the step is a patch marker.
+    #[serde(default)]
+    pub patch: bool,
+    /// Labels of the program's local steps.
+    #[serde(default)]
+    pub defined: Option<Vec<String>>,
     /// Whether to wait for the action.
     pub wait: bool,
     /// Whether the process may be stopped during the wait.
@@ -298,6 +315,9 @@ impl TryFrom<StepBody> for StepCall {
             ));
         }
         action.iter().try_for_each(Action::check)?;
+        if body.patch == Some(true) && action.is_some() {
+            return Err("a step with `patch` takes no action".to_owned());
+        }
         if body.max_attempts == Some(0) {
             return Err("`max_attempts` must be at least 1".to_owned());
         }
@@ -315,6 +335,9 @@ impl TryFrom<StepBody> for StepCall {
             on_exhausted: body.on_exhausted,
             peek: body.peek.unwrap_or(false),
             cleanup: body.cleanup.unwrap_or(false),
+            skippable: Some(body.skippable.unwrap_or(false)),
+            patch: body.patch.unwrap_or(false),
+            defined: body.defined,
             wait: body.wait.unwrap_or(true),
             suspend: body.suspend.unwrap_or(true),
             action,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prism_types::{AgentId, InstanceId, Labels, NodeId, TimeMs, TokenId};
 
-use super::{ApprovalView, Json, Span, StashView};
+use super::{ApprovalView, DivergenceView, Json, Span, StashView};
 use crate::FileType;
 
 words! {
@@ -68,6 +68,9 @@ wire! {
         pub step: Option<String>,
         /// Whether a resume must give `retry`, `result` or `fail` for that step.
         pub needs_decision: bool,
+        /// Where the replay left the recorded path, if `reason` is `diverged`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub divergence: Option<DivergenceView>,
         /// Whether the agent came from a backup and parks before each step that may have run since.
         #[serde(default)]
         pub restored: bool,

@@ -57,6 +57,7 @@ async fn resume(app: &App, request: &ApiRequest, agent: &AgentRecord) -> ApiResu
     Ok(Resume {
         step: body.step.map(Text::from),
         resolution,
+        accept_divergence: body.accept_divergence == Some(true),
         budget: prism_agent_service::budget(body.budget.as_ref())?,
     })
 }

@@ -44,6 +44,18 @@ pub(super) async fn explain(
         view.advice = format!("continue with `prismctl agent resume {}`", agent.name);
     }
     view.details = json!({"cause": cause.map(|cause| cause.reason), "fence": agent.fence, "instance": agent.instance()});
+    if let Some(divergence) = prism_agent_service::views::divergence(&agent) {
+        view.summary += &format!(
+            "; recorded: {}; new: {}",
+            divergence.recorded, divergence.requested
+        );
+        view.advice = format!(
+            "{}, then {}; add --accept-divergence to run the new steps instead",
+            divergence.advice(),
+            view.advice
+        );
+        view.details["divergence"] = json!(divergence);
+    }
     Ok(view)
 }
 

@@ -16,7 +16,8 @@ pub(super) fn add_buttons(cx: &PageContext, agent: &AgentView, mut layout: Layou
         state,
         AgentState::Paused | AgentState::Parked | AgentState::Failed
     ) && agent.reason.as_deref() != Some("parent_paused");
-    let needs_form = agent.needs_decision || usage::is_over_budget(agent);
+    let needs_form =
+        agent.divergence.is_some() || agent.needs_decision || usage::is_over_budget(agent);
     if can_resume && needs_form && cx.can(Op::AgentResume) {
         layout = layout.link("Resume…", url("/resume"));
     }

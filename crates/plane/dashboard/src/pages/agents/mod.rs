@@ -2,6 +2,7 @@
 
 mod actions;
 mod approvals;
+mod divergence;
 mod json;
 mod list;
 mod resume;

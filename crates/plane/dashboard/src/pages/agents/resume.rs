@@ -3,11 +3,11 @@
 use askama::Template;
 use axum::http::StatusCode;
 use prism_api::Op;
-use prism_api::agent::{AgentView, BudgetBody, Json, ResumeBody, Span};
+use prism_api::agent::{AgentView, BudgetBody, DivergenceView, Json, ResumeBody, Span};
 use prism_types::parse_duration;
 
 use super::{agent_url, fetch_agent, selected, subpage, usage};
-use crate::ui::{Cell, Facts};
+use crate::ui::{Cell, Facts, Table};
 use crate::{FormData, PageContext, PageError, PageResult, format};
 
 #[derive(Template)]
@@ -16,6 +16,8 @@ struct ResumePage {
     form: FormData,
     error: Option<String>,
     message: Option<String>,
+    /// The two steps, and the fix.
+    divergence: Option<(Table, &'static str)>,
     /// The step that needs a decision, with a link to it.
     step: Option<(String, Cell)>,
     is_restored: bool,
@@ -65,6 +67,8 @@ async fn render(cx: &PageContext, form: FormData, error: Option<PageError>) -> P
         message: agent.message.as_deref().map(format::capitalize),
         step: step.map(|name| (name.to_owned(), super::steps::link(cx, &agent, name))),
         is_restored: agent.reason.as_deref() == Some("restored"),
+        divergence: super::divergence::table(cx, &agent)
+            .zip(agent.divergence.as_ref().map(DivergenceView::advice)),
         usage: usage::is_over_budget(&agent).then(|| usage::facts(&agent)),
     };
     subpage(cx, &agent, "Resume")
@@ -96,6 +100,7 @@ pub(super) fn request(form: &FormData) -> PageResult<ResumeBody> {
         retry: (decision == "retry").then_some(true),
         result,
         fail: (decision == "fail").then_some(true),
+        accept_divergence: (decision == "accept").then_some(true),
         budget: (budget != BudgetBody::default()).then_some(budget),
     })
 }

@@ -84,6 +84,11 @@ fn the_resume_form_drops_no_input() {
     let body = request("step=pay&decision=result&result=null&tokens=5&cost=").unwrap();
     assert_eq!(body.result, Some(Json::null()));
     assert_eq!(body.budget.unwrap().tokens, Some(5));
+    assert_eq!(
+        request("decision=accept").unwrap().accept_divergence,
+        Some(true)
+    );
+    assert_eq!(request("decision=replay").unwrap().accept_divergence, None);
     for form in [
         "decision=retry&result=1",
         "decision=result",

@@ -28,6 +28,12 @@ pub(super) fn status(agent: &AgentView) -> String {
 
 pub(super) fn next_step(agent: &AgentView) -> Option<String> {
     let resume = command("resume", agent);
+    if let (AgentState::Parked, Some(divergence)) = (agent.state, &agent.divergence) {
+        return Some(format!(
+            "{}, then run:\n{resume}\nor run the new steps, which can repeat recorded effects:\n{resume} --accept-divergence",
+            divergence.advice()
+        ));
+    }
     Some(match agent.state {
         AgentState::Parked if agent.reason.as_deref() == Some("restored") => format!(
             "check whether the step took effect, then run one of:\n{resume} --result JSON   # it did\n{resume} --retry   # run only this step\n{}   # run it and all later steps",
@@ -47,7 +53,21 @@ pub(super) fn next_step(agent: &AgentView) -> Option<String> {
 /// The status and next step of an agent that needs an operator.
 pub(super) fn notice(agent: &AgentView) -> Option<String> {
     let next = next_step(agent)?.replace('\n', "\n        ");
-    Some(format!("{}\n  next: {next}", status(agent)))
+    let steps = agent
+        .divergence
+        .as_ref()
+        .map_or_else(String::new, |divergence| {
+            let (recorded, new) = (
+                divergence.recorded.to_string(),
+                divergence.requested.to_string(),
+            );
+            format!(
+                "\n  recorded: {}\n  new:      {}",
+                escape(&recorded),
+                escape(&new)
+            )
+        });
+    Some(format!("{}{steps}\n  next: {next}", status(agent)))
 }
 
 /// The flags that raise the limits which the agent has reached.

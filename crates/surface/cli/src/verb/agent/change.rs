@@ -54,6 +54,9 @@ pub struct ResumeArgs {
     /// Record the step as failed
     #[arg(long, group = "decision")]
     fail: bool,
+    /// Let a diverged program run its new steps, which can repeat recorded effects
+    #[arg(long)]
+    accept_divergence: bool,
     /// The step to decide [default: the step that parked the agent]
     #[arg(long, value_name = "NAME", requires = "decision")]
     step: Option<String>,
@@ -100,6 +103,7 @@ pub(super) async fn resume(
         retry: args.retry.then_some(true),
         result: args.result.as_deref().map(json_arg::read).transpose()?,
         fail: args.fail.then_some(true),
+        accept_divergence: args.accept_divergence.then_some(true),
         release: None,
         budget: args.budget.body(),
     };

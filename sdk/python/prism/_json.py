@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from contextlib import suppress
 from typing import Any
 
 
@@ -28,10 +29,20 @@ def digest(value: object) -> str:
     return hashlib.sha256(_SORTED.encode(value).encode(errors="surrogatepass")).hexdigest()
 
 
-def restore(hint: Any, value: Any) -> Any:
+def restore(hint: Any, value: Any, *, shared: bool = False) -> Any:
     """Like `decode`, but load the codec only if the value needs converting."""
     if hint is Any or hint is type(value):
         return value
     from ._codec import decode
 
     return decode(hint, value)
+
+
+def store(hint: Any, value: Any) -> Any:
+    """Return the JSON value from which `restore` rebuilds `value`, or raise `TypeError` with the cause."""
+    if hint is Any or (hint is type(value) and hint in (type(None), bool, int, float, str, list, dict)):
+        with suppress(TypeError, ValueError):
+            return json.loads(dumps(value))
+    from ._encode import encode
+
+    return encode(hint, value, shared=shared)

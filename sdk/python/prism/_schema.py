@@ -5,14 +5,17 @@ from __future__ import annotations
 import dataclasses
 import inspect
 from collections.abc import Callable
-from datetime import date, time
+from datetime import date, time, timedelta
 from enum import Enum
 from typing import Any, Literal, Union, get_type_hints
 
-from ._codec import ARRAY_TYPES, OBJECT_TYPES, TEXT_TYPES, field_hints, split
+from ._codec import TEXT_TYPES, needs_adapter
+from ._hints import ARRAY_TYPES, OBJECT_TYPES, TAG, field_hints, split
+from ._models import adapter
 
 Schema = dict[str, Any]
 _SCALARS = {type(None): "null", bool: "boolean", int: "integer", float: "number", str: "string"}
+_TAGGED = {"type": "object", "required": [TAG]}
 
 
 def method_schemas(function: Callable[..., Any]) -> dict[str, Schema]:
@@ -40,14 +43,26 @@ def schema(hint: Any, enclosing: tuple[Any, ...] = ()) -> Schema:
         return {"enum": list(args)}
     parts = [schema(arg, enclosing) for arg in args if arg is not ...]
     if kind is Union:
-        return {"anyOf": parts}
+        return {"anyOf": _or_tagged(parts)}
     if kind is tuple and args and ... not in args:
         return {"type": "array", "prefixItems": parts, "minItems": len(args), "maxItems": len(args)}
     if kind in ARRAY_TYPES:
         return {"type": "array", "items": parts[0] if parts else {}}
     if kind in OBJECT_TYPES:
         return {"type": "object", "additionalProperties": parts[1] if parts else {}}
-    return _class_schema(kind, enclosing)
+    if not isinstance(kind, type):
+        return {}
+    described = _class_schema(kind, enclosing)
+    if described.get("additionalProperties") is False and kind.__subclasses__():
+        return {"anyOf": [described, _TAGGED]}
+    return described
+
+
+def _or_tagged(options: list[Schema]) -> list[Schema]:
+    """Admit a tagged value, which `decode` checks, unless the JSON type alone selects a scalar option."""
+    types = [str(option.get("type")) for option in options if option.get("type") != "null"]
+    distinct = len(set(types) & set(_SCALARS.values())) == len(types)
+    return options if len(types) < 2 or distinct else [*options, _TAGGED]
 
 
 def _class_schema(kind: Any, enclosing: tuple[Any, ...]) -> Schema:
@@ -56,7 +71,7 @@ def _class_schema(kind: Any, enclosing: tuple[Any, ...]) -> Schema:
         return dict(_inline(model, model.pop("$defs", {})))
     if issubclass(kind, Enum):
         return {"enum": [member.value for member in kind]}
-    if issubclass(kind, (bytes, date, time, *TEXT_TYPES)):
+    if issubclass(kind, (bytes, date, time, timedelta, *TEXT_TYPES)):
         return {"type": "string"}
     hints = field_hints(kind)
     if hasattr(kind, "_fields"):
@@ -69,6 +84,9 @@ def _class_schema(kind: Any, enclosing: tuple[Any, ...]) -> Schema:
             f.name for f in fields if f.init and f.default is missing and f.default_factory is missing
         ]
         return _object({f.name: hints[f.name] for f in fields}, required, enclosing)
+    if needs_adapter(kind) and (adapted := adapter(kind)):
+        outer = adapted.json_schema()
+        return dict(_inline(outer["prefixItems"][0], outer.get("$defs", {})))
     raise TypeError(f"{kind.__name__} has no JSON Schema; use a dataclass")
 
 
@@ -86,4 +104,5 @@ def _inline(node: Any, definitions: Schema) -> Any:
     if isinstance(node.get("$ref"), str):
         name = node["$ref"].rpartition("/")[2]
         return _inline(definitions[name], {**definitions, name: {}})
-    return {key: _inline(item, definitions) for key, item in node.items()}
+    node = {key: _inline(item, definitions) for key, item in node.items()}
+    return {**node, "anyOf": _or_tagged(node["anyOf"])} if isinstance(node.get("anyOf"), list) else node

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any, get_type_hints
 
 from .._dual import unwrap
-from .._json import restore
+from .._json import restore, store
 from ..errors import UsageError
 
 _CO_VARKEYWORDS = 0x08
@@ -62,6 +62,21 @@ class Signature:
     def decode(self, name: str, value: Any) -> Any:
         """Convert a JSON value by the hint of a parameter, or of `return`."""
         try:
-            return restore(self.hint(name), value)
+            return restore(self.hint(name), value, shared=shared)
         except (TypeError, ValueError) as error:
             raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None
+
+    def encode(self, name: str, value: Any, *, shared: bool = True) -> Any:
+        """Return the JSON value that `decode` turns back into `value`."""
+        try:
+            return store(self.hint(name), value)
+        except TypeError as error:
+            raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None
+
+    def encode_input(self, body: Any) -> Any:
+        """Return the JSON value that `arguments` turns back into `body`."""
+        if isinstance(body, dict) and not self._is_sole_argument(body):
+            return {name: self.encode(name, value) for name, value in body.items()}
+        if body is None or len(self._positional) != 1:
+            return body
+        return self.encode(self._positional[0], body)

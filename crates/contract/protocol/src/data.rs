@@ -141,6 +141,15 @@ pub enum DataCall {
     Binds(crate::BindCall),
 }
 
+/// A node's record of the attempt that wrote a stream. It outlasts the step in the journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamWriter {
+    /// Distinguishes the steps that reuse a name after a stash, if known.
+    pub effect_key: Option<Id>,
+    /// Whether the attempt reported a result or an error. `None` if it has reported neither.
+    pub succeeded: Option<bool>,
+}
+
 /// Response to a [`DataCall`] or a [`DataRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DataAnswer {
@@ -170,6 +179,9 @@ pub enum DataAnswer {
         offset: u64,
         /// The text.
         text: String,
+        /// Absent if an older version wrote the stream.
+        #[serde(default, with = "prism_types::named::only")]
+        writer: Option<StreamWriter>,
     },
     /// The result of an operation on agent data. Since protocol version 10.
     Blobs(Result<BlobAnswer, BlobError>),

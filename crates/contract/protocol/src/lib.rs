@@ -26,6 +26,7 @@ pub use calls::{
 };
 pub use data::{
     ContentQuery, DataAnswer, DataCall, DataRequest, InstanceUsage, RedactedBytes, RetainedInputs,
+    StreamWriter,
 };
 pub use message::{
     AssignedTask, ControlEnd, Hello, JobBundle, Resume, StopWhy, TaskMetric, TaskOutcome,

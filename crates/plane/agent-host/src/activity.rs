@@ -29,6 +29,8 @@ pub(crate) struct LocalStep {
     pub committing: bool,
     /// Whether the step may have a stream.
     pub streamed: bool,
+    /// Unknown for a step that began under an earlier daemon.
+    pub effect_key: Option<prism_types::Id>,
     pub command: Option<CommandWatch>,
 }
 

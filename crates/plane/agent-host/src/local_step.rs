@@ -44,6 +44,7 @@ impl HostedRun {
         if view.state == StepState::Running {
             self.activity.send_modify(|activity| {
                 let new = LocalStep {
+                    effect_key: view.effect_key.parse().ok(),
                     writes,
                     permit,
                     ..LocalStep::default()
@@ -75,7 +76,7 @@ impl HostedRun {
         // A step that is not open was finished before, and the directory may have moved on since.
         let (writes, streamed) = open.unwrap_or((Some(false), false));
         if streamed {
-            self.flush_stream(name.clone()).await;
+            self.flush_stream(&finish).await;
         }
         let call = envelope(Box::new(AgentCall::Finish(finish)));
         let reply = match writes {
@@ -154,18 +155,27 @@ impl HostedRun {
     }
 
     pub async fn append_stream(self: &Arc<Self>, body: StreamBody) -> Result<(), Rejection> {
-        if !self.update_step(&body.step, |step| step.streamed = true) {
+        let mut effect_key = None;
+        let is_open = self.update_step(&body.step, |step| {
+            step.streamed = true;
+            effect_key = step.effect_key;
+        });
+        if !is_open {
             let message =
                 "only a running step can stream; call `stream` between `step` and `finish`";
             return Err(Rejection::new(Reason::WrongState, message));
         }
         let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
-        blocking(move || streams.append(&body, &run.mask)).await
+        blocking(move || streams.append(&body, effect_key, &run.mask)).await
     }
 
-    async fn flush_stream(self: &Arc<Self>, step: String) {
+    async fn flush_stream(self: &Arc<Self>, finish: &FinishBody) {
+        let (step, attempt, succeeded) =
+            (finish.name.clone(), finish.attempt, finish.error.is_none());
         let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
-        if let Err(error) = blocking(move || streams.flush(&step, &run.mask)).await {
+        if let Err(error) =
+            blocking(move || streams.flush(&step, attempt, succeeded, &run.mask)).await
+        {
             tracing::warn!(agent = %self.config.agent, %error, "cannot flush a step's stream");
         }
     }

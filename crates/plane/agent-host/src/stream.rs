@@ -8,13 +8,17 @@ use std::path::PathBuf;
 
 use prism_agents::Digest;
 use prism_api::agent::StreamBody;
-use prism_types::{Reason, Rejection};
+use prism_protocol::StreamWriter;
+use prism_types::{Id, Reason, Rejection};
 
 use crate::mask::SecretMask;
 use crate::run::io_error;
 
 /// The attempt and the visible length, as little-endian 32-bit numbers.
 const HEADER: u64 = 8;
+/// Set in the visible length if the writer follows: its effect key and a byte for its outcome.
+const HAS_WRITER: u32 = 1 << 31;
+const WRITER_BYTES: usize = 17;
 const MIB: u64 = 1 << 20;
 const STREAM_MAX: u64 = 16 * MIB;
 
@@ -31,6 +35,8 @@ pub struct StreamChunk {
     pub offset: u64,
     /// Whole characters.
     pub text: String,
+    /// The writer, as it was before the text was read.
+    pub writer: Option<StreamWriter>,
 }
 
 /// The directory of one agent's streams.
@@ -41,11 +47,19 @@ struct OpenStream {
     attempt: u32,
     visible: u64,
     length: u64,
+    /// The position of the text in the file.
+    start: u64,
+    writer: Option<StreamWriter>,
 }
 
 impl StreamFiles {
     /// Appends the bytes that are new. Offset 0 starts over, since step names repeat after a stash.
-    pub fn append(&self, body: &StreamBody, mask: &SecretMask) -> Result<(), Rejection> {
+    pub fn append(
+        &self,
+        body: &StreamBody,
+        effect_key: Option<Id>,
+        mask: &SecretMask,
+    ) -> Result<(), Rejection> {
         let failed = io_error("write the stream");
         let StreamBody {
             attempt, offset, ..
@@ -64,7 +78,8 @@ impl StreamFiles {
             ));
         }
         if offset == 0 {
-            self.create(&body.step, attempt).map_err(&failed)?;
+            self.create(&body.step, attempt, effect_key)
+                .map_err(&failed)?;
         }
         let stream = self
             .open(&body.step)
@@ -79,17 +94,24 @@ impl StreamFiles {
             );
             return Err(Rejection::new(Reason::Conflict, message));
         };
-        stream.write(new, mask, false).map_err(&failed)?;
+        stream.write(new, mask, None).map_err(&failed)?;
         if offset == 0 || length / MIB < end / MIB {
             self.prune().map_err(&failed)?;
         }
         Ok(())
     }
 
-    /// Makes the end of a finished stream visible.
-    pub fn flush(&self, step: &str, mask: &SecretMask) -> io::Result<()> {
+    /// Makes the end of a finished stream visible, and records its attempt's outcome.
+    pub fn flush(
+        &self,
+        step: &str,
+        attempt: Option<u32>,
+        succeeded: bool,
+        mask: &SecretMask,
+    ) -> io::Result<()> {
         self.open(step)?
-            .map_or(Ok(()), |stream| stream.write("", mask, true))
+            .filter(|stream| attempt.is_none_or(|attempt| attempt == stream.attempt))
+            .map_or(Ok(()), |stream| stream.write("", mask, Some(succeeded)))
     }
 
     pub fn read(
@@ -119,6 +141,7 @@ impl StreamFiles {
             attempt: stream.attempt,
             offset: offset + skipped as u64,
             text: text.to_owned(),
+            writer: stream.writer,
         })
     }
 
@@ -127,7 +150,7 @@ impl StreamFiles {
     }
 
     /// Replaces the file, so that a reader never mixes two attempts.
-    fn create(&self, step: &str, attempt: u32) -> io::Result<()> {
+    fn create(&self, step: &str, attempt: u32, effect_key: Option<Id>) -> io::Result<()> {
         fs::create_dir_all(&self.0)?;
         let path = self.0.join("new");
         let file = File::options()
@@ -136,17 +159,16 @@ impl StreamFiles {
             .truncate(true)
             .mode(0o600)
             .open(&path)?;
-        file.write_all_at(&u64::from(attempt).to_le_bytes(), 0)?;
+        let mut header = [attempt, HAS_WRITER].map(u32::to_le_bytes).concat();
+        header.extend(effect_key.map_or(0, |key| key.0).to_le_bytes());
+        header.push(0);
+        file.write_all_at(&header, 0)?;
         fs::rename(path, self.path(step))
     }
 
     fn open(&self, step: &str) -> io::Result<Option<OpenStream>> {
-        let mut header = [[0; 4]; 2];
         let file = File::options().read(true).write(true).open(self.path(step));
-        let file = match file.and_then(|file| {
-            file.read_exact_at(header.as_flattened_mut(), 0)
-                .map(|()| file)
-        }) {
+        match file.and_then(OpenStream::new) {
             // A power failure can leave a file empty.
             Err(error)
                 if matches!(
@@ -154,18 +176,10 @@ impl StreamFiles {
                     io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
                 ) =>
             {
-                return Ok(None);
+                Ok(None)
             }
-            file => file?,
-        };
-        let [attempt, visible] = header.map(u32::from_le_bytes);
-        let length = file.metadata()?.len().saturating_sub(HEADER);
-        Ok(Some(OpenStream {
-            file,
-            attempt,
-            visible: length.min(visible.into()),
-            length,
-        }))
+            stream => stream.map(Some),
+        }
     }
 
     fn prune(&self) -> io::Result<()> {
@@ -188,24 +202,63 @@ impl StreamFiles {
 }
 
 impl OpenStream {
+    fn new(file: File) -> io::Result<Self> {
+        // Read in the reverse order of writing, so that an outcome implies the final length.
+        let (mut header, mut extension) = ([[0; 4]; 2], [0; WRITER_BYTES]);
+        let extended = file.read_exact_at(&mut extension, HEADER);
+        file.read_exact_at(header.as_flattened_mut(), 0)?;
+        let [attempt, flagged] = header.map(u32::from_le_bytes);
+        let has_writer = flagged & HAS_WRITER != 0;
+        let start = match has_writer {
+            true => extended.map(|()| HEADER + WRITER_BYTES as u64)?,
+            false => HEADER,
+        };
+        let (visible, length) = (
+            u64::from(flagged & !HAS_WRITER),
+            file.metadata()?.len().saturating_sub(start),
+        );
+        let [key @ .., outcome] = extension;
+        let writer = StreamWriter {
+            effect_key: Some(Id(u128::from_le_bytes(key))).filter(|key| key.0 != 0),
+            succeeded: (outcome != 0 && visible == length).then_some(outcome == 2),
+        };
+        Ok(Self {
+            file,
+            attempt,
+            visible: visible.min(length),
+            length,
+            start,
+            writer: has_writer.then_some(writer),
+        })
+    }
+
     fn read(&self, start: u64, end: u64) -> io::Result<Vec<u8>> {
         let mut data = vec![0; (end - start) as usize];
-        self.file.read_exact_at(&mut data, HEADER + start)?;
+        self.file.read_exact_at(&mut data, self.start + start)?;
         Ok(data)
     }
 
-    fn write(&self, text: &str, mask: &SecretMask, is_last: bool) -> io::Result<()> {
+    fn write(&self, text: &str, mask: &SecretMask, succeeded: Option<bool>) -> io::Result<()> {
         let mut data = self.read(self.visible, self.length)?;
         data.extend_from_slice(text.as_bytes());
-        let safe = if is_last {
+        let safe = if succeeded.is_some() {
             data.len()
         } else {
             mask.safe_length(&data)
         };
         mask.bytes(&mut data, safe);
-        self.file.write_all_at(&data, HEADER + self.visible)?;
+        self.file.write_all_at(&data, self.start + self.visible)?;
         let visible = self.visible as u32 + safe as u32;
-        self.file.write_all_at(&visible.to_le_bytes(), HEADER / 2)
+        let flagged = visible | self.writer.map_or(0, |_| HAS_WRITER);
+        self.file.write_all_at(&flagged.to_le_bytes(), HEADER / 2)?;
+        if self
+            .writer
+            .is_some_and(|writer| writer.succeeded != succeeded)
+        {
+            let outcome = succeeded.map_or(0, |succeeded| 1 + u8::from(succeeded));
+            self.file.write_all_at(&[outcome], self.start - 1)?;
+        }
+        Ok(())
     }
 }
 

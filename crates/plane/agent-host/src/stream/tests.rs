@@ -19,7 +19,9 @@ fn append(files: &StreamFiles, attempt: u32, offset: u64, text: &str) -> Result<
         offset,
         text: text.into(),
     };
-    files.append(&body, &mask()).map_err(|error| error.reason)
+    files
+        .append(&body, Some(Id(7)), &mask())
+        .map_err(|error| error.reason)
 }
 
 #[test]
@@ -34,7 +36,7 @@ fn a_secret_is_masked_across_appends() {
         append(&files, 1, at as u64, &letter.to_string()).unwrap();
         follow();
     }
-    files.flush("a", &mask()).unwrap();
+    files.flush("a", None, true, &mask()).unwrap();
     follow();
     assert_eq!(seen, "a ********** sec");
 }
@@ -71,8 +73,36 @@ fn reads_return_whole_characters() {
 fn old_streams_are_deleted() {
     let (dir, files) = files();
     for number in 0..RETAINED_STREAMS {
-        files.create(&number.to_string(), 1).unwrap();
+        files.create(&number.to_string(), 1, None).unwrap();
     }
     append(&files, 1, 0, "x").unwrap();
     assert_eq!(dir.path().read_dir().unwrap().count(), RETAINED_STREAMS);
+}
+
+#[test]
+fn only_the_writing_attempt_records_an_outcome() {
+    let (_dir, files) = files();
+    append(&files, 2, 0, "text").unwrap();
+    for (attempt, reported, succeeded) in [
+        (1, true, None),
+        (2, false, Some(false)),
+        (2, true, Some(true)),
+    ] {
+        files.flush("a", Some(attempt), reported, &mask()).unwrap();
+        let writer = files.read("a", None, 0, 99).unwrap().writer.unwrap();
+        assert_eq!(
+            (writer.effect_key, writer.succeeded),
+            (Some(Id(7)), succeeded)
+        );
+    }
+}
+
+#[test]
+fn a_file_of_an_older_version_continues() {
+    let (_dir, files) = files();
+    fs::write(files.path("a"), b"\x01\0\0\0\x02\0\0\0ab").unwrap();
+    append(&files, 1, 2, "c").unwrap();
+    files.flush("a", None, true, &mask()).unwrap();
+    let chunk = files.read("a", None, 0, 99).unwrap();
+    assert_eq!((&*chunk.text, chunk.writer), ("abc", None));
 }

@@ -145,5 +145,6 @@ fn read_stream(
         attempt: chunk.attempt,
         offset: chunk.offset,
         text: chunk.text,
+        writer: chunk.writer,
     })
 }

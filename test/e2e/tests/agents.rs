@@ -44,6 +44,38 @@ fn a_backup_restores_the_journal_and_directory() {
 }
 
 #[test]
+fn a_restored_tree_has_its_programs_and_waits_for_decisions() {
+    run(AS_ROOT, "restored.sh");
+}
+
+fn run_on_etcd(script: &str) {
+    if !prism_store_kit::etcd::has_etcd() {
+        prism_test_kit::skip!("etcd is not installed");
+    }
+    run(AS_ROOT, script);
+}
+
+#[test]
+fn servers_on_etcd_save_alone_and_repair_each_other() {
+    run_on_etcd("only-copy.sh returns");
+}
+
+#[test]
+fn servers_with_the_only_copy_are_removed_only_with_consent() {
+    run_on_etcd("only-copy.sh lost");
+}
+
+#[test]
+fn servers_on_etcd_are_replaced_without_loss() {
+    run_on_etcd("replace-disks.sh etcd");
+}
+
+#[test]
+fn servers_on_raft_are_replaced_without_loss() {
+    run(AS_ROOT, "replace-disks.sh raft");
+}
+
+#[test]
 fn lost_data_parks_the_agent() {
     run(AS_ROOT, "data-loss.sh");
 }

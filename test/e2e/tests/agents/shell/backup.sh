@@ -6,6 +6,5 @@ power_off s1; release second
 
 serve new --bootstrap --name=new; use new; healthy new new
 prismctl restore cluster.prism
-# A backup excludes the program's files.
-settles ledger PARKED; says upgrade get ledger .message; agent upgrade ledger.yaml; agent resume ledger
+settles ledger PARKED; has ledger .reason restored; agent release --all
 check_ledger

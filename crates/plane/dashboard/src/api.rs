@@ -186,7 +186,7 @@ fn fill_path(pattern: &str, params: &[&str]) -> PageResult<String> {
     Ok(segments.collect::<PageResult<Vec<_>>>()?.join("/"))
 }
 
-async fn read_body(response: Response) -> PageResult<Bytes> {
+pub(crate) async fn read_body(response: Response) -> PageResult<Bytes> {
     to_bytes(response.into_body(), prism_api::BODY_MAX_LARGE)
         .await
         .map_err(unreadable)

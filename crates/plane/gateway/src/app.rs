@@ -441,7 +441,7 @@ pub(crate) async fn dispatch(
         }
         Op::AgentStateGet => boxed(|| agents::directory::state(app, &request)).await,
         Op::AgentFileGet => boxed(|| agents::directory::file(app, &request)).await,
-        Op::AgentStreamGet => boxed(|| agents::output::step_stream(app, &request)).await,
+        Op::AgentStreamGet => boxed(|| agents::step_stream::get(app, &request)).await,
         Op::AgentStart
         | Op::AgentStep
         | Op::AgentFinish

@@ -8,7 +8,7 @@ use axum::http::HeaderName;
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
 
 /// Headers of answers that a page may read.
-const EXPOSED: [&str; 12] = [
+const EXPOSED: [&str; 13] = [
     "accept-ranges",
     "content-range",
     "etag",
@@ -20,6 +20,7 @@ const EXPOSED: [&str; 12] = [
     "x-prism-stale",
     prism_api::WARNING_HEADER,
     "x-request-id",
+    prism_api::agent::STREAM_STATE_HEADER,
     "x-trace-id",
 ];
 

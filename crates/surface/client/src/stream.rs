@@ -7,6 +7,7 @@ use http_body_util::BodyExt;
 use hyper::Response;
 use hyper::body::Incoming;
 use prism_api::EventView;
+use prism_api::agent::{STREAM_STATE_HEADER, StreamState};
 use serde::de::DeserializeOwned;
 
 use crate::{Client, Result};
@@ -21,18 +22,22 @@ pub struct ByteStream {
     body: Incoming,
     offset: Option<u64>,
     attempt: Option<u32>,
+    step_state: Option<StreamState>,
 }
 
 impl ByteStream {
     pub(crate) fn new(client: Client, response: Response<Incoming>) -> Self {
         let header = |name| response.headers().get(name)?.to_str().ok();
         let offset = header("x-offset").and_then(|text| text.parse().ok());
+        let step_state =
+            header(STREAM_STATE_HEADER).and_then(|text| StreamState::from_header(text.as_bytes()));
         let attempt = header("x-attempt").and_then(|text| text.parse().ok());
         Self {
             client,
             body: response.into_body(),
             offset,
             attempt,
+            step_state,
         }
     }
 
@@ -44,6 +49,11 @@ impl ByteStream {
     /// Which attempt of a task it is of, if the server said.
     pub fn attempt(&self) -> Option<u32> {
         self.attempt
+    }
+
+    /// For the text of an agent's step, its state at the start of the response.
+    pub fn step_state(&self) -> Option<StreamState> {
+        self.step_state
     }
 
     /// The next bytes; `None` at the end.

@@ -13,6 +13,7 @@ pub mod preview;
 mod program;
 mod span;
 mod step;
+mod stream;
 mod view;
 
 pub use action::{
@@ -36,6 +37,7 @@ pub use span::Span;
 pub use step::{
     FinishBody, FinishError, OnCrash, StepBody, StepCall, StepError, StepState, StepUsage, StepView,
 };
+pub use stream::{STREAM_STATE_HEADER, StreamState};
 pub use view::{
     AgentApplied, AgentFile, AgentState, AgentStateView, AgentUsage, AgentView, BudgetBody,
     BudgetView,

@@ -197,6 +197,7 @@ pub(super) const ROUTES: &[Route] = &[
             ParamKind::Integer(u32::MAX as u64),
             "Attempt number. Default: the latest",
         ),
+        param("partial", ParamKind::Flag, "Also return the text of an attempt that ended early, instead of 409. See `X-Stream-State`"),
         OFFSET,
         FOLLOW,
     ])

@@ -10,6 +10,7 @@ pub(crate) mod messages;
 pub(crate) mod output;
 pub(crate) mod program;
 pub(crate) mod read;
+pub(crate) mod step_stream;
 
 use std::sync::Arc;
 

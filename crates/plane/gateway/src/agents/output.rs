@@ -1,26 +1,21 @@
-//! Serves an agent's logs and its steps' streams. Both stay on the node that ran the process.
+//! Serves an agent's logs, which stay on the node that ran the process.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Response;
-use prism_agents::{AgentRecord, StepState};
-use prism_protocol::{DataAnswer, DataCall, LogOf, NodeRpc};
+use prism_agents::AgentRecord;
+use prism_protocol::{LogOf, NodeRpc};
 use prism_state::State;
 use prism_types::{AgentId, NodeId, Reason};
 
-use super::{find, missing, required};
-use crate::accept::BYTES;
-use crate::answer::{X_ATTEMPT, X_OFFSET};
+use super::find;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
 use crate::sse;
-use crate::stream::{self, Sink};
 
-/// Nodes do not hold reads of a stream.
-const STREAM_POLL: Duration = Duration::from_millis(100);
 const RUN_POLL: Duration = Duration::from_secs(1);
 
 /// The node in the query, or that of the latest run.
@@ -57,7 +52,10 @@ async fn node_of(app: &App, request: &ApiRequest, agent: &AgentRecord) -> ApiRes
     })
 }
 
-async fn connect(app: &App, request: &ApiRequest) -> ApiResult<(AgentId, Arc<dyn NodeRpc>)> {
+pub(super) async fn connect(
+    app: &App,
+    request: &ApiRequest,
+) -> ApiResult<(AgentId, Arc<dyn NodeRpc>)> {
     let agent = find(app, request).await?;
     let id = node_of(app, request, &agent).await?;
     app.await_node(id).await;
@@ -146,105 +144,4 @@ pub(crate) async fn await_run(
         let _either = tokio::time::timeout(RUN_POLL, change).await;
     }
     Ok(ended)
-}
-
-/// A position in the text that one attempt of a step has streamed.
-struct StreamReader {
-    node: Arc<dyn NodeRpc>,
-    agent: AgentId,
-    step: String,
-    attempt: u32,
-    offset: u64,
-}
-
-/// A newer attempt than the requested one is served from its start, as `X-Attempt` and `X-Offset` report.
-pub(crate) async fn step_stream(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Response<Body>> {
-    let (agent, node) = connect(app, request).await?;
-    let step = required(request, "step")?;
-    let mut reader = StreamReader {
-        node,
-        agent,
-        step: step.to_owned(),
-        attempt: 0,
-        offset: 0,
-    };
-    let recorded = app
-        .control
-        .read(|s| s.agents().step(agent, step).map_or(0, |step| step.attempt))
-        .await;
-    reader.attempt = match recorded {
-        // A stash or an archive has taken the step.
-        0 => reader.read().await?.0,
-        attempt => attempt,
-    };
-    if reader.attempt == 0 {
-        return Err(missing("stream of step", step));
-    }
-    if request
-        .query
-        .number("attempt")
-        .is_none_or(|wanted| wanted == u64::from(reader.attempt))
-    {
-        reader.offset = request.query.number("offset").unwrap_or(0);
-    }
-    let (attempt, offset) = (reader.attempt, reader.offset);
-    let (held, follow) = (app.clone(), request.query.flag("follow"));
-    let mut response = stream::answer(app, BYTES, move |sink| async move {
-        tokio::select! {
-            () = sink.gone() => {}
-            () = held.stop.cancelled() => sink.break_off("the server is shutting down").await,
-            copied = reader.copy(&held, follow, &sink) => if let Err(error) = copied {
-                sink.break_off(&error.rejection.message).await;
-            },
-        }
-    });
-    response.headers_mut().insert(X_ATTEMPT, attempt.into());
-    response.headers_mut().insert(X_OFFSET, offset.into());
-    Ok(response)
-}
-
-impl StreamReader {
-    /// Returns the node's newest attempt, and the offset and text of the next piece.
-    async fn read(&self) -> ApiResult<(u32, u64, String)> {
-        let call = DataCall::AgentStream {
-            agent: self.agent,
-            step: self.step.clone(),
-            attempt: Some(self.attempt),
-            offset: self.offset,
-        };
-        match self.node.data(call).await? {
-            DataAnswer::AgentStream {
-                attempt,
-                offset,
-                text,
-            } => Ok((attempt, offset, text)),
-            _ => Err(ApiError::new(
-                Reason::Internal,
-                "the node sent an unexpected response",
-            )),
-        }
-    }
-
-    async fn copy(mut self, app: &App, follow: bool, sink: &Sink) -> ApiResult<()> {
-        loop {
-            // Checked before the read, so that the last text is not missed.
-            let is_running = |s: &State| {
-                s.agents().step(self.agent, &self.step).is_some_and(|step| {
-                    step.state == StepState::Running && step.attempt == self.attempt
-                })
-            };
-            let expects_more = follow && app.control.read(is_running).await;
-            let (attempt, offset, text) = self.read().await?;
-            if attempt == self.attempt && !text.is_empty() {
-                self.offset = offset + text.len() as u64;
-                if sink.send(text.into()).await.is_err() {
-                    return Ok(());
-                }
-            } else if expects_more {
-                tokio::time::sleep(STREAM_POLL).await;
-            } else {
-                return Ok(());
-            }
-        }
-    }
 }

@@ -25,7 +25,7 @@ const REQUEST_HEADERS: [&str; 8] = [
     "range",
     "user-agent",
 ];
-const ANSWER_HEADERS: [&str; 8] = [
+const ANSWER_HEADERS: [&str; 9] = [
     "accept-ranges",
     "content-length",
     "content-range",
@@ -34,6 +34,7 @@ const ANSWER_HEADERS: [&str; 8] = [
     "x-attempt",
     "x-instance",
     "x-offset",
+    prism_api::agent::STREAM_STATE_HEADER,
 ];
 
 /// Builds the other cluster's request from the caller's, without the query parameters in `skip`.

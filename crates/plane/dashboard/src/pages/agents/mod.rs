@@ -8,6 +8,7 @@ mod list;
 mod resume;
 mod show;
 mod steps;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -31,6 +32,7 @@ pub(crate) fn routes() -> Router {
         .route("/ui/agents/{id}", get(show::show))
         .route("/ui/agents/{id}/logs", get(show::logs))
         .route("/ui/agents/{id}/step", get(steps::show))
+        .route("/ui/agents/{id}/stream", get(stream::show))
         .route("/ui/agents/{id}/value", get(json::download))
         .route(
             "/ui/agents/{id}/approvals/{approval}",

@@ -166,6 +166,10 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     if let Some(job) = job_link(&cx, &step) {
         facts = facts.cell(format::capitalize(&step.kind), job);
     }
+    if step.kind == "local" && agent.node.is_some() {
+        let url = agent_url(&cx, &agent, "/stream", &[("step", step.name.as_str())]);
+        facts = facts.cell("Streamed text", Cell::link("Show", url));
+    }
     let download_url = agent_url(&cx, &agent, "/value", &[("step", step.name.as_str())]);
     let page = StepPage {
         facts,

@@ -99,3 +99,13 @@ fn the_resume_form_drops_no_input() {
         assert!(request(form).is_err(), "{form}");
     }
 }
+
+#[test]
+fn an_interrupted_stream_is_marked_and_escaped() {
+    let state = prism_api::agent::StreamState::Interrupted;
+    let html = super::stream::StreamPage::new(state, "<b>half").to_string();
+    assert!(
+        html.contains("was interrupted") && html.contains("half") && !html.contains("<b>"),
+        "{html}"
+    );
+}

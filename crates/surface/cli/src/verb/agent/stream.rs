@@ -1,9 +1,10 @@
 //! `agent logs --step`: print the text that a step streams, and follow it through retries.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use prism_api::Op;
-use prism_api::agent::{AgentView, StepView};
+use prism_api::agent::{AgentView, StepView, StreamState};
 use prism_client::LogsQuery;
 use prism_types::Reason;
 
@@ -24,14 +25,32 @@ pub(super) async fn print(
     server: &Server,
     out: &CliOutput,
 ) -> Result<(), Failure> {
+    // The error to report after the text of an attempt that ended early.
+    let incomplete = Cell::new(None);
     let open = async |query: &LogsQuery| {
         let request = get::request(Op::AgentStreamGet, agent)
             .query("step", step)
             .query("follow", query.follow)
             .maybe("attempt", query.attempt)
             .maybe("offset", query.offset);
-        let opened = server.client().download(request, 0).await;
-        let stream = opened.map_err(Failure::from)?;
+        let stream = match server.client().download(request.clone(), 0).await {
+            Err(error) if error.reason() == Some(Reason::WrongState) => {
+                let partial = request.query("partial", true);
+                let Ok(stream) = server.client().download(partial, 0).await else {
+                    return Err(Failure::from(error));
+                };
+                // Another attempt may have begun between the two requests.
+                let ended_early = stream.step_state().and_then(StreamState::problem).is_some();
+                incomplete.set(ended_early.then(|| Failure::from(error)));
+                stream
+            }
+            opened => opened.map_err(Failure::from)?,
+        };
+        if !follow && stream.step_state() == Some(StreamState::Running) {
+            out.note(&format!(
+                "step {step:?} is still running; use --follow to get all its text"
+            ));
+        }
         if query.attempt.is_some() && stream.attempt() != query.attempt {
             let message = format!("step {step:?} was retried while its text was being read");
             return Err(Failure::defect(message).because(Reason::WrongState, ""));
@@ -44,6 +63,7 @@ pub(super) async fn print(
         follow,
         ..LogsQuery::default()
     };
+    let mut noted = None;
     loop {
         let copied = match copy_to(out, &mut write, &mut query, &open).await {
             Err(e) if !is_unavailable(&e) => return Err(e),
@@ -54,13 +74,21 @@ pub(super) async fn print(
             false => None,
         };
         let printed = copied.as_ref().map_or(query.attempt, |log| log.attempt);
+        let incomplete: Option<Failure> = incomplete.take();
         match latest {
             Some((attempt, _)) if printed.is_some_and(|printed| printed != attempt) => {
                 out.note(&format!("step {step:?} starts over with attempt {attempt}"));
                 (query.attempt, query.offset) = (None, None);
             }
-            Some((_, true)) => tokio::time::sleep(RETRY_POLL).await,
-            _ => return copied.map(drop),
+            Some((_, true)) => {
+                if let Some(failure) = incomplete
+                    && noted.replace(printed) != Some(printed)
+                {
+                    out.note(&format!("{}; waiting for a retry", failure.message()));
+                }
+                tokio::time::sleep(RETRY_POLL).await;
+            }
+            _ => return incomplete.map_or(copied.map(drop), Err),
         }
     }
 }

@@ -100,6 +100,27 @@ groups:
         annotations:
           summary: "A workload's last rollout failed. Run prismctl workload ls."
 
+      - alert: PrismAgentsParked
+        expr: max by (job) (prism_agents{state="PARKED"} and on (job, instance) prism_store_leader == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents are parked until someone resumes them. Run prismctl top."
+
+      - alert: PrismApprovalsPending
+        expr: max by (job) (prism_agent_approvals_pending and on (job, instance) prism_store_leader == 1) > 0
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "Agents are waiting for approval. Run prismctl top."
+
+      - alert: PrismAgentSavesBlocked
+        expr: max by (job) (prism_agent_saves_blocked and on (job, instance) prism_store_leader == 1) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The servers cannot store agents' data. Run prismctl top for the cause."
+
       - alert: PrismApiErrors
         expr: sum by (job, instance) (rate(prism_http_requests_total{status=~"5.."}[5m])) / sum by (job, instance) (rate(prism_http_requests_total[5m])) > 0.05
         for: 10m

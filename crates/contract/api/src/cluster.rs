@@ -71,6 +71,8 @@ wire! {
         pub tasks: TaskCounts,
         /// Number of active sandboxes.
         pub sandboxes: u32,
+        /// Agent counts. Absent from older servers.
+        pub agents: Option<crate::AgentCounts>,
         /// Capacity of the nodes that are not offline.
         pub capacity: Resources,
         /// Resources allocated to work.

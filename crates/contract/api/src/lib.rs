@@ -84,8 +84,8 @@ pub use namespace::{NamespaceView, Quota, QuotaView, RetentionChange, RetentionV
 pub use node_work::{NodeWork, WorkKind};
 pub use openapi::openapi;
 pub use overview::{
-    ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewJob, OverviewJobs,
-    OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
+    AgentCounts, ClusterUse, OVERVIEW_EVENT_KINDS, OVERVIEW_WINDOWS, Overview, OverviewAgent,
+    OverviewJob, OverviewJobs, OverviewPoint, Percentiles, ResourceUse, Throughput, WorkloadCounts,
 };
 pub use pool::{MachineView, PoolCandidateView, PoolRemoval, PoolState, PoolView};
 pub use route::{Access, Denied, Method, Op, Param, ParamKind, Payload, Reach, Route};

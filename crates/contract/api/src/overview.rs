@@ -103,6 +103,31 @@ wire! {
         pub failed: u64,
     }
 
+    /// Agents, and how many need attention.
+    #[derive(Default)]
+    pub struct AgentCounts {
+        /// All agents, including finished ones.
+        pub total: u64,
+        /// Agents in state `PARKED`.
+        pub parked: u64,
+        /// Approvals that wait for an answer.
+        pub pending_approvals: u64,
+        /// Agents that wait because the servers cannot store their data.
+        pub blocked_saves: u64,
+    }
+
+    /// An agent that is parked, waits for an approval or cannot save.
+    pub struct OverviewAgent {
+        /// Agent name.
+        pub name: String,
+        /// Namespace.
+        pub namespace: Name,
+        /// Agent state.
+        pub state: crate::agent::AgentState,
+        /// Why it needs attention.
+        pub message: String,
+    }
+
     /// The cluster's state and recent activity. Nodes and resources cover the whole cluster; work
     /// covers the selected namespaces.
     pub struct Overview {
@@ -122,6 +147,11 @@ wire! {
         pub workloads: WorkloadCounts,
         /// Number of active sandboxes.
         pub sandboxes: u64,
+        /// Agent counts. Absent from older servers.
+        pub agents: Option<AgentCounts>,
+        /// Up to five each of blocked saves, parked agents and approvals, if the caller may read agents.
+        #[serde(default)]
+        pub agents_needing_attention: Vec<OverviewAgent>,
         /// Totals of the series, including jobs that were removed since.
         pub throughput: Throughput,
         /// Intervals, oldest first. The series restarts when the leader restarts or changes.

@@ -56,6 +56,11 @@ pub enum HostCall {
     },
     /// The small fields of a `finish` call that was too large to read. Its step fails as `too_large`.
     Oversized(Box<AgentCall>),
+    /// Reports a failed upload of the directory, which the host retries. An older leader refuses it.
+    SaveBlocked {
+        /// The cause.
+        message: String,
+    },
     /// Reports a local step that has exceeded its timeout. The leader then ends the run.
     TimedOut {
         /// The step.

@@ -9,6 +9,7 @@
 mod action;
 mod agent;
 mod archive;
+mod attention;
 mod change;
 mod command;
 mod decide;
@@ -30,6 +31,7 @@ mod table;
 pub use action::{KeyWrite, NewChild, NewMessage, StepAction};
 pub use agent::{AgentRecord, AgentRun, ChildEntry, JobWant, ProcessWant, RecordCounts};
 pub use archive::JournalArchive;
+pub use attention::NamespaceAttention;
 pub use change::{AgentChange, Record, RecordKey, STORE_PREFIX};
 pub use command::{
     AgentCommand, CommandReply, Decision, NewAgent, Resolution, Resume, RunEnd, Upgrade,

@@ -48,6 +48,9 @@ pub(crate) struct NamespaceEntry {
     pub agents: BTreeMap<AgentName, AgentId>,
     pub keys: BTreeMap<Text, Arc<SharedKey>>,
     pub bytes: u64,
+    pub parked: BTreeSet<AgentId>,
+    /// The steps that wait for an approval.
+    pub approvals: BTreeSet<(AgentId, Text)>,
 }
 
 /// An event that steps wait for.
@@ -145,6 +148,15 @@ impl AgentTable {
         match record {
             Record::Agent(r) => in_map(&mut entry.agents, r.name.clone(), &r.id, add),
             Record::Key(r) => in_map(&mut entry.keys, r.key.clone(), r, add),
+            _ => {}
+        }
+        match record {
+            Record::Agent(r) if r.state() == AgentState::Parked => {
+                in_set(&mut entry.parked, r.id, add)
+            }
+            Record::Step(r) if matches!(r.wait.as_deref(), Some(StepWait::Approval { .. })) => {
+                in_set(&mut entry.approvals, (r.agent, r.name.clone()), add);
+            }
             _ => {}
         }
         entry.bytes = match add {

@@ -82,6 +82,8 @@ group! {
         "Agents by state.");
     AGENT_APPROVALS_PENDING: Gauge<0> = new("prism_agent_approvals_pending", [],
         "Approvals that wait for an answer.");
+    AGENT_SAVES_BLOCKED: Gauge<0> = new("prism_agent_saves_blocked", [],
+        "Agents that wait because the servers cannot store their data.");
     WORKLOADS: Gauge<1> = new("prism_workloads", ["phase"],
         "Workloads by rollout phase.");
     WORKLOAD_INSTANCES: Gauge<1> = new("prism_workload_instances", ["state"],

@@ -118,6 +118,17 @@ impl HostedRun {
         }
     }
 
+    /// Uploads do not name their agent, so the leader cannot tell whose save they block.
+    async fn report_blocked_save(&self, error: &Rejection) {
+        if is_transient(error) {
+            let mut message = error.message.clone();
+            self.mask.text(&mut message);
+            _ = self
+                .send_once(&HostCall::SaveBlocked { message }, None)
+                .await;
+        }
+    }
+
     pub async fn lock_directory(&self) -> DirectoryGuard {
         self.directory.clone().lock_owned().await
     }
@@ -160,7 +171,10 @@ impl HostedRun {
             capture = uploaded.1;
             let answer = match uploaded.0.map_err(save_error) {
                 Ok(version) => self.send_once(call, Some(version)).await,
-                Err(error) => Err(error),
+                Err(error) => {
+                    self.report_blocked_save(&error).await;
+                    Err(error)
+                }
             };
             match answer {
                 Err(error) if is_transient(&error) => {

@@ -14,6 +14,7 @@ use prism_api::agent::{
 use prism_state::State;
 use prism_types::Reason;
 
+use crate::blocked_saves::SavedItem;
 use crate::long_poll::POLL_MAX;
 use crate::service::invalid;
 use crate::{AgentService, CallContext, Result, actions, payloads, views};
@@ -27,6 +28,20 @@ impl AgentService {
     /// Serves a call, and commits the durable version `directory` with it. `None` means that the
     /// call is held, for example by a pause, and must be repeated.
     pub async fn program_call(
+        &self,
+        context: &CallContext,
+        call: AgentCall,
+        directory: Option<BlobRef>,
+    ) -> CallResult {
+        let item = SavedItem::of(&call);
+        let reply = self.dispatch(context, call, directory).await;
+        if let Some(item) = item {
+            self.blocked.observe(context.caller, item, &reply);
+        }
+        reply
+    }
+
+    async fn dispatch(
         &self,
         context: &CallContext,
         call: AgentCall,

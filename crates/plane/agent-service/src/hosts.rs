@@ -13,6 +13,7 @@ use prism_protocol::{HostCall, HostReply, HostRequest, OpenStep, RunStatus};
 use prism_state::State;
 use prism_types::{AgentId, InstanceId, Name, NodeId, Reason, Rejection};
 
+use crate::blocked_saves::SavedItem;
 use crate::calls::texts;
 use crate::service::invalid;
 use crate::{AgentService, CallContext, Result};
@@ -82,6 +83,10 @@ impl AgentService {
             }
             HostCall::Interrupted { step, message } => {
                 AgentCommand::Program(caller, ProgramCall::Interrupt(step.into(), message.into()))
+            }
+            HostCall::SaveBlocked { message } => {
+                self.blocked.report(caller, SavedItem::Directory, &message);
+                return Ok(HostReply::Done);
             }
             HostCall::Status => return self.control.read(|s| status(s, node, caller)).await,
             HostCall::Suspend { awaited } => {

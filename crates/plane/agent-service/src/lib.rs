@@ -6,6 +6,7 @@
 
 mod actions;
 mod background;
+mod blocked_saves;
 mod calls;
 mod hosts;
 #[doc(hidden)]

@@ -7,6 +7,7 @@ use prism_control::Control;
 use prism_state::{Command, Reply, State};
 use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
 
+use crate::blocked_saves::BlockedSaves;
 use crate::hosts::VerifiedRuns;
 use crate::replays::Replays;
 use crate::{JobAdmission, PayloadStore, Result};
@@ -17,6 +18,7 @@ pub struct AgentService {
     pub(crate) control: Control,
     pub(crate) admission: Weak<dyn JobAdmission>,
     pub(crate) verified: VerifiedRuns,
+    pub(crate) blocked: BlockedSaves,
     pub(crate) replays: Mutex<Replays>,
 }
 
@@ -38,6 +40,7 @@ impl AgentService {
             control,
             admission,
             verified: VerifiedRuns::default(),
+            blocked: BlockedSaves::default(),
             replays: Mutex::default(),
         }
     }
@@ -108,7 +111,7 @@ pub(crate) fn internal(problem: impl ToString) -> Rejection {
 }
 
 /// Bounds a message that can quote a request.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.chars()
         .take(600)
         .map(|c| if c.is_control() { ' ' } else { c })

@@ -9,6 +9,7 @@ use prism_control::Control;
 use prism_state::{Counts, State};
 use prism_types::{NodeState, Resources};
 
+use crate::agents::attention;
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
@@ -97,6 +98,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
                 jobs_active: u32::try_from(active().count()).unwrap_or(u32::MAX),
                 jobs_total: u32::try_from(jobs().count()).unwrap_or(u32::MAX),
                 tasks,
+                agents: Some(attention::count(app, s, |name| request.sees(name))),
                 sandboxes: u32::try_from(sandboxes.count()).unwrap_or(u32::MAX),
                 capacity,
                 allocated,

@@ -20,7 +20,7 @@ pub(crate) async fn get(app: &App) -> ApiResult<Response<Body>> {
     let scrape = process_metrics(&app.config.version);
     scrape.merge(&app.metrics.0);
     app.control
-        .read(|state| work::collect(state, &scrape))
+        .read(|state| work::collect(app, state, &scrape))
         .await;
     cluster::collect(app, &scrape).await;
     gossip::collect(app, &scrape).await;

@@ -12,6 +12,7 @@ use prism_control::{
 use prism_state::{Job, State, Visibility};
 use prism_types::{TaskState, parse_duration};
 
+use crate::agents::attention;
 use crate::api_error::{ApiError, ApiResult};
 use crate::api_request::ApiRequest;
 use crate::app::App;
@@ -57,6 +58,10 @@ pub(crate) async fn get(app: &App, request: &ApiRequest) -> ApiResult<Response<B
             failing: summarize_jobs(state.jobs().rev().filter(is_failing), request),
             workloads: count_workloads(state, &visibility),
             sandboxes: sandboxes.count() as u64,
+            agents: Some(attention::count(app, state, |namespace| {
+                visibility.looks_in(namespace)
+            })),
+            agents_needing_attention: attention::list(app, state, request),
             throughput: throughput(&total),
             series: intervals.iter().map(point).collect(),
         }

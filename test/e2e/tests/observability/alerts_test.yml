@@ -39,3 +39,17 @@ tests:
           - {labels: '{alertname="PrismTasksFailing"}', value: 1}
           - {labels: '{alertname="PrismInstancesRestarting"}', value: 1}
           - {labels: '{alertname="PrismDriverDown"}', value: 1}
+  - name: agents need attention
+    interval: 1m
+    input_series:
+      - {series: 'prism_store_leader{job="prism",instance="a"}', values: 1+0x40}
+      - {series: 'prism_agents{job="prism",instance="a",state="PARKED"}', values: 1+0x40}
+      - {series: 'prism_agent_approvals_pending{job="prism",instance="a"}', values: 1+0x40}
+      - {series: 'prism_agent_saves_blocked{job="prism",instance="a"}', values: 1+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="PrismAgentsParked"}', value: 1}
+          - {labels: '{alertname="PrismApprovalsPending"}', value: 1}
+          - {labels: '{alertname="PrismAgentSavesBlocked"}', value: 1}

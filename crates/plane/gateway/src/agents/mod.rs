@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod approvals;
+pub(crate) mod attention;
 pub(crate) mod directory;
 mod jobs;
 pub(crate) mod keys;

@@ -11,7 +11,7 @@ use prism_api::agent::AgentView;
 use prism_state::State;
 use prism_types::{AgentId, Reason, Rejection};
 
-use super::{find, missing, resolve};
+use super::{attention, find, missing, resolve};
 use crate::api_error::ApiResult;
 use crate::api_request::ApiRequest;
 use crate::app::App;
@@ -59,7 +59,11 @@ pub(crate) async fn list(app: &App, request: &ApiRequest) -> ApiResult<Response<
                 && s.agent_program(agent)
                     .is_some_and(|program| filter.takes(&program.instance.labels, &agent.namespace))
         });
-        Vec::from_iter(listed.take(limit + 1).map(|agent| views::agent(s, agent)))
+        Vec::from_iter(
+            listed
+                .take(limit + 1)
+                .map(|agent| attention::view(app, s, agent)),
+        )
     };
     let items = app.control.read(select).await;
     answer::json(&list::page(items, limit, &tag, |agent| {
@@ -93,7 +97,7 @@ pub(super) async fn view(app: &App, id: AgentId) -> ApiResult<AgentView> {
             .filter(|run| run.node.is_none() && agent.state() == AgentState::Pending);
         Some((
             agent.clone(),
-            views::agent(s, agent),
+            attention::view(app, s, agent),
             Vec::from_iter(approvals.take(APPROVALS_SHOWN).cloned()),
             unplaced.map(|run| run.id),
         ))

@@ -6,6 +6,7 @@ use prism_state::State;
 use prism_types::{AgentId, TimeMs};
 use serde_json::json;
 
+use crate::agents::attention::SAVE_BLOCKED;
 use crate::api_error::{ApiError, ApiResult};
 use crate::app::App;
 
@@ -25,6 +26,12 @@ pub(super) async fn explain(
         found.ok_or_else(|| ApiError::not_found(format!("agent {id} was removed")))?;
     let cause = agent.cause();
     let mut parts = Vec::from_iter(cause.as_ref().map(|cause| cause.message.to_string()));
+    let blocked = app.agents.blocked_save(&agent);
+    let reason = cause
+        .as_ref()
+        .map(|cause| cause.reason.as_str())
+        .or(blocked.as_ref().map(|_| SAVE_BLOCKED));
+    parts.extend(blocked);
     parts.extend(wait);
     // The run may have ended since the read.
     if let Some(instance) = placement
@@ -43,7 +50,7 @@ pub(super) async fn explain(
     {
         view.advice = format!("continue with `prismctl agent resume {}`", agent.name);
     }
-    view.details = json!({"cause": cause.map(|cause| cause.reason), "fence": agent.fence, "instance": agent.instance()});
+    view.details = json!({"cause": reason, "fence": agent.fence, "instance": agent.instance()});
     if let Some(divergence) = prism_agent_service::views::divergence(&agent) {
         view.summary += &format!(
             "; recorded: {}; new: {}",

@@ -6,7 +6,10 @@ use prism_state::State;
 use prism_telemetry::{Gauge, Registry, catalog};
 use prism_types::{Health, InstanceState, JobState, RolloutPhase, TaskState};
 
-pub(super) fn collect(state: &State, scrape: &Registry) {
+use crate::agents::attention;
+use crate::app::App;
+
+pub(super) fn collect(app: &App, state: &State, scrape: &Registry) {
     let mut tasks = [0u64; TaskState::ALL.len()];
     for job in state.jobs() {
         for (sum, task_state) in tasks.iter_mut().zip(TaskState::ALL) {
@@ -27,10 +30,16 @@ pub(super) fn collect(state: &State, scrape: &Registry) {
             state.agents().count(*agent_state) as f64,
         );
     }
+    let agents = attention::count(app, state, |_| true);
+    scrape.set(
+        &catalog::AGENT_SAVES_BLOCKED,
+        [],
+        agents.blocked_saves as f64,
+    );
     scrape.set(
         &catalog::AGENT_APPROVALS_PENDING,
         [],
-        state.agents().approvals().count() as f64,
+        agents.pending_approvals as f64,
     );
     let phases = state.workloads().map(|workload| workload.rollout.phase);
     count_states(scrape, &catalog::WORKLOADS, RolloutPhase::ALL, phases);

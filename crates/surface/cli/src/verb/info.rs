@@ -1,7 +1,7 @@
 //! `info`: show a summary of the cluster.
 
 use clap::Args;
-use prism_api::{ClusterInfo, Op};
+use prism_api::{AgentCounts, ClusterInfo, Op};
 use prism_types::Resources;
 
 use crate::exit::{CliResult, Exit};
@@ -114,10 +114,26 @@ fn fields(info: &ClusterInfo, address: &str) -> Table {
         t.row([name, &value]);
         if name == "nodes" {
             missing(&mut t, info);
+        } else if name == "sandboxes" {
+            agents(&mut t, info.agents.as_ref());
         }
     }
     care(&mut t, info);
     t
+}
+
+/// Adds a row of agent counts, if there are agents.
+pub(super) fn agents(table: &mut Table, counts: Option<&AgentCounts>) {
+    if let Some(counts) = counts.filter(|counts| counts.total > 0) {
+        let text = format!(
+            "{} ({} parked, {}, {})",
+            human::count(counts.total),
+            human::count(counts.parked),
+            human::plural(counts.pending_approvals, "pending approval"),
+            human::plural(counts.blocked_saves, "blocked save")
+        );
+        table.row(["agents", text.as_str()]);
+    }
 }
 
 /// What is kept, and what a careful administrator would change.

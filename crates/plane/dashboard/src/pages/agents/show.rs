@@ -62,7 +62,10 @@ pub(super) async fn show(cx: PageContext) -> PageResult {
     let page = AgentPage {
         explain,
         message: agent.message.as_deref().map(format::capitalize),
-        tone: Tone::of_state(agent.state.as_str()),
+        tone: match agent.reason.as_deref() {
+            Some("save_blocked") => Tone::Bad,
+            _ => Tone::of_state(agent.state.as_str()),
+        },
         divergence: super::divergence::table(&cx, &agent),
         facts: facts(&cx, &agent),
         usage: usage::facts(&agent),

@@ -1,5 +1,6 @@
 //! The overview page: headline numbers, charts, current jobs and recent events.
 
+mod agents;
 mod charts;
 mod stats;
 
@@ -23,6 +24,7 @@ pub(crate) fn routes() -> Router {
 #[template(path = "overview/show.html")]
 struct OverviewPage {
     stats: Vec<stats::Stat>,
+    agents: Option<Table>,
     windows: Tabs,
     /// Rendered and escaped HTML.
     charts: Vec<String>,
@@ -56,7 +58,7 @@ async fn show(cx: PageContext) -> PageResult {
         .optional()
         .await?;
     Layout::new("Overview")
-        .live("jobs nodes workloads sandboxes events")
+        .live("jobs nodes workloads sandboxes agents events")
         .asset("js/chart.js")
         .render(&cx, &page(&cx, &overview, events))
 }
@@ -72,8 +74,11 @@ fn page(cx: &PageContext, overview: &Overview, events: Option<EventPage>) -> Ove
         ("Jobs with failures", &overview.failing),
         ("Active jobs", &overview.active),
     ];
+    let mut stats = stats::headline(cx, overview, selected);
+    stats.extend(agents::stats(cx, overview));
     OverviewPage {
-        stats: stats::headline(cx, overview, selected),
+        stats,
+        agents: agents::table(cx, overview),
         windows,
         charts: charts::render(overview, cx.time_zone()),
         partial_since: overview.partial_since().map(|start| cx.time(start)),
@@ -147,6 +152,19 @@ mod tests {
 
     fn html(overview: &Overview) -> String {
         page(&PageContext::for_test("/"), overview, None).to_string()
+    }
+
+    #[test]
+    fn agents_that_need_attention_are_counted_and_linked() {
+        let html = html(&Overview::sample());
+        for part in [
+            "Blocked saves",
+            "Approvals",
+            "/ui/agents?state=PARKED",
+            "/ui/agents/text",
+        ] {
+            assert!(html.contains(part), "{part}: {html}");
+        }
     }
 
     #[test]

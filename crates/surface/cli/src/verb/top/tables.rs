@@ -39,6 +39,25 @@ pub(super) fn summary(overview: &Overview, window: &str) -> Table {
     ] {
         table.row([name, value.as_str()]);
     }
+    crate::verb::info::agents(&mut table, overview.agents.as_ref());
+    table
+}
+
+pub(super) fn agents(overview: &Overview) -> Table {
+    let mut table = Table::new([
+        ("AGENT", Column::Cut),
+        ("STATE", Column::Whole),
+        ("NAMESPACE", Column::Extra),
+        ("MESSAGE", Column::Cut),
+    ]);
+    for agent in &overview.agents_needing_attention {
+        table.row([
+            agent.name.as_str(),
+            agent.state.as_str(),
+            agent.namespace.as_str(),
+            agent.message.as_str(),
+        ]);
+    }
     table
 }
 

@@ -1,0 +1,34 @@
+//! Finds the agents that wait for a person, without visiting the others.
+
+use std::collections::BTreeSet;
+
+use prism_types::{AgentId, Name};
+
+use crate::{AgentTable, Text};
+
+/// The agents of one namespace that wait for a person.
+#[derive(Clone, Copy, Debug)]
+pub struct NamespaceAttention<'a> {
+    /// The namespace.
+    pub namespace: &'a Name,
+    /// The number of all its agents.
+    pub total: usize,
+    /// The parked agents.
+    pub parked: &'a BTreeSet<AgentId>,
+    /// The steps that wait for an approval.
+    pub approvals: &'a BTreeSet<(AgentId, Text)>,
+}
+
+impl AgentTable {
+    /// One entry for each namespace with agents or keys.
+    pub fn attention(&self) -> impl Iterator<Item = NamespaceAttention<'_>> {
+        self.namespaces
+            .iter()
+            .map(|(namespace, entry)| NamespaceAttention {
+                namespace,
+                total: entry.agents.len(),
+                parked: &entry.parked,
+                approvals: &entry.approvals,
+            })
+    }
+}

@@ -25,7 +25,7 @@ pub use layout::{
 };
 pub use manifest::{
     Entry, EntryKind, FileContent, MAX_DIRECTORY_BYTES, MAX_ENTRIES, MAX_PATH_BYTES, Manifest,
-    SAVED_MODE_BITS,
+    SAVED_MODE_BITS, WORKDIR_CHANGES, WORKDIR_ORIGINALS,
 };
 pub use prism_agents::BlobRef;
 pub use replicated::{BlobCluster, BlobLedger, ReplicatedBlobs, ServerSet};

@@ -15,6 +15,11 @@ pub const MAX_DIRECTORY_BYTES: u64 = 1 << 30;
 pub const MAX_PATH_BYTES: usize = 4095;
 /// Set-ID bits are dropped, because the daemon may restore files as root.
 pub const SAVED_MODE_BITS: u32 = 0o1777;
+/// The directory of a version that holds the changes to the program's working directory.
+pub const WORKDIR_CHANGES: &[u8] = b".prism-work";
+/// The directory of a version whose entries are named after the digests of the files that those
+/// changes replaced.
+pub const WORKDIR_ORIGINALS: &[u8] = b".prism-originals";
 
 const FORMAT: u8 = 1;
 
@@ -94,6 +99,13 @@ impl Manifest {
             EntryKind::File(content) => Some(content),
             _ => None,
         }
+    }
+
+    /// The total size of all files, without holes.
+    pub fn stored_bytes(&self) -> u64 {
+        let files = (0..self.entries.len()).filter_map(|at| self.content(at));
+        let chunks = files.flat_map(FileContent::stored_chunks);
+        chunks.map(|(.., length)| length as u64).sum()
     }
 
     /// The chunks of all files.

@@ -17,8 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::BlobClient;
 use crate::error::Result;
-use crate::index::{DirectoryIndex, IndexedFile, SettleClock};
-use crate::scan::{DirectoryTree, ListedFile, limit_error, read_chunks};
+use crate::index::{DirectoryIndex, IndexedFile};
+use crate::scan::{ListedFile, limit_error, read_chunks};
+use crate::selection::SelectedFiles;
 
 /// A long upload touches its objects this often, so that the first ones are not collected.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(20);
@@ -99,9 +100,8 @@ impl SpoolWriter<'_> {
 }
 
 struct ChunkCopier<'a> {
-    tree: &'a DirectoryTree,
+    files: &'a SelectedFiles,
     base: &'a DirectoryIndex,
-    clock: SettleClock,
     /// Chunks that are in the base version or in the spool.
     known: HashSet<ObjectId>,
     spool: SpoolWriter<'a>,
@@ -117,9 +117,9 @@ impl ChunkCopier<'_> {
         {
             return Ok((content.clone(), true));
         }
-        let file = self.tree.open_file(listed)?;
+        let file = self.files.open(listed)?;
         // A file that changes with every save is not worth the wait for its writeback.
-        let is_settled = same_stamp.is_some() && self.clock.settle(&file, &listed.stamp);
+        let is_settled = same_stamp.is_some() && self.files.clock.settle(&file, &listed.stamp);
         let content = read_chunks(&file, listed.stamp.size, |id, data| {
             match self.known.insert(id) {
                 true => self.spool.append(id, data),
@@ -132,38 +132,36 @@ impl ChunkCopier<'_> {
 
 /// Indexes the directory, and writes the chunks that `base` lacks to `spool`.
 pub(crate) fn copy_changes(
-    tree: &DirectoryTree,
+    files: &SelectedFiles,
     base: &DirectoryIndex,
     spool: &File,
 ) -> Result<(DirectoryIndex, Vec<SpooledObject>)> {
     let mut copier = ChunkCopier {
-        tree,
+        files,
         base,
-        clock: SettleClock::read(tree)?,
         known: base.manifest.objects(),
         spool: SpoolWriter {
             file: spool,
             objects: Vec::new(),
         },
     };
-    let listing = tree.list()?;
-    check_size(&listing)?;
+    check_size(&files.listing)?;
     let (mut index, mut first_names) = (DirectoryIndex::default(), HashMap::new());
-    for (at, mut listed) in (0..).zip(listing) {
+    for (at, listed) in (0..).zip(&files.listing) {
         let stamp = listed.stamp;
         let first = *first_names.entry(stamp.inode).or_insert(at);
-        let (kind, is_settled) = match listed.link_target.take() {
+        let (kind, is_settled) = match listed.link_target.clone() {
             Some(target) => (EntryKind::Symlink(target), false),
             None if stamp.file_type() == FileType::Directory => (EntryKind::Directory, false),
             None if first != at => (EntryKind::HardLink(first), false),
             None => {
-                let (content, is_settled) = copier.copy(&listed)?;
+                let (content, is_settled) = copier.copy(listed)?;
                 (EntryKind::File(content), is_settled)
             }
         };
         index.files.push(IndexedFile { stamp, is_settled });
         index.manifest.entries.push(Entry {
-            path: listed.path,
+            path: listed.path.clone(),
             mode: stamp.mode & SAVED_MODE_BITS,
             modified: stamp.modified,
             kind,

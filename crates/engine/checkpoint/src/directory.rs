@@ -1,19 +1,21 @@
 //! An agent's directory on a node, and its relation to the committed version.
 
-use std::fs::DirBuilder;
+use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prism_blobs::{BlobRef, Manifest};
+use prism_types::Digest;
 
 use crate::error::Result;
-use crate::helper::FileOperation;
+use crate::helper::{FileOperation, FoundChanges};
 use crate::index::DirectoryIndex;
 use crate::restore::write_files;
 use crate::scan::DirectoryTree;
-use crate::{BlobClient, Capture};
+use crate::selection::FileSelection;
+use crate::{BlobClient, Capture, RootLayout};
 
 /// The location and ownership of an agent's directory.
 #[derive(Clone, Debug)]
@@ -32,6 +34,9 @@ pub struct AgentDirectory {
     options: DirectoryOptions,
     /// The last confirmed version and the number of its capture, or 0 for a restored one.
     committed: Option<(u64, DirectoryIndex)>,
+    selection: FileSelection,
+    /// The contents at the last fingerprint, so that the next one reads only changed files.
+    observed: Option<DirectoryIndex>,
     captures: u64,
     /// The number of the capture whose upload began last.
     last_upload: Arc<AtomicU64>,
@@ -44,9 +49,9 @@ impl AgentDirectory {
         version: Option<BlobRef>,
         blobs: &BlobClient,
     ) -> Result<Self> {
-        let mut index = DirectoryIndex::default();
+        let (mut index, mut selection) = (DirectoryIndex::default(), FileSelection::default());
         if options.path.try_exists()? {
-            FileOperation::Remove.run(&options, &mut index, None)?;
+            FileOperation::Remove.run(&options, &mut selection, &mut index, None)?;
         }
         if let Some(version) = version {
             index.manifest = Manifest::decode(&blobs.get(version)?)?;
@@ -59,16 +64,78 @@ impl AgentDirectory {
         // An account without subordinate IDs has only one user to offer.
         let has_users = options.users.is_some() || rustix::process::geteuid().is_root();
         let owner = options.owner.filter(|_| has_users);
-        FileOperation::ApplyMetadata(owner).run(&options, &mut index, None)?;
+        FileOperation::ApplyMetadata(owner).run(&options, &mut selection, &mut index, None)?;
         Ok(Self {
             committed: Some((0, index)),
+            selection,
             ..Self::adopt(options)
         })
+    }
+
+    /// Sets the ignore patterns, and moves the saved changes to the working directory into the root
+    /// of a sandbox that has yet to start. Call it once, after [`Self::restore`]. Returns warnings.
+    pub fn select(&mut self, ignore: Vec<String>, root: Option<RootLayout>) -> Result<Vec<String>> {
+        self.selection = FileSelection::new(ignore, root);
+        let mut warnings = self.selection.invalid_patterns();
+        warnings.extend(self.run(FileOperation::RestoreWorkdir)?.warnings);
+        self.run(FileOperation::ScanWorkdir)?;
+        self.leave_steps();
+        self.selection.store(&self.options.path)?;
+        Ok(warnings)
+    }
+
+    /// Attributes later changes in the working directory to steps, which means that they are saved.
+    pub fn enter_step(&mut self) {
+        if !self.selection.workdir.outside_steps {
+            return;
+        }
+        let mut result = self.run(FileOperation::ScanWorkdir).map(drop);
+        self.selection.workdir.outside_steps = false;
+        if std::mem::take(&mut self.selection.workdir.setup_changed) {
+            result = result.and(self.selection.store(&self.options.path));
+        }
+        if let Err(error) = result {
+            // At worst, more files are saved.
+            tracing::debug!(%error, "cannot record the files that precede a step");
+        }
+    }
+
+    /// Reverses [`Self::enter_step`]. The last step's changes must have been checked or captured.
+    pub fn leave_steps(&mut self) {
+        self.selection.workdir.outside_steps = true;
+    }
+
+    /// Returns a bounded list of warnings that name files which no save will include.
+    pub fn unsaved_files(&mut self) -> Result<Vec<String>> {
+        Ok(self.run(FileOperation::FindUnsaved)?.warnings)
+    }
+
+    /// A digest of what a save would include now. The program can keep running, but a concurrent
+    /// change can result in `None`.
+    pub fn fingerprint(&mut self) -> Option<Digest> {
+        let known = self.observed.take().or_else(|| self.base().cloned());
+        let index = self.observed.insert(known.unwrap_or_default());
+        let sink = File::options().write(true).open("/dev/null").ok()?;
+        FileOperation::Capture
+            .run(&self.options, &mut self.selection, index, Some(&sink))
+            .ok()?;
+        Some(Digest::of(&index.manifest.encode()))
+    }
+
+    fn run(&mut self, operation: FileOperation) -> Result<FoundChanges> {
+        let mut empty = DirectoryIndex::default();
+        let index = self
+            .committed
+            .as_mut()
+            .map_or(&mut empty, |(_, index)| index);
+        operation.run(&self.options, &mut self.selection, index, None)
     }
 
     /// Takes over a directory after a daemon restart. It counts as changed until its first save.
     pub fn adopt(options: DirectoryOptions) -> Self {
         Self {
+            selection: FileSelection::load(&options.path),
+            observed: None,
             options,
             committed: None,
             captures: 0,
@@ -86,12 +153,11 @@ impl AgentDirectory {
     /// Whether the directory may differ from the committed version. The program can keep running;
     /// every write that finished before this call is noticed.
     pub fn has_changed(&mut self) -> bool {
-        let options = self.options.clone();
-        self.base().is_none_or(|index| {
-            // A concurrent change can cause an error. A lasting error also fails the capture.
-            let compared = FileOperation::Compare.run(&options, index, None);
-            !compared.is_ok_and(|found| !found.has_changed)
-        })
+        // A concurrent change can cause an error. A lasting error also fails the capture.
+        self.base().is_none()
+            || !self
+                .run(FileOperation::Compare)
+                .is_ok_and(|found| !found.has_changed)
     }
 
     /// Copies the changes while the program is frozen or has exited. Returns `None` if the
@@ -100,7 +166,12 @@ impl AgentDirectory {
         let spool = tempfile::tempfile_in(self.options.path.with_file_name("."))?;
         let mut index = self.base().cloned().unwrap_or_default();
         self.captures += 1;
-        let found = FileOperation::Capture.run(&self.options, &mut index, Some(&spool))?;
+        let found = FileOperation::Capture.run(
+            &self.options,
+            &mut self.selection,
+            &mut index,
+            Some(&spool),
+        )?;
         if !found.has_changed
             && let Some(base) = self.base()
         {

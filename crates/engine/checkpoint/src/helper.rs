@@ -22,6 +22,8 @@ use crate::error::{CheckpointError, Result};
 use crate::index::DirectoryIndex;
 use crate::restore::apply_metadata;
 use crate::scan::DirectoryTree;
+use crate::selection::FileSelection;
+use crate::{unsaved, workdir};
 
 const COMMAND: &str = "access-agent-directory";
 
@@ -33,6 +35,9 @@ static HAS_COMMAND: AtomicBool = AtomicBool::new(false);
 pub(crate) enum FileOperation {
     Remove,
     ApplyMetadata(Option<(u32, u32)>),
+    RestoreWorkdir,
+    ScanWorkdir,
+    FindUnsaved,
     Compare,
     /// Replaces the index with that of the directory's present contents.
     Capture,
@@ -42,11 +47,12 @@ pub(crate) enum FileOperation {
 pub(crate) struct FoundChanges {
     pub(crate) has_changed: bool,
     pub(crate) chunks: Vec<SpooledObject>,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 enum HelperReply {
-    Done(DirectoryIndex, FoundChanges),
+    Done(DirectoryIndex, Box<FileSelection>, FoundChanges),
     Limit(String),
     Failed(String),
 }
@@ -55,6 +61,7 @@ impl FileOperation {
     pub(crate) fn run(
         self,
         options: &DirectoryOptions,
+        selection: &mut FileSelection,
         index: &mut DirectoryIndex,
         spool: Option<&File>,
     ) -> Result<FoundChanges> {
@@ -62,14 +69,14 @@ impl FileOperation {
         let maps_owner = matches!(self, Self::ApplyMetadata(Some(_))) && options.users.is_some();
         let result = match maps_owner {
             true => Err(io::Error::from(ErrorKind::PermissionDenied).into()),
-            false => self.run_here(&options.path, index, spool),
+            false => self.run_here(&options.path, selection, index, spool),
         };
         match result {
             Err(CheckpointError::Io(error))
                 if error.kind() == ErrorKind::PermissionDenied
                     && HAS_COMMAND.load(Ordering::Relaxed) =>
             {
-                self.run_in_child(options, index, spool)
+                self.run_in_child(options, selection, index, spool)
             }
             result => result,
         }
@@ -78,6 +85,7 @@ impl FileOperation {
     fn run_here(
         self,
         path: &Path,
+        selection: &mut FileSelection,
         index: &mut DirectoryIndex,
         spool: Option<&File>,
     ) -> Result<FoundChanges> {
@@ -91,10 +99,15 @@ impl FileOperation {
             Self::ApplyMetadata(owner) => {
                 apply_metadata(&DirectoryTree::open(path)?, index, owner)?
             }
-            Self::Compare => found.has_changed = index.differs(&DirectoryTree::open(path)?)?,
+            Self::RestoreWorkdir => {
+                found.warnings = workdir::restore(path, selection.root.as_ref(), &index.manifest)?
+            }
+            Self::ScanWorkdir => drop(selection.scan_workdir()?),
+            Self::FindUnsaved => found.warnings = unsaved::find(path, selection)?,
+            Self::Compare => found.has_changed = index.differs(&selection.list(path)?)?,
             Self::Capture => {
                 let spool = spool.ok_or_else(invalid)?;
-                let (new, chunks) = copy_changes(&DirectoryTree::open(path)?, index, spool)?;
+                let (new, chunks) = copy_changes(&selection.list(path)?, index, spool)?;
                 found.has_changed = new.manifest != index.manifest;
                 (*index, found.chunks) = (new, chunks);
             }
@@ -106,6 +119,7 @@ impl FileOperation {
     fn run_in_child(
         self,
         options: &DirectoryOptions,
+        selection: &mut FileSelection,
         index: &mut DirectoryIndex,
         spool: Option<&File>,
     ) -> Result<FoundChanges> {
@@ -120,12 +134,12 @@ impl FileOperation {
             .stdin(OwnedFd::from(child_socket))
             .stdout(spool.map_or_else(Stdio::null, Stdio::from))
             .spawn()?;
-        let reply = send(&socket, &(self, &*index)).and_then(|()| receive(&socket));
+        let reply = send(&socket, &(self, &*selection, &*index)).and_then(|()| receive(&socket));
         drop(socket);
         let status = child.wait()?;
         match reply.map_err(|_| io::Error::other(format!("{COMMAND} ended with {status}")))? {
-            HelperReply::Done(new, found) => {
-                *index = new;
+            HelperReply::Done(new, selected, found) => {
+                (*index, *selection) = (new, *selected);
                 Ok(found)
             }
             HelperReply::Limit(message) => Err(CheckpointError::Limit(message)),
@@ -150,11 +164,12 @@ pub fn maybe_directory_helper() {
 fn serve(path: &Path, users: Option<&Path>) -> io::Result<()> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let spool = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let (operation, mut index): (FileOperation, DirectoryIndex) = receive(&socket)?;
-    let result =
-        enter_namespace(users).map(|()| operation.run_here(path, &mut index, Some(&spool)));
+    let (operation, mut selection, mut index): (FileOperation, FileSelection, DirectoryIndex) =
+        receive(&socket)?;
+    let result = enter_namespace(users)
+        .map(|()| operation.run_here(path, &mut selection, &mut index, Some(&spool)));
     let reply = match result {
-        Ok(Ok(found)) => HelperReply::Done(index, found),
+        Ok(Ok(found)) => HelperReply::Done(index, Box::new(selection), found),
         Ok(Err(CheckpointError::Limit(message))) => HelperReply::Limit(message),
         Ok(Err(CheckpointError::Io(error))) => HelperReply::Failed(error.to_string()),
         Ok(Err(error)) => HelperReply::Failed(error.to_string()),

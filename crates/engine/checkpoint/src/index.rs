@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
 use crate::scan::{DirectoryTree, FileStamp, read_chunks};
+use crate::selection::SelectedFiles;
 
 /// ext4, XFS, Btrfs and F2FS write-protect pages at writeback. On others, such as tmpfs, files
 /// never settle.
@@ -34,8 +35,8 @@ pub(crate) struct DirectoryIndex {
 
 impl DirectoryIndex {
     /// Compares the directory of a running program with the index, and settles files on the way.
-    pub(crate) fn differs(&mut self, tree: &DirectoryTree) -> Result<bool> {
-        let (clock, listing) = (SettleClock::read(tree)?, tree.list()?);
+    pub(crate) fn differs(&mut self, files: &SelectedFiles) -> Result<bool> {
+        let (clock, listing) = (&files.clock, &files.listing);
         let entries = &self.manifest.entries;
         let indexed = entries.iter().zip(&self.files).map(|(entry, file)| {
             let target = match &entry.kind {
@@ -50,11 +51,11 @@ impl DirectoryIndex {
         {
             return Ok(true);
         }
-        for ((entry, indexed), listed) in entries.iter().zip(&mut self.files).zip(&listing) {
+        for ((entry, indexed), listed) in entries.iter().zip(&mut self.files).zip(listing) {
             if let EntryKind::File(content) = &entry.kind
                 && !indexed.is_settled
             {
-                let file = tree.open_file(listed)?;
+                let file = files.open(listed)?;
                 let is_settled = clock.settle(&file, &listed.stamp);
                 if read_chunks(&file, content.size, |_, _| Ok(()))? != *content {
                     return Ok(true);

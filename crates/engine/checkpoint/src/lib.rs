@@ -11,7 +11,10 @@ mod helper;
 mod index;
 mod restore;
 mod scan;
+mod selection;
 mod store;
+mod unsaved;
+mod workdir;
 
 pub use capture::Capture;
 pub use client::BlobClient;
@@ -20,3 +23,4 @@ pub use error::CheckpointError;
 pub use helper::maybe_directory_helper;
 pub use prism_blobs::{BlobAnswer, BlobCall, BlobError, BlobRef, BlobRequest};
 pub use store::ObjectStore;
+pub use workdir::RootLayout;

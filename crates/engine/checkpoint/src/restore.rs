@@ -99,7 +99,7 @@ pub(crate) fn apply_metadata(
             )?;
         }
     }
-    let listing = tree.list()?;
+    let listing = tree.list(|_| false)?;
     let expected = index.manifest.entries.iter().map(|entry| &entry.path);
     if expected.ne(listing.iter().map(|file| &file.path)) {
         return Err(io::Error::other("the restored files differ from the saved list").into());

@@ -1,5 +1,6 @@
 //! Lists and reads an untrusted directory. Nothing here follows a link or opens a special file.
 
+use std::collections::VecDeque;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
@@ -11,17 +12,18 @@ use std::path::Path;
 use prism_blobs::{FileContent, MAX_ENTRIES, MAX_PATH_BYTES, OBJECT_BYTES, ObjectId};
 use prism_sys::beneath::{open_beneath, reopen};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat};
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CheckpointError, Result};
 
 /// The most bytes of all paths and link targets, which bounds the manifest.
-const MAX_NAME_BYTES: usize = 8 << 20;
+pub(crate) const MAX_NAME_BYTES: usize = 8 << 20;
 
 static ZEROS: [u8; OBJECT_BYTES] = [0; OBJECT_BYTES];
 
 /// The metadata that changes with a file. Programs cannot set `changed`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileStamp {
     pub(crate) inode: (u64, u64),
     pub(crate) mode: u32,
@@ -31,7 +33,7 @@ pub(crate) struct FileStamp {
 }
 
 impl FileStamp {
-    fn new(stat: &Stat) -> Self {
+    pub(crate) fn new(stat: &Stat) -> Self {
         Self {
             inode: (stat.st_dev, stat.st_ino),
             mode: stat.st_mode,
@@ -53,6 +55,60 @@ pub(crate) struct ListedFile {
     pub(crate) link_target: Option<Vec<u8>>,
 }
 
+impl ListedFile {
+    /// A link or a directory that exists only in the saved version.
+    pub(crate) fn synthetic(path: Vec<u8>, link_target: Option<&[u8]>) -> Self {
+        let mode = link_target.map_or(0o040_755, |_| 0o120_777);
+        Self {
+            path,
+            stamp: FileStamp {
+                mode,
+                ..FileStamp::default()
+            },
+            link_target: link_target.map(<[u8]>::to_vec),
+        }
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        self.stamp.file_type() == FileType::Directory
+    }
+
+    /// Whether this is a socket, FIFO or device, which holds no data.
+    pub(crate) fn is_special(&self) -> bool {
+        !matches!(
+            self.stamp.file_type(),
+            FileType::RegularFile | FileType::Directory | FileType::Symlink
+        )
+    }
+
+    pub(crate) fn name_bytes(&self) -> usize {
+        self.path.len() + self.link_target.as_ref().map_or(0, Vec::len)
+    }
+}
+
+pub(crate) fn join(parent: &[u8], name: &[u8]) -> Vec<u8> {
+    match parent {
+        [] => name.to_vec(),
+        _ => [parent, name].join(&b'/'),
+    }
+}
+
+pub(crate) fn parent(path: &[u8]) -> &[u8] {
+    &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
+}
+
+/// The rest of a path that lies inside `directory`.
+pub(crate) fn below<'a>(directory: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
+    path.strip_prefix(directory)?.strip_prefix(b"/")
+}
+
+/// How a walk continues after an entry.
+pub(crate) enum Visit {
+    Continue,
+    SkipContents,
+    Stop,
+}
+
 pub(crate) struct DirectoryTree(pub(crate) OwnedFd);
 
 impl DirectoryTree {
@@ -66,49 +122,75 @@ impl DirectoryTree {
         open_beneath(&self.0, OsStr::from_bytes(path), flags, Mode::empty())
     }
 
-    /// Lists everything by path, except sockets, FIFOs and devices, which hold no data.
-    pub(crate) fn list(&self) -> Result<Vec<ListedFile>> {
-        let (mut files, mut pending) = (Vec::new(), vec![Vec::new()]);
-        let (mut count, mut name_bytes) = (0, 0);
-        while let Some(parent) = pending.pop() {
+    /// Returns `None` if the path is missing or leads through a link.
+    pub(crate) fn find(&self, path: &[u8], flags: OFlags) -> io::Result<Option<OwnedFd>> {
+        match self.open_at(path, flags) {
+            Ok(found) => Ok(Some(found)),
+            Err(error) => match Errno::from_io_error(&error) {
+                Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG) => Ok(None),
+                _ => Err(error),
+            },
+        }
+    }
+
+    /// Visits the entries breadth first.
+    pub(crate) fn walk(&self, mut visit: impl FnMut(ListedFile) -> Result<Visit>) -> Result<()> {
+        let mut pending = VecDeque::from([Vec::new()]);
+        while let Some(parent) = pending.pop_front() {
             let mut dir = Dir::new(self.open_at(&parent, OFlags::DIRECTORY)?)?;
             while let Some(entry) = dir.read().transpose()? {
                 let name = entry.file_name();
                 let path = match name.to_bytes() {
                     b"." | b".." => continue,
-                    name if parent.is_empty() => name.to_vec(),
-                    name => [&parent, name].join(&b'/'),
+                    name => join(&parent, name),
                 };
-                (count, name_bytes) = (count + 1, name_bytes + path.len());
-                check_limits(count, &path, name_bytes)?;
                 let stat = rustix::fs::statat(dir.fd()?, name, AtFlags::SYMLINK_NOFOLLOW)?;
                 let (stamp, mut link_target) = (FileStamp::new(&stat), None);
-                match stamp.file_type() {
-                    FileType::RegularFile => {}
-                    FileType::Directory => pending.push(path.clone()),
-                    FileType::Symlink => {
-                        let target = rustix::fs::readlinkat(dir.fd()?, name, [])?.into_bytes();
-                        name_bytes += target.len();
-                        link_target = Some(target);
-                    }
-                    _ => continue,
+                if stamp.file_type() == FileType::Symlink {
+                    link_target = Some(rustix::fs::readlinkat(dir.fd()?, name, [])?.into_bytes());
                 }
-                files.push(ListedFile {
+                let file = ListedFile {
                     path,
                     stamp,
                     link_target,
-                });
+                };
+                let directory = file.is_directory().then(|| file.path.clone());
+                match visit(file)? {
+                    Visit::Continue => pending.extend(directory),
+                    Visit::SkipContents => {}
+                    Visit::Stop => return Ok(()),
+                }
             }
         }
+        Ok(())
+    }
+
+    /// Lists everything by path, except special and excluded files.
+    pub(crate) fn list(
+        &self,
+        is_excluded: impl Fn(&ListedFile) -> bool,
+    ) -> Result<Vec<ListedFile>> {
+        let (mut files, mut count, mut name_bytes) = (Vec::<ListedFile>::new(), 0, 0);
+        self.walk(|file| {
+            if is_excluded(&file) {
+                return Ok(Visit::SkipContents);
+            }
+            (count, name_bytes) = (count + 1, name_bytes + file.name_bytes());
+            check_limits(count, &file.path, name_bytes)?;
+            if !file.is_special() {
+                files.push(file);
+            }
+            Ok(Visit::Continue)
+        })?;
         files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(files)
     }
 
     /// Opens a listed regular file for reading, unless it was replaced since.
-    pub(crate) fn open_file(&self, listed: &ListedFile) -> io::Result<File> {
-        let handle = self.open_at(&listed.path, OFlags::PATH)?;
+    pub(crate) fn open_file(&self, path: &[u8], stamp: &FileStamp) -> io::Result<File> {
+        let handle = self.open_at(path, OFlags::PATH)?;
         let found = FileStamp::new(&rustix::fs::fstat(&handle)?);
-        if found.file_type() != FileType::RegularFile || found.inode != listed.stamp.inode {
+        if found.file_type() != FileType::RegularFile || found.inode != stamp.inode {
             return Err(io::Error::other(
                 "a file was replaced while it was being read",
             ));
@@ -134,7 +216,7 @@ fn check_limits(count: usize, path: &[u8], name_bytes: usize) -> Result<()> {
 
 pub(crate) fn limit_error(excess: &str) -> CheckpointError {
     CheckpointError::Limit(format!(
-        "the agent's directory has {excess}; keep temporary files in /tmp and large data in a volume"
+        "the agent's directory has {excess}; list temporary files in `ignore`, and keep large data in a volume"
     ))
 }
 

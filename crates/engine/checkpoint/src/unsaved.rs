@@ -1,0 +1,143 @@
+//! Finds the files that a program has written and that no save includes.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use ignore::gitignore::Gitignore;
+use prism_blobs::WORKDIR_CHANGES;
+use rustix::fs::FileType;
+
+use crate::RootLayout;
+use crate::error::Result;
+use crate::scan::{DirectoryTree, ListedFile, Visit, below, join};
+use crate::selection::{FileSelection, SelectedFiles, compile};
+
+pub(crate) const WARNINGS_MAX: usize = 10;
+/// For each directory at the second level, so that one installed package cannot hide other files.
+const WARNINGS_PER_TREE: usize = 2;
+const VISITED_MAX: usize = 100_000;
+const SPECIAL: &str = "it is a socket or FIFO; create it in /tmp";
+
+/// Temporary files, caches, and the files that the sandbox writes itself.
+static DISPOSABLE: LazyLock<Gitignore> = LazyLock::new(|| {
+    let patterns = "/tmp /run /dev /var/tmp /var/cache /var/log /var/lock /var/run /var/lib/apt \
+        /etc/hosts /etc/hostname /etc/resolv.conf /etc/passwd /etc/group /etc/ld.so.cache \
+        .npm/ .nv/ **/.cargo/registry/ **/go/pkg/ .*_history .wget-hsts *.pyc *.tmp *.swp *.pid";
+    compile(&Vec::from_iter(patterns.split_whitespace()))
+});
+
+/// Shows a path that is relative to the sandbox's root.
+pub(crate) fn display(path: &[u8]) -> String {
+    format!("/{}", String::from_utf8_lossy(path))
+}
+
+/// The warnings for each directory at the second level.
+#[derive(Default)]
+struct WarningList(BTreeMap<Vec<u8>, Vec<String>>);
+
+impl WarningList {
+    fn tree(path: &[u8]) -> Vec<u8> {
+        Vec::from_iter(path.split(|byte| *byte == b'/').take(2)).join(&b'/')
+    }
+
+    fn has_room(&self, path: &[u8]) -> bool {
+        let listed = self.0.get(&Self::tree(path)).map_or(0, Vec::len);
+        listed <= WARNINGS_PER_TREE && self.0.len() <= WARNINGS_MAX
+    }
+
+    fn add(&mut self, path: &[u8], cause: &str) {
+        let tree = Self::tree(path);
+        let listed = self.0.entry(tree.clone()).or_default();
+        listed.push(match listed.len() {
+            WARNINGS_PER_TREE => format!("more files in {} will not be saved", display(&tree)),
+            _ => format!("{} will not be saved: {cause}", display(path)),
+        });
+    }
+}
+
+pub(crate) fn find(directory: &Path, selection: &mut FileSelection) -> Result<Vec<String>> {
+    let (saved, mut found) = (selection.list(directory)?, WarningList::default());
+    saved.directory.walk(|file| {
+        let path = join(b"agent", &file.path);
+        if !found.has_room(&path)
+            || selection.ignore.ignores(&file.path, file.is_directory()) == Some(true)
+        {
+            return Ok(Visit::SkipContents);
+        }
+        if selection.is_reserved(&file.path) {
+            found.add(&path, "the name is reserved; rename it");
+            return Ok(Visit::SkipContents);
+        }
+        if file.is_special() {
+            found.add(&path, SPECIAL);
+        }
+        Ok(Visit::Continue)
+    })?;
+    if let Some(root) = selection.root.as_ref().filter(|root| root.upper.exists()) {
+        find_in_root(root, selection, &saved, &mut found)?;
+    }
+    let mut warnings = Vec::from_iter(found.0.into_values().flatten());
+    if warnings.len() > WARNINGS_MAX {
+        warnings.truncate(WARNINGS_MAX);
+        warnings.push("more files will not be saved".to_owned());
+    }
+    Ok(warnings)
+}
+
+fn find_in_root(
+    root: &RootLayout,
+    selection: &FileSelection,
+    saved: &SelectedFiles,
+    found: &mut WarningList,
+) -> Result<()> {
+    let (workdir, mut visited) = (root.saved_workdir(), 0);
+    DirectoryTree::open(&root.upper)?.walk(|file| {
+        visited += 1;
+        if visited > VISITED_MAX {
+            found.add(
+                &file.path,
+                "the sandbox has too many changed files to check; extend `ignore`",
+            );
+            return Ok(Visit::Stop);
+        }
+        let (path, is_directory) = (OsStr::from_bytes(&file.path), file.is_directory());
+        let in_workdir = workdir.and_then(|workdir| below(workdir, &file.path));
+        let is_workdir = workdir == Some(&file.path[..]);
+        if !found.has_room(&file.path)
+            || DISPOSABLE.matched(path, is_directory).is_ignore()
+            || (!is_workdir
+                && selection
+                    .ignore
+                    .ignores_outside(in_workdir.unwrap_or(&file.path), is_directory))
+            || root.mounts.contains(&Path::new("/").join(path))
+        {
+            return Ok(Visit::SkipContents);
+        }
+        let is_saved = in_workdir.is_some_and(|path| saved.contains(&join(WORKDIR_CHANGES, path)));
+        if !is_directory
+            && !is_saved
+            && root
+                .original(&file.path)?
+                .is_none_or(|original| !original.equals(&file))
+        {
+            found.add(&file.path, &cause(selection, &file, in_workdir));
+        }
+        Ok(Visit::Continue)
+    })
+}
+
+fn cause(selection: &FileSelection, file: &ListedFile, in_workdir: Option<&[u8]>) -> String {
+    let Some(path) = in_workdir else {
+        return "it is outside /agent; move it there, or add it to `ignore`".to_owned();
+    };
+    if matches!(file.stamp.file_type(), FileType::Fifo | FileType::Socket) {
+        return SPECIAL.to_owned();
+    }
+    match selection.workdir.written_by_setup(path).map(String::from_utf8_lossy) {
+        Some(path) => format!("code outside a step wrote {path:?}; do that in a step, or add it to `ignore`"),
+        None => "the saved files would exceed the directory's limits; use a volume, or add it to `ignore`".to_owned(),
+    }
+}

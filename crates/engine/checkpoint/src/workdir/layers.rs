@@ -1,0 +1,125 @@
+//! Reads the layers of a sandbox's root from outside. Their contents are untrusted.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+
+use prism_blobs::ObjectId;
+use rustix::fs::{FileType, OFlags, Stat};
+use serde::{Deserialize, Serialize};
+
+use crate::error::Result;
+use crate::scan::{DirectoryTree, FileStamp, ListedFile, Visit, join, read_chunks};
+
+/// The sandbox sets these up at each start.
+const SYSTEM_DIRECTORIES: [&str; 7] = ["agent", "dev", "etc", "proc", "run", "sys", "tmp"];
+
+/// The overlay that is a sandbox's root.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RootLayout {
+    /// The writable layer, on the same file system as the agent's directory.
+    pub upper: PathBuf,
+    /// The uploads and the image, topmost first.
+    pub lower: Vec<PathBuf>,
+    /// The program's working directory in the sandbox.
+    pub workdir: String,
+    /// The mount points in the sandbox.
+    pub mounts: Vec<PathBuf>,
+}
+
+/// A file of an upload or of the image.
+pub(crate) struct OriginalFile {
+    layer: DirectoryTree,
+    path: Vec<u8>,
+    pub(super) stat: Stat,
+}
+
+impl OriginalFile {
+    pub(super) fn is_directory(&self) -> bool {
+        FileStamp::new(&self.stat).file_type() == FileType::Directory
+    }
+
+    /// A change of owner, or opening a file for writing, copies it up unchanged.
+    pub(crate) fn equals(&self, copy: &ListedFile) -> bool {
+        let (old, new) = (FileStamp::new(&self.stat), copy.stamp);
+        old.mode == new.mode
+            && (copy.is_directory() || (old.size, old.modified) == (new.size, new.modified))
+    }
+
+    /// Identifies the path and the content.
+    pub(super) fn digest(&self) -> Result<ObjectId> {
+        let (stamp, mut bytes) = (FileStamp::new(&self.stat), self.path.clone());
+        if stamp.file_type() == FileType::RegularFile {
+            let file = self.layer.open_file(&self.path, &stamp)?;
+            let content = read_chunks(&file, stamp.size, |_, _| Ok(()))?;
+            bytes = postcard::to_extend(&content, bytes).map_err(io::Error::other)?;
+        }
+        Ok(ObjectId::of(&bytes))
+    }
+}
+
+impl RootLayout {
+    /// The working directory relative to the root, if changes to it can be saved.
+    pub(crate) fn saved_workdir(&self) -> Option<&[u8]> {
+        let path = self.workdir.trim_matches('/');
+        let is_plain = path.split('/').all(|part| !matches!(part, "" | "." | ".."));
+        let is_system = SYSTEM_DIRECTORIES.contains(&path.split('/').next()?);
+        (is_plain && !is_system).then_some(path.as_bytes())
+    }
+
+    /// Converts a path in the working directory to one that is relative to the root.
+    pub(super) fn in_root(&self, path: &[u8]) -> Vec<u8> {
+        join(self.saved_workdir().unwrap_or_default(), path)
+    }
+
+    pub(crate) fn open_workdir(&self) -> Result<Option<DirectoryTree>> {
+        let Some(workdir) = self.saved_workdir() else {
+            return Ok(None);
+        };
+        match DirectoryTree::open(&self.upper) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            upper => Ok(upper?.find(workdir, OFlags::DIRECTORY)?.map(DirectoryTree)),
+        }
+    }
+
+    pub(crate) fn original(&self, path: &[u8]) -> Result<Option<OriginalFile>> {
+        for layer in &self.lower {
+            let layer = DirectoryTree::open(layer)?;
+            if let Some(found) = layer.find(path, OFlags::PATH | OFlags::NOFOLLOW)? {
+                let (stat, path) = (rustix::fs::fstat(found)?, path.to_vec());
+                let exists = !is_whiteout(&FileStamp::new(&stat));
+                return Ok(exists.then_some(OriginalFile { layer, path, stat }));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn original_names(&self, directory: &[u8]) -> Result<BTreeSet<Vec<u8>>> {
+        let mut names = BTreeSet::new();
+        for layer in &self.lower {
+            if let Some(found) = DirectoryTree::open(layer)?.find(directory, OFlags::DIRECTORY)? {
+                DirectoryTree(found).walk(|file| {
+                    names.insert(file.path);
+                    Ok(Visit::SkipContents)
+                })?;
+            }
+        }
+        Ok(names)
+    }
+}
+
+/// A sandbox cannot create devices, so each one marks a deleted file.
+pub(super) fn is_whiteout(stamp: &FileStamp) -> bool {
+    stamp.file_type() == FileType::CharacterDevice
+}
+
+/// Whether a directory hides the lower layers, because it was deleted and created again.
+pub(super) fn is_opaque(tree: &DirectoryTree, path: &[u8]) -> Result<bool> {
+    let directory = tree.open_at(path, OFlags::DIRECTORY)?;
+    Ok(["trusted.overlay.opaque", "user.overlay.opaque"]
+        .into_iter()
+        .any(|name| {
+            let mut value = [0_u8];
+            rustix::fs::fgetxattr(&directory, name, &mut value[..]).is_ok() && value == *b"y"
+        }))
+}

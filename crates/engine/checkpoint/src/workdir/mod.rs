@@ -1,0 +1,15 @@
+//! Saves what steps change in the program's working directory. The sandbox's root is an overlay, so
+//! its upper layer holds exactly the changed files, and the project itself is never copied.
+
+mod changes;
+mod layers;
+mod limits;
+mod restore;
+
+pub(crate) use changes::{ChangedFile, WorkdirState};
+pub use layers::RootLayout;
+pub(crate) use limits::add_changes;
+pub(crate) use restore::restore;
+
+/// A version records a deleted file as a link with this target, which every release can read.
+const DELETED: &[u8] = b"(deleted by the agent)";

@@ -157,6 +157,16 @@ fn a_stream_is_followed_across_attempts() {
 }
 
 #[test]
+fn an_incomplete_stream_never_ends_like_a_complete_one() {
+    run(AS_ROOT, "broken-streams.sh");
+}
+
+#[test]
+fn a_blocked_save_is_reported_until_it_succeeds() {
+    run(AS_ROOT, "blocked-save.sh");
+}
+
+#[test]
 fn removal_leaves_no_process_or_file_on_the_node() {
     run(AS_ROOT, "remove.sh");
 }

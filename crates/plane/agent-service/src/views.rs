@@ -82,7 +82,9 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
 /// to events and webhooks, whose readers may have no access to agents.
 pub fn message(state: &State, agent: &AgentRecord, cause: &AgentCause) -> String {
     let label = match cause.reason {
-        AgentReason::UnknownOutcome | AgentReason::AttemptsExhausted => "input",
+        AgentReason::UnknownOutcome | AgentReason::AttemptsExhausted | AgentReason::Restored => {
+            "input"
+        }
         AgentReason::InputChanged => "recorded input",
         _ => return cause.message.to_string(),
     };

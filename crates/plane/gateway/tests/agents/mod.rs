@@ -1,6 +1,7 @@
 //! Tests the agent routes, mostly with external agents.
 
 mod access;
+mod attention;
 mod jobs;
 mod messages;
 mod steps;

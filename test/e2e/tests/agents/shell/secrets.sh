@@ -15,5 +15,6 @@ launch leaky 'secrets: [api-key]'; completes leaky; same "$(effects)" $secret
 masks() { "$@" > shown; says '\*\*\*' cat shown; lacks real-key cat shown; }
 masks get leaky .result; masks agent state leaky; masks prismctl key get shared
 masks agent get leaky --step ask; masks agent get leaky --step print
+step_has leaky ask .preview '"***"'
 masks agent logs leaky; masks agent logs leaky --step ask
 soon has leaky .instance null; soon ends 1 grep -rl $secret s1/data s1.log

@@ -1,9 +1,12 @@
 //! Tests of the agent state machine.
 
+mod attempts;
+mod cancellation;
 mod lifecycle;
 mod limits;
 mod messaging;
 mod properties;
+mod races;
 mod restored;
 mod stashes;
 mod steps;

@@ -40,6 +40,9 @@ fn random_step(w: &World, id: AgentId, n: usize) -> Option<P> {
     Some(begin_with(&name, action, |begin| {
         begin.cleanup = n.is_multiple_of(5);
         begin.max_attempts = 2;
+        begin.options.detached = n % 7 < 4;
+        begin.options.policy.raise = n.is_multiple_of(13);
+        begin.options.policy.timeout = (n % 17 < 4).then_some(Millis(3_000));
         begin.on_crash = [OnCrash::Park, OnCrash::Retry][n % 2];
         if n.is_multiple_of(11) {
             begin.input = Digest::default();
@@ -63,6 +66,13 @@ fn random_call(w: &World, id: AgentId, choice: u8, n: usize) -> Option<P> {
         14..16 => P::Wait(w.table.steps(id).map(|step| step.name.clone()).collect()),
         16..19 => stash(["", "f"][n % 2], 1 + n as u64 % 3),
         19 => pick([complete(), fail(), P::ReportCpu(GRACE)], n)?,
+        20..22 => cancel_step(&pick(w.table.steps(id), n)?.name),
+        22 => pick([cancel_fiber("f/g"), cancel_step("f/local")], n)?,
+        23 => P::TimeOut(open(StepState::Running)?.name.clone()),
+        24..27 => first_of(&[
+            &*open(StepState::Waiting)?.name,
+            &*pick(w.table.steps(id), n / 7)?.name,
+        ]),
         _ => random_step(w, id, n)?,
     })
 }

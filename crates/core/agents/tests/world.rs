@@ -85,7 +85,10 @@ pub fn begin_with(name: &str, action: A, edit: impl FnOnce(&mut BeginStep)) -> P
         max_attempts: 3,
         cleanup: false,
         writes: None,
-        options: Default::default(),
+        options: StepOptions {
+            may_set_aside: true,
+            ..StepOptions::default()
+        },
         action,
     };
     edit(&mut begin);
@@ -94,6 +97,29 @@ pub fn begin_with(name: &str, action: A, edit: impl FnOnce(&mut BeginStep)) -> P
 
 pub fn begin(name: &str, action: A) -> P {
     begin_with(name, action, |_| {})
+}
+
+/// Starts an action without waiting for it.
+pub fn detached(name: &str, action: A) -> P {
+    begin_with(name, action, |begin| begin.options.detached = true)
+}
+
+pub fn first_of(names: &[&str]) -> P {
+    P::Wait(names.iter().copied().map(Text::from).collect())
+}
+
+pub fn cancel_with(edit: impl FnOnce(&mut CancelSteps)) -> P {
+    let mut cancel = CancelSteps::default();
+    edit(&mut cancel);
+    P::CancelSteps(Box::new(cancel))
+}
+
+pub fn cancel_step(name: &str) -> P {
+    cancel_with(|cancel| cancel.steps = vec![name.into()])
+}
+
+pub fn cancel_fiber(fiber: &str) -> P {
+    cancel_with(|cancel| cancel.fiber = Some(fiber.into()))
 }
 
 pub fn finish_with(name: &str, edit: impl FnOnce(&mut FinishStep)) -> P {

@@ -163,7 +163,10 @@ impl Draft<'_> {
         if let Some(&step) = finished.min_by_key(|step| step.sequence) {
             return Ok(CommandReply::Step(step.clone()));
         }
-        self.check_not_cancelled(id, steps.iter().any(|step| step.cleanup))?;
-        Ok(CommandReply::Held)
+        let ending = self.agent(id).is_ending();
+        let cancelled = steps.into_iter().find(|step| ending && step.is_final());
+        Ok(cancelled
+            .cloned()
+            .map_or(CommandReply::Held, CommandReply::Step))
     }
 }

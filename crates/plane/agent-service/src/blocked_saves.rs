@@ -85,9 +85,9 @@ impl BlockedSaves {
         }
     }
 
-    /// Records the outcome of one try.
-    pub fn observe<T>(&self, caller: Caller, item: SavedItem, outcome: &Result<T>) {
-        match outcome {
+    /// Records and returns the outcome of one try.
+    pub fn observe<T>(&self, caller: Caller, item: SavedItem, outcome: Result<T>) -> Result<T> {
+        match &outcome {
             // An overload with a cause goes to the program, which does not wait.
             Err(error) if error.reason == Reason::Overloaded && error.cause.is_none() => {
                 self.report(caller, item, &error.message);
@@ -102,6 +102,7 @@ impl BlockedSaves {
                 }
             }
         }
+        outcome
     }
 }
 

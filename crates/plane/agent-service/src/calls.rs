@@ -35,10 +35,10 @@ impl AgentService {
     ) -> CallResult {
         let item = SavedItem::of(&call);
         let reply = self.dispatch(context, call, directory).await;
-        if let Some(item) = item {
-            self.blocked.observe(context.caller, item, &reply);
+        match item {
+            Some(item) => self.blocked.observe(context.caller, item, reply),
+            None => reply,
         }
-        reply
     }
 
     async fn dispatch(

@@ -55,10 +55,15 @@ impl AgentService {
         let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
         if let Some(version) = directory {
             let committed = self.control.read(committed).await?;
-            self.control
-                .blobs()
+            let blobs = self.control.blobs();
+            let stored = blobs
                 .make_version_durable(&namespace, version, committed)
-                .await?;
+                .await;
+            self.blocked.observe(
+                caller,
+                SavedItem::Directory,
+                stored.map_err(Rejection::from),
+            )?;
         }
         let context = CallContext {
             caller,

@@ -51,6 +51,7 @@ async fn the_overview_shows_problems_until_they_end() {
 async fn other_namespaces_are_neither_counted_nor_named() {
     let server = server().await;
     parked(&server).await;
+    server.namespace("other").await;
     let scope = Scope {
         namespaces: Some(["other".parse().unwrap()].into()),
         ..Scope::default()

@@ -79,6 +79,7 @@ impl Draft<'_> {
             preview: None,
             token: None,
             stash: None,
+            replay: Default::default(),
             on_crash: OnCrash::Park,
             max_attempts: 1,
             cleanup: false,

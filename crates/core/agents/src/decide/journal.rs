@@ -79,6 +79,9 @@ impl Draft<'_> {
             {
                 self.remove(RecordKey::Step(id, step.name.clone()));
                 self.keep_stopping_job(step, &prefix);
+            } else {
+                // The next run starts after the code that began this step.
+                self.relax_step(step, ReplayRule::Skippable);
             }
         }
         for stash in with_prefix(&self.table.stashes, id, &prefix) {

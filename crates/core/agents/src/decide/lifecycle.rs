@@ -81,6 +81,7 @@ impl Draft<'_> {
         let mut step = self.step(id, name.or_else(last)?).filter(|step| {
             step.state == StepState::Failed || (name.is_some() && step.is_withdrawn())
         })?;
+        self.waive_error_handling(&step);
         let cut_short = step.is_withdrawn() || step.failed_with(Reason::Timeout);
         let at_most_once = step.kind.is_local() && step.on_crash == OnCrash::Park;
         let may_have_worked =

@@ -80,7 +80,13 @@ impl ReplayTracker {
         }
         match &*call {
             ProgramCall::Begin(begin) if self.unvisited.visit(&begin.name) => return true,
-            ProgramCall::Wait(names) => self.visit_all(names),
+            ProgramCall::Wait(names) | ProgramCall::Peek(names) => self.visit_all(names),
+            ProgramCall::CancelSteps(cancel) => {
+                self.visit_all(&cancel.steps);
+                if let Some(fiber) = cancel.fiber.as_ref().filter(|fiber| !fiber.is_empty()) {
+                    self.unvisited.visit_fiber(fiber);
+                }
+            }
             _ => {}
         }
         self.decide_patch(call);

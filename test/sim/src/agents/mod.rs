@@ -71,7 +71,12 @@ impl AgentWorld {
 /// The leader's response to a program's call, with the committed state that a new run needs.
 #[derive(Clone, Debug)]
 pub struct AgentResponse {
+    /// The number of finished steps that the leader expects a replay to request.
+    pub replayable: u32,
     pub(crate) reply: Result<CommandReply, Rejection>,
     pub(crate) directory: Option<BlobRef>,
     pub(crate) stash: Option<Arc<StashRecord>>,
 }
+
+/// The name under which a diverging program repeats a finished step.
+pub(crate) const STRAY_STEP: &str = "stray";

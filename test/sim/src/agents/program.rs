@@ -3,12 +3,12 @@
 
 use prism_agents::{
     BeginStep, CommandReply, Digest, FinishStep, NewChild, NewStash, OnCrash, Payload, ProgramCall,
-    StepAction, StepError, StepRecord, StepResult, StepState,
+    ReplayOptions, ReplayRule, StepAction, StepError, StepRecord, StepResult, StepState,
 };
 use prism_spec::AgentIdentity;
 use prism_types::Reason;
 
-use super::{AgentResponse, AgentTimer, Directory, Operation};
+use super::{AgentResponse, AgentTimer, Directory, Operation, STRAY_STEP};
 use crate::bugs::Bug;
 use crate::sim::Sim;
 
@@ -28,6 +28,8 @@ pub(crate) struct Program {
     stash_number: u64,
     /// Step names count from here, so they repeat after each stash.
     stash_position: u8,
+    /// The position at which this run leaves its recorded path.
+    strays_at: Option<u8>,
     directory: Directory,
 }
 
@@ -38,6 +40,7 @@ impl Program {
             position: 0,
             stash_number: 0,
             stash_position: 0,
+            strays_at: None,
             directory: Directory::new(),
         }
     }
@@ -96,6 +99,10 @@ impl Program {
             self.position = position.expect("a stash holds a position");
             (self.stash_number, self.stash_position) = (stash.number, self.position);
         }
+        if response.replayable > 0 && sim.instance_rng.permille(50) {
+            self.strays_at =
+                Some(self.position + sim.instance_rng.below(response.replayable.into()) as u8);
+        }
     }
 
     fn on_result(&mut self, sim: &mut Sim, call: &ProgramCall, step: &StepRecord) {
@@ -128,6 +135,9 @@ impl Program {
 
     fn next_call(&self, sim: &mut Sim) -> ProgramCall {
         let mut name = format!("step{}", self.position - self.stash_position);
+        if self.strays_at == Some(self.position) {
+            name = STRAY_STEP.to_owned();
+        }
         let mut on_crash = OnCrash::Retry;
         let action = match self.operation(sim) {
             None => {
@@ -169,6 +179,10 @@ impl Program {
             input: Digest([self.position; 32]),
             token: Some(sim.instance_rng.draw().to_string().into()),
             stash: Some(self.stash_number),
+            replay: ReplayOptions {
+                rule: ReplayRule::Required,
+                ..ReplayOptions::default()
+            },
             on_crash,
             max_attempts: 3,
             cleanup: false,

@@ -1,11 +1,15 @@
 //! Stands in for the agent service: proposes programs' calls and responds after the commit.
 
-use prism_agents::{AgentChange, AgentCommand, Caller, ProgramCall, Record, StepRecord, StepState};
+use prism_agents::{
+    AgentChange, AgentCommand, Caller, CommandReply, ProgramCall, Record, ReplayTracker,
+    ReplayUpdate, ReplayVerdict, StepRecord, StepState,
+};
 use prism_state::{Change, Command, Reply, State};
-use prism_types::Rejection;
+use prism_types::{Rejection, TimeMs};
 
 use super::Origin;
-use crate::agents::AgentResponse;
+use crate::agents::{AgentResponse, STRAY_STEP};
+use crate::bugs::Bug;
 use crate::net::Frame;
 use crate::server::Server;
 use crate::sim::Sim;
@@ -16,13 +20,55 @@ impl Server {
         sim: &mut Sim,
         conn: u64,
         caller: Caller,
-        call: ProgramCall,
+        mut call: ProgramCall,
     ) {
-        let command = Command::Agent(AgentCommand::Program(caller, call));
-        match self.connection(conn) {
-            Some(_) => self.enqueue(sim, command.into(), Origin::Agent(conn, caller)),
-            None => self.on_hang_up(sim, conn),
+        if self.connection(conn).is_none() {
+            return self.on_hang_up(sim, conn);
         }
+        let command = |call| Command::Agent(AgentCommand::Program(caller, call));
+        let (proceeds, update) = self
+            .check_replay(sim, caller, &mut call)
+            .unwrap_or((true, None));
+        if let Some(update) = update {
+            observe_replay(sim, &update);
+            self.enqueue(
+                sim,
+                command(ProgramCall::Replay(update)).into(),
+                Origin::Nobody,
+            );
+        }
+        match proceeds {
+            true => self.enqueue(sim, command(call).into(), Origin::Agent(conn, caller)),
+            false => self.answer_agent(sim, conn, caller, Ok(Reply::Agent(CommandReply::Held))),
+        }
+    }
+
+    /// Returns whether the call proceeds, and what to commit first. `None` for a replaced run.
+    fn check_replay(
+        &mut self,
+        sim: &Sim,
+        caller: Caller,
+        call: &mut ProgramCall,
+    ) -> Option<(bool, Option<ReplayUpdate>)> {
+        let control = self.control.as_mut()?;
+        let table = control.state.agents();
+        let agent = table
+            .agent(caller.agent)
+            .filter(|agent| agent.fence == caller.fence)?;
+        let tracker = control
+            .replays
+            .entry((agent.id, agent.fence))
+            .or_insert_with(|| ReplayTracker::new(table, agent, checks_replays(sim)));
+        let verdict = match tracker.admit(call) {
+            true => ReplayVerdict::Proceed,
+            false => tracker.judge(table, call, TimeMs(sim.now)),
+        };
+        let stage = Some(tracker.stage()).filter(|stage| *stage > agent.replay_stage());
+        Some(match verdict {
+            ReplayVerdict::Proceed => (true, stage.map(ReplayUpdate::Stage)),
+            ReplayVerdict::Hold => (false, None),
+            ReplayVerdict::Report(update) => (false, Some(update)),
+        })
     }
 
     pub(super) fn answer_agent(
@@ -42,6 +88,10 @@ impl Server {
                 other => unreachable!("an agent command was answered with {other:?}"),
             }),
             directory: table.agent(caller.agent).and_then(|agent| agent.directory),
+            replayable: table
+                .agent(caller.agent)
+                .filter(|_| checks_replays(sim))
+                .map_or(0, |agent| agent.counts.steps - agent.counts.open_steps),
             stash: table.stashes(caller.agent).next().cloned(),
         };
         sim.stream(
@@ -49,6 +99,27 @@ impl Server {
             false,
             Frame::AgentResponse(instance, Box::new(response)),
         );
+    }
+}
+
+/// The checks would hide these bugs from the invariants that must find them.
+fn checks_replays(sim: &Sim) -> bool {
+    !sim.has(Bug::ArchiveLosesSteps) && !sim.has(Bug::SendNotReplayed)
+}
+
+fn observe_replay(sim: &mut Sim, update: &ReplayUpdate) {
+    match update {
+        ReplayUpdate::Diverged(found) if *found.requested.name == *STRAY_STEP => {
+            sim.sometimes("a diverged agent was parked")
+        }
+        ReplayUpdate::Diverged(found) => {
+            sim.check(
+                "agents_finish",
+                Err(format!("a faithful replay was parked: {found:?}")),
+            );
+        }
+        ReplayUpdate::Restart => sim.sometimes("a new leader restarted a replay"),
+        _ => {}
     }
 }
 

@@ -46,6 +46,7 @@ impl Server {
             runner: RoundRunner::new(&state, config, now),
             // Some clusters upgrade only under a later leader, so their stores mix both formats.
             // The legacy format cannot store that a driver can pause.
+            replays: Default::default(),
             upgrades_format: Feature::Pauses.is_on(sim)
                 || state.cluster().is_some()
                 || now.0.is_multiple_of(2),

@@ -71,6 +71,8 @@ pub struct Control {
     /// The simulation time of the pending wake-up. Other wake-up timers are obsolete.
     wake_at: Option<u64>,
     upgrades_format: bool,
+    /// The replays of agents' runs, by agent and fence.
+    replays: BTreeMap<(prism_agents::AgentId, u64), prism_agents::ReplayTracker>,
     wall_start: u64,
     monotonic_start: u64,
     /// The store's revision after the latest commit.

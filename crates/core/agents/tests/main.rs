@@ -7,6 +7,7 @@ mod limits;
 mod messaging;
 mod properties;
 mod races;
+mod replays;
 mod restored;
 mod stashes;
 mod steps;

@@ -1,0 +1,315 @@
+//! Tests which replays count as diverged.
+
+use crate::world::*;
+
+const OLD: &str = "mail:aaaaaaaaaaaa";
+const NEW: &str = "mail:bbbbbbbbbbbb";
+
+/// An agent behind the leader's checks.
+struct Checked {
+    w: World,
+    a: AgentId,
+    tracker: ReplayTracker,
+}
+
+/// As in the SDK, the input is the digest in the name.
+fn request_with(name: &str, edit: impl FnOnce(&mut BeginStep)) -> P {
+    begin_with(name, A::Local, |step| {
+        step.input = Digest::of(name.rsplit(':').next().unwrap_or(name).as_bytes());
+        step.replay.rule = ReplayRule::Required;
+        edit(step);
+    })
+}
+
+fn request(name: &str) -> P {
+    request_with(name, |_| {})
+}
+
+fn recorded_as(rule: ReplayRule, names: &[&str]) -> Checked {
+    let (mut w, a) = running();
+    for name in names {
+        w.call(a, request_with(name, |step| step.replay.rule = rule));
+        w.call(a, finish(name));
+    }
+    let tracker = ReplayTracker::new(&w.table, w.agent(a), true);
+    Checked { w, a, tracker }
+}
+
+fn recorded(names: &[&str]) -> Checked {
+    recorded_as(ReplayRule::Required, names)
+}
+
+impl Checked {
+    fn with_new_leader(mut self) -> Self {
+        self.tracker = ReplayTracker::new(&self.w.table, self.w.agent(self.a), true);
+        self
+    }
+
+    fn restarted(mut self) -> Self {
+        if self.w.agent(self.a).run.is_some() {
+            self.w.end(self.a, RunEnd::Lost);
+        }
+        self.w.start(self.a);
+        self.with_new_leader()
+    }
+
+    fn upgraded(mut self) -> Self {
+        let program = Digest::of(&self.w.agent(self.a).fence.to_be_bytes());
+        let upgrade = Upgrade {
+            request: program,
+            program,
+            grace: GRACE,
+            methods: None,
+        };
+        self.w.run(C::Upgrade(self.a, Box::new(upgrade)));
+        self.restarted()
+    }
+
+    fn call(&mut self, mut call: P) -> CommandReply {
+        if !self.tracker.admit(&mut call) {
+            let verdict = self.tracker.judge(&self.w.table, &call, self.w.now);
+            if let ReplayVerdict::Report(update) = &verdict {
+                self.w.call(self.a, P::Replay(update.clone()));
+            }
+            if verdict != ReplayVerdict::Proceed {
+                return CommandReply::Held;
+            }
+        }
+        self.w
+            .call(self.a, P::Replay(ReplayUpdate::Stage(self.tracker.stage())));
+        self.w.call(self.a, call)
+    }
+
+    fn holds(&mut self, call: P) -> bool {
+        self.call(call) == CommandReply::Held
+    }
+
+    #[track_caller]
+    fn runs(&mut self, names: &[&str]) {
+        for name in names {
+            assert!(!self.holds(request(name)), "{name} is held");
+            self.call(finish(name));
+        }
+    }
+
+    fn parks(&mut self, call: P) -> bool {
+        self.call(call.clone());
+        self.w.advance(Millis(5_000));
+        self.call(call);
+        self.w.state(self.a) == AgentState::Parked
+    }
+
+    fn patched(&mut self, name: &str) -> bool {
+        self.call(request_with(name, |step| step.replay.patch = Some(true)));
+        json(self.w.table.step(self.a, name).expect("recorded")) == true
+    }
+}
+
+#[test]
+fn the_same_program_parks_on_any_other_path() {
+    for call in [request("other"), stash("", 1), complete()] {
+        let mut run = recorded(&["a", "b"]).restarted();
+        run.runs(&["a"]);
+        assert!(run.parks(call));
+        let agent = run.w.agent(run.a);
+        let divergence = agent.cause().unwrap().divergence.unwrap();
+        assert_eq!((&*divergence.recorded.name, agent.counts.steps), ("b", 2));
+    }
+}
+
+#[test]
+fn a_new_step_waits_for_parallel_branches_whose_replay_commits_nothing() {
+    let mut run = recorded(&["a", "b", "c"]).restarted();
+    for name in ["c", "a", "b"] {
+        assert!(run.holds(request("new")));
+        run.w.advance(Millis(4_000));
+        run.call(request(name));
+        assert!(run.w.changes.is_empty());
+    }
+    run.runs(&["new"]);
+}
+
+#[test]
+fn a_computing_program_gets_more_time() {
+    let mut run = recorded(&["a"]).restarted();
+    for turn in 1..10 {
+        run.call(P::ReportCpu(Millis(100 * turn)));
+        assert!(run.holds(request("new")));
+        run.w.advance(Millis(5_000));
+    }
+    run.runs(&["a", "new"]);
+}
+
+#[test]
+fn a_branch_that_was_slow_gets_more_time() {
+    let mut run = recorded(&["a"]);
+    run.w.advance(Millis(20_000));
+    run.runs(&["slow"]);
+    run = run.restarted();
+    run.runs(&["a"]);
+    assert!(!run.parks(request("new")));
+}
+
+#[test]
+fn an_upgrade_can_add_remove_and_reorder_steps() {
+    let mut run = recorded(&["a", "removed", "b"]).upgraded();
+    run.runs(&["added", "b", "a", "next"]);
+    run = run.restarted();
+    run.runs(&["added", "b", "a", "next"]);
+    assert!(!run.holds(stash("", 1)) && !run.holds(complete()));
+}
+
+#[test]
+fn an_upgrade_cannot_repeat_a_step_under_another_name() {
+    for (old, new) in [
+        (OLD, NEW),
+        (
+            "chat:aaaaaaaaaaaa#2/model:11111111",
+            "chat:bbbbbbbbbbbb/model:22222222",
+        ),
+        ("old/mail:11111111", "new/mail:11111111"),
+    ] {
+        let mut run = recorded(&[old, "last"]).upgraded();
+        run.runs(&["last"]);
+        assert!(run.parks(request(new)), "{new}");
+    }
+}
+
+#[test]
+fn a_renamed_function_differs_from_an_added_one() {
+    for (other, renamed) in [("mail", false), ("fetch", true)] {
+        let call = request_with("post:aaaaaaaaaaaa", |step| {
+            step.replay.defined = Some(vec!["post".into(), other.into()])
+        });
+        assert_eq!(recorded(&[OLD]).upgraded().parks(call), renamed);
+    }
+}
+
+#[test]
+fn an_added_receive_or_stash_cannot_disturb_old_turns() {
+    let receives = |name: &str| request_with(name, |step| step.action = receive(None));
+    for call in [receives("added"), stash("", 1)] {
+        let mut run = recorded(&["a"]);
+        run.call(receives("next"));
+        assert!(run.upgraded().parks(call));
+    }
+}
+
+#[test]
+fn a_plain_resume_checks_again() {
+    let mut run = recorded(&[OLD]).upgraded();
+    for _ in 0..2 {
+        assert!(run.parks(request(NEW)));
+        run.w.run(resume(run.a, None));
+        run = run.upgraded();
+    }
+    run.runs(&[OLD, NEW]);
+}
+
+fn accept(id: AgentId) -> C {
+    C::Resume(
+        id,
+        Box::new(Resume {
+            accept_divergence: true,
+            ..Resume::default()
+        }),
+    )
+}
+
+#[test]
+fn accepting_waives_only_the_abandoned_steps_even_in_an_archive() {
+    let mut run = recorded(&["pay:11111111", OLD]).upgraded();
+    assert_eq!(run.w.rejects(accept(run.a)).reason, Reason::WrongState);
+    assert!(run.parks(request(NEW)));
+    run.w.end(run.a, RunEnd::Lost);
+    run.w.archive(run.a);
+    run.w.run(accept(run.a));
+    run = run.restarted();
+    run.runs(&["pay:11111111", NEW]);
+    run = run.upgraded();
+    run.runs(&[NEW, "mail:cccccccccccc"]);
+    assert!(run.parks(request("pay:22222222")));
+}
+
+#[test]
+fn a_new_leader_restarts_only_an_unfinished_replay() {
+    for (before, restarts) in [(0, false), (1, true), (2, false)] {
+        let names = ["a", "b"];
+        let mut run = recorded(&names).restarted();
+        run.runs(&names[..before]);
+        run = run.with_new_leader();
+        run.runs(&names[before..]);
+        assert!(!run.parks(request("new")));
+        assert_eq!(run.w.must_stop(run.a), restarts);
+    }
+}
+
+#[test]
+fn skippable_nested_and_kept_steps_are_not_required() {
+    recorded_as(ReplayRule::Skippable, &[OLD])
+        .restarted()
+        .runs(&[NEW]);
+    recorded(&["a/inner", "a"]).restarted().runs(&["a", "new"]);
+    let mut run = recorded(&["f/kept"]);
+    let mut stash = new_stash("", 1);
+    stash.keep.push("f/kept".into());
+    run.call(P::Stash(stash));
+    run.restarted().runs(&["new"]);
+}
+
+#[test]
+fn cancelled_steps_and_fibers_are_not_required() {
+    let mut run = recorded(&["a", "f/b"]);
+    run.call(P::CancelSteps(Box::new(CancelSteps {
+        steps: vec!["a".into()],
+        fiber: Some("f".into()),
+        usage: Usage::default(),
+        directory: None,
+    })));
+    run.restarted().runs(&["new"]);
+}
+
+#[test]
+fn cleanup_is_no_divergence() {
+    let mut run = recorded(&["a"]).restarted();
+    run.w.run(C::Cancel(run.a));
+    assert!(!run.holds(request_with("undo", |step| step.cleanup = true)));
+}
+
+#[test]
+fn a_fixed_step_need_not_repeat_its_failure_or_its_handler() {
+    let mut run = recorded(&[]);
+    run.call(request(OLD));
+    run.call(finish_with(OLD, |step| {
+        (step.outcome, step.retry) = (failure(), false)
+    }));
+    run.runs(&["report:11111111"]);
+    run.call(P::Fail {
+        message: "failed".into(),
+        step: Some(OLD.into()),
+    });
+    run.w.run(resume(run.a, None));
+    run.upgraded().runs(&[NEW, "report:22222222"]);
+}
+
+#[test]
+fn a_released_journal_is_checked_only_after_an_upgrade() {
+    let released = || recorded_as(ReplayRule::Undeclared, &[OLD, "last"]);
+    released().restarted().runs(&[NEW]);
+    assert!(released().upgraded().parks(request(NEW)));
+    released().upgraded().runs(&["last", NEW]);
+    let skippable = request_with(NEW, |step| step.replay.rule = ReplayRule::Skippable);
+    assert!(!released().upgraded().holds(skippable));
+}
+
+#[test]
+fn a_patch_is_false_in_old_history_and_keeps_its_value() {
+    let mut run = recorded(&[OLD]);
+    for _ in 0..2 {
+        run = run.upgraded();
+        assert!(!run.patched("kind"));
+        run.runs(&[OLD]);
+        assert!(run.patched("kind#2"));
+        run.runs(&[NEW]);
+    }
+}

@@ -101,8 +101,13 @@ impl HostedRun {
     /// Ignores the writer permit, because a step that is still open can no longer finish.
     pub async fn complete_after_exit(&self) {
         let call = program_call(AgentCall::Complete(CompleteBody::default()));
-        if let Err(error) = self.save_and_send(&call).await {
-            self.park_after_failed_save(error).await;
+        loop {
+            match self.save_and_send(&call).await {
+                // The leader has waited for the replay, and will park the agent.
+                Ok(HostReply::Held) => {}
+                Ok(_) => return,
+                Err(error) => return self.park_after_failed_save(error).await,
+            }
         }
     }
 

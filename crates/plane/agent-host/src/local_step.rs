@@ -11,12 +11,14 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::activity::{LocalStep, RunActivity};
 use crate::command::CommandWatch;
-use crate::leader::{Backoff, program_reply, step_of};
+use crate::leader::{Backoff, program_call, program_reply, step_of};
 use crate::run::{HostedRun, blocking, interrupted};
 
 /// How long a call waits for one writing step. The host cannot tell a parallel call from a nested
 /// one, which would wait forever.
 const WRITER_WAIT: Duration = Duration::from_secs(10);
+
+const HELD_DELAY: Duration = Duration::from_millis(25);
 
 impl HostedRun {
     /// Begins or replays a step, and starts its command if it has one. The future may be dropped:
@@ -25,21 +27,18 @@ impl HostedRun {
         self: &Arc<Self>,
         mut step: Box<StepCall>,
     ) -> Result<(StepView, Option<CommandWatch>), Rejection> {
-        let (name, writes, wait) = (step.name.clone(), step.writes, step.wait);
+        let (name, writes) = (step.name.clone(), step.writes);
         let _name = self.lock_name(&name).await;
         let is_open = self.activity.borrow().steps.contains_key(&name);
-        let permit = match writes {
-            Some(true) if !is_open => Some(Arc::new(self.writer_permit().await?)),
-            _ => None,
-        };
         // The host's own resends need a token. The name lock makes the time unique for the step.
         step.token.get_or_insert_with(|| {
             let now = SystemTime::now().duration_since(UNIX_EPOCH);
             format!("host-{}", now.unwrap_or_default().as_nanos())
         });
         let action = step.action.clone();
-        let repeat = move |step: &StepView| wait && step.state == StepState::Retrying;
-        let view = step_of(Some(self.long_poll(AgentCall::Step(step), repeat).await?))?;
+        let (view, permit) = self
+            .begin_or_yield(step, writes == Some(true) && !is_open)
+            .await?;
         let mut command = None;
         if view.state == StepState::Running {
             self.activity.send_modify(|activity| {
@@ -57,6 +56,30 @@ impl HostedRun {
             });
         }
         Ok((view, command))
+    }
+
+    /// Releases the writer permit between tries, because a held step may be waiting for the replay
+    /// of other steps that write.
+    async fn begin_or_yield(
+        &self,
+        step: Box<StepCall>,
+        needs_permit: bool,
+    ) -> Result<(StepView, Option<Arc<OwnedSemaphorePermit>>), Rejection> {
+        let (wait, call) = (step.wait, program_call(AgentCall::Step(step)));
+        loop {
+            let permit = match needs_permit {
+                true => Some(Arc::new(self.writer_permit().await?)),
+                false => None,
+            };
+            if let Some(reply) = program_reply(self.send(&call).await?)? {
+                let view = step_of(Some(reply))?;
+                if !wait || view.state != StepState::Retrying {
+                    return Ok((view, permit));
+                }
+            }
+            drop(permit);
+            tokio::time::sleep(HELD_DELAY).await;
+        }
     }
 
     /// Records a step's outcome. After an error, the step stays open.

@@ -313,3 +313,28 @@ fn a_patch_is_false_in_old_history_and_keeps_its_value() {
         run.runs(&[NEW]);
     }
 }
+
+#[test]
+fn an_abandoned_receive_gives_its_message_back() {
+    let receives = |name: &str| {
+        request_with(name, |step| {
+            step.action = receive(None);
+            step.options.may_set_aside = true;
+        })
+    };
+    for archived in [false, true] {
+        let mut run = recorded(&[]);
+        run.call(receives("old"));
+        run.w.run(send("a", "7"));
+        run = run.upgraded();
+        assert!(run.parks(receives("new")));
+        run.w.end(run.a, RunEnd::Lost);
+        if archived {
+            run.w.archive(run.a);
+        }
+        run.w.run(accept(run.a));
+        run = run.restarted();
+        run.call(receives("new"));
+        assert_eq!(json(run.w.table.step(run.a, "new").unwrap())["body"], 7);
+    }
+}

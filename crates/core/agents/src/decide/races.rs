@@ -72,7 +72,7 @@ impl Draft<'_> {
     }
 
     /// Returns the message that the step held.
-    fn set_aside(&mut self, mut step: StepRecord, winner: Rank) -> Option<Arc<MessageRecord>> {
+    pub fn set_aside(&mut self, mut step: StepRecord, winner: Rank) -> Option<Arc<MessageRecord>> {
         let mut receiver = step
             .receiver
             .take_if(|receiver| receiver.lost_to < winner)?;

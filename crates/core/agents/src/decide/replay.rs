@@ -39,7 +39,30 @@ impl Draft<'_> {
             agent.epochs.current += 1;
             agent.epochs.accepted = agent.epochs.current;
         });
+        self.set_aside_waived_receives(id);
         Ok(())
+    }
+
+    /// Keeps receives on an abandoned path from swallowing messages. A request revives them.
+    pub fn set_aside_waived_receives(&mut self, id: AgentId) {
+        let (table, epochs) = (self.table, self.agent(id).epochs);
+        if epochs.accepted == 0 {
+            return;
+        }
+        let mut unread = Vec::new();
+        for step in table.steps(id) {
+            let holds_messages = step.blocked.is_none()
+                && !step.is_set_aside()
+                && (step.is_open() || (step.undelivered && step.message().is_some()));
+            if let Some(receiver) = &step.receiver
+                && holds_messages
+                && step.replay.is_waived(epochs)
+            {
+                let (event, sequence) = receiver.lost_to;
+                unread.extend(self.set_aside(StepRecord::clone(step), (event, sequence + 1)));
+            }
+        }
+        self.return_messages(unread);
     }
 
     pub fn replay_mark(&self, id: AgentId, begin: &BeginStep) -> ReplayMark {

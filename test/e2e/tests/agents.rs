@@ -131,6 +131,11 @@ fn files_stay_pinned_until_an_upgrade() {
 }
 
 #[test]
+fn an_edited_prompt_parks_the_agent_before_it_repeats_an_effect() {
+    run(AS_ROOT, "divergence.sh");
+}
+
+#[test]
 fn a_shell_agent_keeps_its_container_image() {
     run(AS_ROOT, "image.sh");
 }

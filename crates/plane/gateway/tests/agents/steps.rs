@@ -129,3 +129,31 @@ async fn an_archived_journal_is_readable_and_restored_for_the_next_run() {
         5
     );
 }
+
+#[tokio::test]
+async fn a_diverged_step_is_held_until_it_is_accepted() {
+    let server = server().await;
+    let client = Client::started(&server).await;
+    client
+        .step(json!({"name": "mail:11111111", "preview": "brief"}))
+        .await;
+    client
+        .call("finish", json!({"name": "mail:11111111", "result": 1}))
+        .await
+        .ok();
+    let start = client.post("agents/a/start", "").await.ok().json();
+    assert_eq!(start["features"], json!(["replay"]));
+    let operator = async {
+        let agent = client.get("agents/a?wait=25s").await.ok().json();
+        assert_eq!(agent["divergence"]["recorded"]["preview"], "brief");
+        assert_eq!(agent["divergence"]["requested"]["preview"], "kind");
+        assert_eq!(agent["steps"], 1);
+        client
+            .post("agents/a/resume", json!({"accept_divergence": true}))
+            .await
+            .ok();
+    };
+    let new = json!({"name": "mail:22222222", "preview": "kind"});
+    let (step, ()) = tokio::join!(client.post("agents/a/step?fence=2", new), operator);
+    assert_eq!(step.ok().json()["state"], "RUNNING");
+}

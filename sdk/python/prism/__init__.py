@@ -20,7 +20,7 @@ _EXPORTS = {
     "compute.process": "CompletedProcess Process",
     "compute.sandbox": "FileInfo Sandbox",
     "errors": "ApiError Cancelled PermanentError PrismError StepFailed StepTimeout Stopped UsageError "
-    "WorkFailed",
+    "StepCancelled WorkFailed",
 }
 
 if TYPE_CHECKING:
@@ -81,6 +81,7 @@ if TYPE_CHECKING:
         Cancelled as Cancelled,
         PermanentError as PermanentError,
         PrismError as PrismError,
+        StepCancelled as StepCancelled,
         StepFailed as StepFailed,
         StepTimeout as StepTimeout,
         Stopped as Stopped,

@@ -37,18 +37,25 @@ class WorkFailed(PrismError):
 
 
 class StepFailed(PrismError):
-    """The journal records an error for a step. Every replay raises it again."""
+    """The journal records an error for a step. Every replay raises it again.
 
-    def __init__(self, step: str, code: str, message: str) -> None:
+    `type` is the class name of the exception that failed the step, such as `FileNotFoundError`.
+    """
+
+    def __init__(self, step: str, code: str, message: str, type: str | None = None) -> None:
         super().__init__(step, code, message)
-        self.step, self.code, self.message = step, code, message
+        self.step, self.code, self.message, self.type = step, code, message, type
 
     def __str__(self) -> str:
         return f"step {self.step} failed: {self.message}"
 
 
 class StepTimeout(StepFailed):
-    """A `receive`, `call` or `watch_key` reached its timeout."""
+    """A step or action reached its timeout."""
+
+
+class StepCancelled(StepFailed):
+    """The program cancelled the step or its fiber."""
 
 
 class PermanentError(PrismError):

@@ -6,25 +6,23 @@ import functools
 import json
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, Union
+from typing import Any, Generic
 
 from .._dual import Async, Operation, P, T, block
 from .._json import dumps
 from ..errors import ApiError, UsageError
-from .scope import current
+from .attempt import detach, is_task_cancellation
+from .cancellations import is_cancelled
+from .losers import cancel_dropped
+from .policy import Duration as Duration, prepare, span as span
+from .scope import Scope, current, is_entered
 from .session import Json, Session, result_of
+from .waits import Call, interrupt, perform
 
-if TYPE_CHECKING:
-    from datetime import timedelta
-
-Duration = Union[str, float, "timedelta"]
-
-
-def span(duration: Duration | None) -> str | float | None:
-    """Return a duration as the API takes it: text such as `30s`, or seconds. Negative time is zero."""
-    if duration is None or isinstance(duration, str):
-        return duration
-    return max(duration if isinstance(duration, (int, float)) else duration.total_seconds(), 0)
+# The actions during which an idle process is stopped.
+_SUSPENDING = ("sleep", "receive", "approval", "call", "join", "watch", "job", "sweep")
+# Inside a step, other actions outlive their task, so that the next attempt finds them.
+_CANCELLED_IN_STEPS = ("receive", "approval", "command")
 
 
 def unchanged(result: Any) -> Any:
@@ -47,6 +45,32 @@ async def _wait(session: Session, call: str, body: Json, names: list[str]) -> Js
         session.receivers.abandon(names)
 
 
+async def _wait_in_step(session: Session, request: Json, attempt: int) -> Json:
+    """Perform an action inside a step. If an earlier attempt cancelled it, start it again."""
+    name = request["name"]
+    try:
+        for number in range(1, attempt + 1):
+            request["name"] = name if number == 1 else f"{name}+{number}"
+            step = await session.poll("step", request)
+            if not is_cancelled(step):
+                break
+        return step
+    except BaseException as error:
+        if is_task_cancellation(error) and not (session.stopping or session.ended):
+            detach(lambda: session.call("cancel_steps", {"steps": [request["name"]]}))
+        raise
+
+
+async def _wait_for_first(scope: Scope, actions: dict[str, Pending[Any]]) -> Json:
+    names, suspend = list(actions), all(action.suspend for action in actions.values())
+    body = {"steps": names, "suspend": suspend}
+    step = await perform(
+        scope, Call("wait", names, lambda: _wait(scope.session, "wait", body, names), suspends=suspend)
+    )
+    actions[step["name"]]._settled = True
+    return step
+
+
 class Plan(Generic[T]):
     """An action's kind and fields, how to decode its result, and options for its step."""
 
@@ -62,29 +86,68 @@ class Pending(Generic[T]):
     """An action that has started. `Pending(name)` finds one whose name was stashed."""
 
     def __init__(self, name: str, decode: Callable[[Any], T] = unchanged, *, suspend: bool = True) -> None:
-        self.name, self.suspend, self._decode = name, suspend, decode
-        self._session = current().session
-        self.result = Operation(self._result)
+        self._settled = self._lost = self._disposable = False
+        self._name, self.suspend, self._decode = name, suspend, decode
+        self._origin = current()
+        self._origin.session.history.reach([name])
+
+    def __del__(self) -> None:
+        if self._disposable and self._lost and not self._settled:
+            self._origin.session.dropped.append(self._name)
+
+    @property
+    def name(self) -> str:
+        """The name of the action's step."""
+        self._disposable = False
+        return self._name
+
+    @property
+    def result(self) -> Operation[[], T]:
+        """Wait for the action and return its result. Cancelling the wait does not cancel the action."""
+        return Operation(self._result)
+
+    @property
+    def cancel(self) -> Operation[[], bool]:
+        """Cancel the action. Returns false if `result`, `first` or `cancel` has already settled it."""
+        return Operation(self._cancel)
+
+    def _scope(self) -> Scope:
+        return current() if is_entered() else self._origin
 
     async def _result(self) -> T:
-        """Wait for the action and return its result."""
-        step = await _wait(
-            self._session, "wait", {"steps": [self.name], "suspend": self.suspend}, [self.name]
-        )
-        return self._decode(result_of(step))
+        return self._decode(result_of(await _wait_for_first(self._scope(), {self._name: self})))
+
+    async def _cancel(self) -> bool:
+        session, body = self._origin.session, {"steps": [self._name]}
+        session.require_replay("cancelling an action")
+        if self._settled:
+            return False
+        self._settled = True
+        session.cancellations.names.add(self._name)
+        interrupt(session, self._name)
+        await perform(self._scope(), Call("other", (), lambda: session.call("cancel_steps", body)))
+        return True
 
 
 class Action(Generic[P, T]):
     """`f(...)` blocks, `await f.aio(...)` does not, and `f.start(...)` returns a `Pending`."""
 
-    def __init__(self, plan: Callable[P, Plan[T]], name: str | None = None, suspend: bool = True) -> None:
+    def __init__(
+        self,
+        plan: Callable[P, Plan[T]],
+        name: str | None = None,
+        suspend: bool = True,
+        timeout: Duration | None = None,
+    ) -> None:
         functools.update_wrapper(self, plan)
-        self._plan, self._name, self._suspend = plan, name, suspend
+        self._plan, self._name, self._suspend, self._timeout = plan, name, suspend, timeout
         self.start: Operation[P, Pending[T]] = Operation(self._start)
 
-    def options(self, *, name: str | None = None, suspend: bool = True) -> Action[P, T]:
-        """Give the step a fixed name, or keep the process running during the wait."""
-        return Action(self._plan, name, suspend)
+    def options(
+        self, *, name: str | None = None, suspend: bool = True, timeout: Duration | None = None
+    ) -> Action[P, T]:
+        """Give the step a fixed name or a timeout, or keep the process running during the wait."""
+        return Action(self._plan, name, suspend, timeout)
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return block(self.aio(*args, **kwargs))
@@ -103,23 +166,41 @@ class Action(Generic[P, T]):
             scope.check_can_save(f"a {plan.kind}")
         request = scope.request(plan.kind, plan.fields, self._name)
         request.update(plan.options, wait=wait, suspend=self._suspend, token=os.urandom(8).hex())
-        request[plan.kind] = plan.fields
+        request[plan.kind], request["timeout"] = plan.fields, self._timeout
+        session, names = scope.session, [request["name"]]
+        prepare(session, request)
 
-        async def perform() -> Any:
+        async def run() -> Any:
             # Cancelling the agent ends its open waits, so none is ahead of a cleanup step.
-            if plan.kind == "receive" and not scope.cleanup:
-                scope.session.receivers.add(request["name"], plan.fields["subject"])
-            if wait:
-                return plan.decode(result_of(await _wait(scope.session, "step", request, [request["name"]])))
-            await scope.session.call("step", request)
-            return Pending(request["name"], plan.decode, suspend=self._suspend)
+            if plan.kind == "receive" and not (scope.cleanup or session.replays):
+                session.receivers.add(request["name"], plan.fields["subject"])
+            if not wait:
+                return await start()
+            if session.replays and scope.attempt and plan.kind in _CANCELLED_IN_STEPS:
+                step = await _wait_in_step(session, request, scope.attempt.number)
+            else:
+                work = functools.partial(_wait, session, "step", request, names)
+                suspends = self._suspend and plan.kind in _SUSPENDING
+                step = await perform(scope, Call("step", names, work, suspends=suspends))
+            return plan.decode(result_of(step))
 
-        return perform()
+        async def start() -> Pending[T]:
+            if plan.kind == "receive" and session.replays:
+                request["peek"] = True
+                cancel_dropped(session)
+            await perform(scope, Call("start", names, lambda: session.call("step", request)))
+            pending = Pending(request["name"], plan.decode, suspend=self._suspend)
+            pending._disposable = plan.kind == "receive" and scope.is_ordered() and not scope.skippable
+            return pending
+
+        return run()
 
 
 @Operation
 async def first(*actions: Pending[Any]) -> Pending[Any]:
-    """Return the action that finished first. The others continue: a `receive` still takes a message."""
-    by_name = {action.name: action for action in actions}
-    body = {"steps": list(by_name), "suspend": all(action.suspend for action in actions)}
-    return by_name[(await _wait(current().session, "wait", body, list(by_name)))["name"]]
+    """Return the action that finished first. The others continue, but a `receive` pauses until awaited."""
+    by_name = {action._name: action for action in actions}
+    winner = by_name[(await _wait_for_first(current(), by_name))["name"]]
+    for action in actions:
+        action._lost = action is not winner
+    return winner

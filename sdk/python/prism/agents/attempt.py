@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from .._dual import Async, call_user
+from .._dual import BLOCKING, Async, call_user
 from .._json import dumps
 from ..errors import (
     ApiError,
@@ -21,8 +21,10 @@ from ..errors import (
     describe,
     print_traceback,
 )
+from .policy import prepare, seconds
 from .scope import Scope
-from .session import FINISHED, VALUE_BYTES_MAX, Json, Session, result_of
+from .session import FINISHED, VALUE_BYTES_MAX, Json, result_of
+from .waits import Call, perform
 
 _BEGUN = ("RUNNING", *FINISHED)
 # A nested step's failure is recorded, so another attempt would only replay it.
@@ -60,9 +62,6 @@ class Attempt:
             fields["usage"] = {"tokens": self.tokens, "cost": self.cost}
         return {"name": self.name, "attempt": self.number, "effect_key": self.effect_key, **fields}
 
-    def _failure(self, error: BaseException, *, retry: bool) -> Json:
-        return self._outcome(error={"message": describe(error), "retry": retry})
-
 
 def _recordable(value: object) -> Any:
     """Return a value as a replay would see it."""
@@ -79,74 +78,133 @@ async def run_step(
     scope: Scope, request: Json, function: Callable[[], Any], retries: Callable[[Exception], bool]
 ) -> Any:
     """Return the step's recorded result as a JSON value, calling `function` if there is none."""
-    session = scope.session
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
-    while True:
-        request["token"] = os.urandom(8).hex()
-        attempt = outcome = None
-        try:
-            step = await session.poll("step", request, _BEGUN)
-            if step["state"] != "RUNNING":
-                return result_of(step)
-            with scope.child(step["name"]) as inner:
-                attempt = inner.attempt = Attempt(step)
-                if request.get("writes"):
-                    inner.writer = attempt.name
-                outcome = await _execute(session, attempt, function, retries)
-            step = await _finish(session, attempt, outcome)
-        except BaseException as error:
-            asyncio = sys.modules.get("asyncio")
-            if asyncio and isinstance(error, asyncio.CancelledError) and not session.ended:
-                if attempt and not outcome:
-                    outcome = attempt._failure(error, retry=True)
-                _detach(_close_abandoned(session, request, outcome, error))
-            raise
-        if step["state"] == "COMPLETED":
-            # The reply has a result if Prism masked a secret in it.
-            return step.get("result", outcome.get("result"))
-        # After a failure, `step` waits for the backoff or the operator, or returns the recorded error.
+    prepare(scope.session, request)
+    local = LocalStep(scope, request, function, retries)
+    call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
+    return result_of(await perform(scope, call))
 
 
-async def _execute(
-    session: Session, attempt: Attempt, function: Callable[[], Any], retries: Callable[[Exception], bool]
-) -> Json:
-    try:
-        result = _recordable(await call_user(function))
-    except Cancelled as error:
-        await session.call("finish", attempt._failure(error, retry=True))
-        raise
-    except Exception as error:
-        print(f"prism: attempt {attempt.number} of step {attempt.name} failed", file=sys.stderr)
-        print_traceback(error)
-        return attempt._failure(error, retry=not isinstance(error, _PERMANENT) and retries(error))
-    return attempt._outcome(result=result, **attempt._effects)
+class _TimedOut(Exception):
+    """An attempt was stopped at its timeout."""
 
 
-async def _finish(session: Session, attempt: Attempt, outcome: Json) -> Json:
-    try:
-        return await session.call("finish", outcome)
-    except ApiError as error:
-        # A refused outcome leaves the step open. Its effect has happened, so it must not be retried.
-        return await session.call("finish", attempt._failure(error, retry=False))
+class LocalStep:
+    """Runs attempts until a step has an outcome."""
 
+    def __init__(
+        self, scope: Scope, request: Json, function: Callable[[], Any], retries: Callable[[Exception], bool]
+    ) -> None:
+        self._scope, self._session, self._request = scope, scope.session, request
+        self._function, self._retries = function, retries
+        self.attempt: Attempt | None = None
+        self.outcome: Json | None = None
+        # Whether the step's cancellation is queued, which then closes it.
+        self.abandoned = False
 
-async def _close_abandoned(
-    session: Session, request: Json, outcome: Json | None, error: BaseException
-) -> None:
-    """Finish the step of a cancelled task. An open step would block saves and suspension."""
-    with suppress(ApiError, Cancelled, Stopped):
-        if outcome is None:
-            step = await session.call("step", {**request, "wait": False})
+    async def run(self) -> Json:
+        """Return the finished step."""
+        while True:
+            self._request["token"] = os.urandom(8).hex()
+            self.attempt = self.outcome = None
+            try:
+                step = await self._session.poll("step", self._request, _BEGUN)
+                if step["state"] != "RUNNING":
+                    return step
+                with self._scope.child(step["name"]) as inner:
+                    attempt = self.attempt = inner.attempt = Attempt(step)
+                    if self._request.get("writes"):
+                        inner.writer = attempt.name
+                    outcome = self.outcome = await self._execute(attempt)
+                step = await self._finish(attempt, outcome)
+            except BaseException as error:
+                if is_task_cancellation(error) and not (self.abandoned or self._session.ended):
+                    detach(self.close)
+                raise
+            if step["state"] == "COMPLETED" or self.abandoned:
+                # The reply has a result if Prism masked a secret in it.
+                return {"result": outcome.get("result"), **step}
+            # After a failure, `step` waits for the backoff or the operator, or returns the recorded error.
+
+    async def close(self) -> None:
+        """End the attempt of a cancelled task. An open step would block saves and suspension."""
+        import asyncio
+
+        if "token" not in self._request:
+            return
+        if not self.attempt:
+            step = await self._session.call("step", {**self._request, "wait": False})
             if step["state"] != "RUNNING":
                 return
-            outcome = Attempt(step)._failure(error, retry=True)
-        await session.call("finish", outcome)
+            self.attempt = Attempt(step)
+        outcome = self.outcome or self._failure(self.attempt, asyncio.CancelledError(), retry=True)
+        await self._session.call("finish", outcome)
+
+    async def _execute(self, attempt: Attempt) -> Json:
+        try:
+            result = _recordable(await self._call())
+        except Cancelled as error:
+            await self._session.call("finish", self._failure(attempt, error, retry=True))
+            raise
+        except _TimedOut as error:
+            print(f"prism: step {attempt.name}: {error}", file=sys.stderr)
+            return attempt._outcome(error={"message": str(error), "timed_out": True})
+        except Exception as error:
+            print(f"prism: attempt {attempt.number} of step {attempt.name} failed", file=sys.stderr)
+            print_traceback(error)
+            if self.abandoned:
+                raise
+            return self._failure(
+                attempt, error, retry=not isinstance(error, _PERMANENT) and self._retries(error)
+            )
+        return attempt._outcome(result=result, **attempt._effects)
+
+    async def _call(self) -> Any:
+        # Blocking code cannot be stopped, so Prism replaces the process at its timeout.
+        if "timeout" not in self._request or BLOCKING.get():
+            return await call_user(self._function)
+        import asyncio
+
+        limit, expired = seconds(self._request["timeout"]), []
+        task = asyncio.create_task(call_user(self._function))
+        timer = task.get_loop().call_later(limit, lambda: expired.append(task.cancel()))
+        try:
+            return await task
+        except (asyncio.CancelledError, Exception):
+            if any(expired) and not self.abandoned:
+                raise _TimedOut(f"the attempt did not finish within {limit:g}s") from None
+            raise
+        finally:
+            timer.cancel()
+
+    async def _finish(self, attempt: Attempt, outcome: Json) -> Json:
+        try:
+            return await self._session.call("finish", outcome)
+        except ApiError as error:
+            # A refused outcome leaves the step open. Its effect has happened, so it must not be retried.
+            return await self._session.call("finish", self._failure(attempt, error, retry=False))
+
+    def _failure(self, attempt: Attempt, error: BaseException, *, retry: bool) -> Json:
+        failure = {"message": describe(error), "retry": retry}
+        if self._session.replays:
+            failure["kind"] = (isinstance(error, StepFailed) and error.type) or type(error).__name__
+        return attempt._outcome(error=failure)
 
 
-def _detach(work: Async[None]) -> None:
+def is_task_cancellation(error: BaseException) -> bool:
+    """Recognize `asyncio.CancelledError` without importing asyncio."""
+    return isinstance(error, getattr(sys.modules.get("asyncio"), "CancelledError", ()))
+
+
+def detach(work: Callable[[], Async[object]]) -> None:
+    """Clean up after a cancelled task in the background."""
     import asyncio
 
-    task = asyncio.create_task(work)
+    async def run() -> None:
+        with suppress(ApiError, Cancelled, Stopped):
+            await work()
+
+    task = asyncio.create_task(run())
     _background.add(task)
     task.add_done_callback(_background.discard)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from .._dual import Operation
 from ..errors import UsageError
 from .scope import current
+from .waits import Call, perform
 
 if TYPE_CHECKING:
     import sqlite3
@@ -49,4 +50,4 @@ async def checkpoint() -> None:
     directory()
     scope = current()
     scope.check_can_save("a checkpoint")
-    await scope.session.call("checkpoint", {})
+    await perform(scope, Call("other", (), lambda: scope.session.call("checkpoint", {})))

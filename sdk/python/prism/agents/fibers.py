@@ -10,8 +10,11 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from .._dual import Async, Operation, T, block, call_user, is_async
 from .._json import digest, dumps, restore
+from .losers import cancel_before_stash
 from .scope import Scope, current, labelled
+from .session import Json
 from .signature import Signature
+from .waits import Call, interrupt, perform
 
 if TYPE_CHECKING:
     from .actions import Pending
@@ -30,6 +33,15 @@ class Fiber(Generic[T]):
             scope.stash = saved["number"]
             self.state = restore(hint, json.loads(dumps(saved["state"])))
         self.stash = Operation(self._stash)
+        self.cancel = Operation(self._cancel)
+
+    async def _cancel(self) -> None:
+        """Cancel the fiber's open and future steps, except cleanup steps. They raise `StepCancelled`."""
+        session, path = self._scope.session, self._scope.path
+        session.require_replay("cancelling a fiber")
+        session.cancellations.names.add(path)
+        interrupt(session, path, fiber=True)
+        await perform(current(), Call("other", (), lambda: session.call("cancel_steps", {"fiber": path})))
 
     async def _stash(self, state: T, *, keep: Iterable[Pending[Any]] = ()) -> None:
         """Save `state` and the directory, and drop the fiber's finished steps except `keep`."""
@@ -37,33 +49,45 @@ class Fiber(Generic[T]):
         scope, text = self._scope, dumps(state)
         restored = restore(self._hint, json.loads(text))
         saved = {"number": scope.stash + 1, "state": json.loads(text)}
-        await scope.session.call(
-            "stash", {"fiber": scope.path, "keep": [step.name for step in keep], **saved}
-        )
-        scope.advance()
-        self.state = restored
-        # The retry of an enclosing step enters this fiber again in the same process.
-        self._stashes[scope.path] = saved
-        for path in list(self._stashes):
-            if path.startswith(f"{scope.path}/"):
-                self._stashes.pop(path, None)
+        body = {"fiber": scope.path, "keep": [step.name for step in keep], **saved}
+        if scope.is_ordered():
+            cancel_before_stash(scope.session, scope.path, body)
+
+        async def commit() -> Json:
+            reply = await scope.session.call("stash", body)
+            scope.advance()
+            self.state = restored
+            # The retry of an enclosing step enters this fiber again in the same process.
+            self._stashes[scope.path] = saved
+            for path in list(self._stashes):
+                if path.startswith(f"{scope.path}/"):
+                    self._stashes.pop(path, None)
+            return reply
+
+        await perform(current(), Call("other", (), commit))
 
 
 @overload
-def fiber(name: str, *, hint: Any = None) -> AbstractContextManager[Fiber[Any]]: ...
+def fiber(name: str, *, hint: Any = None, skippable: bool = False) -> AbstractContextManager[Fiber[Any]]: ...
 @overload
-def fiber(name: str, initial: T, *, hint: Any = None) -> AbstractContextManager[Fiber[T]]: ...
+def fiber(
+    name: str, initial: T, *, hint: Any = None, skippable: bool = False
+) -> AbstractContextManager[Fiber[T]]: ...
 @contextmanager
-def fiber(name: str, initial: Any = None, *, hint: Any = None) -> Iterator[Fiber[Any]]:
+def fiber(
+    name: str, initial: Any = None, *, hint: Any = None, skippable: bool = False
+) -> Iterator[Fiber[Any]]:
     """Put the steps of a `with` block under `name`.
 
     A block that stashes must continue from `state`, because its earlier steps would run again.
-    The state is rebuilt as `hint`, by default the type of `initial`.
+    The state is rebuilt as `hint`, by default the type of `initial`. With `skippable`, a replay need
+    not repeat the calls, because the program keeps its own progress.
     """
     if hint is None:
         hint = Any if initial is None or type(initial) is int else type(initial)
     parent = current()
     with parent.child(parent.claim(name)) as scope:
+        scope.skippable |= skippable
         yield Fiber(scope, initial, hint)
 
 
@@ -93,7 +117,8 @@ def parallel(function: Callable[[Item], Any], items: Iterable[Item], *, limit: i
     branches = [(parent.claim(labelled(label, digest(item))), item) for item in items]
 
     async def run(path: str, item: Item) -> Any:
-        with parent.child(path):
+        with parent.child(path) as scope:
+            scope.joined = True
             return await call_user(lambda: function(item))
 
     return (_in_tasks if is_async(function) else _in_threads)(run, branches, limit)

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypedDict, overload
 from .._dual import Async, T, block, call_user, is_async
 from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, print_traceback
 from .actions import Action, Plan
-from .scope import Scope, current, hosted_root
+from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root
 from .session import Json, Session
 from .signature import Signature
+from .waits import Call, perform
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -59,6 +60,7 @@ def register(name: str, entry: Entry) -> None:
     if known != entry.module:
         raise UsageError(f"{known} and {entry.module} both define an agent {name}; rename one")
     _ENTRIES[name] = entry
+    PROGRAM_PACKAGES.add(entry.module.partition(".")[0])
 
 
 def info() -> AgentInfo:
@@ -140,6 +142,9 @@ def _drive(entry: Entry, root: Scope) -> Any:
         return block(_conclude(entry, root))
     import asyncio
 
+    from .event_loop import install
+
+    install()
     return asyncio.run(_conclude(entry, root))
 
 
@@ -149,11 +154,13 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
         with root:
             result = await entry.main(session.started["input"])
         sys.stdout.flush()
-        await session.call("complete", {"result": result})
+        await perform(root, Call("other", (), lambda: session.call("complete", {"result": result})))
         return result
     except BaseException as error:
+        session.stopping = True
         causes = _leaves(error)
         if cancelled := next((cause for cause in causes if isinstance(cause, Cancelled)), None):
+            await session.cancellations.discard()
             await session.call("complete", {})
             raise cancelled from None
         if isinstance(error, Exception):
@@ -161,6 +168,7 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
                 # Prism may stop the process as soon as it has failed.
                 print_traceback(error)
             step = next((cause.step for cause in causes if isinstance(cause, StepFailed)), None)
+            await session.cancellations.discard()
             await session.call("fail", {"message": describe(causes[0]), "step": step})
         raise
     finally:

@@ -1,6 +1,7 @@
 """Refuses to wait for a message that an abandoned `receive` would take.
 
-Prism gives a message to the earliest open `receive`, even if the program no longer waits for it.
+A cluster without the feature `replay` gives a message to the earliest open `receive`, even if the
+program no longer waits for it.
 """
 
 from __future__ import annotations

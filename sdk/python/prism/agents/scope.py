@@ -30,6 +30,8 @@ _hosted: Scope | None = None
 
 # Frameworks that skip finished work on recovery add a function that selects a scope for each task.
 RESOLVERS: list[Callable[[Scope], Scope]] = []
+# The packages that define agents or steps. Their timers are recorded even if they are installed.
+PROGRAM_PACKAGES = {"__main__"}
 
 
 class Scope:
@@ -40,6 +42,9 @@ class Scope:
     def __init__(self, session: Session, path: str = "") -> None:
         self.session, self.path = session, path
         self.cleanup = False
+        self.skippable = False
+        # Whether the thread belongs to `prism.parallel`, whose results do not depend on timing.
+        self.joined = False
         self.attempt: Attempt | None = None
         self.writer: str | None = None
         self.stash = 0
@@ -56,7 +61,12 @@ class Scope:
         """Return the scope below a name that `claim` or `qualify` returned."""
         child = Scope(self.session, path)
         child.cleanup, child.attempt, child.writer = self.cleanup, self.attempt, self.writer
+        child.skippable, child.joined = self.skippable, self.joined
         return child
+
+    def is_ordered(self) -> bool:
+        """Return whether code in this scope must take the same decisions in a replay."""
+        return self.session.replays and not self.attempt and not self.session.ended
 
     def qualify(self, label: str) -> str:
         """Return a full name. The stash number keeps it apart from open steps that survived a stash."""
@@ -82,12 +92,16 @@ class Scope:
         """Return the fields that identify a step. Prism parks the agent if a `name` gets other inputs."""
         hashed = digest(inputs)
         name = self.claim(name or labelled(label, hashed), hashed, ordered=ordered)
-        return {"name": name, "input": hashed, "stash": self.stash, "cleanup": self.cleanup}
+        request = {"name": name, "input": hashed, "stash": self.stash, "cleanup": self.cleanup}
+        if self.skippable and self.session.replays:
+            request["skippable"] = True
+        return request
 
     def advance(self) -> None:
         """Forget the calls that a stash has dropped."""
         self.stash += 1
         self._calls.clear()
+        self.session.forget(self.path)
 
     def check_can_save(self, operation: str) -> None:
         """Refuse an operation that would wait forever for the step that contains it."""
@@ -132,6 +146,12 @@ def hosted_root(methods: Json | None = None) -> Scope:
 def is_entered() -> bool:
     """Return whether the calling code runs inside a scope."""
     return _CURRENT.get() is not None
+
+
+def is_ordered() -> bool:
+    """Return whether the calling code belongs to a connected agent, and runs outside its steps."""
+    scope = _CURRENT.get() or _hosted
+    return scope is not None and scope.is_ordered()
 
 
 def current() -> Scope:

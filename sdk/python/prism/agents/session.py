@@ -6,13 +6,21 @@ import json
 import os
 import sys
 import time
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
-from .._dual import pause
+from .._dual import BLOCKING, pause
 from .._json import dumps
-from ..errors import ApiError, Cancelled, StepFailed, StepTimeout, Stopped, UsageError
+from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout, Stopped, UsageError
+from .cancellations import Cancellations, is_cancelled
+from .history import History
 from .receivers import Receivers
+from .thread_order import ThreadOrder
 from .transport import SocketTransport
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
+    from .dispatcher import Dispatcher
 
 Json = dict[str, Any]
 FINISHED = ("COMPLETED", "FAILED", "CANCELLED")
@@ -36,6 +44,16 @@ class Session:
         self.started: Json = {}
         self.ended = False
         self.receivers = Receivers()
+        # Whether the cluster has the feature `replay`.
+        self.replays = False
+        # Whether a call has raised `Cancelled` or `Stopped`.
+        self.stopping = False
+        self.history = History({})
+        self.cancellations = Cancellations(self)
+        self.thread_order = ThreadOrder()
+        self.dispatchers: dict[AbstractEventLoop, Dispatcher] = {}
+        self.timers: set[str] = set()
+        self.dropped: list[str] = []
 
     @classmethod
     def hosted(cls) -> Session:
@@ -60,8 +78,37 @@ class Session:
         self.started = await self.call("start", {"methods": methods})
         if self.external:
             self._query += f"fence={self.started['fence']}"
+        if not self.replays and "replay" in (self.started.get("features") or ()):
+            self.replays, self.history = True, History(self.started)
+            if "asyncio" in sys.modules:
+                from .event_loop import install
+
+                install()
+
+    def require_replay(self, feature: str) -> None:
+        """Refuse a feature that an older cluster lacks."""
+        if not self.replays:
+            raise UsageError(f"{feature} needs a newer Prism; upgrade all servers and this agent's node")
+
+    def forget(self, fiber: str) -> None:
+        """Forget the names that a stash has dropped."""
+        for names in (self.timers, self.cancellations.names):
+            names.difference_update([name for name in list(names) if name.startswith(f"{fiber}/")])
 
     async def call(self, name: str, body: Json) -> Json:
+        """Send a call after the queued cancellations. In an event loop, the dispatcher sends those."""
+        if self.cancellations.unsent and BLOCKING.get():
+            await self.cancellations.flush()
+        try:
+            reply = await self.send(name, body)
+        except (Cancelled, Stopped):
+            self.stopping = True
+            raise
+        if reply.get("state") == "CANCELLED" and not is_cancelled(reply):
+            self.stopping = True
+        return reply
+
+    async def send(self, name: str, body: Json) -> Json:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""
         request, failures = dumps(body), 0
         if len(request) > _BODY_BYTES_MAX:
@@ -113,7 +160,11 @@ def result_of(step: Json) -> Any:
     """Return the result of a finished step, or raise its error."""
     if step["state"] == "COMPLETED":
         return step.get("result")
+    if is_cancelled(step):
+        raise StepCancelled(step["name"], "step_cancelled", "the program cancelled it")
     code, message = step["error"]["code"], step["error"]["message"]
     if step["state"] == "CANCELLED":
         raise Cancelled(message)
-    raise (StepTimeout if code == "timeout" else StepFailed)(step["name"], code, message)
+    raise (StepTimeout if code == "timeout" else StepFailed)(
+        step["name"], code, message, step["error"].get("kind")
+    )

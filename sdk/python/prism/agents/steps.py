@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, overload
 from .._dual import Operation, block, is_async
 from ..errors import UsageError
 from .attempt import Attempt, run_step
-from .scope import Scope, current
+from .policy import Backoff, Duration
+from .previews import preview
+from .scope import PROGRAM_PACKAGES, Scope, current
 from .session import Json
 from .signature import Signature
 
@@ -26,12 +28,16 @@ class StepPolicy(TypedDict, total=False):
     on_crash: Literal["park", "retry"]
     max_attempts: int
     writes: bool
+    timeout: Duration
+    backoff: Backoff
+    on_exhausted: Literal["park", "raise"]
 
 
 class StepOptions(StepPolicy, total=False):
     """All options of `step`."""
 
     name: str
+    preview: bool
     ignore: Collection[str]
     retry_on: tuple[type[Exception], ...]
 
@@ -47,7 +53,11 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
 
     Args:
         on_crash: If the process dies during the step, `park` the agent (default) or `retry`.
-        max_attempts: Attempts before the agent parks. Default: 3.
+        max_attempts: The number of attempts. Default: 3.
+        on_exhausted: After the last attempt, `park` the agent (default) or `raise` `StepFailed`.
+        backoff: The delay between attempts: `initial`, `max` and `factor`.
+        timeout: The limit for one attempt, which is repeated only with `on_crash="retry"`.
+        preview: Whether the journal shows the start of the arguments. Default: true.
         retry_on: Exceptions that cause another attempt; others raise `StepFailed`. Default: all.
         writes: Whether the step changes the agent's directory. Required only if it does so in
             parallel with another step or inside one.
@@ -63,6 +73,8 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
     signature, asynchronous = Signature(function), is_async(function)
     name, ignore = options.pop("name", None), options.pop("ignore", ())
     retry_on = options.pop("retry_on", (Exception,))
+    previewed = options.pop("preview", True)
+    PROGRAM_PACKAGES.add(str(getattr(function, "__module__", "")).partition(".")[0])
 
     async def run(scope: Scope, request: Json, body: Callable[[], Any]) -> Any:
         signature.hint("return")  # A bad hint must fail before the effect.
@@ -81,6 +93,8 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
             advice = "list the parameter in `ignore` if it does not identify the step"
             raise UsageError(f"invalid argument of step {signature.name}: {error}; {advice}") from None
         request.update(options)
+        if request["name"] not in scope.session.history.sequences:
+            request["preview"] = preview(inputs) if previewed else ""
         work = run(scope, request, lambda: function(*args, **kwargs))
         return work if asynchronous else block(work)
 

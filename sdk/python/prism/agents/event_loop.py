@@ -1,0 +1,168 @@
+"""Everything that depends on asyncio's internals. The hooks do nothing outside an agent's own code."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import itertools
+import os
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from contextvars import Context, ContextVar
+from types import FrameType
+from typing import Any
+from weakref import WeakSet
+
+from .scope import PROGRAM_PACKAGES, current, is_ordered
+
+# Set in the SDK's tasks and callbacks, which are no part of a turn.
+INTERNAL = ContextVar("prism_internal", default=False)
+
+_SPINS_MIN, _SPINS_MAX, _SPIN_SECONDS_MAX = 50, 1000, 0.1
+# These packages set timers on behalf of their caller.
+_WRAPPERS = ("asyncio", "anyio", "async_timeout", "contextlib")
+_STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
+_library_tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
+
+
+class TurnWatcher:
+    """Calls `advance` when none of the program's tasks can run."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, advance: Callable[[], None]) -> None:
+        self._loop, self._advance, self._context = loop, advance, Context()
+        self._context.run(INTERNAL.set, True)
+        self._scheduled, self._spins, self._spin_start = False, 0, 0.0
+        self._subject: object = None
+        self._since = 0.0
+        self._alarm: asyncio.TimerHandle | None = None
+
+    def wake(self) -> None:
+        """Advance after the current turn."""
+        if not self._scheduled:
+            self._scheduled = True
+            self._loop.call_soon(self._look, context=self._context)
+
+    def poll(self) -> None:
+        """Like `wake`, for a callback of the SDK, which need not wait for the loop."""
+        if not self._scheduled:
+            self._context.run(self._look)
+
+    def _look(self) -> None:
+        self._scheduled = False
+        if self._is_running():
+            self._spins += 1
+            self.wake()
+        else:
+            self._spins = 0
+            self._advance()
+
+    def _is_running(self) -> bool:
+        ready = getattr(self._loop, "_ready", None)
+        if ready is None:  # Other loops, such as uvloop, hide their queue.
+            return self._spins < _SPINS_MIN
+        if not ready or all(handle._context.get(INTERNAL) for handle in list(ready)):
+            return False
+        # A task that polls with `sleep(0)` never waits.
+        if self._spins < _SPINS_MIN:
+            self._spin_start = self._loop.time()
+        return self._spins < _SPINS_MAX and self._loop.time() < self._spin_start + _SPIN_SECONDS_MAX
+
+    def has_waited(self, subject: object, seconds: float) -> bool:
+        """Return whether `subject` has blocked progress for this long. If not, advance again by then."""
+        now = self._loop.time()
+        if subject is not self._subject:
+            self._subject, self._since = subject, now
+        if now >= self._since + seconds:
+            return True
+        if self._alarm:
+            self._alarm.cancel()
+        self._alarm = self._loop.call_at(self._since + seconds, self.wake, context=self._context)
+        return False
+
+    def has_other_timers(self) -> bool:
+        """Return whether a timer of the program or of a library may still fire."""
+        timers = getattr(self._loop, "_scheduled", None)
+        return timers is None or any(not t.cancelled() and t is not self._alarm for t in timers)
+
+
+def run_timer(loop: Any, handle: asyncio.TimerHandle) -> None:
+    """Run a timer, possibly early. Some callbacks check the clock, so it shows the deadline meanwhile."""
+    now, replaced = max(loop.time(), handle.when()), vars(loop).get("time")
+    loop.time = lambda: now
+    try:
+        handle._run()
+    finally:
+        del loop.time
+        if replaced:
+            loop.time = replaced
+
+
+class OrderedSet(set[Any]):
+    """A set that iterates in insertion order. Tasks hash by address, which differs in a replay."""
+
+    def __init__(self, items: Iterable[Any] = ()) -> None:
+        self._order = dict.fromkeys(items)
+        super().__init__(self._order)
+
+    def __iter__(self) -> Iterator[Any]:
+        return itertools.chain([item for item in self._order if item in self], self.difference(self._order))
+
+    def add(self, item: Any) -> None:
+        super().add(item)
+        self._order[item] = None
+
+    def discard(self, item: Any) -> None:
+        super().discard(item)
+        self._order.pop(item, None)
+
+    def pop(self) -> Any:
+        for item in self._order:
+            if item in self:
+                self.discard(item)
+                return item
+        return super().pop()
+
+
+def _program_function(frame: FrameType | None) -> str | None:
+    """Name the program's function that called asyncio. Return `None` if a library did."""
+    while frame and frame.f_code is not asyncio.Handle._run.__code__:
+        package, file = frame.f_globals.get("__name__", "").partition(".")[0], frame.f_code.co_filename
+        if package not in _WRAPPERS:
+            installed = "-packages" + os.sep in file or file.startswith(_STANDARD_LIBRARY)
+            is_library = package == "prism" or (installed and package not in PROGRAM_PACKAGES)
+            return None if is_library else frame.f_code.co_name
+        frame = frame.f_back
+    task = asyncio.current_task()
+    return "" if task and task not in _library_tasks else None
+
+
+def _in_program() -> bool:
+    return not INTERNAL.get() and is_ordered() and asyncio._get_running_loop() is not None
+
+
+@functools.cache
+def install() -> None:
+    """Hook the loop's class, because the program or a framework may create the loop."""
+    from .dispatcher import dispatcher_of
+
+    base: Any = asyncio.BaseEventLoop
+    native_call_at, native_create_task = base.call_at, base.create_task
+
+    def call_at(loop: Any, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
+        if _in_program() and (function := _program_function(sys._getframe(1))) is not None:
+            scope = current()
+            return dispatcher_of(scope.session).timers.add(scope, function, when, callback, args, context)
+        return native_call_at(loop, when, callback, *args, context=context)
+
+    def create_task(loop: Any, *args: Any, **options: Any) -> Any:
+        task = native_create_task(loop, *args, **options)
+        # The stack of `create_task(asyncio.sleep(1))` will not show whose timer it is.
+        if _in_program() and _program_function(sys._getframe(1)) is None:
+            _library_tasks.add(task)
+        return task
+
+    base.call_at, base.create_task = call_at, create_task
+    # `as_completed`, `wait` and `TaskGroup` start, return and cancel tasks in the order of a set.
+    for name in ("asyncio.tasks", "asyncio.taskgroups"):
+        if module := sys.modules.get(name):
+            vars(module)["set"] = lambda items=(): OrderedSet(items) if _in_program() else set(items)

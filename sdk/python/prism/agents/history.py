@@ -1,0 +1,59 @@
+"""The steps that the journal held when this process started."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from typing import Any
+
+
+def ancestors(name: str) -> Iterator[str]:
+    """Yield the fibers and steps that contain a step."""
+    while name := name.rpartition("/")[0]:
+        yield name
+
+
+class History:
+    """Recorded outcomes in their order of completion, and how far the program has replayed them."""
+
+    def __init__(self, started: dict[str, Any]) -> None:
+        self._steps = started.get("history") or ()
+        self.sequences: dict[str, int] = {step["name"]: step["sequence"] for step in self._steps}
+        self.last = max(self.sequences.values(), default=0)
+        self.cancelled = {step["name"] for step in self._steps if step["cancelled"]}
+        self.open = {step["name"]: step for step in started.get("open_steps", ())}
+        self.reached: set[str] = set()
+        # The seconds to wait for the program to reach an earlier step.
+        self.patience = 1.0
+        self._next = 0
+
+    def __contains__(self, name: str) -> bool:
+        return name in self.sequences or name in self.open
+
+    def reach(self, names: Iterable[str]) -> None:
+        """Note that the program has asked for these steps."""
+        self.reached.update([name for name in names if name in self])
+
+    @cached_property
+    def expected(self) -> list[str]:
+        """The finished steps that an unchanged program asks for again, in order."""
+        names = (step["name"] for step in self._steps if not (step["skippable"] or step["cancelled"]))
+        return [name for name in names if not any(parent in self for parent in ancestors(name))]
+
+    def has_gap(self, sequence: float) -> bool:
+        """Return whether the program has yet to reach a step that finished before `sequence`."""
+        index, names = self._next, self.expected
+        while index < len(names) and names[index] in self.reached:
+            index += 1
+        self._next = index
+        return index < len(names) and self.sequences[names[index]] < sequence
+
+    def skip_gap(self, sequence: float) -> None:
+        """Stop expecting earlier steps. Halving the patience bounds the delay of a changed program."""
+        self.patience /= 2
+        while self.has_gap(sequence):
+            self._next += 1
+
+    def is_ahead(self) -> bool:
+        """Return whether an earlier process got further than this one."""
+        return self.has_gap(self.last + 1) or not self.reached.issuperset(self.open)

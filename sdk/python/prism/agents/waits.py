@@ -1,0 +1,64 @@
+"""Routes a call of the program to the component that orders its outcome."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Literal
+
+from .._dual import BLOCKING, Async
+
+if TYPE_CHECKING:
+    from .attempt import LocalStep
+    from .scope import Scope
+    from .session import Json, Session
+
+
+class Call:
+    """Work that the program waits for.
+
+    Kinds:
+        step: Performs a step. Cancelling the call cancels the step.
+        wait: Waits for steps that continue if the call is cancelled.
+        start: Starts a step, and returns without an outcome.
+        other: Concerns no single step, and always runs to its end.
+    """
+
+    def __init__(
+        self,
+        kind: Literal["step", "wait", "start", "other"],
+        names: Sequence[str],
+        work: Callable[[], Async[Json]],
+        *,
+        suspends: bool = False,
+        local: LocalStep | None = None,
+    ) -> None:
+        self.kind, self.names, self.work, self.suspends, self.local = kind, names, work, suspends, local
+        self.has_outcome, self.owns_step = kind in ("step", "wait"), kind in ("step", "start")
+        self.cleanup = False
+
+
+async def perform(scope: Scope, call: Call) -> Json:
+    """Return the call's reply at the same point of the program in every run."""
+    session, call.cleanup = scope.session, scope.cleanup
+    if scope.is_ordered():
+        if not BLOCKING.get():
+            from .dispatcher import dispatcher_of
+
+            return await dispatcher_of(session).perform(call)
+        if (
+            call.has_outcome
+            and not scope.joined
+            and threading.current_thread() is not threading.main_thread()
+        ):
+            return await session.thread_order.perform(call, session.history)
+    session.history.reach(call.names)
+    return await call.work()
+
+
+def interrupt(session: Session, name: str, *, fiber: bool = False) -> None:
+    """Raise `StepCancelled` in this thread's tasks that wait for a step, or for a step of a fiber."""
+    asyncio = sys.modules.get("asyncio")
+    if asyncio and session.dispatchers and (found := session.dispatchers.get(asyncio._get_running_loop())):
+        found.interrupt(name, fiber)

@@ -29,7 +29,7 @@ def digest(value: object) -> str:
     return hashlib.sha256(_SORTED.encode(value).encode(errors="surrogatepass")).hexdigest()
 
 
-def restore(hint: Any, value: Any, *, shared: bool = False) -> Any:
+def restore(hint: Any, value: Any) -> Any:
     """Like `decode`, but load the codec only if the value needs converting."""
     if hint is Any or hint is type(value):
         return value
@@ -38,7 +38,7 @@ def restore(hint: Any, value: Any, *, shared: bool = False) -> Any:
     return decode(hint, value)
 
 
-def store(hint: Any, value: Any) -> Any:
+def store(hint: Any, value: Any, *, shared: bool = False) -> Any:
     """Return the JSON value from which `restore` rebuilds `value`, or raise `TypeError` with the cause."""
     if hint is Any or (hint is type(value) and hint in (type(None), bool, int, float, str, list, dict)):
         with suppress(TypeError, ValueError):

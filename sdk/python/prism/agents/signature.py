@@ -62,14 +62,14 @@ class Signature:
     def decode(self, name: str, value: Any) -> Any:
         """Convert a JSON value by the hint of a parameter, or of `return`."""
         try:
-            return restore(self.hint(name), value, shared=shared)
+            return restore(self.hint(name), value)
         except (TypeError, ValueError) as error:
             raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None
 
     def encode(self, name: str, value: Any, *, shared: bool = True) -> Any:
         """Return the JSON value that `decode` turns back into `value`."""
         try:
-            return store(self.hint(name), value)
+            return store(self.hint(name), value, shared=shared)
         except TypeError as error:
             raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None
 

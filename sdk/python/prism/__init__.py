@@ -10,6 +10,7 @@ _EXPORTS = {
     "agents.fibers": "Fiber cleanup fiber parallel",
     "agents.keys": "Key delete_key get_key set_key watch_key",
     "agents.messages": "Message call publish receive reply send subscribe timer unsubscribe",
+    "agents.patches": "patched",
     "agents.program": "Agent agent info",
     "agents.steps": "current_step report_usage step stream",
     "agents.subagents": "Budget Child cancel join spawn",
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
         timer as timer,
         unsubscribe as unsubscribe,
     )
+    from .agents.patches import patched as patched
     from .agents.program import Agent as Agent, agent as agent, info as info
     from .agents.steps import (
         current_step as current_step,

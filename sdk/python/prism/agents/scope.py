@@ -70,9 +70,7 @@ class Scope:
 
     def qualify(self, label: str) -> str:
         """Return a full name. The stash number keeps it apart from open steps that survived a stash."""
-        name = label.translate(_ESCAPES)
-        if not 0 < len(name.encode()) <= _LABEL_BYTES_MAX:
-            name = labelled(name[:16], digest(label))
+        name = segment(label)
         if self.stash:
             name = f"{name}@{self.stash}"
         return f"{self.path}/{name}" if self.path else name
@@ -107,6 +105,12 @@ class Scope:
         """Refuse an operation that would wait forever for the step that contains it."""
         if self.writer:
             raise UsageError(f"{operation} cannot save the directory inside step {self.writer}; move it out")
+
+
+def segment(label: str) -> str:
+    """Escape and shorten a label for use in a name."""
+    name = label.translate(_ESCAPES)
+    return name if 0 < len(name.encode()) <= _LABEL_BYTES_MAX else labelled(name[:16], digest(label))
 
 
 def labelled(label: str, hashed: str) -> str:

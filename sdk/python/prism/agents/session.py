@@ -75,7 +75,10 @@ class Session:
 
     async def start(self, methods: Json | None = None) -> None:
         """Fetch the input and stashes. An external agent also replaces its previous process."""
-        self.started = await self.call("start", {"methods": methods})
+        body: Json = {"methods": methods}
+        if version := os.environ.get("PRISM_AGENT_VERSION"):
+            body["version"] = version
+        self.started = await self.call("start", body)
         if self.external:
             self._query += f"fence={self.started['fence']}"
         if not self.replays and "replay" in (self.started.get("features") or ()):

@@ -109,10 +109,7 @@ impl ReplayTracker {
         if let ProgramCall::Begin(begin) = call
             && begin.replay.patch.is_some()
         {
-            // A parallel fiber may have reached the end first.
-            let fiber = split(&begin.name).0;
-            let behind = !fiber.is_empty() && self.unvisited.below(fiber).next().is_some();
-            begin.replay.patch = Some(self.unvisited.is_caught_up() && !behind);
+            begin.replay.patch = Some(!self.unvisited.has_older_history(split(&begin.name).0));
         }
     }
 
@@ -121,9 +118,8 @@ impl ReplayTracker {
         match call {
             ProgramCall::Begin(begin) => match (begin.replay.rule, begin.action.kind()) {
                 (ReplayRule::Skippable, StepKind::Sleep) => None,
-                _ if self.partial && !steps.is_caught_up() && begin.replay.patch.is_some() => {
-                    steps.earliest()
-                }
+                // A marker has no effect, but its value must come from the whole replay.
+                _ if begin.replay.patch.is_some() => steps.earliest().filter(|_| self.partial),
                 _ => steps.conflict(begin),
             },
             // The steps that the stash drops would run again.

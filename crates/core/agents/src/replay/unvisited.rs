@@ -100,6 +100,18 @@ impl UnvisitedSteps {
         self.first_strict().is_none() && self.first(Group::Last).is_none()
     }
 
+    /// Whether steps of an earlier program lie ahead of code in this fiber.
+    pub fn has_older_history(&self, fiber: &str) -> bool {
+        let last = self
+            .groups
+            .range((Group::Last, 0)..=(Group::Last, usize::MAX));
+        // A parallel fiber may have reached the end first.
+        let own = self.below(fiber).take_while(|_| !fiber.is_empty());
+        last.filter_map(|(_, at)| self.steps.get(at))
+            .chain(own)
+            .any(|expected| !expected.strict)
+    }
+
     /// The steps of a fiber and its sub-fibers, by name.
     pub fn below(&self, fiber: &str) -> impl Iterator<Item = &ExpectedStep> + use<'_> {
         let prefix: Text = match fiber {

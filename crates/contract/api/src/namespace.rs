@@ -38,8 +38,8 @@ wire! {
         pub cpu: MilliCpu,
         /// Allocated memory.
         pub memory: Bytes,
-        /// Allocated disk space. Includes stopped sandboxes and, if there is a disk quota,
-        /// snapshots.
+        /// Allocated disk space. Includes stopped sandboxes, agents' saved files and, if there is a
+        /// disk quota, snapshots.
         pub disk: Bytes,
         /// Number of allocated task slots.
         pub instances: u32,

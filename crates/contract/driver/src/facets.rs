@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prism_runtime::{Entry, OpenedChannel, SnapshotSize};
 use prism_spec::{ImageRef, InstanceSpec};
@@ -186,6 +186,10 @@ pub trait AgentFacet: Send + Sync {
 
     /// CPU time of the run and its commands; `NotFound` as for `freeze`.
     fn cpu_time(&self, id: InstanceId) -> DriverResult<Millis>;
+
+    /// The writable layer of the run's root, unless it is in memory. A caller may create it and
+    /// then prepare the run with [`crate::DiskSource::Existing`].
+    fn upper_layer(&self, id: InstanceId) -> Option<PathBuf>;
 }
 
 /// Attaches to serial consoles.

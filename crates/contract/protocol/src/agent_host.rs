@@ -56,6 +56,16 @@ pub enum HostCall {
     },
     /// The small fields of a `finish` call that was too large to read. Its step fails as `too_large`.
     Oversized(Box<AgentCall>),
+    /// Reports files that are not saved.
+    Warn {
+        /// One line each.
+        warnings: Vec<String>,
+    },
+    /// Precedes a save that may include partial writes of an open step that declared writes.
+    PartlySaved {
+        /// That step.
+        step: String,
+    },
     /// Reports a failed upload of the directory, which the host retries. An older leader refuses it.
     SaveBlocked {
         /// The cause.
@@ -88,6 +98,9 @@ pub struct RunStatus {
     pub directory: Option<BlobRef>,
     /// The local steps and commands that this run has begun and not finished.
     pub open_steps: Vec<OpenStep>,
+    /// The patterns of the files that are not saved.
+    #[serde(default)]
+    pub ignore: Vec<String>,
 }
 
 /// A local step or command in progress.

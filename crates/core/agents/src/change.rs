@@ -174,6 +174,7 @@ impl Record {
                 .iter()
                 .flat_map(|entry| &entry.command)
                 .map(|word| word.len() + size_of::<String>())
+                .chain(r.warnings().iter().map(|warning| warning.len()))
                 .sum(),
             Self::Step(r) => {
                 r.name.len()

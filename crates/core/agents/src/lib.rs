@@ -13,6 +13,7 @@ mod attention;
 mod change;
 mod command;
 mod decide;
+mod files;
 mod invariant;
 pub mod limits;
 mod name;
@@ -37,6 +38,7 @@ pub use command::{
     AgentCommand, CommandReply, Decision, NewAgent, Resolution, Resume, RunEnd, Upgrade,
 };
 pub use decide::decide;
+pub use files::{AgentFiles, FileReport};
 pub use name::Text;
 pub use payload::{BlobKind, BlobRef, Payload};
 pub use policy::{Backoff, StepOptions, StepPolicy};

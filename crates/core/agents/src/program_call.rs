@@ -65,6 +65,8 @@ pub enum ProgramCall {
     },
     /// Reports the run's cumulative CPU time.
     ReportCpu(Millis),
+    /// Reports on the run's files.
+    Files(crate::FileReport),
     /// Records a fact about the run's replay.
     Replay(ReplayUpdate),
     /// Treats a running step as a crash would, for the given cause, and replaces the process.

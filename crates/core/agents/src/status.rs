@@ -113,6 +113,8 @@ named_enum! {
         DataLost = "data_lost",
         /// The directory cannot be saved.
         SaveFailed = "save_failed",
+        /// The directory has outgrown the namespace's disk quota.
+        QuotaExceeded = "quota_exceeded",
         /// The process cannot be created.
         StartFailed = "start_failed",
         /// The program called `fail`.

@@ -150,6 +150,9 @@ pub struct StepRecord {
     /// Whether a local step declared that it writes to the directory.
     #[serde(rename = "wr", default, skip_serializing_if = "is_default")]
     pub writes: Option<bool>,
+    /// Whether another step's save may include partial writes of this attempt.
+    #[serde(rename = "pw", default, skip_serializing_if = "is_default")]
+    pub partly_saved: bool,
     /// The short digest of the token of the running attempt.
     #[serde(rename = "to", default, skip_serializing_if = "is_default")]
     pub token: Option<u64>,
@@ -317,6 +320,7 @@ impl StepRecord {
     /// Enters a state and clears the fields of the previous one, except the latest error.
     pub(crate) fn enter(&mut self, state: StepState) {
         self.state = state;
+        self.partly_saved &= state == StepState::Unknown;
         self.token = None;
         self.wait = None;
         self.due = None;

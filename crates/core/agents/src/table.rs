@@ -48,6 +48,7 @@ pub(crate) struct NamespaceEntry {
     pub agents: BTreeMap<AgentName, AgentId>,
     pub keys: BTreeMap<Text, Arc<SharedKey>>,
     pub bytes: u64,
+    pub directory_bytes: u64,
     pub parked: BTreeSet<AgentId>,
     /// The steps that wait for an approval.
     pub approvals: BTreeSet<(AgentId, Text)>,
@@ -146,7 +147,13 @@ impl AgentTable {
         };
         let entry = self.namespaces.entry(name.clone()).or_default();
         match record {
-            Record::Agent(r) => in_map(&mut entry.agents, r.name.clone(), &r.id, add),
+            Record::Agent(r) => {
+                in_map(&mut entry.agents, r.name.clone(), &r.id, add);
+                entry.directory_bytes = match add {
+                    true => entry.directory_bytes + r.directory_bytes(),
+                    false => entry.directory_bytes.saturating_sub(r.directory_bytes()),
+                };
+            }
             Record::Key(r) => in_map(&mut entry.keys, r.key.clone(), r, add),
             _ => {}
         }

@@ -38,6 +38,9 @@ pub struct AgentProgram {
     /// Idle time after which the process is suspended. `None` keeps it running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub idle_after: Option<Millis>,
+    /// Files that are not saved, in the syntax of `.gitignore`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignore: Vec<String>,
 }
 
 /// A parsed agent file.
@@ -104,6 +107,7 @@ impl AgentSpec {
         "constraints",
         "priority",
         "idle_after",
+        "ignore",
     ];
 
     /// Takes the trees, volumes and environment from the prepared [`AgentDraft::inputs`].

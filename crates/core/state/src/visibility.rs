@@ -313,7 +313,8 @@ impl State {
         let snapshots = self
             .namespace(namespace)
             .map_or(0, |record| record.snapshots);
-        usage.resources.disk.0 = usage.resources.disk.0.saturating_add(snapshots);
+        let stored = snapshots.saturating_add(self.agents.directory_bytes(namespace));
+        usage.resources.disk.0 = usage.resources.disk.0.saturating_add(stored);
         usage
     }
 

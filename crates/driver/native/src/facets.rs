@@ -1,7 +1,7 @@
 //! Execs, files, channels, snapshots, pauses and agents.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prism_driver::{
     AgentFacet, DriverError, DriverResult, Entry, ExecCommand, ExecFacet, FilesFacet,
@@ -40,6 +40,10 @@ impl AgentFacet for NativeHost {
 
     fn thaw(&self, id: InstanceId) -> DriverResult<bool> {
         self.runtime.thaw(&RunId::sandbox(id))
+    }
+
+    fn upper_layer(&self, id: InstanceId) -> Option<PathBuf> {
+        (!self.config.in_memory).then(|| self.scratch_dir(id).join(prism_runtime::UPPER_DIR))
     }
 
     fn cpu_time(&self, id: InstanceId) -> DriverResult<Millis> {

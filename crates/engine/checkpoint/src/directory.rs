@@ -187,6 +187,11 @@ impl AgentDirectory {
         }))
     }
 
+    /// A number that changes whenever a capture is committed.
+    pub fn committed_number(&self) -> u64 {
+        self.committed.as_ref().map_or(0, |(number, _)| *number)
+    }
+
     /// Records that the leader committed the capture. Captures must commit in order.
     pub fn committed(&mut self, capture: Capture) {
         self.committed = Some((capture.number, capture.index));

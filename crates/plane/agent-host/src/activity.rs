@@ -16,6 +16,8 @@ pub(crate) struct RunActivity {
     pub locked_names: BTreeSet<String>,
     /// Rises whenever a call starts or ends.
     pub epoch: u64,
+    /// The last warnings about unsaved files that the leader has received.
+    pub warnings: Vec<String>,
     /// The calls in progress, each with its awaited steps if it allows a suspension.
     calls: BTreeMap<u64, Option<Vec<String>>>,
 }
@@ -27,6 +29,7 @@ pub(crate) struct LocalStep {
     pub permit: Option<Arc<OwnedSemaphorePermit>>,
     /// Whether the step's outcome is on its way to the leader.
     pub committing: bool,
+    pub files: crate::step_files::StepFiles,
     /// Whether the step may have a stream.
     pub streamed: bool,
     /// Unknown for a step that began under an earlier daemon.
@@ -57,12 +60,6 @@ impl RunActivity {
             names.extend(steps.as_ref()?);
         }
         Some(names.into_iter().cloned().collect())
-    }
-
-    /// Whether another step is halfway through declared writes. That step's finish will save.
-    pub fn others_may_write(&self, name: &str) -> bool {
-        let mut others = self.steps.iter().filter(|(other, _)| *other != name);
-        others.any(|(_, step)| step.writes == Some(true) && !step.committing)
     }
 
     /// Whether the directory may hold writes of a step whose outcome is about to be recorded.
@@ -119,25 +116,5 @@ mod tests {
         }
         activity.steps.insert("local".into(), LocalStep::default());
         assert_eq!(activity.awaited(), None);
-    }
-
-    #[test]
-    fn only_a_declared_writer_defers_a_save() {
-        for (writes, committing, defers) in [
-            (None, false, false),
-            (Some(true), false, true),
-            (Some(false), false, false),
-            (Some(true), true, false),
-        ] {
-            let mut activity = RunActivity::default();
-            let step = LocalStep {
-                writes,
-                committing,
-                ..LocalStep::default()
-            };
-            activity.steps.insert("a".into(), step);
-            assert_eq!(activity.others_may_write("b"), defers);
-            assert!(!activity.others_may_write("a"));
-        }
     }
 }

@@ -42,6 +42,7 @@ impl HostedRun {
     async fn dispatch(self: &Arc<Self>, call: AgentCall) -> Result<AgentReply, Rejection> {
         if matches!(call, AgentCall::Complete(_) | AgentCall::Fail(_)) {
             self.report_cpu(self.cpu_time().await).await;
+            self.warn_of_unsaved_files().await;
         }
         match call {
             AgentCall::Step(step) => match step.action {

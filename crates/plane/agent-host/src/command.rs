@@ -146,13 +146,14 @@ impl HostedRun {
     }
 
     async fn execute(
-        &self,
+        self: &Arc<Self>,
         record: &CommandRecord,
         command: Option<SandboxCommand>,
     ) -> Result<CommandOutput, Rejection> {
         let sandbox = &self.config.sandbox;
         let output = async {
             if let Some(command) = command {
+                self.watch_files(&record.step).await;
                 self.write_command_record(record).map_err(|error| {
                     Rejection::new(
                         Reason::StartFailed,

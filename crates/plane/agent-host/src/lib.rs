@@ -19,7 +19,9 @@ mod run;
 mod save;
 mod sdk;
 mod server;
+mod step_files;
 mod stream;
+mod warnings;
 
 pub use host::{AgentHost, Discard, RunPaths};
 pub use ports::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};

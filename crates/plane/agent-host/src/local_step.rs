@@ -55,6 +55,9 @@ impl HostedRun {
                 }
             });
         }
+        if view.state == StepState::Running && command.is_none() {
+            self.watch_files(&name).await;
+        }
         Ok((view, command))
     }
 
@@ -104,8 +107,8 @@ impl HostedRun {
         let call = envelope(Box::new(AgentCall::Finish(finish)));
         let reply = match writes {
             Some(true) => self.save_step_and_send(&name, &call).await,
-            Some(false) => self.send(&call).await,
-            None => self.save_if_changed_and_send(&name, &call).await,
+            _ if open.is_none() => self.send(&call).await,
+            _ => self.save_if_changed_and_send(&name, &call).await,
         };
         let view = reply.and_then(program_reply).and_then(step_of);
         if matches!(&view, Ok(view) if view.state != StepState::Running) {
@@ -133,6 +136,7 @@ impl HostedRun {
                 writes: open.writes,
                 permit: permit.clone().filter(|_| open.writes == Some(true)),
                 streamed: true,
+                files: crate::step_files::StepFiles::adopted(),
                 ..LocalStep::default()
             };
             (open.name, step)

@@ -61,6 +61,7 @@ impl HostedRun {
             }
             tracker = IdleTracker::default();
             self.report_cpu(Some(cpu)).await;
+            self.warn_of_unsaved_files().await;
             if let Err(error) = self.suspend(awaited, epoch).await {
                 tracing::warn!(agent = %self.config.agent, %error, "cannot suspend an idle agent");
                 tokio::time::sleep(FAILED_SAVE_DELAY).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::{fmt, io};
 
-use prism_checkpoint::{AgentDirectory, BlobClient, DirectoryOptions};
+use prism_checkpoint::{AgentDirectory, BlobClient, DirectoryOptions, RootLayout};
 use prism_types::{AgentId, InstanceId, Millis, Reason, Rejection};
 use tokio::net::UnixListener;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -33,6 +33,8 @@ pub struct RunConfig {
     pub owner: Option<(u32, u32)>,
     /// The user namespace of a rootless node's sandboxes.
     pub users: Option<PathBuf>,
+    /// The sandbox's root, unless it is in memory. An adoption does not need it.
+    pub root: Option<RootLayout>,
     /// The run's sandbox.
     pub sandbox: Arc<dyn RunSandbox>,
     /// Stores directory versions.
@@ -110,6 +112,7 @@ impl HostedRun {
             tokio::join!(
                 server::accept(&self, listener, limits),
                 self.monitor_cpu(),
+                self.monitor_files(),
                 self.monitor_idleness()
             );
         }));

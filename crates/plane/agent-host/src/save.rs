@@ -19,27 +19,33 @@ const QUICK_CHECK: Duration = Duration::from_micros(200);
 /// Tries for an interrupted freeze, and for an upload that a new leader does not have.
 const TRIES: u32 = 3;
 
-type DirectoryGuard = OwnedMutexGuard<AgentDirectory>;
+pub(crate) type DirectoryGuard = OwnedMutexGuard<AgentDirectory>;
 
 /// A captured directory that has yet to be committed.
 pub(crate) struct PendingSave {
     /// `None` if the committed version is current.
-    capture: Option<Capture>,
-    directory: DirectoryGuard,
+    pub capture: Option<Capture>,
+    pub directory: DirectoryGuard,
 }
 
 impl HostedRun {
     pub async fn restore(&self) -> Result<(), Rejection> {
-        let version = self.status().await?.directory;
+        let status = self.status().await?;
+        let version = status.directory;
         let mut backoff = Backoff::default();
         let error = loop {
             let mut directory = self.lock_directory().await;
             let (options, blobs) = (self.directory_options.clone(), self.config.blobs.clone());
+            let (ignore, root) = (status.ignore.clone(), self.config.root.clone());
             let restore = move || {
-                AgentDirectory::restore(options, version, &blobs).map(|new| *directory = new)
+                *directory = AgentDirectory::restore(options, version, &blobs)?;
+                directory.select(ignore, root)
             };
             match blocking(restore).await {
-                Ok(()) => return Ok(()),
+                Ok(warnings) => {
+                    self.warn(warnings).await;
+                    return Ok(());
+                }
                 Err(error) if error.is_retryable() => {
                     backoff.wait(self.config.agent, error.to_string()).await
                 }
@@ -59,47 +65,9 @@ impl HostedRun {
         self.commit(save, call).await
     }
 
-    /// Finishes a step that declared writes. After the capture, no step can leave its save to it.
-    pub async fn save_step_and_send(
-        &self,
-        step: &str,
-        call: &HostCall,
-    ) -> Result<HostReply, Rejection> {
-        let save = self.capture(self.lock_directory().await).await?;
-        self.update_step(step, |step| step.committing = true);
-        self.commit(save, call).await
-    }
-
-    /// Finishes a step that declared nothing. The save may include partial writes of other such
-    /// steps: their crash policy covers those, whereas a recorded step never redoes lost writes.
-    pub async fn save_if_changed_and_send(
-        self: &Arc<Self>,
-        step: &str,
-        call: &HostCall,
-    ) -> Result<HostReply, Rejection> {
-        let may_save = || !self.activity.borrow().others_may_write(step);
-        let directory = self.lock_directory().await;
-        let (directory, changed) = match may_save() {
-            true => self.check_for_changes(directory).await,
-            false => (directory, false),
-        };
-        let mut save = match changed {
-            true => self.capture(directory).await?,
-            false => PendingSave {
-                capture: None,
-                directory,
-            },
-        };
-        // A writer that began before the freeze may have left partial writes in the capture.
-        if !may_save() {
-            save.capture = None;
-        }
-        self.update_step(step, |step| step.committing = true);
-        self.commit(save, call).await
-    }
-
     /// Ignores the writer permit, because a step that is still open can no longer finish.
     pub async fn complete_after_exit(&self) {
+        self.warn_of_unsaved_files().await;
         let call = program_call(AgentCall::Complete(CompleteBody::default()));
         loop {
             match self.save_and_send(&call).await {
@@ -197,7 +165,7 @@ impl HostedRun {
         }
     }
 
-    async fn check_for_changes(
+    pub async fn check_for_changes(
         self: &Arc<Self>,
         mut directory: DirectoryGuard,
     ) -> (DirectoryGuard, bool) {

@@ -45,6 +45,7 @@ impl Journal {
                     .collect();
                 HostReply::Status(RunStatus {
                     directory: self.directory,
+                    ignore: Vec::new(),
                     open_steps,
                 })
             }

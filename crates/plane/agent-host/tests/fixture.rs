@@ -35,6 +35,7 @@ impl TestRun {
             idle_after,
             owner: None,
             users: None,
+            root: None,
             sandbox: sandbox.clone(),
             blobs: BlobClient::local(dir.path().join("blobs")),
         };

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
 use prism_agents::{
-    AgentCommand, AgentReason, AgentRecord, Caller, CommandReply, ProgramCall, StepState,
+    AgentCommand, AgentReason, AgentRecord, Caller, CommandReply, FileReport, ProgramCall,
+    StepState,
 };
 use prism_api::agent::{AgentCall, AgentReply};
 use prism_control::AgentHandler;
@@ -64,6 +65,7 @@ impl AgentService {
                 SavedItem::Directory,
                 stored.map_err(Rejection::from),
             )?;
+            self.charge_directory(caller, &namespace, version).await?;
         }
         let context = CallContext {
             caller,
@@ -92,6 +94,14 @@ impl AgentService {
             HostCall::SaveBlocked { message } => {
                 self.blocked.report(caller, SavedItem::Directory, &message);
                 return Ok(HostReply::Done);
+            }
+            HostCall::Warn { warnings } => {
+                let report = FileReport::Warnings(texts(warnings));
+                return self.report_files(caller, report).await;
+            }
+            HostCall::PartlySaved { step } => {
+                let report = FileReport::PartlySaved(step.into());
+                return self.report_files(caller, report).await;
             }
             HostCall::Status => return self.control.read(|s| status(s, node, caller)).await,
             HostCall::Suspend { awaited } => {
@@ -167,6 +177,10 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
         .filter(|step| step.state == StepState::Running);
     Ok(HostReply::Status(RunStatus {
         directory: agent.directory,
+        ignore: state
+            .agent_program(agent)
+            .map(|program| program.ignore.clone())
+            .unwrap_or_default(),
         open_steps: running
             .map(|step| OpenStep {
                 name: step.name.to_string(),

@@ -8,6 +8,7 @@ mod actions;
 mod background;
 mod blocked_saves;
 mod calls;
+mod files;
 mod hosts;
 #[doc(hidden)]
 pub mod internals;

@@ -57,6 +57,14 @@ pub fn agent(state: &State, agent: &AgentRecord) -> AgentView {
         steps: u64::from(agent.counts.steps + agent.counts.archived_steps),
         mailbox: agent.counts.messages.into(),
         children: agent.counts.children.into(),
+        directory_bytes: Some(agent.directory_bytes()),
+        warnings: Some(
+            agent
+                .warnings()
+                .iter()
+                .map(|warning| warning.to_string())
+                .collect(),
+        ),
         approvals: Vec::new(),
         budget: BudgetView {
             cpu_ms: budget.cpu_time.map(|time| time.0),

@@ -92,6 +92,10 @@ wire! {
         pub mailbox: u64,
         /// Number of direct sub-agents.
         pub children: u64,
+        /// Size of the saved files, rounded up to 64 KiB. It counts against the disk quota.
+        pub directory_bytes: Option<u64>,
+        /// The newest warnings about files that are not saved. An upgrade clears them.
+        pub warnings: Option<Vec<String>>,
         /// Pending approvals. Empty in lists.
         pub approvals: Vec<ApprovalView>,
         /// Limits for the agent and everything that it starts.

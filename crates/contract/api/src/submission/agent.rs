@@ -22,6 +22,7 @@ pub(super) fn schema(defs: &mut Definitions) -> Value {
         "input": {},
         "methods": {"type": "object", "additionalProperties": method},
         "budget": object(&[], budget),
+        "ignore": {"type": "array", "items": text()},
         "idle_after": string_or_number(),
     });
     let (mut schema, of_workload) = (object(&[], own), workload::schema(defs));

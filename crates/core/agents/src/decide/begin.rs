@@ -185,6 +185,7 @@ impl Draft<'_> {
             on_crash: OnCrash::default(),
             cleanup: false,
             writes: None,
+            partly_saved: false,
             token: None,
             wait: None,
             due: None,

@@ -144,6 +144,7 @@ impl Draft<'_> {
             failed_starts: 0,
             due: TimeMs(0),
             directory: None,
+            files: None,
             archives: Vec::new(),
             result: None,
             sequence: 0,

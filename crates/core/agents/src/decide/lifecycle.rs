@@ -97,6 +97,7 @@ impl Draft<'_> {
         self.check_resumable(id, "be upgraded")?;
         if self.agent(id).program != upgrade.program {
             self.update_run(id, |run| run.replace = true);
+            self.update_files(id, |files| files.warnings.clear());
             // The new program may use the recorded input. If it does not, it parks again.
             for mut step in self.open_steps(id) {
                 step.blocked
@@ -184,6 +185,9 @@ pub(super) fn blocked_cause(step: &StepRecord, reason: AgentReason) -> AgentCaus
         AgentReason::UnknownOutcome if step.is_withdrawn() => {
             format!("step {name:?} was cancelled, but may have taken effect")
         }
+        AgentReason::UnknownOutcome if step.partly_saved => format!(
+            "the process stopped during step {name:?}, and another step's save may include its partial writes; check them with `prismctl agent state`, and set `writes` to false on steps that do not write"
+        ),
         AgentReason::UnknownOutcome => {
             format!("the process stopped during step {name:?}, so its outcome is unknown")
         }

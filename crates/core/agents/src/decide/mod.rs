@@ -10,6 +10,7 @@ mod cascade;
 mod create;
 mod cycles;
 mod draft;
+mod files;
 mod finish;
 mod journal;
 mod keys;

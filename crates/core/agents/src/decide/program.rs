@@ -41,7 +41,7 @@ impl Draft<'_> {
             (P::Suspend { .. }, _) if stopping => return Ok(CommandReply::Suspended(true)),
             _ if run.is_none() => return self.fenced(id),
             // An outcome is worth recording for as long as no other process exists.
-            (P::Finish(_) | P::ReportCpu(_), _) => {}
+            (P::Finish(_) | P::Files(_) | P::ReportCpu(_), _) => {}
             _ if agent.is_finished() => return self.fenced(id),
             (P::Complete { .. } | P::Fail { .. }, AgentPhase::Parked) => return self.fenced(id),
             (P::Complete { .. } | P::Fail { .. } | P::Checkpoint(_), _) if stopping => {
@@ -72,6 +72,7 @@ impl Draft<'_> {
             }
             P::Fail { message, step } => self.fail(id, message, step.as_ref()),
             P::Replay(update) => self.update_replay(id, update),
+            P::Files(report) => return Ok(self.report_files(id, report)),
             P::ReportCpu(total) => self.charge_cpu(id, *total),
             P::Interrupt(step, cause) => self.interrupt_command(id, step, cause)?,
             P::RefuseCall(call, error) => _ = self.reply(id, *call, &Err(error.clone())),

@@ -137,8 +137,8 @@ impl Draft<'_> {
                 let message = "the attempt timed out, so Prism ended its run";
                 self.retry_later(&mut step, StepError::new(Reason::Timeout, message));
             }
-            OnCrash::Retry => self.fail_attempt(&mut step, error, None),
-            OnCrash::Park => {
+            OnCrash::Retry if !step.partly_saved => self.fail_attempt(&mut step, error, None),
+            OnCrash::Retry | OnCrash::Park => {
                 step.enter(StepState::Unknown);
                 step.error = Some(Box::new(error));
                 self.block(&mut step, AgentReason::UnknownOutcome);

@@ -32,6 +32,7 @@ pub(crate) fn agent(top: &Cursor<'_>) -> Result<AgentDraft, SpecError> {
             idle_after: top
                 .optional("idle_after", idle_after)?
                 .unwrap_or(Some(IDLE_AFTER_DEFAULT)),
+            ignore: top.optional("ignore", patterns)?.unwrap_or_default(),
         },
         input: top.optional("input", payload)?,
         methods: top.optional("methods", methods)?,
@@ -129,6 +130,18 @@ fn idle_after(c: &Cursor<'_>) -> Result<Option<Millis>, SpecError> {
         Some("never") => Ok(None),
         _ => c.duration().map(Some),
     }
+}
+
+fn patterns(list: &Cursor<'_>) -> Result<Vec<String>, SpecError> {
+    let mut patterns = Vec::new();
+    for c in list.items("a list of .gitignore patterns", 100)? {
+        let pattern = c.scalar("a .gitignore pattern", 256)?;
+        if pattern.trim().is_empty() || pattern.contains('\n') {
+            return Err(c.error("expected one pattern in each item"));
+        }
+        patterns.push(pattern.to_owned());
+    }
+    Ok(patterns)
 }
 
 fn payload(c: &Cursor<'_>) -> Result<String, SpecError> {

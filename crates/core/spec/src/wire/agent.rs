@@ -37,6 +37,7 @@ impl AgentProgram {
         body.extend(without_nulls(json!({
             "external": said(&self.external),
             "priority": said(&self.priority),
+            "ignore": said(&self.ignore),
             "idle_after": self.idle_after.map_or(json!("never"), duration),
         })));
         body.retain(|name, _| {

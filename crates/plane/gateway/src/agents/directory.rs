@@ -5,7 +5,7 @@ use axum::http::Response;
 use prism_agents::AgentRecord;
 use prism_api::FileType;
 use prism_api::agent::{AgentFile, AgentStateView};
-use prism_blobs::{Entry, EntryKind, Manifest};
+use prism_blobs::{Entry, EntryKind, Manifest, WORKDIR_ORIGINALS};
 use prism_types::{Reason, Rejection};
 
 use super::{find, missing, required};
@@ -22,6 +22,7 @@ pub(crate) async fn state(app: &App, request: &ApiRequest) -> ApiResult<Response
     let files = manifest
         .entries
         .iter()
+        .filter(|entry| entry.path.split(|byte| *byte == b'/').next() != Some(WORKDIR_ORIGINALS))
         .map(|entry| file_view(&manifest, entry))
         .collect();
     answer::json(&AgentStateView {

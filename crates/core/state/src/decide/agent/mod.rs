@@ -2,6 +2,7 @@
 
 pub(super) mod jobs;
 pub(super) mod programs;
+mod quota;
 pub(super) mod removal;
 pub(super) mod runs;
 
@@ -44,7 +45,8 @@ pub(super) fn command(
         }
         _ => {}
     }
-    let reply = run(d, command)?;
+    let parking = quota::park_instead(state, command);
+    let reply = run(d, parking.as_ref().unwrap_or(command))?;
     // Only a rejection leaves the idempotency key unused.
     if let (AgentCommand::SetKey(_, write), CommandReply::Key(key)) = (command, &reply)
         && !key.ok

@@ -57,6 +57,10 @@ fn admit(
 ) -> Result<(), Rejection> {
     let (state, spec) = (d.state, &*program.instance);
     state.find_namespace(spec.namespace.as_str(), &Visibility::everything())?;
+    if !program.ignore.is_empty() && state.data_format() < crate::DataFormat::Volumes {
+        let message = "`ignore` needs a newer data format than this cluster uses; upgrade all servers and try again";
+        return Err(Rejection::retryable(Reason::WrongState, message));
+    }
     if !program.external {
         state.check_shared_kernel(
             &spec.namespace,

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use prism_agent_host::{RunConfig, SOCKET_NAME};
-use prism_driver::{StagedEnv, StagedInstance, Volume};
+use prism_checkpoint::RootLayout;
+use prism_driver::{DiskSource, StagedEnv, StagedInstance, Volume};
 use prism_lifecycle::SavedInstance;
-use prism_spec::InstanceSpec;
+use prism_spec::{ImageRef, InstanceSpec, TASK_DIR};
 
 use super::sandbox::AgentSandbox;
 use crate::instances::operations::blocking;
@@ -39,13 +40,15 @@ pub(crate) async fn prepare(
     record: &SavedInstance,
     staged: &mut StagedInstance,
 ) -> Result<(), String> {
-    shared
-        .drivers
-        .agents(&record.spec)
-        .map_err(|e| e.to_string())?;
     let host = &shared.agents.host;
-    let config = run_config(shared, record).await?;
+    let mut config = run_config(shared, record).await?;
+    config.root = root_layout(shared, record, staged).await?;
+    let upper = config.root.as_ref().map(|root| root.upper.clone());
     host.prepare(config).await.map_err(|e| e.message)?;
+    // The host has restored changes to the working directory.
+    if upper.is_some_and(|upper| upper.exists()) {
+        staged.disk = DiskSource::Existing;
+    }
     let paths = host.paths(record.id);
     for (path, at, read_only) in [
         (paths.directory, DIRECTORY, false),
@@ -61,6 +64,38 @@ pub(crate) async fn prepare(
     add_variables(&record.spec, &mut staged.env);
     staged.lease = Some(shared.agents.lease.acquire().await);
     Ok(())
+}
+
+async fn root_layout(
+    shared: &Arc<WorkerShared>,
+    record: &SavedInstance,
+    staged: &StagedInstance,
+) -> Result<Option<RootLayout>, String> {
+    let spec = &record.spec;
+    let Some(upper) = shared
+        .drivers
+        .agents(spec)
+        .map_err(|e| e.to_string())?
+        .upper_layer(record.id)
+    else {
+        return Ok(None);
+    };
+    let (mut lower, mut default_workdir) = (staged.layers.clone(), TASK_DIR);
+    if let ImageRef::Named(name) = staged.image.as_ref().unwrap_or(spec.image()).clone() {
+        let image = blocking(shared, move |shared| shared.files.image(&name)).await?;
+        lower.extend(image.map_err(|e| e.to_string())?.layers);
+        default_workdir = "/";
+    }
+    Ok(Some(RootLayout {
+        upper,
+        lower,
+        workdir: spec.workdir().unwrap_or(default_workdir).to_owned(),
+        mounts: staged
+            .volumes
+            .iter()
+            .map(|volume| volume.at.clone())
+            .collect(),
+    }))
 }
 
 /// Serves a run that an earlier daemon started.
@@ -100,5 +135,6 @@ async fn run_config(
         blobs: crate::blobs::client(shared, record.id),
         owner,
         users,
+        root: None,
     })
 }

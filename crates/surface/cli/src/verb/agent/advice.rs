@@ -70,6 +70,13 @@ pub(super) fn notice(agent: &AgentView) -> Option<String> {
     Some(format!("{}{steps}\n  next: {next}", status(agent)))
 }
 
+pub(super) fn warnings(agent: &AgentView) -> Vec<String> {
+    let warnings = agent.warnings.iter().flatten();
+    warnings
+        .map(|warning| format!("warning: {}", escape(warning)))
+        .collect()
+}
+
 /// The flags that raise the limits which the agent has reached.
 fn budget_flags(AgentView { budget, usage, .. }: &AgentView) -> String {
     let reached = |limit: Option<u64>, used: u64| limit.is_some_and(|limit| used >= limit);

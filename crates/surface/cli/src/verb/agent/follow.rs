@@ -41,6 +41,7 @@ pub(super) async fn until(
     while let Some(answer) = refresh(agent, server).await? {
         let view: AgentView = typed(&answer)?;
         logs.catch_up(&view).await?;
+        logs.print_warnings(&view);
         if is_done(view.state) {
             let waited = done_since.get_or_insert_with(Instant::now).elapsed();
             if view.instance.is_none() || waited > EXIT_WAIT {

@@ -95,6 +95,8 @@ async fn summary(name: &str, server: &Server, out: &CliOutput) -> Result<String,
             .map(advice::approval)
             .map(lines),
     );
+    let warnings = advice::warnings(&agent).join("\n");
+    sections.extend((!warnings.is_empty()).then(|| lines(warnings)));
     sections.extend(advice::notice(&agent).map(lines));
     Ok(sections.join("\n"))
 }

@@ -52,7 +52,10 @@ pub(super) async fn run(args: &LogsArgs, server: &Server, out: &CliOutput) -> Re
                 out.note(&format!("agent {} was removed", agent.name));
             }
         }
-        Some(node) => logs.print(&agent, node).await?,
+        Some(node) => {
+            logs.print(&agent, node).await?;
+            logs.print_warnings(&agent);
+        }
         None => out.note(&format!("agent {} has not run on a node", agent.name)),
     }
     Ok(())
@@ -69,6 +72,7 @@ pub(super) struct LogReader<'a> {
     /// The fence of a run that has ended and was printed in full.
     drained: Option<u64>,
     has_warned: bool,
+    shown_warnings: Vec<String>,
 }
 
 impl<'a> LogReader<'a> {
@@ -87,6 +91,7 @@ impl<'a> LogReader<'a> {
             last_node: None,
             drained: None,
             has_warned: false,
+            shown_warnings: Vec::new(),
         }
     }
 
@@ -117,6 +122,13 @@ impl<'a> LogReader<'a> {
         }
         self.tail = None;
         Ok(())
+    }
+
+    pub(super) fn print_warnings(&mut self, agent: &AgentView) {
+        let shown = std::mem::replace(&mut self.shown_warnings, super::advice::warnings(agent));
+        for warning in self.shown_warnings.iter().filter(|it| !shown.contains(it)) {
+            self.out.note(warning);
+        }
     }
 
     async fn print(&mut self, agent: &AgentView, node: NodeId) -> Result<(), Failure> {

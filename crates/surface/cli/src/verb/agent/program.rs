@@ -61,6 +61,9 @@ pub struct ProgramArgs {
     /// Stop the process after it has waited this long, or `never` [default: 5s]
     #[arg(long, value_name = "TIME")]
     idle_after: Option<String>,
+    /// Do not save files that match this .gitignore pattern; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    ignore: Vec<String>,
     #[command(flatten)]
     attached: AttachArgs,
     /// Program and arguments, or a quoted shell command
@@ -159,6 +162,9 @@ impl ProgramArgs {
             if !value.is_null() {
                 spec["resources"][field] = value;
             }
+        }
+        if !self.ignore.is_empty() {
+            spec["ignore"] = json!(self.ignore);
         }
         if !self.volumes.is_empty() {
             spec["volumes"] = json!(self.volumes);

@@ -140,6 +140,15 @@ pub(super) fn fields(agent: &AgentView, answer: &Value) -> Table {
         ("node", optional(&agent.node_name)),
         ("created", human::moment(agent.created)),
         ("finished", optional(&agent.finished.map(human::moment))),
+        (
+            "files",
+            optional(
+                &agent
+                    .directory_bytes
+                    .filter(|bytes| *bytes > 0)
+                    .map(human::size),
+            ),
+        ),
         ("mailbox", human::plural(agent.mailbox, "message")),
         (
             "cpu time",

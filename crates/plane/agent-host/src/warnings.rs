@@ -1,0 +1,57 @@
+//! Warns about files that a run has written and that will not be saved.
+
+use std::time::{Duration, Instant};
+
+use prism_protocol::HostCall;
+
+use crate::run::{HostedRun, blocking};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The ratio of idle time to scanning time, which delays steps.
+const IDLE_FACTOR: u32 = 50;
+
+impl HostedRun {
+    /// Reports only files that two scans in a row have found, since others may be temporary.
+    pub async fn monitor_files(&self) {
+        let (mut previous, mut scanned, mut pause) = (Vec::<String>::new(), 0, INTERVAL);
+        loop {
+            tokio::time::sleep(pause).await;
+            let epoch = self.activity.borrow().epoch;
+            let is_reported = self.activity.borrow().warnings == previous;
+            if epoch == scanned && is_reported {
+                continue;
+            }
+            let (found, took) = self.find_unsaved_files().await;
+            let lasting = Vec::from_iter(found.iter().filter(|it| previous.contains(it)).cloned());
+            self.warn(lasting).await;
+            (previous, scanned, pause) = (found, epoch, INTERVAL.max(took * IDLE_FACTOR));
+        }
+    }
+
+    /// For a run that is about to end.
+    pub async fn warn_of_unsaved_files(&self) {
+        self.warn(self.find_unsaved_files().await.0).await;
+    }
+
+    async fn find_unsaved_files(&self) -> (Vec<String>, Duration) {
+        let mut directory = self.lock_directory().await;
+        let began = Instant::now();
+        // The program keeps running, and a concurrent change can fail a scan.
+        let found = blocking(move || (0..3).find_map(|_| directory.unsaved_files().ok())).await;
+        (found.unwrap_or_default(), began.elapsed())
+    }
+
+    pub async fn warn(&self, found: Vec<String>) {
+        let mut warnings = found.clone();
+        warnings.retain(|warning| !self.activity.borrow().warnings.contains(warning));
+        for warning in &mut warnings {
+            self.mask.text(warning);
+        }
+        if !warnings.is_empty() {
+            tracing::warn!(agent = %self.config.agent, ?warnings, "an agent has files that are not saved");
+            self.notify(HostCall::Warn { warnings }).await;
+        }
+        self.activity
+            .send_modify(|activity| activity.warnings = found);
+    }
+}

@@ -1,0 +1,63 @@
+//! Records the size of agents' directories and their hosts' reports about files.
+
+use prism_agents::{AgentCommand, BlobRef, Caller, FileReport, ProgramCall};
+use prism_protocol::HostReply;
+use prism_state::{DataFormat, State};
+use prism_types::Name;
+
+use crate::service::invalid;
+use crate::{AgentService, Result};
+
+/// Sizes are rounded up, so that most saves need no second commit.
+const SIZE_UNIT: u64 = 64 << 10;
+
+fn accepts_reports(state: &State) -> bool {
+    state.data_format() >= DataFormat::Volumes
+}
+
+impl AgentService {
+    pub(crate) async fn report_files(
+        &self,
+        caller: Caller,
+        report: FileReport,
+    ) -> Result<HostReply> {
+        if !self.control.read(accepts_reports).await {
+            return Err(invalid(
+                "reports about files need a newer data format; upgrade all servers",
+            ));
+        }
+        self.propose(AgentCommand::Program(caller, ProgramCall::Files(report)))
+            .await?;
+        Ok(HostReply::Done)
+    }
+
+    /// Precedes the version's commit, which may end the run.
+    pub(crate) async fn charge_directory(
+        &self,
+        caller: Caller,
+        namespace: &Name,
+        version: BlobRef,
+    ) -> Result<()> {
+        let manifest = self.control.blobs().manifest(namespace, version).await?;
+        let bytes = manifest.stored_bytes().next_multiple_of(SIZE_UNIT);
+        let report = |state: &State| {
+            let before = state.agents().agent(caller.agent)?.directory_bytes();
+            let others = state
+                .usage(namespace)
+                .resources
+                .disk
+                .0
+                .saturating_sub(before);
+            let quota = state.namespace(namespace)?.quota.disk;
+            let exceeds_quota = quota.is_some_and(|quota| others.saturating_add(bytes) > quota.0);
+            (bytes != before && accepts_reports(state)).then_some(FileReport::Size {
+                bytes,
+                exceeds_quota,
+            })
+        };
+        if let Some(report) = self.control.read(report).await {
+            self.report_files(caller, report).await?;
+        }
+        Ok(())
+    }
+}

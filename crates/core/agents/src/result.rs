@@ -69,6 +69,9 @@ pub struct StepError {
     pub code: Reason,
     /// The explanation.
     pub message: Text,
+    /// The program's name for the type of error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<Text>,
 }
 
 impl StepError {
@@ -77,7 +80,15 @@ impl StepError {
         Self {
             code,
             message: crate::name::truncate(message),
+            kind: None,
         }
+    }
+
+    /// Sets the type of error, truncating a long name.
+    #[must_use]
+    pub fn with_kind(mut self, kind: Option<&str>) -> Self {
+        self.kind = kind.map(crate::name::truncate);
+        self
     }
 }
 

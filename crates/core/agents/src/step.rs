@@ -261,7 +261,7 @@ impl StepRecord {
     }
 
     /// Whether a replay returns the recorded result or error.
-    pub(crate) fn has_outcome(&self) -> bool {
+    pub fn has_outcome(&self) -> bool {
         self.is_final() && (self.state != StepState::Cancelled || self.is_withdrawn())
     }
 

@@ -196,6 +196,7 @@ impl HostedRun {
             let mut message = error.message.clone();
             self.mask.text(&mut message);
             FinishError {
+                kind: None,
                 message,
                 retry: Some(false),
             }

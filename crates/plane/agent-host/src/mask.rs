@@ -125,6 +125,9 @@ impl SecretMask {
     fn finish(&self, finish: &mut FinishBody) -> Option<Json> {
         if let Some(error) = &mut finish.error {
             self.text(&mut error.message);
+            if let Some(kind) = &mut error.kind {
+                self.text(kind);
+            }
         }
         let values = finish
             .set

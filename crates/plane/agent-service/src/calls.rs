@@ -170,7 +170,9 @@ impl AgentService {
             body.usage.unwrap_or_default(),
         );
         let outcome = match &body.error {
-            Some(error) => Err(StepError::new(error_code, &error.message)),
+            Some(error) => {
+                Err(StepError::new(error_code, &error.message).with_kind(error.kind.as_deref()))
+            }
             None => store.store_outcome(&result).await?,
         };
         let sent = outcome.clone().ok().map(StepResult::Value);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use prism_agents::{AgentRecord, BlobRef, JournalArchive, StepRecord};
-use prism_api::agent::{StartReply, StashView};
+use prism_agents::{AgentRecord, BlobRef, JournalArchive, ReplayRule, StepRecord};
+use prism_api::agent::{HistoryEntry, StartReply, StashView};
 use prism_state::State;
 use prism_types::{AgentId, Name, Reason, Rejection};
 
@@ -62,16 +62,15 @@ impl AgentService {
             .payloads(&agent.namespace)
             .load_optional(agent.input.as_ref())
             .await?;
-        let open = |s: &State| {
-            Vec::from_iter(
-                s.agents()
-                    .open_steps(id)
-                    .map(|step| views::step(step, None)),
-            )
-        };
+        // One read, so that a step that finishes meanwhile is in one of the two lists.
+        let read = |s: &State| Vec::from_iter(s.agents().steps(id).cloned());
+        let steps = self.control.read(read).await;
+        let open = steps.iter().filter(|step| step.is_open());
+        let open_steps = Vec::from_iter(open.map(|step| views::step(step, None)));
         Ok(StartReply {
             features: self.control.read(crate::replays::features).await,
-            open_steps: self.control.read(open).await,
+            open_steps,
+            history: history(&steps),
             name: agent.name.to_string(),
             namespace: agent.namespace.to_string(),
             fence,
@@ -94,4 +93,16 @@ impl AgentService {
         let bytes = self.control.blobs().get_archive(namespace, blob).await?;
         JournalArchive::decode(&bytes).map_err(|error| Rejection::new(Reason::Lost, error.message))
     }
+}
+
+fn history(steps: &[Arc<StepRecord>]) -> Vec<HistoryEntry> {
+    let finished = steps.iter().filter(|step| step.has_outcome());
+    let mut entries = Vec::from_iter(finished.map(|step| HistoryEntry {
+        name: step.name.to_string(),
+        sequence: step.sequence.unwrap_or_default(),
+        cancelled: step.is_withdrawn(),
+        skippable: step.replay.rule == ReplayRule::Skippable,
+    }));
+    entries.sort_unstable_by_key(|entry| entry.sequence);
+    entries
 }

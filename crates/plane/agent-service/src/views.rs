@@ -167,6 +167,7 @@ pub fn error(error: &StepError) -> api::StepError {
     api::StepError {
         code: error.code.as_str().to_owned(),
         message: error.message.to_string(),
+        kind: error.kind.as_deref().map(str::to_owned),
     }
 }
 

@@ -30,8 +30,8 @@ pub use manage::{
 };
 pub use policy::{CancelStepsBody, OnExhausted, StepBackoff};
 pub use program::{
-    CompleteBody, EmptyBody, FailBody, MethodSchemas, StartBody, StartReply, StashBody, StashReply,
-    StashView, StreamBody, WaitBody,
+    CompleteBody, EmptyBody, FailBody, HistoryEntry, MethodSchemas, StartBody, StartReply,
+    StashBody, StashReply, StashView, StreamBody, WaitBody,
 };
 pub use span::Span;
 pub use step::{

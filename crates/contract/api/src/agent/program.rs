@@ -52,6 +52,21 @@ wire! {
         /// Optional parts of the API that the servers and the node support: `replay`.
         #[serde(default)]
         pub features: Vec<String>,
+        /// Steps with a recorded outcome, in the order in which they finished.
+        #[serde(default)]
+        pub history: Vec<HistoryEntry>,
+    }
+
+    /// A step whose outcome a replay returns.
+    pub struct HistoryEntry {
+        /// Step name.
+        pub name: String,
+        /// Position in the order in which the agent's steps finished.
+        pub sequence: u64,
+        /// Whether the program cancelled the step.
+        pub cancelled: bool,
+        /// Whether a replay may omit the step.
+        pub skippable: bool,
     }
 
     /// The saved state of a fiber.

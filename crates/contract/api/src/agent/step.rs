@@ -167,6 +167,9 @@ wire! {
         pub message: String,
         /// Whether another attempt may succeed. Default: `true`.
         pub retry: Option<bool>,
+        /// The program's name for the type of error, such as an exception class.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub kind: Option<String>,
         /// Whether the program stopped the attempt at its time limit, so that it may have taken effect.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub timed_out: Option<bool>,
@@ -222,6 +225,9 @@ wire! {
         pub code: String,
         /// Human-readable description.
         pub message: String,
+        /// The program's name for the type of error, such as an exception class.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub kind: Option<String>,
     }
 }
 

@@ -13,9 +13,9 @@ pub(super) type Outcome<T = StepResult> = std::result::Result<T, StepError>;
 
 /// Bounds a reported outcome. An oversized value becomes an error.
 pub(super) fn bounded(outcome: &Outcome<Payload>) -> Outcome {
-    let value = outcome
-        .as_ref()
-        .map_err(|error| StepError::new(error.code, &error.message))?;
+    let value = outcome.as_ref().map_err(|error| {
+        StepError::new(error.code, &error.message).with_kind(error.kind.as_deref())
+    })?;
     value.check()?;
     Ok(StepResult::Value(value.clone()))
 }

@@ -68,7 +68,7 @@ class Dispatcher:
     async def perform(self, call: Call) -> Json:
         """Return the call's reply in a turn of its own."""
         future = self.loop.create_future()
-        waiter = self.add(call, lambda: future.done() or future.set_result(None))
+        waiter = self.add(call, lambda: None if future.done() else future.set_result(None))
         self.timers.note_call(call)
         try:
             await future

@@ -39,6 +39,21 @@ fn an_ordinary_accounts_directory_survives_node_loss() {
 }
 
 #[test]
+fn a_commands_edits_in_its_default_directory_survive_idle_stops() {
+    run(AS_ROOT, "workdir.sh");
+}
+
+#[test]
+fn an_ordinary_accounts_working_directory_survives_idle_stops() {
+    run(AS_ACCOUNT, "workdir.sh");
+}
+
+#[test]
+fn exceeding_the_disk_quota_parks_between_steps() {
+    run(AS_ROOT, "quota.sh");
+}
+
+#[test]
 fn a_backup_restores_the_journal_and_directory() {
     run(AS_ROOT, "backup.sh");
 }

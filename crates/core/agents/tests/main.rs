@@ -2,6 +2,7 @@
 
 mod attempts;
 mod cancellation;
+mod files;
 mod lifecycle;
 mod limits;
 mod messaging;

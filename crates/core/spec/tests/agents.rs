@@ -10,6 +10,7 @@ fn parse(text: &str) -> Result<AgentSpec, SpecError> {
 fn a_request_parses_back_to_its_spec() {
     for fields in [
         "command: [run]",
+        "command: [run]\nignore: ['*.log', '!keep.log']",
         "external: true\ngrace: 1m\nlabels: {a: b}",
         "image: python\nidle_after: never\npriority: 3\nsecrets: [key]\nnetwork: internet\nservices: [db]",
         "command: run\nbudget: {cpu_time: 1h, tokens: 9, cost: 0.07}\nmethods: {ask: {input: {type: string}}}",
@@ -41,6 +42,7 @@ fn the_program_excludes_the_name_input_and_budget() {
 #[test]
 fn an_error_names_its_field() {
     for (line, field) in [
+        ("ignore: build", "ignore"),
         ("kind: microvm", "kind"),
         ("external: true", "command"),
         ("budget: {cost: -1}", "budget.cost"),

@@ -187,6 +187,11 @@ impl AgentDirectory {
         }))
     }
 
+    /// Whether changes to the sandbox's root can be saved or reported.
+    pub fn has_root(&self) -> bool {
+        self.selection.root.is_some()
+    }
+
     /// A number that changes whenever a capture is committed.
     pub fn committed_number(&self) -> u64 {
         self.committed.as_ref().map_or(0, |(number, _)| *number)

@@ -8,3 +8,4 @@ mod collection;
 mod fixture;
 mod replication;
 mod round_trip;
+mod selection;

@@ -18,6 +18,8 @@ pub(crate) struct RunActivity {
     pub epoch: u64,
     /// The last warnings about unsaved files that the leader has received.
     pub warnings: Vec<String>,
+    /// Whether a command that declared writes has started.
+    pub command_wrote: bool,
     /// The calls in progress, each with its awaited steps if it allows a suspension.
     calls: BTreeMap<u64, Option<Vec<String>>>,
 }

@@ -104,9 +104,12 @@ impl HostedRun {
                 (directory, false) => (directory, None),
             };
         }
-        self.update_step(name, |step| {
-            step.files.started = true;
-            step.files.at_start = at_start;
+        self.activity.send_modify(|activity| {
+            if let Some(step) = activity.steps.get_mut(name) {
+                step.files.started = true;
+                step.files.at_start = at_start;
+                activity.command_wrote |= step.command.is_some() && step.writes == Some(true);
+            }
         });
         drop(directory);
     }

@@ -10,6 +10,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The ratio of idle time to scanning time, which delays steps.
 const IDLE_FACTOR: u32 = 50;
 
+const UNCHECKED: &str = "this node cannot save what commands write outside /agent; set `cwd`, or put the node's data directory on a file system that supports overlayfs";
+
 impl HostedRun {
     /// Reports only files that two scans in a row have found, since others may be temporary.
     pub async fn monitor_files(&self) {
@@ -35,10 +37,13 @@ impl HostedRun {
 
     async fn find_unsaved_files(&self) -> (Vec<String>, Duration) {
         let mut directory = self.lock_directory().await;
+        let is_unchecked = !directory.has_root() && self.activity.borrow().command_wrote;
         let began = Instant::now();
         // The program keeps running, and a concurrent change can fail a scan.
         let found = blocking(move || (0..3).find_map(|_| directory.unsaved_files().ok())).await;
-        (found.unwrap_or_default(), began.elapsed())
+        let mut found = found.unwrap_or_default();
+        found.extend(is_unchecked.then(|| UNCHECKED.to_owned()));
+        (found, began.elapsed())
     }
 
     pub async fn warn(&self, found: Vec<String>) {

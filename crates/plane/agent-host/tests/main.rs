@@ -7,3 +7,4 @@ mod commands;
 mod fakes;
 mod fixture;
 mod saves;
+mod writers;

@@ -27,7 +27,6 @@ async fn steps_without_writes_do_not_freeze() {
     let run = TestRun::start(None).await;
     run.begin("a", None).await;
     run.finish("a").await;
-    run.write("ignored");
     run.begin("b", Some(false)).await;
     run.finish("b").await;
     assert_eq!(run.sandbox.freezes.load(Ordering::SeqCst), 0);

@@ -133,7 +133,7 @@ impl Draft<'_> {
         }
         let error = StepError::new(Reason::Lost, cause);
         match step.on_crash {
-            _ if step.overdue => {
+            _ if step.overdue && !step.partly_saved => {
                 let message = "the attempt timed out, so Prism ended its run";
                 self.retry_later(&mut step, StepError::new(Reason::Timeout, message));
             }

@@ -62,7 +62,7 @@ pub struct QuotaArgs {
     /// Total memory for tasks and sandboxes, such as 16Gi
     #[arg(long, value_name = "SIZE", value_parser = limit::<Bytes>)]
     memory: Option<Limit<Bytes>>,
-    /// Total disk space, such as 100Gi, including stopped sandboxes and snapshots
+    /// Total disk space, such as 100Gi, including stopped sandboxes, snapshots and agents' files
     #[arg(long, value_name = "SIZE", value_parser = limit::<Bytes>)]
     disk: Option<Limit<Bytes>>,
     /// Maximum number of running tasks

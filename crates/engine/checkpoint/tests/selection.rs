@@ -1,0 +1,126 @@
+//! Ignored files, changes to the working directory, and warnings. Plain directories stand in for
+//! the layers of a sandbox's root.
+
+use std::fs;
+use std::path::PathBuf;
+
+use prism_checkpoint::{AgentDirectory, RootLayout};
+
+use crate::fixture::{SavedDirectory, options};
+
+fn put(saved: &SavedDirectory, path: &str, text: &str) -> PathBuf {
+    let path = saved.root.path().join(path);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, text).unwrap();
+    path
+}
+
+fn get(saved: &SavedDirectory, path: &str) -> String {
+    fs::read_to_string(saved.root.path().join(path)).unwrap_or_else(|_| "missing".to_owned())
+}
+
+fn select(saved: &mut SavedDirectory) -> Vec<String> {
+    let root = RootLayout {
+        upper: saved.root.path().join("upper"),
+        lower: vec![saved.root.path().join("lower")],
+        workdir: "/work".to_owned(),
+        mounts: Vec::new(),
+    };
+    let ignore = ["build/", "*.log", "!keep.log"].map(str::to_owned);
+    saved.directory.select(ignore.to_vec(), Some(root)).unwrap()
+}
+
+fn started() -> SavedDirectory {
+    let mut saved = SavedDirectory::new();
+    put(&saved, "lower/work/a", "old");
+    put(&saved, "lower/work/b", "old");
+    select(&mut saved);
+    saved
+}
+
+/// Saves, starts the next run and returns its warnings.
+fn restart(saved: &mut SavedDirectory) -> Vec<String> {
+    let version = Some(saved.save());
+    _ = fs::remove_dir_all(saved.root.path().join("upper"));
+    saved.directory = AgentDirectory::restore(options(&saved.path), version, &saved.blobs).unwrap();
+    select(saved)
+}
+
+#[test]
+fn ignored_files_are_not_saved() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    for path in ["agent/build/x", "agent/a.log", "upper/work/a.log"] {
+        put(&saved, path, "x");
+    }
+    assert!(!saved.directory.has_changed());
+    put(&saved, "agent/keep.log", "x");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "agent/keep.log"), "x");
+    assert_eq!(saved.path.read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn an_upgrade_overrides_only_the_edits_of_files_that_it_changes() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/a", "edited");
+    put(&saved, "upper/work/b", "edited");
+    assert!(saved.directory.has_changed());
+    put(&saved, "lower/work/a", "old");
+    put(&saved, "lower/work/b", "new");
+    assert_eq!(restart(&mut saved).len(), 1);
+    assert_eq!(get(&saved, "upper/work/a"), "edited");
+    assert_eq!(get(&saved, "upper/work/b"), "missing");
+    assert_eq!(get(&saved, "upper/work/b.before-upgrade"), "edited");
+}
+
+#[test]
+fn files_of_code_outside_steps_are_not_saved_even_after_a_daemon_restart() {
+    let mut saved = started();
+    put(&saved, "upper/work/setup", "x");
+    saved.directory.enter_step();
+    put(&saved, "upper/work/step", "x");
+    saved.directory = AgentDirectory::adopt(options(&saved.path));
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/setup"), "missing");
+    assert_eq!(get(&saved, "upper/work/step"), "x");
+}
+
+#[test]
+fn an_excess_in_the_working_directory_does_not_fail_the_save() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/small", "x");
+    for path in ["upper/work/data/1", "upper/work/data/2"] {
+        fs::File::create(put(&saved, path, ""))
+            .unwrap()
+            .set_len(600 << 20)
+            .unwrap();
+    }
+    assert_eq!(saved.directory.unsaved_files().unwrap().len(), 2);
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/small"), "x");
+}
+
+#[test]
+fn warnings_are_bounded_and_skip_caches_and_temporary_files() {
+    let mut saved = started();
+    for path in [
+        "tmp/x",
+        "root/.cache/x",
+        "work/__pycache__/x",
+        "root/a.log",
+        "etc/hosts",
+    ] {
+        put(&saved, &format!("upper/{path}"), "x");
+    }
+    assert!(saved.directory.unsaved_files().unwrap().is_empty());
+    for n in 0..50 {
+        put(&saved, &format!("upper/opt/package/{n}"), "x");
+    }
+    put(&saved, "upper/root/notes", "x");
+    let warnings = saved.directory.unsaved_files().unwrap();
+    assert_eq!(warnings.len(), 4, "{warnings:?}");
+    assert!(warnings[3].starts_with("/root/notes "));
+}

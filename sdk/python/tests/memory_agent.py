@@ -43,6 +43,7 @@ class MemoryAgent:
         steps = sorted(self.steps.values(), key=lambda step: step.get("sequence", 0))
         return {
             "input": None,
+            "fence": 2 if steps else 1,
             "stashes": {},
             "features": self.features,
             "history": [{**s, "cancelled": s["state"] == "CANCELLED"} for s in steps if "sequence" in s],

@@ -259,6 +259,13 @@ class Cancellation(Case):
 
         self.replayed(main)
 
+    def test_a_receive_behind_a_forgotten_one_is_refused(self):
+        async def main():
+            await times_out(prism.receive.start().result.aio(), 0.001)
+            await prism.receive.aio()
+
+        self.assertRaises(prism.UsageError, self.agent.run, main)
+
     def test_cancelling_a_fiber_stops_its_steps(self):
         async def main():
             with prism.fiber("turn") as turn:

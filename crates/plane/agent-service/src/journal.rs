@@ -101,7 +101,7 @@ fn history(steps: &[Arc<StepRecord>]) -> Vec<HistoryEntry> {
         name: step.name.to_string(),
         sequence: step.sequence.unwrap_or_default(),
         cancelled: step.is_withdrawn(),
-        skippable: step.replay.rule == ReplayRule::Skippable,
+        skippable: matches!(step.replay.rule, ReplayRule::Skippable | ReplayRule::Waived),
     }));
     entries.sort_unstable_by_key(|entry| entry.sequence);
     entries

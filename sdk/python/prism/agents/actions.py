@@ -32,6 +32,8 @@ def unchanged(result: Any) -> Any:
 
 async def _wait(session: Session, call: str, body: Json, names: list[str]) -> Json:
     """Return the first of the steps to finish, and track those that stay open."""
+    if session.replays:
+        return await session.poll(call, body)
     try:
         session.receivers.begin_wait(names)
         step = await session.poll(call, body)
@@ -63,10 +65,27 @@ async def _wait_in_step(session: Session, request: Json, attempt: int) -> Json:
 
 async def _wait_for_first(scope: Scope, actions: dict[str, Pending[Any]]) -> Json:
     names, suspend = list(actions), all(action.suspend for action in actions.values())
-    body = {"steps": names, "suspend": suspend}
-    step = await perform(
-        scope, Call("wait", names, lambda: _wait(scope.session, "wait", body, names), suspends=suspend)
-    )
+    session, history = scope.session, scope.session.history
+    receives = [name for name in names if actions[name]._kind in ("receive", None)]
+
+    async def wait() -> Json:
+        step = await _wait(session, "wait", {"steps": names, "suspend": suspend}, names)
+        for name in receives:
+            if name != step["name"] and name in history.sequences and name not in history.cancelled:
+                loser = await session.send("wait", {"steps": [name], "peek": True, "timeout": 0})
+                if loser.get("sequence") != history.sequences[name]:
+                    history.reopened.add(name)
+        return step
+
+    session.receivers.begin_wait(names)
+    try:
+        step = await perform(scope, Call("wait", names, wait, suspends=suspend))
+    except BaseException:
+        session.receivers.abandon(names)
+        raise
+    if session.replays:
+        for name in receives:
+            session.receivers.remove(name)
     actions[step["name"]]._settled = True
     return step
 
@@ -88,6 +107,7 @@ class Pending(Generic[T]):
     def __init__(self, name: str, decode: Callable[[Any], T] = unchanged, *, suspend: bool = True) -> None:
         self._settled = self._lost = self._disposable = False
         self._name, self.suspend, self._decode = name, suspend, decode
+        self._kind: str | None = None
         self._origin = current()
         self._origin.session.history.reach([name])
 
@@ -124,6 +144,7 @@ class Pending(Generic[T]):
             return False
         self._settled = True
         session.cancellations.names.add(self._name)
+        session.receivers.remove(self._name)
         interrupt(session, self._name)
         await perform(self._scope(), Call("other", (), lambda: session.call("cancel_steps", body)))
         return True
@@ -172,10 +193,15 @@ class Action(Generic[P, T]):
 
         async def run() -> Any:
             # Cancelling the agent ends its open waits, so none is ahead of a cleanup step.
-            if plan.kind == "receive" and not (scope.cleanup or session.replays):
+            if plan.kind == "receive" and not scope.cleanup:
                 session.receivers.add(request["name"], plan.fields["subject"])
             if not wait:
                 return await start()
+            if session.replays and plan.kind == "receive":
+                try:
+                    session.receivers.begin_wait(names)
+                finally:
+                    session.receivers.remove(names[0])  # Cancelling this wait cancels its step.
             if session.replays and scope.attempt and plan.kind in _CANCELLED_IN_STEPS:
                 step = await _wait_in_step(session, request, scope.attempt.number)
             else:
@@ -190,6 +216,7 @@ class Action(Generic[P, T]):
                 cancel_dropped(session)
             await perform(scope, Call("start", names, lambda: session.call("step", request)))
             pending = Pending(request["name"], plan.decode, suspend=self._suspend)
+            pending._kind = plan.kind
             pending._disposable = plan.kind == "receive" and scope.is_ordered() and not scope.skippable
             return pending
 

@@ -88,7 +88,9 @@ class Dispatcher:
         waiter, history = Waiter(call, resume), self.session.history
         self._waiters[waiter] = None
         history.reach(call.names)
-        recorded = [history.sequences[name] for name in call.names if name in history.sequences]
+        recorded = [
+            history.sequences[n] for n in call.names if n in history.sequences and n not in history.reopened
+        ]
         if not call.has_outcome:
             self._barriers.append(waiter)
         elif recorded:
@@ -144,8 +146,9 @@ class Dispatcher:
         first = self._outcomes.first()
         if not self._is_recorded(first):
             self._send_new()
+            if self.timers.expire(record=True):
+                return
         if first is None:
-            self.timers.expire(record=True)
             delay = _FLUSH_AFTER_ERROR_SECONDS if self._after_error else _FLUSH_SECONDS
             oldest = next(iter(self.session.cancellations.unsent), None)
             if oldest and not self._flush and self._turns.has_waited(oldest, delay):
@@ -184,8 +187,7 @@ class Dispatcher:
         step = first.reply
         if not isinstance(step, dict) or not is_cancelled(step) or step["name"] in self.session.cancellations:
             return False
-        self.timers.expire(record=False)
-        if not self._turns.has_waited(first, _CANCEL_SECONDS):
+        if self.timers.expire(record=False) or not self._turns.has_waited(first, _CANCEL_SECONDS):
             return True
         if self._warned is not first:
             self._warned = first

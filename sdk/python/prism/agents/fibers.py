@@ -40,6 +40,7 @@ class Fiber(Generic[T]):
         session, path = self._scope.session, self._scope.path
         session.require_replay("cancelling a fiber")
         session.cancellations.names.add(path)
+        session.receivers.remove_fiber(path)
         interrupt(session, path, fiber=True)
         await perform(current(), Call("other", (), lambda: session.call("cancel_steps", {"fiber": path})))
 

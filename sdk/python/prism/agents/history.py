@@ -19,10 +19,14 @@ class History:
     def __init__(self, started: dict[str, Any]) -> None:
         self._steps = started.get("history") or ()
         self.sequences: dict[str, int] = {step["name"]: step["sequence"] for step in self._steps}
+        # Receives that have returned their recorded message to the mailbox since.
+        self.reopened: set[str] = set()
         self.last = max(self.sequences.values(), default=0)
         self.cancelled = {step["name"] for step in self._steps if step["cancelled"]}
         self.open = {step["name"]: step for step in started.get("open_steps", ())}
         self.reached: set[str] = set()
+        # Whether the latest step that the program asked for was recorded.
+        self.replaying = False
         # The seconds to wait for the program to reach an earlier step.
         self.patience = 1.0
         self._next = 0
@@ -32,7 +36,10 @@ class History:
 
     def reach(self, names: Iterable[str]) -> None:
         """Note that the program has asked for these steps."""
-        self.reached.update([name for name in names if name in self])
+        for name in names:
+            self.replaying = name in self
+            if self.replaying:
+                self.reached.add(name)
 
     @cached_property
     def expected(self) -> list[str]:

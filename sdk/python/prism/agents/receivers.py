@@ -1,7 +1,7 @@
 """Refuses to wait for a message that an abandoned `receive` would take.
 
-A cluster without the feature `replay` gives a message to the earliest open `receive`, even if the
-program no longer waits for it.
+Prism gives a message to the earliest open `receive`, even if the program no longer waits for it.
+With the feature `replay`, that only affects a `Pending` whose waiting task was cancelled.
 """
 
 from __future__ import annotations
@@ -27,6 +27,12 @@ class Receivers:
         self._subjects.pop(name, None)
         self._abandoned.discard(name)
 
+    def remove_fiber(self, path: str) -> None:
+        """Forget the steps of a cancelled fiber."""
+        for name in list(self._subjects):
+            if name.startswith(f"{path}/"):
+                self.remove(name)
+
     def abandon(self, names: Collection[str]) -> None:
         """Mark steps that lost a race, or whose task was cancelled."""
         self._abandoned.update([name for name in names if name in self._subjects])
@@ -43,5 +49,5 @@ class Receivers:
             elif name in names and (earlier := ahead.get(subject) or ahead.get(None)):
                 raise UsageError(
                     f"step {earlier} lost a race or its task was cancelled, but it still takes the next "
-                    "message; wait for it again, or use prism.receive(timeout=...) instead of a race"
+                    "message; wait for it again, cancel it, or use prism.receive(timeout=...)"
                 )

@@ -117,7 +117,7 @@ class Timers:
                 return
             if timer.is_sleep and len(self._active) == 1 and self._dispatcher.is_sequential():
                 # Nothing races with this sleep. Before the first step, it may be part of the setup.
-                if history.reached and history.is_ahead():
+                if history.replaying and history.is_ahead():
                     when = self._loop.time()
             elif self._has_room(timer):
                 self._unrecorded[timer] = None
@@ -136,8 +136,8 @@ class Timers:
         self._expired.append(timer)
         self._dispatcher.wake()
 
-    def expire(self, *, record: bool) -> None:
-        """Handle the next expired timer. Recording one at a time keeps the order of their deadlines."""
+    def expire(self, *, record: bool) -> bool:
+        """Return whether a timer expired. Recording one at a time keeps the order of their deadlines."""
         while self._expired and not (record and self._recording and self._recording.waiter):
             timer = self._expired.popleft()
             if timer in self._active and not timer.waiter:
@@ -146,7 +146,8 @@ class Timers:
                     self._record(timer)
                 else:
                     self._fire(timer)
-                return
+                return True
+        return False
 
     def persist(self) -> None:
         """Record the pending timers, so that they can wake the agent."""

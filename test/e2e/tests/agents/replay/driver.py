@@ -17,7 +17,7 @@ from trial import Trial
 from wire import api
 
 FIRST_SEED, SEEDS, STOPS_PER_AGENT = map(int, sys.argv[1:])
-AT_ONCE = 6
+AT_ONCE = 10
 AGENTS_MAX = 1000
 totals = Counter()
 # These points come before or after all of a program's own code, so one program covers them.

@@ -22,7 +22,7 @@ CONSTRUCTS = {
             return decide(seen, "{name}", "timed out", cancelled=["{X}"])
     """,
     "gather": """
-        return merge(*await asyncio.gather({a}, {b}))
+        return merge(*await asyncio.gather({a}, work("{B}", seen)))
     """,
     "first": """
         mail = await prism.receive.options(name="{name}m").start.aio("mail")
@@ -112,7 +112,8 @@ class Generator:
         template, choice = textwrap.dedent(CONSTRUCTS[kind]).strip(), self.random.choice
         if kind == "stash":  # A node has one round number, so loops do not nest.
             kinds = [other for other in kinds if other != kind]
-        short, endless = choice([0.02, 0.05, 0.1]), choice([True, False, False])
+        # The longest of these times outlasts the agent's `idle_after`.
+        short, endless = choice([0.02, 0.05, 0.1, 0.7]), choice([True, False, False])
         fields = {"name": name, "short": short, "coin": choice([True, False])}
         fields["timeout"] = short if endless else choice([short, short, 30])
         for child in "abcx":

@@ -97,7 +97,9 @@ async def work(name, seen, *, hangs=False, fails_once=False, nested=False, **opt
         return value
 
     body.__name__ = body.__qualname__ = name
-    report("result", node=node, value=await prism.step(body, **{**RETRY, "backoff": BACKOFF, **options})(seen))
+    report(
+        "result", node=node, value=await prism.step(body, **{**RETRY, "backoff": BACKOFF, **options})(seen)
+    )
     return seen
 
 

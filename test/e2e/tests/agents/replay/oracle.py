@@ -29,7 +29,9 @@ class Oracle:
         """A decision is final once an effect depends on it."""
         for name, outcome in seen.items():
             first = self.decisions.setdefault(name, outcome)
-            require(name == "round" or outcome == first, f"changed decision: {name} was {first}, now {outcome}")
+            require(
+                name == "round" or outcome == first, f"changed decision: {name} was {first}, now {outcome}"
+            )
 
     def effect(self, node, seen, effect_key):
         """Returns a value that identifies this execution. The step writes it to its file and returns it."""
@@ -59,4 +61,6 @@ class Oracle:
         self.follow(seen)
         read = list(seen["inbox"].values())
         require(len(set(read)) == len(read), f"repeated message: {seen['inbox']}")
-        require(len(read) + unread == sent, f"lost or repeated message: sent {sent}, read {read}, {unread} unread")
+        require(
+            len(read) + unread == sent, f"lost or repeated message: sent {sent}, read {read}, {unread} unread"
+        )

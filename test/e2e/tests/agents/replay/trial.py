@@ -47,7 +47,7 @@ class Trial:
         self.random, self.oracle = random.Random(name), Oracle()
         self.process = self.failure = None
         self.history, self.stops, self.mail, self.tasks = [], [], {}, set()
-        self.idle_stops = 0
+        self.idle_stops, self.writers = 0, {}
         self.began = self.active = time.monotonic()
         self.ended = False
 
@@ -92,8 +92,15 @@ class Trial:
             if agent.get("reason") == "crash_loop" and self.process and self.process.killed:
                 await api("POST", f"{self.name}/resume", {})
                 continue
+            if agent.get("reason") == "unknown_outcome" and agent["step"] in self.overlapped_writers():
+                await api("POST", f"{self.name}/resume", {"retry": True})
+                continue
             require(agent["state"] in ("PENDING", "RUNNING", "WAITING"), state)
             require(time.monotonic() - self.active < PATIENCE_SECONDS, f"stuck: {state}")
+
+    def overlapped_writers(self):
+        """Prism parks for an interrupted writer whose partial files were saved with another step."""
+        return {name for name, overlapped in self.writers.items() if overlapped}
 
     def stops_at(self, point):
         point = re.sub(r":[0-9a-f]{12}", "", point).strip()
@@ -139,6 +146,10 @@ class Trial:
         self.reach(process, f"before {call}")
         if not process.stopped.is_set():
             self.log(f"-> {call}")
+            if verb == "step" and body.get("writes"):
+                self.writers.setdefault(body["name"], False)
+            if verb in ("finish", "cancel_steps"):
+                self.writers.update({name: True for name in self.writers if name != body.get("name")})
             subject = (body.get("receive") or {}).get("subject")
             if subject in ("mail", "end") and call not in self.mail:
                 self.mail[call] = self.spawn(self.send(process, call, subject, len(self.mail)))

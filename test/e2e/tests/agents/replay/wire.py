@@ -23,7 +23,9 @@ def response(value):
 def _fetch(method, path, body):
     headers = {"Authorization": f"Bearer {os.environ['TOKEN']}", "Content-Type": "application/json"}
     content = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"{os.environ['API']}/api/v1/agents/{path}", content, headers, method=method)
+    request = urllib.request.Request(
+        f"{os.environ['API']}/api/v1/agents/{path}", content, headers, method=method
+    )
     try:
         with urllib.request.urlopen(request, timeout=120) as reply:
             text = reply.read().decode()

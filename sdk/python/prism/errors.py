@@ -82,3 +82,8 @@ def print_traceback(error: BaseException) -> None:
     report, package = traceback.TracebackException.from_exception(error), os.path.dirname(__file__) + os.sep
     report.stack[:] = [frame for frame in report.stack if not frame.filename.startswith(package)]
     sys.stderr.write("".join(report.format()))
+
+
+def leaves(error: BaseException) -> list[BaseException]:
+    """Flatten the exception groups that task groups raise."""
+    return [leaf for inner in getattr(error, "exceptions", ()) for leaf in leaves(inner)] or [error]

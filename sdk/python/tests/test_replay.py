@@ -77,6 +77,14 @@ class Order(Case):
 
         self.replayed(main)
 
+    def test_as_completed_over_finished_tasks(self):
+        async def main():
+            tasks = {asyncio.create_task(work(n)) for n in range(16)}
+            await asyncio.wait(tasks)
+            return [await done for done in asyncio.as_completed(tasks)]
+
+        self.replayed(main)
+
     def test_workers_take_the_same_items_from_a_queue(self):
         async def main():
             queue, log = asyncio.Queue(), []
@@ -231,9 +239,12 @@ class Cancellation(Case):
     @needs_task_groups
     def test_a_failing_program_cancels_nothing_for_good(self):
         async def main():
-            async with asyncio.TaskGroup() as group:
-                group.create_task(hang())
-                group.create_task(broken())
+            try:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(hang())
+                    group.create_task(broken())
+            finally:
+                await work("tidy")
 
         with suppress(Exception):
             self.agent.run(main)

@@ -98,6 +98,7 @@ class LocalStep:
     ) -> None:
         self._scope, self._session, self._request = scope, scope.session, request
         self._function, self._retries = function, retries
+        self.writes = bool(request.get("writes"))
         self.attempt: Attempt | None = None
         self.outcome: Json | None = None
         # Whether the step's cancellation is queued, which then closes it.
@@ -114,7 +115,7 @@ class LocalStep:
                     return step
                 with self._scope.child(step["name"]) as inner:
                     attempt = self.attempt = inner.attempt = Attempt(step)
-                    if self._request.get("writes"):
+                    if self.writes:
                         inner.writer = attempt.name
                     outcome = self.outcome = await self._execute(attempt)
                 step = await self._finish(attempt, outcome)

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from contextvars import Context
 
 from .._dual import BLOCKING, Async
+from ..errors import StepFailed, leaves
 from . import event_loop
 from .cancellations import cancelled_step, is_cancelled
 from .outcomes import OutcomeQueue, Waiter
@@ -43,6 +44,11 @@ def dispatcher_of(session: Session) -> Dispatcher:
     return session.dispatchers[loop]
 
 
+def _is_handling_failure() -> bool:
+    error = sys.exc_info()[1]
+    return error is not None and any(isinstance(leaf, StepFailed) for leaf in leaves(error))
+
+
 class Dispatcher:
     """The calls that the tasks of one event loop wait for."""
 
@@ -55,6 +61,8 @@ class Dispatcher:
         self._waiters: dict[Waiter, None] = {}
         self._unsent: dict[Waiter, None] = {}
         self._suspending: set[Waiter] = set()
+        # Steps in the handler of a failed step. The program may still fail, so they cancel nothing.
+        self._handling: set[Waiter] = set()
         self._replaying: set[Waiter] = set()
         # Waiters without a place in the journal. They resume in order, before any further outcome.
         self._barriers: deque[Waiter] = deque()
@@ -70,6 +78,9 @@ class Dispatcher:
         future = self.loop.create_future()
         waiter = self.add(call, lambda: None if future.done() else future.set_result(None))
         self.timers.note_call(call)
+        # A step that writes could wait for a cancelled one.
+        if call.local and not call.local.writes and _is_handling_failure():
+            self._handling.add(waiter)
         try:
             await future
         except asyncio.CancelledError:
@@ -151,7 +162,7 @@ class Dispatcher:
         if first is None:
             delay = _FLUSH_AFTER_ERROR_SECONDS if self._after_error else _FLUSH_SECONDS
             oldest = next(iter(self.session.cancellations.unsent), None)
-            if oldest and not self._flush and self._turns.has_waited(oldest, delay):
+            if oldest and not (self._flush or self._handling) and self._turns.has_waited(oldest, delay):
                 self._start_flush()
         elif not self._outcomes.is_certain(first):
             if not self._check or self._check.done():
@@ -223,7 +234,9 @@ class Dispatcher:
     async def _work(self, waiter: Waiter) -> None:
         reply: Json | BaseException
         try:
-            if self.session.cancellations.unsent and waiter not in self._replaying:
+            if self.session.cancellations.unsent and not (
+                waiter in self._replaying or waiter in self._handling
+            ):
                 await asyncio.shield(self._start_flush())
             reply = await waiter.call.work()
         except GeneratorExit:
@@ -275,10 +288,12 @@ class Dispatcher:
         self._waiters.pop(waiter, None)
         self._unsent.pop(waiter, None)
         self._suspending.discard(waiter)
+        self._handling.discard(waiter)
 
     def _resume(self, waiter: Waiter) -> None:
+        handling = waiter in self._handling
         self._forget(waiter)
         if not waiter.withdrawn:
-            self._after_error = not isinstance(waiter.reply, dict) or "error" in waiter.reply
+            self._after_error = handling or not isinstance(waiter.reply, dict) or "error" in waiter.reply
         waiter.resume()
         self.wake()

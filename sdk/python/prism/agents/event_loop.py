@@ -7,6 +7,7 @@ import functools
 import itertools
 import os
 import sys
+import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import Context, ContextVar
 from types import FrameType
@@ -97,8 +98,21 @@ def run_timer(loop: Any, handle: asyncio.TimerHandle) -> None:
             loop.time = replaced
 
 
+class _ProgramTask(asyncio.Task):  # type: ignore[type-arg]
+    """A task with the same hash in every run, so that sets of tasks keep their order."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> None:
+        scope = current()
+        self._hash = zlib.crc32(scope.path.encode()) + scope.tasks
+        scope.tasks += 1
+        super().__init__(coroutine, loop=loop, **options)
+
+    def __hash__(self) -> int:
+        return self._hash
+
+
 class OrderedSet(set[Any]):
-    """A set that iterates in insertion order. Tasks hash by address, which differs in a replay."""
+    """A set that iterates in insertion order. Coroutines hash by address, which differs in a replay."""
 
     def __init__(self, items: Iterable[Any] = ()) -> None:
         self._order = dict.fromkeys(items)
@@ -155,9 +169,16 @@ def install() -> None:
         return native_call_at(loop, when, callback, *args, context=context)
 
     def create_task(loop: Any, *args: Any, **options: Any) -> Any:
-        task = native_create_task(loop, *args, **options)
+        if not _in_program():
+            return native_create_task(loop, *args, **options)
+        factory, is_library = loop.get_task_factory(), _program_function(sys._getframe(1)) is None
+        loop.set_task_factory(factory if factory or is_library else _ProgramTask)
+        try:
+            task = native_create_task(loop, *args, **options)
+        finally:
+            loop.set_task_factory(factory)
         # The stack of `create_task(asyncio.sleep(1))` will not show whose timer it is.
-        if _in_program() and _program_function(sys._getframe(1)) is None:
+        if is_library:
             _library_tasks.add(task)
         return task
 

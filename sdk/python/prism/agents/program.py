@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypedDict, overload
 
 from .._dual import Async, T, block, call_user, is_async
-from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, print_traceback
+from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
 from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root
 from .session import Json, Session
@@ -158,7 +158,7 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
         return result
     except BaseException as error:
         session.stopping = True
-        causes = _leaves(error)
+        causes = leaves(error)
         if cancelled := next((cause for cause in causes if isinstance(cause, Cancelled)), None):
             await session.cancellations.discard()
             await session.call("complete", {})
@@ -173,8 +173,3 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
         raise
     finally:
         session.ended = True
-
-
-def _leaves(error: BaseException) -> list[BaseException]:
-    """Flatten the exception groups that task groups raise."""
-    return [leaf for inner in getattr(error, "exceptions", ()) for leaf in _leaves(inner)] or [error]

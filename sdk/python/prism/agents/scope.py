@@ -48,6 +48,7 @@ class Scope:
         self.attempt: Attempt | None = None
         self.writer: str | None = None
         self.stash = 0
+        self.tasks = 0
         self._calls: dict[tuple[str, str], tuple[int, object]] = {}
 
     def __enter__(self) -> Scope:
@@ -98,6 +99,7 @@ class Scope:
     def advance(self) -> None:
         """Forget the calls that a stash has dropped."""
         self.stash += 1
+        self.tasks = 0
         self._calls.clear()
         self.session.forget(self.path)
 

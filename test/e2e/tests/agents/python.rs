@@ -38,6 +38,11 @@ fn every_action_replays_the_same_value() {
 }
 
 #[test]
+fn timeouts_and_cancellations_survive_idle_stops() {
+    run("races");
+}
+
+#[test]
 fn an_actor_keeps_its_state_between_processes() {
     run("actor");
 }

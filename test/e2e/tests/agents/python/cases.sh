@@ -41,6 +41,12 @@ replay() {
     says 'héllo world' agent logs tour --step speak
 }
 
+races() {
+    submit_python races none races.py --detach
+    waits_in races last; agent send races hello; completes races
+    has races .result 'TimeoutError StepCancelled FileNotFoundError StepTimeout TimeoutError hello'
+}
+
 actor() {
     scenario counter --detach
     same "$(agent call counter add '{"amount": 2}')" 2

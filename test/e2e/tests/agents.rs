@@ -91,6 +91,11 @@ fn servers_on_raft_are_replaced_without_loss() {
 }
 
 #[test]
+fn a_shell_program_cancels_times_out_and_backs_off() {
+    run(AS_ROOT, "cancel-steps.sh");
+}
+
+#[test]
 fn lost_data_parks_the_agent() {
     run(AS_ROOT, "data-loss.sh");
 }

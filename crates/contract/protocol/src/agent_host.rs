@@ -98,6 +98,9 @@ pub struct RunStatus {
     pub directory: Option<BlobRef>,
     /// The local steps and commands that this run has begun and not finished.
     pub open_steps: Vec<OpenStep>,
+    /// Whether the servers have the `replay` feature.
+    #[serde(default)]
+    pub supports_replay: bool,
     /// The patterns of the files that are not saved.
     #[serde(default)]
     pub ignore: Vec<String>,

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use prism_api::agent::{Action, AgentCall};
+use prism_api::agent::{Action, AgentCall, CancelStepsBody};
+use prism_types::Millis;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::DropGuard;
 
 use crate::command::CommandWatch;
+use crate::timeouts::CommandStop;
 
 #[derive(Default)]
 pub(crate) struct RunActivity {
@@ -14,6 +17,10 @@ pub(crate) struct RunActivity {
     pub steps: BTreeMap<String, LocalStep>,
     /// The steps that a call is beginning or finishing.
     pub locked_names: BTreeSet<String>,
+    /// The locked names that a cancellation has covered since they were locked.
+    pub overtaken: BTreeSet<String>,
+    /// The cancellations in progress.
+    pub cancellations: Vec<Arc<CancelStepsBody>>,
     /// Rises whenever a call starts or ends.
     pub epoch: u64,
     /// The last warnings about unsaved files that the leader has received.
@@ -37,6 +44,11 @@ pub(crate) struct LocalStep {
     /// Unknown for a step that began under an earlier daemon.
     pub effect_key: Option<prism_types::Id>,
     pub command: Option<CommandWatch>,
+    pub stop: CommandStop,
+    pub cleanup: bool,
+    pub timeout: Option<Millis>,
+    /// Ends the task that enforces the timeout.
+    pub timer: Option<DropGuard>,
 }
 
 impl RunActivity {
@@ -79,6 +91,8 @@ impl RunActivity {
 fn suspendable_steps(call: &AgentCall) -> Option<Vec<String>> {
     match call {
         AgentCall::Step(step) if step.wait && step.suspend => match step.action {
+            // The leader suspends only if the step is between attempts.
+            None if step.backoff.is_some() => Some(vec![step.name.clone()]),
             None | Some(Action::Command(_)) => None,
             Some(_) => Some(vec![step.name.clone()]),
         },

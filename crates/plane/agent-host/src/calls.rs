@@ -12,7 +12,7 @@ use crate::leader::{program_call, program_reply};
 use crate::run::HostedRun;
 
 /// Each repeat of a held call copies the directory again, and the run is usually about to stop.
-const HELD_SAVE_DELAY: Duration = Duration::from_secs(5);
+pub(crate) const HELD_SAVE_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether a call must run to its end if the client disconnects. Otherwise the host would not know
 /// which steps are open and which directory version is committed.
@@ -44,6 +44,9 @@ impl HostedRun {
             self.report_cpu(self.cpu_time().await).await;
             self.warn_of_unsaved_files().await;
         }
+        if matches!(&call, AgentCall::Step(step) if step.has_policy()) {
+            self.require_replay().await?;
+        }
         match call {
             AgentCall::Step(step) => match step.action {
                 None => self
@@ -63,6 +66,7 @@ impl HostedRun {
                     .await
                     .map(AgentReply::Step)
             }
+            AgentCall::CancelSteps(cancel) => self.cancel_steps(cancel).await,
             AgentCall::Wait(wait) => self.wait_for_first(wait).await,
             AgentCall::Stream(body) => self.append_stream(body).await.map(|()| AgentReply::Done),
             AgentCall::Start(_) | AgentCall::Fail(_) => self.long_poll(call, |_| false).await,

@@ -134,6 +134,7 @@ impl HostedRun {
             else {
                 return;
             };
+            run.update_step(&record.step, |step| step.stop.done.cancel());
             let recorded = run.record_outcome(&record, output).await;
             match &recorded {
                 Ok(_) => _ = fs::remove_file(run.command_dir.join(record.id())),
@@ -162,13 +163,15 @@ impl HostedRun {
                 })?;
                 sandbox.start_command(command).await?;
             }
-            sandbox
-                .wait_command(record.id(), OUTPUT_MAX + self.mask.longest())
+            self.supervise_command(&record.step, record.id(), OUTPUT_MAX + self.mask.longest())
                 .await
         };
         let output = output.await;
         if let Err(error) = &output
-            && error.reason != Reason::StartFailed
+            && !matches!(
+                error.reason,
+                Reason::StartFailed | Reason::Timeout | Reason::StepCancelled
+            )
         {
             tokio::time::sleep(EXIT_REPORT_DELAY).await;
             let (step, mut message) = (record.step.clone(), error.message.clone());
@@ -199,6 +202,7 @@ impl HostedRun {
                 kind: None,
                 message,
                 retry: Some(false),
+                timed_out: (error.reason == Reason::Timeout).then_some(true),
             }
         });
         let result = output.ok().map(|output| {

@@ -5,6 +5,7 @@
 
 mod activity;
 mod calls;
+mod cancel;
 mod command;
 mod host;
 mod idle;
@@ -21,6 +22,7 @@ mod sdk;
 mod server;
 mod step_files;
 mod stream;
+mod timeouts;
 mod warnings;
 
 pub use host::{AgentHost, Discard, RunPaths};

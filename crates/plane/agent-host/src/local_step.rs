@@ -18,6 +18,7 @@ use crate::run::{HostedRun, blocking, interrupted};
 /// one, which would wait forever.
 const WRITER_WAIT: Duration = Duration::from_secs(10);
 
+const POLL_DELAY_MAX: Duration = Duration::from_secs(1);
 const HELD_DELAY: Duration = Duration::from_millis(25);
 
 impl HostedRun {
@@ -27,48 +28,66 @@ impl HostedRun {
         self: &Arc<Self>,
         mut step: Box<StepCall>,
     ) -> Result<(StepView, Option<CommandWatch>), Rejection> {
-        let (name, writes) = (step.name.clone(), step.writes);
-        let _name = self.lock_name(&name).await;
-        let is_open = self.activity.borrow().steps.contains_key(&name);
-        // The host's own resends need a token. The name lock makes the time unique for the step.
-        step.token.get_or_insert_with(|| {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH);
-            format!("host-{}", now.unwrap_or_default().as_nanos())
-        });
-        let action = step.action.clone();
-        let (view, permit) = self
-            .begin_or_yield(step, writes == Some(true) && !is_open)
-            .await?;
-        let mut command = None;
-        if view.state == StepState::Running {
-            self.activity.send_modify(|activity| {
+        let name = step.name.clone();
+        loop {
+            let lock = self.lock_name(&name).await;
+            let is_open = self.activity.borrow().steps.contains_key(&name);
+            // The host's own resends need a token. The name lock makes the time unique for the step.
+            step.token.get_or_insert_with(|| {
+                let now = SystemTime::now().duration_since(UNIX_EPOCH);
+                format!("host-{}", now.unwrap_or_default().as_nanos())
+            });
+            let needs_permit = step.writes == Some(true) && !is_open;
+            let (view, permit) = self.begin_or_yield(step.clone(), needs_permit).await?;
+            if view.state != StepState::Running {
+                return Ok((view, None));
+            }
+            let mut command = None;
+            let opened = self.activity.send_if_modified(|activity| {
+                if activity.overtaken.contains(&name) || activity.is_cancelling(&name, step.cleanup)
+                {
+                    return false;
+                }
                 let new = LocalStep {
                     effect_key: view.effect_key.parse().ok(),
-                    writes,
+                    writes: step.writes,
+                    cleanup: step.cleanup,
+                    timeout: step.timeout.map(|span| span.0),
                     permit,
                     ..LocalStep::default()
                 };
                 let open = activity.steps.entry(name.clone()).or_insert(new);
-                if let Some(Action::Command(action)) = action {
-                    let start = || self.start_command(&view, action);
+                if let Some(Action::Command(action)) = &step.action {
+                    let start = || self.start_command(&view, action.clone());
                     command = Some(open.command.get_or_insert_with(start).clone());
                 }
+                true
             });
+            if opened {
+                if command.is_none() {
+                    self.watch_files(&name).await;
+                    self.start_timer(&name);
+                }
+                return Ok((view, command));
+            }
+            // The leader may have cancelled the step since it replied, so ask again.
+            drop(lock);
+            self.wait_until(|activity| !activity.is_cancelling(&name, step.cleanup))
+                .await;
         }
-        if view.state == StepState::Running && command.is_none() {
-            self.watch_files(&name).await;
-        }
-        Ok((view, command))
     }
 
     /// Releases the writer permit between tries, because a held step may be waiting for the replay
     /// of other steps that write.
     async fn begin_or_yield(
         &self,
-        step: Box<StepCall>,
+        mut step: Box<StepCall>,
         needs_permit: bool,
     ) -> Result<(StepView, Option<Arc<OwnedSemaphorePermit>>), Rejection> {
-        let (wait, call) = (step.wait, program_call(AgentCall::Step(step)));
+        // A long poll would keep the permit through the backoff.
+        let (wait, polls) = (step.wait, needs_permit && step.backoff.is_some());
+        step.wait &= !polls;
+        let (call, mut delay) = (program_call(AgentCall::Step(step)), HELD_DELAY);
         loop {
             let permit = match needs_permit {
                 true => Some(Arc::new(self.writer_permit().await?)),
@@ -81,7 +100,10 @@ impl HostedRun {
                 }
             }
             drop(permit);
-            tokio::time::sleep(HELD_DELAY).await;
+            tokio::time::sleep(delay).await;
+            if polls {
+                delay = (delay + HELD_DELAY).min(POLL_DELAY_MAX);
+            }
         }
     }
 
@@ -102,7 +124,8 @@ impl HostedRun {
         // A step that is not open was finished before, and the directory may have moved on since.
         let (writes, streamed) = open.unwrap_or((Some(false), false));
         if streamed {
-            self.flush_stream(&finish).await;
+            self.flush_stream(name.clone(), finish.attempt, finish.error.is_none())
+                .await;
         }
         let call = envelope(Box::new(AgentCall::Finish(finish)));
         let reply = match writes {
@@ -134,6 +157,8 @@ impl HostedRun {
         let steps = open_steps.into_iter().map(|open| {
             let step = LocalStep {
                 writes: open.writes,
+                cleanup: open.cleanup,
+                timeout: open.timeout,
                 permit: permit.clone().filter(|_| open.writes == Some(true)),
                 streamed: true,
                 files: crate::step_files::StepFiles::adopted(),
@@ -172,13 +197,16 @@ impl HostedRun {
     }
 
     /// Orders the calls for one step, so that a resend cannot overtake the original.
-    async fn lock_name<'a>(&'a self, name: &'a str) -> impl Send + 'a {
+    pub async fn lock_name<'a>(&'a self, name: &'a str) -> impl Send + 'a {
         let lock = |activity: &mut RunActivity| activity.locked_names.insert(name.to_owned());
         while !self.activity.send_if_modified(lock) {
             self.wait_until(|activity| !activity.locked_names.contains(name))
                 .await;
         }
-        self.on_drop(move |activity| _ = activity.locked_names.remove(name))
+        self.on_drop(move |activity| {
+            activity.locked_names.remove(name);
+            activity.overtaken.remove(name);
+        })
     }
 
     pub async fn append_stream(self: &Arc<Self>, body: StreamBody) -> Result<(), Rejection> {
@@ -196,9 +224,12 @@ impl HostedRun {
         blocking(move || streams.append(&body, effect_key, &run.mask)).await
     }
 
-    async fn flush_stream(self: &Arc<Self>, finish: &FinishBody) {
-        let (step, attempt, succeeded) =
-            (finish.name.clone(), finish.attempt, finish.error.is_none());
+    pub async fn flush_stream(
+        self: &Arc<Self>,
+        step: String,
+        attempt: Option<u32>,
+        succeeded: bool,
+    ) {
         let (run, streams) = (self.clone(), self.streams.clone().lock_owned().await);
         if let Err(error) =
             blocking(move || streams.flush(&step, attempt, succeeded, &run.mask)).await

@@ -116,6 +116,7 @@ impl SecretMask {
             AgentCall::Fail(fail) => self.text(&mut fail.message),
             AgentCall::Start(_)
             | AgentCall::Wait(_)
+            | AgentCall::CancelSteps(_)
             | AgentCall::Checkpoint
             | AgentCall::Stream(_) => {}
         }

@@ -78,6 +78,7 @@ impl HostedRun {
                 kind: None,
                 message: error.message,
                 retry: Some(false),
+                timed_out: None,
             }),
             set: None,
             send: None,

@@ -36,6 +36,9 @@ pub trait RunSandbox: Send + Sync {
         max_bytes: usize,
     ) -> BoxFuture<'_, Result<CommandOutput, Rejection>>;
 
+    /// Kills a command and the processes that it started, if it is running.
+    fn kill_command(&self, id: String) -> BoxFuture<'_, ()>;
+
     /// Forgets a finished command and deletes its output.
     fn release_command(&self, id: String) -> BoxFuture<'_, ()>;
 }

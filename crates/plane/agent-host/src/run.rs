@@ -63,6 +63,8 @@ pub(crate) struct HostedRun {
     pub streams: Arc<Mutex<StreamFiles>>,
     pub reported_cpu_ms: AtomicU64,
     pub suspending: AtomicBool,
+    /// Whether the servers are known to have the `replay` feature.
+    pub replay_supported: AtomicBool,
     /// Ends all work for the run.
     pub released: CancellationToken,
     /// Ends the work that needs a live program. A release implies it.
@@ -96,6 +98,7 @@ impl HostedRun {
             streams: Arc::new(Mutex::new(streams)),
             reported_cpu_ms: AtomicU64::new(0),
             suspending: AtomicBool::new(false),
+            replay_supported: AtomicBool::new(false),
             exited: released.child_token(),
             released,
         })
@@ -108,6 +111,10 @@ impl HostedRun {
             if adopted {
                 self.adopt_steps().await;
                 self.adopt_commands().await;
+                let names = Vec::from_iter(self.activity.borrow().steps.keys().cloned());
+                for name in names {
+                    self.start_timer(&name);
+                }
             }
             tokio::join!(
                 server::accept(&self, listener, limits),

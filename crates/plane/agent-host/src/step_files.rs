@@ -33,6 +33,12 @@ pub(crate) struct StepFiles {
 }
 
 impl StepFiles {
+    /// For steps that end in one commit. One of them saves for all.
+    pub fn share_save(&mut self, saves: bool) {
+        self.started &= saves;
+        self.at_start = None;
+    }
+
     pub fn adopted() -> Self {
         Self {
             started: true,

@@ -41,10 +41,13 @@ impl Journal {
                     .map(|(name, step)| OpenStep {
                         name: name.clone(),
                         writes: step.1,
+                        cleanup: false,
+                        timeout: None,
                     })
                     .collect();
                 HostReply::Status(RunStatus {
                     directory: self.directory,
+                    supports_replay: true,
                     ignore: Vec::new(),
                     open_steps,
                 })
@@ -64,6 +67,22 @@ impl Journal {
                     .entry(step.name.clone())
                     .or_insert((state, step.writes));
                 step.name
+            }
+            AgentCall::CancelSteps(cancel) => {
+                for (name, step) in &mut self.steps {
+                    if cancel.covers(name, false) {
+                        step.0 = StepState::Cancelled;
+                    }
+                }
+                return AgentReply::Done;
+            }
+            AgentCall::Finish(finish)
+                if matches!(
+                    self.steps.get(&finish.name),
+                    Some((StepState::Cancelled, _))
+                ) =>
+            {
+                finish.name
             }
             AgentCall::Finish(finish) => {
                 self.steps
@@ -154,6 +173,11 @@ impl RunSandbox for FakeSandbox {
                 ..CommandOutput::default()
             })
         })
+    }
+
+    fn kill_command(&self, _: String) -> BoxFuture<'_, ()> {
+        self.end_commands.cancel();
+        Box::pin(async {})
     }
 
     fn release_command(&self, _: String) -> BoxFuture<'_, ()> {

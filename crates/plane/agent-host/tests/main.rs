@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers")]
 
 mod calls;
+mod cancellation;
 mod commands;
 mod fakes;
 mod fixture;

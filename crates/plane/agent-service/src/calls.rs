@@ -5,7 +5,7 @@ use std::time::Duration;
 use prism_agents::limits::INLINE_MAX;
 use prism_agents::{
     AgentCommand, BeginStep, BlobRef, Caller, CommandReply, Digest, FinishStep, NewStash, OnCrash,
-    ProgramCall, StepAction, StepError, StepResult, Text, Usage,
+    ProgramCall, StepAction, StepError, StepResult, Text,
 };
 use prism_api::agent::{
     self as api, Action, AgentCall, AgentReply, FinishBody, StashBody, StashReply, StepCall,
@@ -17,7 +17,7 @@ use prism_types::Reason;
 use crate::blocked_saves::SavedItem;
 use crate::long_poll::POLL_MAX;
 use crate::service::invalid;
-use crate::{AgentService, CallContext, Result, actions, payloads, views};
+use crate::{AgentService, CallContext, Result, actions, payloads, step_options, views};
 
 /// Bytes in all stashes of an agent, which `start` returns in one reply.
 const STASHES_MAX: u64 = 24 << 20;
@@ -71,6 +71,7 @@ impl AgentService {
             }
             AgentCall::Wait(wait) => return self.wait(context, wait).await,
             AgentCall::Stash(stash) => self.stash(context, stash, directory).await?,
+            AgentCall::CancelSteps(cancel) => self.cancellation(cancel, directory).await?,
             AgentCall::Checkpoint => ProgramCall::Checkpoint(directory),
             AgentCall::Complete(complete) => ProgramCall::Complete {
                 result: store.store_optional(complete.result.as_ref()).await?,
@@ -126,6 +127,7 @@ impl AgentService {
     }
 
     async fn step(&self, context: &CallContext, step: &StepCall) -> CallResult {
+        let options = self.step_options(step).await?;
         let action = match &step.action {
             Some(action) => Box::pin(self.to_action(context, action)).await?,
             None => StepAction::Local,
@@ -144,6 +146,7 @@ impl AgentService {
             max_attempts: step.max_attempts,
             cleanup: step.cleanup,
             writes: step.writes,
+            options,
             action,
         });
         let job = match &step.action {
@@ -169,6 +172,12 @@ impl AgentService {
             body.result.unwrap_or_default(),
             body.usage.unwrap_or_default(),
         );
+        let timed_out = body.error.as_ref().and_then(|error| error.timed_out) == Some(true);
+        let error_code = if timed_out {
+            Reason::Timeout
+        } else {
+            error_code
+        };
         let outcome = match &body.error {
             Some(error) => {
                 Err(StepError::new(error_code, &error.message).with_kind(error.kind.as_deref()))
@@ -185,11 +194,7 @@ impl AgentService {
                 .transpose()?,
             outcome,
             retry: body.error.is_some_and(|error| error.retry != Some(false)),
-            usage: Usage {
-                tokens: usage.tokens.unwrap_or(0),
-                cost: actions::millionths(usage.cost.unwrap_or(0.0))?,
-                ..Usage::default()
-            },
+            usage: step_options::usage(&usage)?,
             set: Vec::new(),
             send: Vec::new(),
             directory,
@@ -221,7 +226,11 @@ impl AgentService {
             .timeout
             .map_or(POLL_MAX, |span| Duration::from_millis(span.0.0));
         let names = texts(body.steps);
-        let call = ProgramCall::Wait(names.clone());
+        let peek = body.peek == Some(true);
+        let call = match peek {
+            true => ProgramCall::Peek(names.clone()),
+            false => ProgramCall::Wait(names.clone()),
+        };
         let mut reply = self.long_poll(context, call.clone(), None, limit).await?;
         if reply == CommandReply::Held {
             let unfinished = |s: &State| {
@@ -235,7 +244,12 @@ impl AgentService {
                 None => self.long_poll(context, call, None, Duration::ZERO).await?,
             };
         }
-        self.to_reply(context, reply).await
+        match reply {
+            CommandReply::Step(step) if peek => {
+                Ok(Some(AgentReply::Step(views::step(&step, None))))
+            }
+            reply => self.to_reply(context, reply).await,
+        }
     }
 
     async fn stash(

@@ -103,6 +103,9 @@ impl AgentService {
                 let report = FileReport::PartlySaved(step.into());
                 return self.report_files(caller, report).await;
             }
+            HostCall::TimedOut { step } => {
+                AgentCommand::Program(caller, ProgramCall::TimeOut(step.into()))
+            }
             HostCall::Status => return self.control.read(|s| status(s, node, caller)).await,
             HostCall::Suspend { awaited } => {
                 let awaited = texts(awaited);
@@ -177,6 +180,7 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
         .filter(|step| step.state == StepState::Running);
     Ok(HostReply::Status(RunStatus {
         directory: agent.directory,
+        supports_replay: crate::replays::checks_replays(state),
         ignore: state
             .agent_program(agent)
             .map(|program| program.ignore.clone())
@@ -185,6 +189,8 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
             .map(|step| OpenStep {
                 name: step.name.to_string(),
                 writes: step.writes,
+                cleanup: step.cleanup,
+                timeout: step.policy().timeout,
             })
             .collect(),
     }))

@@ -20,6 +20,7 @@ mod payloads;
 mod replays;
 mod schema;
 mod service;
+mod step_options;
 pub mod views;
 
 pub use actions::{CALL_TIMEOUT, budget};

@@ -44,7 +44,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn checks_replays(state: &State) -> bool {
+pub(crate) fn checks_replays(state: &State) -> bool {
     state.data_format() >= DataFormat::Volumes
 }
 

@@ -1,5 +1,6 @@
 //! The service of one leadership.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 
 use prism_agents::{AgentCommand, AgentReason, AgentRecord, Caller, CommandReply};
@@ -18,6 +19,7 @@ pub struct AgentService {
     pub(crate) control: Control,
     pub(crate) admission: Weak<dyn JobAdmission>,
     pub(crate) verified: VerifiedRuns,
+    pub(crate) replay_supported: AtomicBool,
     pub(crate) blocked: BlockedSaves,
     pub(crate) replays: Mutex<Replays>,
 }
@@ -40,6 +42,7 @@ impl AgentService {
             control,
             admission,
             verified: VerifiedRuns::default(),
+            replay_supported: AtomicBool::new(false),
             blocked: BlockedSaves::default(),
             replays: Mutex::default(),
         }

@@ -23,6 +23,8 @@ pub const AGENT_COVERAGE: &[(u64, &str)] = &[
     (8, "an agent replayed a recorded step"),
     (8, "an agent restored a stash"),
     (8, "an agent was suspended"),
+    (100, "an agent cancelled a receive"),
+    (100, "an agent's receive lost a race"),
     (100, "an agent's call was resent"),
     (100, "a fault hit an agent's call"),
     (8, "an agent's journal was unarchived"),

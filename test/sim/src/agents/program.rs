@@ -2,8 +2,9 @@
 //! every step again by name.
 
 use prism_agents::{
-    BeginStep, CommandReply, Digest, FinishStep, NewChild, NewStash, OnCrash, Payload, ProgramCall,
-    ReplayOptions, ReplayRule, StepAction, StepError, StepRecord, StepResult, StepState,
+    BeginStep, CancelSteps, CommandReply, Digest, FinishStep, NewChild, NewStash, OnCrash, Payload,
+    ProgramCall, ReplayOptions, ReplayRule, StepAction, StepError, StepOptions, StepRecord,
+    StepResult, StepState,
 };
 use prism_spec::AgentIdentity;
 use prism_types::Reason;
@@ -54,6 +55,17 @@ impl Program {
     ) -> Option<NextAction> {
         match &response.reply {
             Ok(CommandReply::Started(_)) => self.restore(sim, &response),
+            Ok(CommandReply::Step(_)) if self.listens(sim) => self.position += 1,
+            Ok(CommandReply::Done) if matches!(call, ProgramCall::CancelSteps(_)) => {
+                sim.sometimes("an agent cancelled a receive");
+                self.position += 1;
+            }
+            Ok(CommandReply::Step(step))
+                if matches!(call, ProgramCall::Wait(_)) && !step.name.starts_with("listen") =>
+            {
+                sim.sometimes("an agent's receive lost a race");
+                self.position += 1;
+            }
             Ok(CommandReply::Step(step)) if step.state == StepState::Running => {
                 return Some((
                     sim.instance_rng.below(WORK),
@@ -133,10 +145,30 @@ impl Program {
             .cloned()
     }
 
+    fn listens(&self, sim: &Sim) -> bool {
+        matches!(self.operation(sim), Some(Operation::Listen))
+    }
+
+    fn abandon_receive(&self, operation: &Operation) -> ProgramCall {
+        let mut steps = vec![format!("listen{}", self.position - 1).into()];
+        if matches!(operation, Operation::Race) {
+            steps.push(format!("step{}", self.position - 2 - self.stash_position).into());
+            return ProgramCall::Wait(steps);
+        }
+        ProgramCall::CancelSteps(Box::new(CancelSteps {
+            steps,
+            ..CancelSteps::default()
+        }))
+    }
+
     fn next_call(&self, sim: &mut Sim) -> ProgramCall {
         let mut name = format!("step{}", self.position - self.stash_position);
         if self.strays_at == Some(self.position) {
             name = STRAY_STEP.to_owned();
+        }
+        if self.listens(sim) {
+            // A receive that lost a race outlives stashes, and so does its name.
+            name = format!("listen{}", self.position);
         }
         let mut on_crash = OnCrash::Retry;
         let action = match self.operation(sim) {
@@ -160,7 +192,10 @@ impl Program {
                 }
                 StepAction::Send(message)
             }
-            Some(Operation::Receive) => StepAction::Receive {
+            Some(end @ (Operation::StopListening | Operation::Race)) => {
+                return self.abandon_receive(&end);
+            }
+            Some(Operation::Receive | Operation::Listen) => StepAction::Receive {
                 subject: None,
                 timeout: None,
             },
@@ -187,7 +222,11 @@ impl Program {
             max_attempts: 3,
             cleanup: false,
             writes: None,
-            options: Default::default(),
+            options: StepOptions {
+                detached: self.listens(sim),
+                may_set_aside: true,
+                ..StepOptions::default()
+            },
             action,
         }))
     }

@@ -23,6 +23,12 @@ pub enum Operation {
     Send(NewMessage),
     /// Receives the next message from any sender.
     Receive,
+    /// Starts a receive whose message the program never reads.
+    Listen,
+    /// Cancels the preceding `Listen`.
+    StopListening,
+    /// Waits for the preceding `Listen` and the step before it, which has already finished.
+    Race,
     /// Starts a child.
     Spawn(Name),
     /// Waits for a child.
@@ -55,7 +61,7 @@ pub(super) fn generate(rng: &mut Rng) -> BTreeMap<AgentName, Vec<Operation>> {
         }
         if round == EFFECTS || rng.permille(400) {
             while let Some(recipient) = builder.unread.pop() {
-                builder.push(&recipient, Operation::Receive);
+                builder.add_receive(&recipient);
             }
         }
     }
@@ -71,6 +77,18 @@ impl ScriptBuilder {
             .entry(agent.clone())
             .or_default()
             .push(operation);
+    }
+
+    /// Some receives are followed by one that is abandoned, and must leave the next message in place.
+    fn add_receive(&mut self, agent: &AgentName) {
+        self.push(agent, Operation::Receive);
+        let end = match self.scripts[agent].len() % 3 {
+            0 => Operation::StopListening,
+            1 => Operation::Race,
+            _ => return,
+        };
+        self.push(agent, Operation::Listen);
+        self.push(agent, end);
     }
 
     fn add_round(&mut self, agent: &AgentName, peer: &AgentName, rng: &mut Rng) {

@@ -28,7 +28,7 @@ pub use manage::{
     ApprovalAnswer, ApprovalDecision, ApprovalState, ApprovalView, CallBody, CallState, CallView,
     KeyBody, KeyView, MessageBody, MessageSent, PublishBody, Published, ResumeBody,
 };
-pub use policy::{CancelStepsBody, OnExhausted, StepBackoff};
+pub use policy::{CancelStepsBody, OnExhausted, StepBackoff, replay_unsupported};
 pub use program::{
     CompleteBody, EmptyBody, FailBody, HistoryEntry, MethodSchemas, StartBody, StartReply,
     StashBody, StashReply, StashView, StreamBody, WaitBody,

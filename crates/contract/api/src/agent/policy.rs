@@ -1,5 +1,7 @@
 //! The options that let a program handle errors, and the `cancel_steps` call.
 
+use prism_types::{Reason, Rejection};
+
 use super::{Action, Span, StepCall, StepUsage};
 
 words! {
@@ -89,4 +91,12 @@ impl StepCall {
         }
         Ok(())
     }
+}
+
+/// The error for a call that needs the `replay` feature.
+pub fn replay_unsupported() -> Rejection {
+    Rejection::new(
+        Reason::Unsupported,
+        "`cancel_steps`, `timeout`, `backoff` and `on_exhausted` need data format 4; finish upgrading the servers",
+    )
 }

@@ -170,3 +170,17 @@ fn a_restored_job_is_paused_until_its_agent_is_released() {
     c.advance(1);
     assert!(!c.state.job(JOB).unwrap().record().paused);
 }
+
+#[test]
+fn the_job_of_a_cancelled_step_is_cancelled_and_charged() {
+    let mut c = with_placed_job("", "");
+    let cancel = prism_agents::CancelSteps {
+        steps: vec!["step".into()],
+        ..Default::default()
+    };
+    c.run(c.call(ProgramCall::CancelSteps(Box::new(cancel))));
+    c.advance(1);
+    assert!(c.state.job(JOB).unwrap().record().cancel.is_some());
+    finish(&mut c, 0, exit(143, StopCause::Requested));
+    assert_eq!(c.agent().usage.cpu_time, Millis(2_000));
+}

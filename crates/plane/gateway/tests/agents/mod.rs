@@ -2,6 +2,7 @@
 
 mod access;
 mod attention;
+mod cancellation;
 mod jobs;
 mod messages;
 mod steps;

@@ -14,7 +14,7 @@ use crate::session::{WorkerShared, now};
 
 /// A daemon may have recorded a command and died before it sent it to the driver.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-const SIGKILL: i32 = 9;
+pub(super) const SIGKILL: i32 = 9;
 
 fn not_started(why: impl std::fmt::Display) -> Rejection {
     Rejection::new(

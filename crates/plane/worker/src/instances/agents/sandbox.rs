@@ -113,6 +113,19 @@ impl RunSandbox for AgentSandbox {
         })
     }
 
+    fn kill_command(&self, exec: String) -> BoxFuture<'_, ()> {
+        let spec = self.spec.clone();
+        Box::pin(async move {
+            let _repeated_until_it_exits = self
+                .on_thread(move |shared, id| {
+                    if let Ok(facet) = shared.drivers.exec(&spec) {
+                        let _may_have_exited = facet.signal(id, &exec, commands::SIGKILL);
+                    }
+                })
+                .await;
+        })
+    }
+
     fn release_command(&self, exec: String) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _else_removed_with_the_run = self

@@ -16,10 +16,11 @@ macro_rules! wire {
     };
     (
         $(#[doc = $doc:literal])*
+        $(#[derive($derive:ident)])?
         pub struct $name:ident { $($fields:tt)* }
         $($rest:tt)*
     ) => {
-        wire!(@one [] [true] [$($doc)*] $name { $($fields)* });
+        wire!(@one [$(#[derive($derive)])?] [true] [$($doc)*] $name { $($fields)* });
         wire!($($rest)*);
     };
     (@one [$($attr:tt)*] [$open:literal] [$($doc:literal)*] $name:ident {

@@ -11,6 +11,7 @@ _EXPORTS = {
     "agents.keys": "Key delete_key get_key set_key watch_key",
     "agents.messages": "Message call publish receive reply send subscribe timer unsubscribe",
     "agents.patches": "patched",
+    "agents.pins": "pin",
     "agents.program": "Agent agent info",
     "agents.steps": "current_step report_usage step stream",
     "agents.subagents": "Budget Child cancel join spawn",
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
         unsubscribe as unsubscribe,
     )
     from .agents.patches import patched as patched
+    from .agents.pins import pin as pin
     from .agents.program import Agent as Agent, agent as agent, info as info
     from .agents.steps import (
         current_step as current_step,

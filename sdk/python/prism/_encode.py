@@ -11,7 +11,7 @@ from typing import Any
 from ._codec import decode, to_typed_json
 from ._compare import SCALARS, SETS, difference, member_of, parts
 from ._hints import ADAPTED, TAG, VALUE, choices, is_record, is_tagged, members, name_of, split
-from ._json import dumps
+from ._json import dumps, untagged
 from ._models import adapter, dump_adapted, load_adapted, stored_fields
 
 _UNKNOWN = object()
@@ -48,22 +48,16 @@ def is_plain(value: Any) -> bool:
     return False
 
 
-def untagged(value: Any) -> Any:
-    """Return a value as plain JSON, for a reader without its hint."""
-    with suppress(TypeError):
-        return json.loads(dumps(value))
-    return json.loads(dumps(_converted(value)))
-
-
-def _converted(value: Any) -> Any:
+def converted(value: Any) -> Any:
+    """Convert a value to the types of JSON, including its keys."""
     if isinstance(value, SCALARS):
         return value
     if isinstance(value, dict):
-        return {_converted(key): _converted(item) for key, item in value.items()}
+        return {converted(key): converted(item) for key, item in value.items()}
     if isinstance(value, (list, tuple, *SETS)):
-        items = list(map(_converted, value))
+        items = list(map(converted, value))
         return sorted(items, key=dumps) if isinstance(value, SETS) else items
-    return _converted(to_typed_json(value))
+    return converted(to_typed_json(value))
 
 
 def _adapted(hint: Any, value: Any) -> tuple[Any, Any]:

@@ -42,7 +42,16 @@ def store(hint: Any, value: Any, *, shared: bool = False) -> Any:
     """Return the JSON value from which `restore` rebuilds `value`, or raise `TypeError` with the cause."""
     if hint is Any or (hint is type(value) and hint in (type(None), bool, int, float, str, list, dict)):
         with suppress(TypeError, ValueError):
-            return json.loads(dumps(value))
+            return value if type(value) is str else json.loads(dumps(value))
     from ._encode import encode
 
     return encode(hint, value, shared=shared)
+
+
+def untagged(value: Any) -> Any:
+    """Return a value as plain JSON, for a reader without its hint."""
+    with suppress(TypeError):
+        return json.loads(dumps(value))
+    from ._encode import converted
+
+    return json.loads(dumps(converted(value)))

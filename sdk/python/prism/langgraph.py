@@ -9,107 +9,26 @@ Finished nodes never run again. An interrupted node restarts, and replays the Pr
 from __future__ import annotations
 
 import asyncio
-import sqlite3
-from collections.abc import AsyncIterator, Generator, Sequence
-from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any
 
 from langchain_core.runnables import RunnableConfig
-from langgraph.checkpoint.base import CheckpointTuple
-from langgraph.checkpoint.serde.base import SerializerProtocol
-from langgraph.checkpoint.serde.types import RESUME
-from langgraph.checkpoint.sqlite import SqliteSaver
-from langgraph.config import get_config
+from langgraph.errors import GraphBubbleUp
+from langgraph.types import Command
 
 from ._dual import BLOCKING, Async, Operation, call_user, in_thread
-from ._json import digest
-from .agents.directory import checkpoint, connect
-from .agents.scope import RESOLVERS, Scope, current, labelled
-from .errors import UsageError
+from .adapters.failures import dump_error, load_error
+from .adapters.langgraph_errors import close_tool_calls, with_defaults
+from .adapters.langgraph_saver import RUN, PrismSaver
+from .adapters.tasks import GraphRun
+from .agents.attempt import run_step
+from .agents.pins import BOOKKEEPING
+from .agents.scope import Scope, current
+from .agents.session import Json, result_of
+from .agents.waits import Call, perform
+from .errors import PermanentError, StepCancelled, StepFailed, UsageError, describe
 
 __all__ = ["PrismSaver", "invoke"]
-
-_task_scopes: dict[str, Scope] = {}
-
-
-def _task_scope(scope: Scope) -> Scope:
-    """Name steps after their graph task. Recovery skips finished tasks, so counts across tasks shift."""
-    try:
-        config = get_config()
-    except RuntimeError:
-        return scope
-    if not isinstance(config.get("configurable", {}).get("__pregel_checkpointer"), PrismSaver):
-        return scope
-    node, _, task = config["metadata"]["langgraph_checkpoint_ns"].rpartition("|")[2].partition(":")
-    label = labelled(node, digest(task))
-    known = _task_scopes.setdefault(task, scope.child(scope.qualify(label)))
-    return scope if scope.path.startswith(known.path) else known
-
-
-RESOLVERS.append(_task_scope)
-
-
-class PrismSaver(SqliteSaver):
-    """A checkpointer in the agent's directory. A write returns once the cluster has saved it."""
-
-    def __init__(self, file: str = "langgraph.db", *, serde: SerializerProtocol | None = None) -> None:
-        super().__init__(connect(file), serde=serde)
-        self.setup()
-        self.conn.execute("CREATE TABLE IF NOT EXISTS invocations (name PRIMARY KEY, start, type, output)")
-
-    @contextmanager
-    def cursor(self, transaction: bool = True) -> Generator[sqlite3.Cursor, None, None]:
-        with super().cursor(transaction) as cursor:
-            yield cursor
-        # A step that declared writes saves the directory when it ends.
-        if transaction and not current().writer:
-            checkpoint()
-
-    def put_writes(
-        self, config: RunnableConfig, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
-    ) -> None:
-        super().put_writes(config, writes, task_id, task_path)
-        # A task that runs again, as after an interrupt, must replay its steps from the first.
-        if any(channel != RESUME for channel, _ in writes):
-            _task_scopes.pop(task_id, None)
-
-    async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
-        return await asyncio.to_thread(self.get_tuple, config)
-
-    async def alist(self, config: RunnableConfig | None, **options: Any) -> AsyncIterator[CheckpointTuple]:
-        for found in await asyncio.to_thread(lambda: [*self.list(config, **options)]):
-            yield found
-
-    async def aput(self, *args: Any, **kwargs: Any) -> RunnableConfig:
-        return await asyncio.to_thread(self.put, *args, **kwargs)
-
-    async def aput_writes(self, *args: Any, **kwargs: Any) -> None:
-        await asyncio.to_thread(self.put_writes, *args, **kwargs)
-
-    async def adelete_thread(self, thread_id: str) -> None:
-        await asyncio.to_thread(self.delete_thread, thread_id)
-
-    async def aget_delta_channel_history(self, **options: Any) -> Any:
-        return await asyncio.to_thread(self.get_delta_channel_history, **options)
-
-    def _begin(self, name: str, thread: str) -> tuple[bool, tuple[str, bytes] | None]:
-        """Return whether the thread has already taken an invocation's input, and any recorded output."""
-        position = ""
-        if head := self.get_tuple({"configurable": {"thread_id": thread}}):
-            answers = [value for _, channel, value in head.pending_writes or () if channel == RESUME]
-            position = digest([head.checkpoint["id"], self.serde.dumps_typed(answers)])
-        # The graph's first write saves this row too.
-        with super().cursor() as cursor:
-            cursor.execute("INSERT OR IGNORE INTO invocations (name, start) VALUES (?, ?)", (name, position))
-            cursor.execute("SELECT start, type, output FROM invocations WHERE name = ?", (name,))
-            start, kind, output = cursor.fetchone()
-        return start != position, (kind, output) if kind else None
-
-    def _finish(self, name: str, output: object) -> tuple[str, bytes]:
-        recorded = self.serde.dumps_typed(output)
-        with self.cursor() as cursor:
-            cursor.execute("UPDATE invocations SET type = ?, output = ? WHERE name = ?", (*recorded, name))
-        return recorded
 
 
 @Operation
@@ -124,14 +43,130 @@ def invoke(graph: Any, input: Any, config: RunnableConfig | None = None, **optio
     configurable = {"thread_id": "main", **(config or {}).get("configurable", {})}
     options.update(config={**(config or {}), "configurable": configurable}, durability="sync")
     thread = str(configurable["thread_id"])
-    name = current().claim(f"graph:{thread}")
+    parent = current()
+    # Tasks advance in their recorded order, so each turn may have a task of its own.
+    scope = parent.child(parent.claim(f"graph:{thread}", ordered=parent.is_ordered() and _in_task()))
+    return _Invocation(scope, saver, thread, graph, input, options).result()
 
-    async def run() -> Any:
-        started, recorded = await in_thread(lambda: saver._begin(name, thread))
-        if recorded is None:
-            method = graph.invoke if BLOCKING.get() else graph.ainvoke
-            output = await call_user(lambda: method(None if started else input, **options))
-            recorded = await in_thread(lambda: saver._finish(name, output))
-        return saver.serde.loads_typed(recorded)
 
-    return run()
+def _in_task() -> bool:
+    return asyncio._get_running_loop() is not None
+
+
+@dataclass
+class _Invocation:
+    """The steps `start` and `end` give an invocation a place in the journal. The saver has its output."""
+
+    scope: Scope
+    saver: PrismSaver
+    thread: str
+    graph: Any
+    input: Any
+    options: dict[str, Any]
+
+    async def result(self) -> Any:
+        scope, name = self.scope, self.scope.path
+        if not scope.is_ordered():
+            await self._execute(GraphRun(scope.session))
+        # Steps that were added to an invocation of an older SDK would be out of order.
+        elif scope.qualify("start") in scope.session.history or not self.saver._output(name):
+            position = await self._start()
+            while not await self._end(position):
+                pass
+        return self.saver.serde.loads_typed(self.saver._output(name))
+
+    async def _start(self) -> int:
+        """Let Prism check for a divergence before any node runs."""
+        scope = self.scope
+        request = {**scope.request("start", scope.path, "start"), "sleep": {"for": 0}, "suspend": False}
+        # A node may wait without a process, so the program's timers must be recorded.
+        call = Call("step", [request["name"]], lambda: scope.session.poll("step", request), suspends=True)
+        result_of(step := await perform(scope, call))
+        return int(step["sequence"])
+
+    async def _end(self, position: int) -> bool:
+        """Record or replay the outcome. Return false for a failure that an operator has had retried."""
+        scope, history = self.scope, self.scope.session.history
+        request = {**scope.request("end", scope.path, "end"), **BOOKKEEPING}
+        name = request["name"]
+        error = None if name in history.sequences else await self._attempt(name, position)
+
+        def outcome() -> None:
+            if error:
+                raise PermanentError(describe(error))
+
+        try:
+            await run_step(scope, request, outcome, lambda _: False)
+            return True
+        except StepCancelled:
+            raise
+        except StepFailed as failed:
+            raised = error or load_error(self.saver._failure(name), failed)
+        if not error and isinstance(raised, StepFailed):
+            retried_at = history.sequences.get(raised.step, float("inf"))
+            if retried_at > history.sequences.get(name, float("inf")):
+                return False
+        vars(raised)["prism_step"] = name
+        raise raised
+
+    async def _attempt(self, end: str, position: int) -> Exception | None:
+        """Run the graph, and return its error."""
+        run = GraphRun(self.scope.session, position)
+
+        async def work() -> Exception | None:
+            try:
+                await self._execute(run)
+            except GraphBubbleUp:
+                raise
+            except Exception as error:
+                stored = dump_error(error)
+                await in_thread(lambda: self.saver._fail(end, stored))
+                return error
+            return None
+
+        if BLOCKING.get():
+            return await work()
+        task = None
+        try:
+            # This returns after the recorded outcomes, one of which may cancel the invocation.
+            await perform(self.scope, Call("wait", (), _nothing))
+            stopping = self.saver._stopping.get(self.thread)
+            if stopping and not stopping.done():
+                await asyncio.wait([stopping])
+            self.saver._stopping.pop(self.thread, None)
+            return await asyncio.shield(task := asyncio.create_task(work()))
+        except asyncio.CancelledError:
+            # The graph stops in the background, because a replay would not wait for it either.
+            self.scope.session.cancellations.add(end)
+            run.cancel()
+            if task and task.cancel():
+                self.saver._stopping[self.thread] = task
+            await perform(self.scope, Call("other", (), _nothing))
+            raise
+
+    async def _execute(self, run: GraphRun) -> None:
+        if self.saver._output(name := self.scope.path):
+            return
+        graph, token = with_defaults(self.graph, run), RUN.set(run)
+        method = graph.invoke if BLOCKING.get() else graph.ainvoke
+        try:
+            with run.awake():
+                started = await in_thread(self._begin)
+                output = await call_user(lambda: method(None if started else self.input, **self.options))
+                await in_thread(lambda: self.saver._finish(name, output))
+        finally:
+            RUN.reset(token)
+
+    def _begin(self) -> bool:
+        name, config = self.scope.path, self.options["config"]
+        resumes = self.input is None or isinstance(self.input, Command)
+        # The thread of a cancelled invocation may still be here.
+        with self.saver._beginning:
+            forks = "checkpoint_id" in config["configurable"]
+            if not (resumes or forks) and self.saver._follows_unfinished(name, self.thread):
+                close_tool_calls(self.graph, config, self.input)
+            return self.saver._begin(name, self.thread)
+
+
+async def _nothing() -> Json:
+    return {}

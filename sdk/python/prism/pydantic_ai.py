@@ -11,11 +11,14 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any, Literal
 
-from pydantic_ai import AgentRunResult, RunContext
+from pydantic_ai import AgentRunResult, RunContext, ToolFailed, UserPromptNode
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
+    NON_RETRYABLE_ERRORS,
     BaseDurabilityCapability,
     CapabilityOperationId,
     DurabilityEngineSpec,
@@ -33,24 +36,81 @@ from pydantic_ai.durable_exec import (
 from pydantic_ai.messages import ModelResponse, ToolCallPart, UserPromptPart
 from pydantic_core import to_jsonable_python
 
+from ._dual import block
 from ._json import digest
+from .adapters.runs import recorded_runs
 from .agents.attempt import run_step
-from .agents.scope import ambiguous, current, is_entered, labelled
+from .agents.event_loop import TIMEOUT_CALLBACKS
+from .agents.pins import BOOKKEEPING
+from .agents.previews import preview
+from .agents.scope import Scope, ambiguous, current, is_entered, labelled
 from .agents.steps import StepPolicy, current_step, report_usage
 from .agents.work import sleep
-from .errors import Cancelled, PermanentError, Stopped
+from .errors import Cancelled, PermanentError, StepFailed, StepTimeout, Stopped, UsageError
 
 __all__ = ["PrismDurability"]
 
 _RETRY: StepPolicy = {"on_crash": "retry"}
+# With the default backoff, these attempts span two minutes.
+_MODEL_POLICY: StepPolicy = {**_RETRY, "writes": False, "max_attempts": 10}
 _active_runs: set[tuple[object, str]] = set()
+TIMEOUT_CALLBACKS.add(("pydantic_ai", "expire"))
+
+
+@dataclass
+class _Prompt:
+    """A run's prompt as the model first saw it."""
+
+    scope: Scope
+    text: object
+    edited: bool = False
+    needs_step: bool = False
+
+    async def record(self) -> None:
+        """Wait until the first request: a run that is cancelled earlier would capture no messages."""
+        if self.needs_step and current() is self.scope:
+            self.needs_step = False
+            request = {**self.scope.request("prompt", None, "prompt"), **BOOKKEEPING, "skippable": True}
+            await run_step(self.scope, request, lambda: self.text, lambda _: False)
+
+
+_prompt: ContextVar[_Prompt | None] = ContextVar("prism_prompt", default=None)
+_arguments: ContextVar[str] = ContextVar("prism_tool_arguments", default="")
+
+
+def _pin_prompt(parent: Scope, name: str, text: object) -> _Prompt:
+    """Select a run's fiber. If an upgrade has edited the prompt of a recorded run, use the old one."""
+    if not parent.is_ordered() or parent.skippable:
+        return _Prompt(parent.child(name), text)
+    history = parent.session.history
+    runs = recorded_runs(history)
+    scope = parent.child(runs.select(name))
+    step = scope.qualify("prompt")
+    # Files and images are too large to record. The step still shows which runs overlap.
+    prompt = _Prompt(scope, text if isinstance(text, str) else None)
+    prompt.needs_step = step in history or scope.path not in runs
+    if scope.path != name and step in history.sequences:
+        prompt.text = block(scope.session.send("wait", {"steps": [step]})).get("result")
+        prompt.edited = prompt.text is not None
+    return prompt
+
+
+def _concerns_model(error: StepFailed) -> bool:
+    """Return whether a tool's failure goes to the model. Older journals have no types, and raised all."""
+    fatal: list[type] = [PermanentError, UsageError, *NON_RETRYABLE_ERRORS]
+    for kind in fatal:
+        fatal += kind.__subclasses__()
+    if isinstance(error, StepTimeout):
+        return error.step.rpartition("/")[2].startswith("tool:")
+    return error.type not in (None, *(kind.__name__ for kind in fatal))
 
 
 class PrismDurability(BaseDurabilityCapability[Any]):
     """Makes runs durable and charges their tokens to the budget. It has no effect outside an agent.
 
     After a crash, a model request in progress is retried and a tool call in progress parks the
-    agent. `model_policy` and `tool_policy` change that. Other options go to the base class.
+    agent. A tool that keeps failing reports its error to the model. `model_policy` and `tool_policy`
+    change that. Other options go to the base class.
     """
 
     engine_spec = DurabilityEngineSpec(
@@ -69,7 +129,7 @@ class PrismDurability(BaseDurabilityCapability[Any]):
         self, *, model_policy: StepPolicy | None = None, tool_policy: StepPolicy | None = None, **options: Any
     ) -> None:
         super().__init__(**options)
-        self._model_policy: StepPolicy = {**_RETRY, "writes": False, **(model_policy or {})}
+        self._model_policy: StepPolicy = {**_MODEL_POLICY, **(model_policy or {})}
         self._tool_policy: StepPolicy = tool_policy or {}
 
     @property
@@ -106,12 +166,20 @@ class PrismDurability(BaseDurabilityCapability[Any]):
         # The library starts a task for each run, so only an overlap shows that two runs are parallel.
         if (scope, label) in _active_runs:
             raise ambiguous(label)
+        prompt = _pin_prompt(scope, scope.claim(label, ordered=True), ctx.prompt)
+        token = _prompt.set(prompt)
         _active_runs.add((scope, label))
         try:
-            with scope.child(scope.claim(label, ordered=True)), replay_scope():
+            with prompt.scope, replay_scope():
                 return await super().wrap_run(ctx, handler=handler)
         finally:
             _active_runs.remove((scope, label))
+            _prompt.reset(token)
+
+    async def before_node_run(self, ctx: RunContext[Any], *, node: Any) -> Any:
+        if isinstance(node, UserPromptNode) and (prompt := _prompt.get()) and prompt.edited:
+            node.user_prompt = str(prompt.text)
+        return await super().before_node_run(ctx, node=node)
 
     async def wrap_tool_execute(self, ctx: RunContext[Any], *, call: ToolCallPart, **options: Any) -> Any:
         """Put each tool call in a fiber, because the calls of one response run in parallel."""
@@ -119,8 +187,18 @@ class PrismDurability(BaseDurabilityCapability[Any]):
             return await super().wrap_tool_execute(ctx, call=call, **options)
         scope = current()
         label = labelled(call.tool_name, digest([ctx.run_step, call.tool_call_id, call.args]))
-        with scope.child(scope.claim(label, ordered=True)):
-            return await super().wrap_tool_execute(ctx, call=call, **options)
+        token = _arguments.set(preview(options["args"]))
+        try:
+            with scope.child(scope.claim(label, ordered=True)) as inner:
+                if scope.session.replays:
+                    inner.step_defaults = {"on_exhausted": self._tool_policy.get("on_exhausted", "raise")}
+                return await super().wrap_tool_execute(ctx, call=call, **options)
+        except StepFailed as error:
+            if _concerns_model(error):
+                raise ToolFailed(error.message) from error
+            raise
+        finally:
+            _arguments.reset(token)
 
     async def durable_sleep(self, seconds: float) -> None:
         scope = current()
@@ -152,8 +230,16 @@ class _StepBackend(JournalCallableOperationBackend[StepPolicy]):
             return payload
 
         scope = current()
+        if isinstance(operation_id, ModelRequestId) and (prompt := _prompt.get()):
+            await prompt.record()
         label = "tool" if isinstance(operation_id, ToolsetCallToolId) else name.rpartition("__")[2]
         request = scope.request(label, [name, _identity(operation_id, cache_key)], ordered=True)
+        if isinstance(operation_id, ToolsetCallToolId):
+            request.update(scope.step_defaults, preview=_arguments.get())
+        else:
+            run_prompt = _prompt.get()
+            text = run_prompt.text if run_prompt else None
+            request["preview"] = preview({"prompt": text}) if isinstance(text, str) else ""
         result = await run_step(scope, {**request, **config}, run, lambda error: not is_non_retryable(error))
         record_durable_unit(executed=executed)
         return result

@@ -99,6 +99,32 @@ class Plan(Generic[T]):
         # The copy keeps later changes to the arguments out of the request.
         self.fields = json.loads(dumps(fields))
         self.kind, self.decode, self.options = kind, decode, options
+        self._encode: tuple[str, Callable[[], Any]] | None = None
+
+    def carry(self, field: str, value: object, encode: Callable[[], Any]) -> Plan[T]:
+        """Add a field that the receiver decodes by a hint. `encode` returns its verified, tagged form."""
+        try:
+            self.fields[field], plain = json.loads(dumps(value)), True
+        except TypeError:
+            self.fields[field], plain = encode(), False
+        self._encode = (field, encode) if plain else None
+        return self
+
+    def add_tags(self, scope: Scope, name: str | None) -> str | None:
+        """Use the tagged form, unless the journal has the plain one. Return the step's fixed name."""
+        if not self._encode or not scope.session.replays:
+            return name
+        (field, encode), recorded = self._encode, scope.is_recorded(self.kind, self.fields, name)
+        try:
+            tagged, renamed = {**self.fields, field: json.loads(dumps(encode()))}, name and f"{name}.tagged"
+        except TypeError:
+            if recorded:
+                return name
+            raise
+        if tagged == self.fields or (recorded and not scope.is_recorded(self.kind, tagged, renamed)):
+            return name
+        self.fields = tagged
+        return renamed
 
 
 class Pending(Generic[T]):
@@ -185,7 +211,8 @@ class Action(Generic[P, T]):
         scope = current()
         if plan.options.get("writes"):
             scope.check_can_save(f"a {plan.kind}")
-        request = scope.request(plan.kind, plan.fields, self._name)
+        name = plan.add_tags(scope, self._name)
+        request = scope.request(plan.kind, plan.fields, name)
         request.update(plan.options, wait=wait, suspend=self._suspend, token=os.urandom(8).hex())
         request[plan.kind], request["timeout"] = plan.fields, self._timeout
         session, names = scope.session, [request["name"]]

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from .._codec import decode_fields
 from .._dual import Async, P, T, call_user, is_async
+from .._hints import field_hints
+from .._json import store, untagged
 from .._schema import method_schemas
 from ..errors import describe, print_traceback
 from .actions import Action, Duration, Plan, span
@@ -37,8 +39,20 @@ class Method(Generic[P, T]):
     def plan(self, target: Json, /, *args: Any, **kwargs: Any) -> Plan[T]:
         """Describe a call of this method."""
         inspect.signature(self.function).bind(None, *args, **kwargs)
-        fields = {**target, "body": self.signature.bind(args, kwargs)}
-        return Plan("call", fields, functools.partial(self.signature.decode, "return"))
+        body = self.signature.bind(args, kwargs)
+        plan: Plan[T] = Plan("call", target, functools.partial(self.signature.decode, "return"))
+        return plan.carry("body", body, lambda: self._encode(body))
+
+    def _encode(self, body: Json) -> Any:
+        try:
+            return self.signature.encode_input(body)
+        except TypeError:
+            plain = untagged(body)
+            try:
+                self.signature.arguments(untagged(body))
+            except TypeError:
+                return plain  # The receiver refuses it, with the error that callers handle.
+            raise
 
 
 @overload
@@ -81,7 +95,8 @@ class Actor:
     def spawn(cls: Any, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Any]:
         """Start the class as a sub-agent and return a proxy for it."""
         # The sub-agent declares its own schemas, so that changed hints do not change this step.
-        return plan_spawn(cls.at, name=name, entry=cls.__name__, input=input, budget=budget)
+        receiver = Signature(cls.__init__, method=True)
+        return plan_spawn(cls.at, receiver, name=name, entry=cls.__name__, input=input, budget=budget)
 
     @classmethod
     def at(cls: type[A], name: object, *, timeout: Duration | None = None) -> A:
@@ -119,7 +134,25 @@ async def _serve(cls: type[Actor], input: Any) -> None:
         while True:
             vars(actor).update(decode_fields(cls, calls.state or {}))
             await _dispatch(actor, methods, await receive.aio())
-            await calls.stash.aio({name: value for name, value in vars(actor).items() if name[0] != "_"})
+            await calls.stash.aio(_state(actor))
+
+
+def _state(actor: Actor) -> Json:
+    cls: Any = type(actor)
+    state = {}
+    for name, value in vars(actor).items():
+        try:
+            if name[0] != "_":
+                state[name] = store(field_hints(cls).get(name, Any), value)
+        except TypeError as error:
+            raise TypeError(f"cannot save {cls.__name__}.{name}: {error}") from None
+    return state
+
+
+@Action
+def _typed_reply(message: Message, signature: Signature, result: object) -> Plan[Any]:
+    plan: Plan[Any] = Plan("reply", {"call": message.call})
+    return plan.carry("result", result, lambda: signature.encode("return", result))
 
 
 async def _dispatch(actor: Actor, methods: dict[str, Method[Any, Any]], message: Message) -> None:
@@ -130,8 +163,10 @@ async def _dispatch(actor: Actor, methods: dict[str, Method[Any, Any]], message:
             raise LookupError(f"no method {message.subject!r}; use one of: {', '.join(methods)}")
         arguments = exposed.signature.arguments(message.body)
         result = await call_user(functools.partial(exposed.function, actor, **arguments))
-        if message.call:
-            await reply.aio(message, result)
+        if message.call and message.sender:
+            await _typed_reply.aio(message, exposed.signature, result)
+        elif message.call:
+            await reply.aio(message, untagged(result))
     except Exception as error:
         print_traceback(error)
         if message.call:

@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, Optional
 
 from .._dual import BLOCKING, Async, call_user
 from .._json import dumps
@@ -26,6 +26,7 @@ from .scope import Scope
 from .session import FINISHED, VALUE_BYTES_MAX, Json, result_of
 from .waits import Call, perform
 
+Encoder = Optional[Callable[[Any], Any]]
 _BEGUN = ("RUNNING", *FINISHED)
 # A nested step's failure is recorded, so another attempt would only replay it.
 _PERMANENT = (PermanentError, UsageError, StepFailed)
@@ -63,10 +64,10 @@ class Attempt:
         return {"name": self.name, "attempt": self.number, "effect_key": self.effect_key, **fields}
 
 
-def _recordable(value: object) -> Any:
+def _recordable(value: object, encode: Encoder = None) -> Any:
     """Return a value as a replay would see it."""
     try:
-        text = dumps(value)
+        text = dumps(encode(value) if encode else value)
     except (TypeError, ValueError) as error:
         raise PermanentError(f"cannot record the value: {error}") from error
     if len(text) > VALUE_BYTES_MAX:
@@ -75,13 +76,17 @@ def _recordable(value: object) -> Any:
 
 
 async def run_step(
-    scope: Scope, request: Json, function: Callable[[], Any], retries: Callable[[Exception], bool]
+    scope: Scope,
+    request: Json,
+    function: Callable[[], Any],
+    retries: Callable[[Exception], bool],
+    encode: Encoder = None,
 ) -> Any:
     """Return the step's recorded result as a JSON value, calling `function` if there is none."""
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
     prepare(scope.session, request)
-    local = LocalStep(scope, request, function, retries)
+    local = LocalStep(scope, request, function, retries, encode)
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     return result_of(await perform(scope, call))
 
@@ -94,10 +99,15 @@ class LocalStep:
     """Runs attempts until a step has an outcome."""
 
     def __init__(
-        self, scope: Scope, request: Json, function: Callable[[], Any], retries: Callable[[Exception], bool]
+        self,
+        scope: Scope,
+        request: Json,
+        function: Callable[[], Any],
+        retries: Callable[[Exception], bool],
+        encode: Encoder = None,
     ) -> None:
         self._scope, self._session, self._request = scope, scope.session, request
-        self._function, self._retries = function, retries
+        self._function, self._retries, self._encode = function, retries, encode
         self.writes = bool(request.get("writes"))
         self.attempt: Attempt | None = None
         self.outcome: Json | None = None
@@ -144,7 +154,7 @@ class LocalStep:
 
     async def _execute(self, attempt: Attempt) -> Json:
         try:
-            result = _recordable(await self._call())
+            result = _recordable(await self._call(), self._encode)
         except Cancelled as error:
             await self._session.call("finish", self._failure(attempt, error, retry=True))
             raise

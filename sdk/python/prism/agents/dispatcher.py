@@ -185,7 +185,7 @@ class Dispatcher:
             if not waiter.busy:
                 self._resume(self._barriers.popleft())
                 return True
-            is_new = waiter.call.kind == "start" and waiter.call.names[0] not in self.session.history
+            is_new = not waiter.withdrawn and any(n not in self.session.history for n in waiter.call.names)
             may_be_held = is_new and self._is_recorded(self._outcomes.first())
             if not self._turns.has_waited(waiter, _NEW_STEP_SECONDS if may_be_held else _BARRIER_SECONDS):
                 return True

@@ -19,6 +19,9 @@ from .scope import PROGRAM_PACKAGES, current, is_ordered
 # Set in the SDK's tasks and callbacks, which are no part of a turn.
 INTERNAL = ContextVar("prism_internal", default=False)
 
+# The package and name of library callbacks that enforce a timeout of the program.
+TIMEOUT_CALLBACKS: set[tuple[str, str]] = set()
+
 _SPINS_MIN, _SPINS_MAX, _SPIN_SECONDS_MAX = 50, 1000, 0.1
 # These packages set timers on behalf of their caller.
 _WRAPPERS = ("asyncio", "anyio", "async_timeout", "contextlib")
@@ -150,6 +153,11 @@ def _program_function(frame: FrameType | None) -> str | None:
     return "" if task and task not in _library_tasks else None
 
 
+def _timeout_of(callback: Any) -> str | None:
+    package = str(getattr(callback, "__module__", "")).partition(".")[0]
+    return package if (package, getattr(callback, "__name__", "")) in TIMEOUT_CALLBACKS else None
+
+
 def _in_program() -> bool:
     return not INTERNAL.get() and is_ordered() and asyncio._get_running_loop() is not None
 
@@ -163,7 +171,10 @@ def install() -> None:
     native_call_at, native_create_task = base.call_at, base.create_task
 
     def call_at(loop: Any, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
-        if _in_program() and (function := _program_function(sys._getframe(1))) is not None:
+        if (
+            _in_program()
+            and (function := _timeout_of(callback) or _program_function(sys._getframe(1))) is not None
+        ):
             scope = current()
             return dispatcher_of(scope.session).timers.add(scope, function, when, callback, args, context)
         return native_call_at(loop, when, callback, *args, context=context)

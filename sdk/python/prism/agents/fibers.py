@@ -9,7 +9,7 @@ from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from .._dual import Async, Operation, T, block, call_user, is_async
-from .._json import digest, dumps, restore
+from .._json import digest, dumps, restore, store
 from .losers import cancel_before_stash
 from .scope import Scope, current, labelled
 from .session import Json
@@ -47,7 +47,11 @@ class Fiber(Generic[T]):
     async def _stash(self, state: T, *, keep: Iterable[Pending[Any]] = ()) -> None:
         """Save `state` and the directory, and drop the fiber's finished steps except `keep`."""
         current().check_can_save("a stash")
-        scope, text = self._scope, dumps(state)
+        scope = self._scope
+        try:
+            text = dumps(store(self._hint, state))
+        except TypeError as error:
+            raise TypeError(f"cannot stash {scope.path}: {error}; check the `hint` of prism.fiber") from None
         restored = restore(self._hint, json.loads(text))
         saved = {"number": scope.stash + 1, "state": json.loads(text)}
         body = {"fiber": scope.path, "keep": [step.name for step in keep], **saved}

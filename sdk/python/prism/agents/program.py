@@ -10,7 +10,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypedDict, overload
 
 from .._dual import Async, T, block, call_user, is_async
-from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, leaves, print_traceback
+from .._json import untagged
+from ..errors import Cancelled, Stopped, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
 from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root
 from .session import Json, Session
@@ -86,7 +87,10 @@ class Agent(Generic[T]):
         return result
 
     async def _main(self, input: Any) -> Any:
-        return await call_user(functools.partial(self._function, **self._signature.arguments(input)))
+        result = await call_user(functools.partial(self._function, **self._signature.arguments(input)))
+        # Only a parent decodes the result by its hint.
+        is_spawned = os.environ.get("PRISM_AGENT_ENTRY") and not current().session.external
+        return self._signature.encode("return", result) if is_spawned and result is not None else result
 
     def _spawn(self, name: str, input: object = None, *, budget: Budget | None = None) -> Plan[Child[T]]:
         """Start the function as a sub-agent."""
@@ -95,7 +99,12 @@ class Agent(Generic[T]):
         decode = functools.partial(self._signature.decode, "return")
         entry = self._signature.name
         return plan_spawn(
-            lambda full: Child(full, decode), name=name, entry=entry, input=input, budget=budget
+            lambda full: Child(full, decode),
+            self._signature,
+            name=name,
+            entry=entry,
+            input=input,
+            budget=budget,
         )
 
 
@@ -154,7 +163,7 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
         with root:
             result = await entry.main(session.started["input"])
         sys.stdout.flush()
-        await perform(root, Call("other", (), lambda: session.call("complete", {"result": result})))
+        await perform(root, Call("other", (), lambda: session.call("complete", {"result": untagged(result)})))
         return result
     except BaseException as error:
         session.stopping = True
@@ -167,9 +176,19 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
             if not session.external:
                 # Prism may stop the process as soon as it has failed.
                 print_traceback(error)
-            step = next((cause.step for cause in causes if isinstance(cause, StepFailed)), None)
+            step = next(filter(None, map(_failed_step, causes)), None)
             await session.cancellations.discard()
             await session.call("fail", {"message": describe(causes[0]), "step": step})
         raise
     finally:
         session.ended = True
+
+
+def _failed_step(error: BaseException) -> str | None:
+    """Name the step that a resume retries. Adapters mark the errors that they record with `prism_step`."""
+    if isinstance(error, StepFailed):
+        return error.step
+    chain = [error]
+    while (cause := chain[-1].__cause__ or chain[-1].__context__) and cause not in chain:
+        chain.append(cause)
+    return next(filter(None, (getattr(link, "prism_step", None) for link in chain)), None)

@@ -43,6 +43,8 @@ class Scope:
         self.session, self.path = session, path
         self.cleanup = False
         self.skippable = False
+        # Options that an adapter gives to the program's local steps.
+        self.step_defaults: Json = {}
         # Whether the thread belongs to `prism.parallel`, whose results do not depend on timing.
         self.joined = False
         self.attempt: Attempt | None = None
@@ -63,6 +65,7 @@ class Scope:
         child = Scope(self.session, path)
         child.cleanup, child.attempt, child.writer = self.cleanup, self.attempt, self.writer
         child.skippable, child.joined = self.skippable, self.joined
+        child.step_defaults = self.step_defaults
         return child
 
     def is_ordered(self) -> bool:
@@ -95,6 +98,13 @@ class Scope:
         if self.skippable and self.session.replays:
             request["skippable"] = True
         return request
+
+    def is_recorded(self, label: str, inputs: object, name: str | None) -> bool:
+        """Return whether the journal holds the step that `request` would name next."""
+        hashed = digest(inputs)
+        label = name or labelled(label, hashed)
+        count = self._calls.get((label, hashed), (0,))[0]
+        return self.qualify(label) + (f"#{count + 1}" if count else "") in self.session.history
 
     def advance(self) -> None:
         """Forget the calls that a stash has dropped."""

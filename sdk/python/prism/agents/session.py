@@ -52,6 +52,8 @@ class Session:
         self.cancellations = Cancellations(self)
         self.thread_order = ThreadOrder()
         self.dispatchers: dict[AbstractEventLoop, Dispatcher] = {}
+        # The steps that each long poll in progress waits for.
+        self.polls: dict[object, list[str]] = {}
         self.timers: set[str] = set()
         self.dropped: list[str] = []
 
@@ -135,12 +137,17 @@ class Session:
 
     async def poll(self, name: str, body: Json, states: tuple[str, ...] = FINISHED) -> Json:
         """Repeat a long poll until it returns a step in one of `states`."""
-        while True:
-            began = time.monotonic()
-            step = await self.call(name, body)
-            if step["state"] in states:
-                return step
-            await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
+        key = object()
+        self.polls[key] = body["steps"] if name == "wait" else [body["name"]]
+        try:
+            while True:
+                began = time.monotonic()
+                step = await self.call(name, body)
+                if step["state"] in states:
+                    return step
+                await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
+        finally:
+            del self.polls[key]
 
 
 def _raise_unless_transient(status: int, content: bytes) -> None:

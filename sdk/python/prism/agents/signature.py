@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any, get_type_hints
 
 from .._dual import unwrap
-from .._json import restore, store
+from .._json import restore, store, untagged
 from ..errors import UsageError
 
 _CO_VARKEYWORDS = 0x08
@@ -70,6 +70,8 @@ class Signature:
         """Return the JSON value that `decode` turns back into `value`."""
         try:
             return store(self.hint(name), value, shared=shared)
+        except UsageError:  # A hint that cannot be resolved fails only a reader that needs it.
+            return value
         except TypeError as error:
             raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None
 
@@ -77,6 +79,14 @@ class Signature:
         """Return the JSON value that `arguments` turns back into `body`."""
         if isinstance(body, dict) and not self._is_sole_argument(body):
             return {name: self.encode(name, value) for name, value in body.items()}
-        if body is None or len(self._positional) != 1:
-            return body
-        return self.encode(self._positional[0], body)
+        plain = untagged(body)
+        if not self._positional or (isinstance(plain, dict) and not self._is_sole_argument(plain)):
+            # The fields of a dataclass become keyword arguments.
+            return (
+                self.encode_input({name: getattr(body, name) for name in plain})
+                if hasattr(body, "__dataclass_fields__")
+                else plain
+            )
+        name = self._positional[0]
+        encoded = self.encode(name, body)
+        return encoded if encoded == plain else {name: encoded}

@@ -81,7 +81,11 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
 
     async def run(scope: Scope, request: Json, body: Callable[[], Any]) -> Any:
         signature.hint("return")  # A bad hint must fail before the effect.
-        result = await run_step(scope, request, body, lambda error: isinstance(error, retry_on))
+
+        def encode(value: Any) -> Any:
+            return signature.encode("return", value, shared=False)
+
+        result = await run_step(scope, request, body, lambda error: isinstance(error, retry_on), encode)
         return signature.decode("return", result)
 
     # Not `async def`: the calling task names the step, before `gather` or `wait_for` moves it to another.
@@ -95,7 +99,7 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
         except (TypeError, ValueError) as error:
             advice = "list the parameter in `ignore` if it does not identify the step"
             raise UsageError(f"invalid argument of step {signature.name}: {error}; {advice}") from None
-        request.update(options)
+        request.update(scope.step_defaults, **options)
         if request["name"] not in scope.session.history.sequences:
             request["preview"] = preview(inputs) if previewed else ""
             if scope.session.replays and scope.session.started["fence"] > 1:

@@ -7,6 +7,7 @@ from typing import Any, Generic, TypedDict
 
 from .._dual import T
 from .actions import Action, Plan, unchanged
+from .signature import Signature
 
 
 class Budget(TypedDict, total=False):
@@ -34,10 +35,15 @@ class Child(str, Generic[T]):
         return Action(lambda: Plan("join", {"agent": self}, self._decode))
 
 
-def plan_spawn(handle: Callable[[str], T], **fields: object) -> Plan[T]:
+def plan_spawn(
+    handle: Callable[[str], T], receiver: Signature | None = None, *, input: object, **fields: object
+) -> Plan[T]:
     """Describe a spawn whose result is `handle(full_name)`."""
     given = {name: value for name, value in fields.items() if value is not None}
-    return Plan("spawn", given, lambda result: handle(result["name"]))
+    plan = Plan("spawn", given, lambda result: handle(result["name"]))
+    if input is None:
+        return plan
+    return plan.carry("input", input, lambda: receiver.encode_input(input) if receiver else input)
 
 
 @Action

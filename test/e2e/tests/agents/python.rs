@@ -81,3 +81,28 @@ fn langgraph_repeats_no_model_call_after_kills() {
 fn pydantic_ai_repeats_no_model_call_after_kills() {
     run("pydantic_ai");
 }
+
+#[test]
+fn unions_keep_their_members_between_agents() {
+    run("typed");
+}
+
+#[test]
+fn a_pinned_prompt_changes_only_future_turns() {
+    run("pinned");
+}
+
+#[test]
+fn pydantic_ai_survives_stops_failures_and_prompt_edits() {
+    run("assistant_chat");
+}
+
+#[test]
+fn langgraph_survives_stops_failures_and_prompt_edits() {
+    run("graph_chat");
+}
+
+#[test]
+fn langgraph_resumes_after_a_cancellation_or_failure() {
+    run("graph_resume");
+}

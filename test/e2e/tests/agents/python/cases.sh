@@ -102,3 +102,56 @@ pydantic_ai() {
     same "$(sort outside/effects | paste -sd ' ')" 'charged shipped streamed'
     same "$(ls outside/*.killed | wc -l)" 2
 }
+
+typed() {
+    submit_python typed none typed.py --detach; soon step_has typed outside .state WAITING
+    same "$(agent call typed/holder swap '{"choice": {"path": "y"}}' | jq -c .)" '{"path":"x"}'
+    agent send typed bye; completes typed
+}
+
+# say AGENT TEXT...
+say() { local text; for text in "${@:2}"; do agent send "$1" "$text" --subject chat; done; }
+# edit AGENT FILE SED_SCRIPT
+edit() { sed -i "$3" "$2"; agent upgrade "$1" "$1.yaml"; }
+
+pinned() {
+    submit_python pinned none pinned.py --detach; say pinned 1 2; settles pinned WAITING
+    edit pinned pinned.py 's/"brief"/prism.pin("style", "kind", before="brief")/'
+    say pinned 3; settles pinned WAITING
+    edit pinned pinned.py 's/"kind", before="brief"/"formal"/'
+    say pinned 4 bye; completes pinned
+    same "$(effects)" 'brief-1 brief-2 kind-3 formal-4'
+}
+
+# Runs the turns that both frameworks share. chat PROGRAM
+chat() {
+    submit_python chat $frameworks "$1" --detach
+    say chat one stopped; held_at stopped; agent send chat now --subject stop
+    say chat late missing outage
+}
+# Replays with the same program and with an edited prompt. end_chat ANSWERS
+end_chat() {
+    settles chat WAITING; say chat two; settles chat WAITING
+    edit chat conversation.py s/brief/kind/; say chat styles bye; completes chat
+    has chat '.result | join(",")' "one,CancelledError,TimeoutError,FileNotFoundError,outage,$1,two,brief one/kind styles/kind"
+    lacks 'an earlier run cancelled' agent logs chat
+}
+
+assistant_chat() {
+    chat assistant_chat.py; say chat deadline; end_chat RunTimedOut
+    same "$(effects)" 'one outage two'
+}
+
+graph_chat() {
+    chat graph_chat.py; say chat broken slow ask
+    soon says ask agent approvals; agent send chat now --subject stop
+    end_chat KeyError,slow,CancelledError
+    same "$(effects)" 'one once outage broken slow two'
+}
+
+graph_resume() {
+    ends 1 submit_python graph $frameworks graph_resume.py
+    release node; agent resume graph; held_at step; settles graph FAILED
+    release step; agent resume graph; completes graph
+    same "$(effects)" once
+}

@@ -1,0 +1,1 @@
+"""The internals of `prism.langgraph` and `prism.pydantic_ai`."""

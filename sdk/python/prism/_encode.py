@@ -130,7 +130,7 @@ def _tag_parts(hint: Any, value: Any, back: Any, data: Any, in_model: bool) -> A
     slots = dict(enumerate(data)) if isinstance(data, list) else dict(data)
     keys, changed = list(slots), False
     for part in before:
-        key = keys[part.key] if isinstance(part.key, int) and len(keys) == len(before) else part.key
+        key: Any = keys[part.key] if isinstance(part.key, int) and len(keys) == len(before) else part.key
         if key in slots:
             slots[key] = _tag(part.hint, part.value, after.get(part.key, _UNKNOWN), data[key], in_model)
             changed = changed or slots[key] is not data[key]

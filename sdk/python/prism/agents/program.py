@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypedDict, overload
 
 from .._dual import Async, T, block, call_user, is_async
 from .._json import untagged
-from ..errors import Cancelled, Stopped, UsageError, describe, leaves, print_traceback
+from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
 from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root
 from .session import Json, Session

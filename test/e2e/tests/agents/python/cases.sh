@@ -112,7 +112,7 @@ typed() {
 # say AGENT TEXT...
 say() { local text; for text in "${@:2}"; do agent send "$1" "$text" --subject chat; done; }
 # edit AGENT FILE SED_SCRIPT
-edit() { sed -i "$3" "$2"; agent upgrade "$1" "$1.yaml"; }
+edit() { sed -i "$3" "$2"; agent upgrade "$1.yaml"; }
 
 pinned() {
     submit_python pinned none pinned.py --detach; say pinned 1 2; settles pinned WAITING

@@ -6,7 +6,9 @@ from model import ask
 
 @prism.agent
 def announce(news: str) -> str:
-    draft = ask(f"Write a short announcement: {news}")
+    # An upgrade that edits the prompt must not replace a draft that is waiting for its approval.
+    prompt = prism.pin("prompt", "Write a short announcement")
+    draft = ask(f"{prompt}: {news}")
     decision = prism.approval("Publish this announcement?", draft, timeout="30d")
     if not decision:
         return decision.outcome

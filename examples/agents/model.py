@@ -7,7 +7,8 @@ import urllib.request
 import prism
 
 
-@prism.step(on_crash="retry")
+# Ten attempts outlast a provider outage of two minutes.
+@prism.step(on_crash="retry", max_attempts=10)
 def ask(prompt: str) -> str:
     body = {"model": os.environ["MODEL"], "messages": [{"role": "user", "content": prompt}]}
     headers = {"Content-Type": "application/json", "Idempotency-Key": prism.current_step().effect_key}

@@ -7,7 +7,7 @@ import time
 
 import prism
 from prism._dual import block, pause
-from prism.agents.program import _drive
+from prism.agents.program import _ENTRIES, _drive
 from prism.agents.scope import Scope
 from prism.agents.session import Session
 
@@ -22,6 +22,7 @@ class MemoryAgent:
 
     def run(self, main):
         self.calls.clear()
+        _ENTRIES.clear()
         session = Session(self)
         block(session.start())
         return _drive(prism.agent(main)._entry, Scope(session))

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
 use prism_agents::{
-    AgentCommand, AgentReason, AgentRecord, Caller, CommandReply, FileReport, ProgramCall,
+    AgentCommand, AgentReason, AgentRecord, BlobRef, Caller, CommandReply, FileReport, ProgramCall,
     StepState,
 };
 use prism_api::agent::{AgentCall, AgentReply};
@@ -72,7 +72,20 @@ impl AgentService {
             namespace,
             token: None,
         };
-        let command = match request.call {
+        self.answer_host(node, context, request.call, directory)
+            .await
+    }
+
+    /// `directory` is already durable.
+    async fn answer_host(
+        &self,
+        node: NodeId,
+        context: CallContext,
+        call: HostCall,
+        directory: Option<BlobRef>,
+    ) -> Result<HostReply> {
+        let (caller, agent) = (context.caller, context.caller.agent);
+        let command = match call {
             HostCall::Program(call) => {
                 return self
                     .program_call(&context, *call, directory)
@@ -121,7 +134,9 @@ impl AgentService {
         };
         // This command carries no fence.
         if matches!(command, AgentCommand::Park(..)) {
-            self.control.read(committed).await?;
+            self.control
+                .read(|s| current_run(s, node, caller).map(drop))
+                .await?;
         }
         match self.propose(command).await? {
             CommandReply::Suspended(false) => Err(Rejection::new(

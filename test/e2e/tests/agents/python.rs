@@ -106,3 +106,8 @@ fn langgraph_survives_stops_failures_and_prompt_edits() {
 fn langgraph_resumes_after_a_cancellation_or_failure() {
     run("graph_resume");
 }
+
+#[test]
+fn a_renamed_step_parks_and_a_patch_changes_only_future_turns() {
+    run("upgrades");
+}

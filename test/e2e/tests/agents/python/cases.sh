@@ -155,3 +155,13 @@ graph_resume() {
     release step; agent resume graph; completes graph
     same "$(effects)" once
 }
+
+upgrades() {
+    submit_python mailer none 'mailer.py, first' --detach
+    agent send mailer one; agent send mailer two; soon has mailer '[.state, .steps]' '["WAITING",5]'
+    sed -i s/first/renamed/ mailer.yaml; agent upgrade mailer.yaml; agent send mailer three
+    settles mailer PARKED; has mailer .reason diverged
+    sed -i s/renamed/patched/ mailer.yaml; agent upgrade mailer.yaml; agent resume mailer
+    soon has mailer .state WAITING; agent send mailer bye; completes mailer
+    same "$(effects)" 'one two THREE'
+}

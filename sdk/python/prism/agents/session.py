@@ -105,13 +105,10 @@ class Session:
         if self.cancellations.unsent and BLOCKING.get():
             await self.cancellations.flush()
         try:
-            reply = await self.send(name, body)
+            return await self.send(name, body)
         except (Cancelled, Stopped):
             self.stopping = True
             raise
-        if reply.get("state") == "CANCELLED" and not is_cancelled(reply):
-            self.stopping = True
-        return reply
 
     async def send(self, name: str, body: Json) -> Json:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""
@@ -144,6 +141,8 @@ class Session:
                 began = time.monotonic()
                 step = await self.call(name, body)
                 if step["state"] in states:
+                if step["state"] == "CANCELLED" and not is_cancelled(step):
+                    self.stopping = True
                     return step
                 await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
         finally:

@@ -129,3 +129,19 @@ fn cleanup_is_not_repeated() {
         (AgentState::Cancelled, AgentReason::Restored)
     );
 }
+
+#[test]
+fn parallel_steps_are_decided_one_by_one() {
+    let (mut w, a) = running();
+    for name in ["mail", "pay"] {
+        w.call(
+            a,
+            begin_with(name, A::Local, |step| step.on_crash = OnCrash::Retry),
+        );
+    }
+    restore(&mut w, a);
+    for state in [AgentState::Parked, AgentState::Pending] {
+        w.run(resume(a, Some(Resolution::Retry)));
+        assert_eq!(w.state(a), state);
+    }
+}

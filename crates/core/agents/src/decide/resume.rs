@@ -79,6 +79,12 @@ impl Draft<'_> {
                     format!("step {name:?} does not need a decision"),
                 );
             }
+        } else {
+            // The operator has seen only the step that parked the agent.
+            let shown = self.agent(id).cause().and_then(|cause| cause.step);
+            steps.retain(|step| {
+                step.blocked != Some(AgentReason::Restored) || shown.as_ref() == Some(&step.name)
+            });
         }
         match resume.resolution {
             Some(Resolution::Result(_) | Resolution::Fail) if steps.is_empty() => reject(

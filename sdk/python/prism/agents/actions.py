@@ -114,14 +114,16 @@ class Plan(Generic[T]):
         """Use the tagged form, unless the journal has the plain one. Return the step's fixed name."""
         if not self._encode or not scope.session.replays:
             return name
-        (field, encode), recorded = self._encode, scope.is_recorded(self.kind, self.fields, name)
+        (field, encode), recorded = self._encode, scope.recorded_at(self.kind, self.fields, name)
         try:
             tagged, renamed = {**self.fields, field: json.loads(dumps(encode()))}, name and f"{name}.tagged"
         except TypeError:
             if recorded:
                 return name
             raise
-        if tagged == self.fields or (recorded and not scope.is_recorded(self.kind, tagged, renamed)):
+        if tagged == self.fields:
+            return name
+        if recorded and recorded <= (scope.recorded_at(self.kind, tagged, renamed) or recorded):
             return name
         self.fields = tagged
         return renamed

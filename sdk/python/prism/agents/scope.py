@@ -99,12 +99,15 @@ class Scope:
             request["skippable"] = True
         return request
 
-    def is_recorded(self, label: str, inputs: object, name: str | None) -> bool:
-        """Return whether the journal holds the step that `request` would name next."""
+    def recorded_at(self, label: str, inputs: object, name: str | None) -> float | None:
+        """Return the position in the journal of the step that `request` would name next."""
         hashed = digest(inputs)
         label = name or labelled(label, hashed)
         count = self._calls.get((label, hashed), (0,))[0]
-        return self.qualify(label) + (f"#{count + 1}" if count else "") in self.session.history
+        step, history = self.qualify(label) + (f"#{count + 1}" if count else ""), self.session.history
+        if step in history.open:
+            return float(history.last + 1 + history.open[step]["started"])
+        return history.sequences.get(step)
 
     def advance(self) -> None:
         """Forget the calls that a stash has dropped."""

@@ -141,8 +141,8 @@ class Session:
                 began = time.monotonic()
                 step = await self.call(name, body)
                 if step["state"] in states:
-                if step["state"] == "CANCELLED" and not is_cancelled(step):
-                    self.stopping = True
+                    if step["state"] == "CANCELLED" and not is_cancelled(step):
+                        self.stopping = True
                     return step
                 await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
         finally:

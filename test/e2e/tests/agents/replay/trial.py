@@ -90,7 +90,8 @@ class Trial:
             if agent["state"] == "COMPLETED":
                 return require(self.ended, "completed early")
             if agent.get("reason") == "crash_loop" and self.process and self.process.killed:
-                await api("POST", f"{self.name}/resume", {})
+                # A plain resume would retry the last step if it failed.
+                await api("POST", f"{self.name}/resume", {"fail": True} if agent.get("step") else {})
                 continue
             if agent.get("reason") == "unknown_outcome" and agent["step"] in self.overlapped_writers():
                 await api("POST", f"{self.name}/resume", {"retry": True})
@@ -103,7 +104,8 @@ class Trial:
         return {name for name, overlapped in self.writers.items() if overlapped}
 
     def stops_at(self, point):
-        point = re.sub(r":[0-9a-f]{12}", "", point).strip()
+        # Digests, restarted timers and the names in a peek vary without end, but add no new point.
+        point = re.sub(r":[0-9a-f]{12}|\+|(?<=peek).*", "", point).strip()
         if self.failure or not self.should_stop(point):
             return False
         self.log(f"STOP {point}")
@@ -140,6 +142,7 @@ class Trial:
                     path, body, raw = await read_message(reader)
 
     async def forward(self, process, verb, body):
+        verb = "peek" if verb == "wait" and body.get("peek") else verb
         call = f"{verb} {body.get('name') or body.get('fiber') or ' '.join(body.get('steps') or [])}"
         call += f" {body['number']}" if verb == "stash" else ""
         await asyncio.sleep(self.random.choice(DELAYS))

@@ -46,6 +46,24 @@ browserTest("a sub-agent's request is approved on its parent's page", async (tab
   await tab.row("buyer").first().waitFor({ state: "hidden" });
 });
 
+browserTest("the overview leads to a parked agent's input and interrupted text", async (tab) => {
+  const stream = shellStep({ step: "draft", attempt: 1, offset: 0, text: MARKUP }).replace("v1/step", "v1/stream");
+  const script = [shellStep({ name: "draft", preview: MARKUP }), stream, "exit 1"].join("\n");
+  await server.api("/agents/author", { agent: "author", command: ["sh", "-c", script], resources }, "PUT");
+  await tab.open("/");
+  await tab.see("#attention", MARKUP);
+  await tab.inspect("overview-agents");
+  await tab.follow("author");
+  await tab.see("#timeline", MARKUP);
+  await tab.follow("draft");
+  await tab.see("#input", MARKUP);
+  await tab.follow("Show");
+  await tab.see("#stream-state", "was interrupted");
+  await tab.see("#stream", MARKUP);
+  await tab.inspect("agent-stream");
+  await server.api("/agents/author/cancel", {});
+});
+
 browserTest("a click or comment does not reach an agent's next request", async (tab) => {
   const call = await startExternal("asker");
   for (const name of ["first", "second"]) await call("step", { name, approval: { prompt: name }, wait: false });

@@ -7,7 +7,7 @@ metrics() { curl -sS -H "Authorization: Bearer $(context token)" "$(context api)
 start_server; store=s1/data/worker/agent-data; mkdir -p $store; touch $store/default
 for name in files result; do
     launch $name; soon has $name '[.state, .reason]' '["RUNNING","save_blocked"]'
-    says 'blocked.*directory' agent get $name; says 'blocked.*directory' prismctl explain $name
+    says 'blocked.*os error' agent get $name; says 'blocked.*os error' prismctl explain $name
 done
 says '2 blocked saves' prismctl info; says 'files.*blocked' prismctl top --once
 says '^prism_agent_saves_blocked 2' metrics

@@ -4,7 +4,7 @@ program() {
     write fails half; call finish '{"name": "fails", "error": {"message": "no", "retry": false}}'
     write whole all; finish whole; write reused old; finish reused
     hold stash; call stash '{"number": 1, "state": null}'
-    begin reused; write stopped half; hold stopped
+    begin reused; write killed half; write stopped half; call cancel_steps '{"steps": ["stopped"]}'; hold stopped
 }
 stream() { api "agents/author/stream?step=$1" "${@:2}"; }
 # reads STEP TEXT STATE
@@ -27,6 +27,6 @@ if wait $follower; then false; fi
 same "$(< followed)" half
 outcomes() { is_cut dies interrupted; is_cut fails failed; reads whole all completed; agent logs author --step whole -f; }
 outcomes; release stash; held_at stopped; outcomes
-reads reused '' running
+reads reused '' running; is_cut stopped cancelled
 
-agent cancel author; settles author CANCELLED; is_cut stopped cancelled
+agent cancel author; settles author CANCELLED; step_has author killed .state UNKNOWN; is_cut killed interrupted

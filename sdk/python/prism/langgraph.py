@@ -169,4 +169,4 @@ class _Invocation:
 
 
 async def _nothing() -> Json:
-    return {}
+    return {"state": "COMPLETED"}

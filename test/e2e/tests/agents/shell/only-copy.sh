@@ -1,12 +1,12 @@
 . ./two-servers.sh etcd
 # Like a server without power, a stopped one leaves its connections open.
 kill -STOP "${pid[s2]}"; agent send notes go; waits_in notes second
-power_off s2; halt s1; serve s2; use s2; healthy s2 s2
+prismctl node uncordon s2; power_off s2; halt s1; serve s2; use s2; healthy s2 s2
 fails 'only copy.*--accept-data-loss' prismctl peer rm s1
 
 if [ "$1" = lost ]; then
     prismctl peer rm s1 --accept-data-loss; lacks '^s1 ' prismctl peer ls
 else
     serve s1; soon grep -rqx two s2/data/worker/agent-data
-    healthy s2 s1; prismctl peer rm s1; prismctl node uncordon s2; check_notes
+    healthy s2 s1; prismctl peer rm s1; check_notes
 fi

@@ -28,6 +28,7 @@ _BARRIER_SECONDS = 5.0
 _NEW_STEP_SECONDS = 0.5
 # How long a replay gets to cancel a step again.
 _CANCEL_SECONDS = 10.0
+_AWAKE_SECONDS = 0.1
 # How long a program gets to fail before its cancellations become final.
 _FLUSH_SECONDS, _FLUSH_AFTER_ERROR_SECONDS = 0.05, 2.0
 
@@ -169,6 +170,13 @@ class Dispatcher:
                 self._check = self._spawn(self._outcomes.check(), Context())
         elif not (first.busy or self._awaits_cancel(first) or self._awaits_earlier_step(first)):
             self._resume(first)
+        elif self._suspending and not first.busy and (not self._check or self._check.done()):
+            self._check = self._spawn(self._stay_awake(), Context())
+
+    async def _stay_awake(self) -> None:
+        """Prevent an idle stop while an outcome is held back, because nothing would wake the agent."""
+        await self._outcomes.check()
+        await asyncio.sleep(_AWAKE_SECONDS)
 
     def _is_recorded(self, waiter: Waiter | None) -> bool:
         return waiter is not None and (waiter.position or 0) <= self.session.history.last

@@ -48,6 +48,7 @@ def _task_scope(scope: Scope) -> Scope:
         if not known or (known.node_attempt < attempt and known.retries < run.retries):
             path = scope.qualify(labelled(node, digest(task)))
             known = run.tasks[task] = TaskScope(scope.child(path), run, attempt)
+            saver._task_runs[task] = run
             if run is not saver._direct_run:
                 run.paths.add(path)
                 if scope.session.replays:
@@ -68,6 +69,8 @@ class PrismSaver(SqliteSaver):
         self.conn.execute("CREATE TABLE IF NOT EXISTS unfinished (thread PRIMARY KEY, name)")
         self.conn.execute("CREATE TABLE IF NOT EXISTS failures (step PRIMARY KEY, error)")
         self._beginning = threading.Lock()
+        # LangGraph saves some writes outside the context of their run.
+        self._task_runs: dict[str, GraphRun] = {}
         # For graphs that run without `invoke`.
         self._direct_run = GraphRun(current().session)
         # The cancelled execution that may still write to each thread.
@@ -86,8 +89,8 @@ class PrismSaver(SqliteSaver):
     ) -> None:
         super().put_writes(config, writes, task_id, task_path)
         # A task that runs again, as after an interrupt, must replay its steps from the first.
-        if any(channel != RESUME for channel, _ in writes):
-            (RUN.get() or self._direct_run).tasks.pop(task_id, None)
+        if any(channel != RESUME for channel, _ in writes) and (run := self._task_runs.pop(task_id, None)):
+            run.tasks.pop(task_id, None)
 
     async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return await asyncio.to_thread(self.get_tuple, config)

@@ -65,6 +65,23 @@ class Case(unittest.TestCase):
 
 
 class Order(Case):
+    def test_a_stashed_fiber_loses_its_race_again(self):
+        async def crawl(rival):
+            async with prism.fiber("pages", 0) as pages:
+                if not pages.state:
+                    await rival
+                    await pages.stash.aio(1)
+            return "pages"
+
+        async def main():
+            rival = asyncio.create_task(work("rival"))
+            return [await task for task in asyncio.as_completed([crawl(rival), rival])]
+
+        self.assertEqual(self.agent.run(main), ["rival", "pages"])
+        started = {**self.agent._start({}), "stashes": {"pages": {"number": 1, "state": 1}}}
+        with patch.object(self.agent, "_start", return_value=started):
+            self.assertEqual(self.agent.run(main), ["rival", "pages"])
+
     def test_as_completed_with_a_semaphore(self):
         async def main():
             slots = asyncio.Semaphore(4)

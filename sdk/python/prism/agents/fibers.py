@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import ContextDecorator, contextmanager
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
@@ -72,28 +72,56 @@ class Fiber(Generic[T]):
         await perform(current(), Call("other", (), commit))
 
 
+class FiberBlock(ContextDecorator, Generic[T]):
+    """Opens a fiber for `with` or `async with`."""
+
+    def __init__(self, name: str, initial: T, hint: Any, skippable: bool) -> None:
+        self._name, self._initial, self._hint, self._skippable = name, initial, hint, skippable
+
+    def _recreate_cm(self) -> FiberBlock[T]:
+        return FiberBlock(self._name, self._initial, self._hint, self._skippable)
+
+    def __enter__(self) -> Fiber[T]:
+        parent = current()
+        self._scope = parent.child(parent.claim(self._name))
+        self._scope.skippable |= self._skippable
+        opened = Fiber(self._scope, self._initial, self._hint)
+        self._scope.__enter__()
+        return opened
+
+    def __exit__(self, *_: object) -> None:
+        self._scope.__exit__()
+
+    async def __aenter__(self) -> Fiber[T]:
+        return self.__enter__()
+
+    async def __aexit__(self, error: object, *_: object) -> None:
+        from .work import sleep
+
+        self.__exit__()
+        # A stash drops the steps that would make a replay of the block end at the same point.
+        if self._scope.stash and error is None:
+            with current().child(current().claim(f"{self._name}.end")) as scope:
+                scope.skippable |= self._skippable
+                await sleep.aio(0)
+
+
 @overload
-def fiber(name: str, *, hint: Any = None, skippable: bool = False) -> AbstractContextManager[Fiber[Any]]: ...
+def fiber(name: str, *, hint: Any = None, skippable: bool = False) -> FiberBlock[Any]: ...
 @overload
-def fiber(
-    name: str, initial: T, *, hint: Any = None, skippable: bool = False
-) -> AbstractContextManager[Fiber[T]]: ...
-@contextmanager
-def fiber(
-    name: str, initial: Any = None, *, hint: Any = None, skippable: bool = False
-) -> Iterator[Fiber[Any]]:
+def fiber(name: str, initial: T, *, hint: Any = None, skippable: bool = False) -> FiberBlock[T]: ...
+def fiber(name: str, initial: Any = None, *, hint: Any = None, skippable: bool = False) -> FiberBlock[Any]:
     """Put the steps of a `with` block under `name`.
 
     A block that stashes must continue from `state`, because its earlier steps would run again.
     The state is rebuilt as `hint`, by default the type of `initial`. With `skippable`, a replay need
     not repeat the calls, because the program keeps its own progress.
+
+    In a task that races with others, use `async with`. It records when a block that stashed has ended.
     """
     if hint is None:
         hint = Any if initial is None or type(initial) is int else type(initial)
-    parent = current()
-    with parent.child(parent.claim(name)) as scope:
-        scope.skippable |= skippable
-        yield Fiber(scope, initial, hint)
+    return FiberBlock(name, initial, hint, skippable)
 
 
 @contextmanager

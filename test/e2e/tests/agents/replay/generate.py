@@ -50,7 +50,7 @@ CONSTRUCTS = {
         return decide(seen if running else merge(seen, task.result()), "{name}", running)
     """,
     "stash": """
-        with prism.fiber("{name}", {{"next": 0, "seen": seen, "inbox": {{}}}}) as fiber:
+        async with prism.fiber("{name}", {{"next": 0, "seen": seen, "inbox": {{}}}}) as fiber:
             seen = fiber.state["seen"]
             INBOX.update(fiber.state["inbox"])
             for number in range(fiber.state["next"], 2):

@@ -20,8 +20,8 @@ use crate::{CommandOutput, SandboxCommand};
 /// Bytes of each output stream that a result keeps.
 const OUTPUT_MAX: usize = 256 << 10;
 
-/// A command that dies with its sandbox has no result, but its exit can be reported first. This is
-/// the time that the sandbox's exit gets to arrive.
+/// A command that dies with its sandbox, or cannot start in a dead one, has no result, but its end
+/// can be reported first. This is the time that the sandbox's exit gets to arrive.
 const EXIT_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Receives the step once the command's outcome is recorded.
@@ -168,12 +168,12 @@ impl HostedRun {
         };
         let output = output.await;
         if let Err(error) = &output
-            && !matches!(
-                error.reason,
-                Reason::StartFailed | Reason::Timeout | Reason::StepCancelled
-            )
+            && !matches!(error.reason, Reason::Timeout | Reason::StepCancelled)
         {
             tokio::time::sleep(EXIT_REPORT_DELAY).await;
+            if error.reason == Reason::StartFailed {
+                return Err(error.clone());
+            }
             let (step, mut message) = (record.step.clone(), error.message.clone());
             self.mask.text(&mut message);
             self.notify(HostCall::Interrupted { step, message }).await;

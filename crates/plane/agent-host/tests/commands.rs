@@ -50,3 +50,18 @@ async fn a_command_with_an_unknown_outcome_is_reported_and_saves_nothing() {
         .await;
     assert_eq!(run.leader.directory(), None);
 }
+
+#[tokio::test]
+async fn a_start_that_fails_because_the_program_died_is_not_recorded() {
+    let run = TestRun::start(None).await;
+    run.write("partial");
+    let mut starts = run.sandbox.starts.subscribe();
+    let _pending = run
+        .send("step", COMMAND.replace("work", "unstartable"))
+        .await;
+    drop(starts.wait_for(|starts| *starts > 0).await);
+    run.host.exited(run.config.instance, false, None).await;
+    // Recording the failure would save the directory.
+    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    assert_eq!(run.leader.directory(), None);
+}

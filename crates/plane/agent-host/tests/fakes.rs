@@ -158,6 +158,7 @@ impl RunSandbox for FakeSandbox {
         self.starts.send_modify(|starts| *starts += 1);
         Box::pin(async move {
             match command.argv[0].as_str() {
+                "unstartable" => Err(Rejection::new(Reason::StartFailed, "no such process")),
                 "vanish" => Err(Rejection::unknown(Reason::Lost, "interrupted")),
                 _ => Ok(()),
             }

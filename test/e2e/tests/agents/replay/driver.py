@@ -17,7 +17,7 @@ from trial import Trial
 from wire import api
 
 FIRST_SEED, SEEDS, STOPS_PER_AGENT = map(int, sys.argv[1:])
-AT_ONCE = 10
+SEEDS_AT_ONCE, AGENTS_PER_SEED = 10, 2
 AGENTS_MAX = 1000
 totals = Counter()
 # These points come before or after all of a program's own code, so one program covers them.
@@ -41,7 +41,6 @@ class StopPlan:
             self.missed.add(point)
             return False
         self.left, self.gap = self.left - 1, self.random.randrange(3)
-        self.missed.discard(point)
         covered.add(point)
         return True
 
@@ -59,8 +58,12 @@ async def describe(seed, trial):
 
 async def check(seed):
     Path(f"outside/seed_{seed}.py").write_text(generate(seed))
-    covered = set()
-    for number in range(AGENTS_MAX):
+    covered, numbers = set(), iter(range(AGENTS_MAX))
+    await asyncio.gather(*(run_agents(seed, numbers, covered) for _ in range(AGENTS_PER_SEED)))
+
+
+async def run_agents(seed, numbers, covered):
+    for number in numbers:
         name = f"seed-{seed}-{number}"
         plan = StopPlan(name, covered)
         trial = Trial(name, f"seed_{seed}.py", plan.should_stop)
@@ -70,20 +73,20 @@ async def check(seed):
             totals.update(failures=1)
             print(await describe(seed, trial), file=sys.stderr, flush=True)
         await api("DELETE", name)
-        if trial.failure or not plan.missed:
+        if trial.failure or plan.missed <= covered | common_covered:
             return
     raise AssertionError(f"seed {seed} still has new points after {AGENTS_MAX} agents")
 
 
 async def main():
-    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(4 * AT_ONCE))
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(3 * SEEDS_AT_ONCE * AGENTS_PER_SEED))
     seeds = iter(range(FIRST_SEED, FIRST_SEED + SEEDS))
 
     async def work():
         for seed in seeds:
             await check(seed)
 
-    await asyncio.gather(*(work() for _ in range(AT_ONCE)))
+    await asyncio.gather(*(work() for _ in range(SEEDS_AT_ONCE)))
     print(dict(totals))
 
 

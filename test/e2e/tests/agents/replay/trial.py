@@ -80,7 +80,7 @@ class Trial:
             "command": ["/usr/bin/python3", "-S", f"/outside/{self.source}"],
             "env": {"PYTHONPYCACHEPREFIX": "/outside/cache"},
             "volumes": [{"name": "shared", "at": "/outside"}],
-            "resources": {"memory": "128Mi"},
+            "resources": {"memory": "64Mi"},
             "idle_after": "300ms",
         }
         await api("PUT", self.name, spec)

@@ -131,7 +131,7 @@ pub(crate) async fn get(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Respo
             return answer::json(&workloads::instance_explanation(app, id).await?);
         }
         Subject::Task(job, index) => task(app, job, index, blank("task")).await?,
-        Subject::Agent(id) => agent::explain(app, id, blank("agent")).await?,
+        Subject::Agent(id) => agent::explain(app, request, id, blank("agent")).await?,
         Subject::Node => node(app, text, blank("node")).await?,
     };
     // The page about it, for those who look further.

@@ -1,17 +1,19 @@
 //! Explains where an agent runs, or what it waits for.
 
 use prism_agents::{AgentRecord, AgentState, ProcessWant};
-use prism_api::ExplainView;
+use prism_api::{ExplainView, Op};
 use prism_state::State;
 use prism_types::{AgentId, TimeMs};
 use serde_json::json;
 
 use crate::agents::attention::SAVE_BLOCKED;
 use crate::api_error::{ApiError, ApiResult};
+use crate::api_request::ApiRequest;
 use crate::app::App;
 
 pub(super) async fn explain(
     app: &App,
+    request: &ApiRequest,
     id: AgentId,
     mut view: ExplainView,
 ) -> ApiResult<ExplainView> {
@@ -51,7 +53,10 @@ pub(super) async fn explain(
         view.advice = format!("continue with `prismctl agent resume {}`", agent.name);
     }
     view.details = json!({"cause": reason, "fence": agent.fence, "instance": agent.instance()});
-    if let Some(divergence) = prism_agent_service::views::divergence(&agent) {
+    if let Some(mut divergence) = prism_agent_service::views::divergence(&agent) {
+        if !request.may_call(Op::AgentGet) {
+            (divergence.recorded.preview, divergence.requested.preview) = (None, None);
+        }
         view.summary += &format!(
             "; recorded: {}; new: {}",
             divergence.recorded, divergence.requested

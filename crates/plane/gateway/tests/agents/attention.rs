@@ -23,7 +23,7 @@ async fn parked(server: &Server) -> Client<'_> {
     client
 }
 
-async fn limited(server: &Server, scope: Scope) -> Client<'_> {
+pub(super) async fn limited(server: &Server, scope: Scope) -> Client<'_> {
     let token = server.scoped(Role::Submitter, scope).await.1;
     Client { server, token }
 }

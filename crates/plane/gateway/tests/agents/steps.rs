@@ -147,6 +147,19 @@ async fn a_diverged_step_is_held_until_it_is_accepted() {
         let agent = client.get("agents/a?wait=25s").await.ok().json();
         assert_eq!(agent["divergence"]["recorded"]["preview"], "brief");
         assert_eq!(agent["divergence"]["requested"]["preview"], "kind");
+        let scope = prism_types::Scope {
+            nouns: Some([prism_types::Noun::Explain].into()),
+            ..Default::default()
+        };
+        let outsider = super::attention::limited(&server, scope).await;
+        assert!(
+            !outsider
+                .get("explain/a")
+                .await
+                .ok()
+                .text()
+                .contains("brief")
+        );
         assert_eq!(agent["steps"], 1);
         client
             .post("agents/a/resume", json!({"accept_divergence": true}))

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::{Read, Seek};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use prism_backup::{BackupError, BackupHeader, Item, Reader};
 use prism_state::{
@@ -13,6 +14,7 @@ use prism_state::{
 };
 use prism_store::{Batch, BoxFuture, KeyRange, MAX_BATCH_BYTES, Store, StoreError};
 use prism_types::{Fence, Reason, Rejection, TimeMs};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::handle::{gone, stopped};
@@ -83,6 +85,16 @@ fn is_payload(key: &[u8]) -> bool {
     key.starts_with(b"results/") || key.starts_with(b"blobs/")
 }
 
+/// A new server answers requests before its node, which stores agents' files, has connected.
+async fn wait_for_own_node(control: &Control) {
+    for _ in 0..300 {
+        if control.sessions().iter().any(|(_, session)| !session.bound) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Reads all of it, and keeps what is not to be read again. Stores the agent data of a valid backup.
 fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup, Rejection> {
     source.rewind().map_err(invalid)?;
@@ -129,6 +141,9 @@ fn load(mut source: Box<dyn Source>, control: &Control) -> Result<VerifiedBackup
         }
     }
     let state = State::load(state).map_err(invalid)?;
+    if has_objects || !files.is_empty() {
+        Handle::current().block_on(wait_for_own_node(control));
+    }
     if has_objects {
         source.rewind().map_err(invalid)?;
         blob_backup::import(&control.blobs(), &mut source)?;

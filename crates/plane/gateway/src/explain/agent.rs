@@ -1,6 +1,6 @@
 //! Explains where an agent runs, or what it waits for.
 
-use prism_agents::{AgentRecord, AgentState, ProcessWant};
+use prism_agents::{AgentReason, AgentRecord, AgentState, ProcessWant};
 use prism_api::{ExplainView, Op};
 use prism_state::State;
 use prism_types::{AgentId, TimeMs};
@@ -51,6 +51,12 @@ pub(super) async fn explain(
         || (agent.is_paused() && !agent.parent_paused)
     {
         view.advice = format!("continue with `prismctl agent resume {}`", agent.name);
+    }
+    if agent.state() == AgentState::Parked && reason == Some(AgentReason::Restored.as_str()) {
+        view.advice += &format!(
+            " and --result or --retry, or run all steps with `prismctl agent release {}`",
+            agent.name
+        );
     }
     view.details = json!({"cause": reason, "fence": agent.fence, "instance": agent.instance()});
     if let Some(mut divergence) = prism_agent_service::views::divergence(&agent) {

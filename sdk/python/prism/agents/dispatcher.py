@@ -100,6 +100,7 @@ class Dispatcher:
         waiter, history = Waiter(call, resume), self.session.history
         self._waiters[waiter] = None
         history.reach(call.names)
+        history.queued.update([name for name in call.names if name in history])
         recorded = [
             history.sequences[n] for n in call.names if n in history.sequences and n not in history.reopened
         ]
@@ -247,6 +248,7 @@ class Dispatcher:
             ):
                 await asyncio.shield(self._start_flush())
             reply = await waiter.call.work()
+            self.session.history.queued.difference_update(waiter.call.names)
         except GeneratorExit:
             raise
         except BaseException as error:

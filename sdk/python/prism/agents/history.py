@@ -25,6 +25,8 @@ class History:
         self.cancelled = {step["name"] for step in self._steps if step["cancelled"]}
         self.open = {step["name"]: step for step in started.get("open_steps", ())}
         self.reached: set[str] = set()
+        # Reached steps whose requests may still wait in an event loop.
+        self.queued: set[str] = set()
         # Whether the latest step that the program asked for was recorded.
         self.replaying = False
         # The seconds to wait for the program to reach an earlier step.

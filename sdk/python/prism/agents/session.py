@@ -6,6 +6,7 @@ import json
 import os
 import sys
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Protocol
 
 from .._dual import BLOCKING, pause
@@ -27,6 +28,7 @@ FINISHED = ("COMPLETED", "FAILED", "CANCELLED")
 VALUE_BYTES_MAX = 16 << 20
 _BODY_BYTES_MAX = VALUE_BYTES_MAX + (1 << 20)
 _POLL_SECONDS_MIN = 0.2
+_REPORTED_MAX = 1000
 
 
 class Transport(Protocol):
@@ -109,6 +111,13 @@ class Session:
         except (Cancelled, Stopped):
             self.stopping = True
             raise
+
+    async def _report_queued_steps(self) -> None:
+        """Prism would hold a new call for these steps, while their requests wait for that call."""
+        while names := list(self.history.queued)[:_REPORTED_MAX]:
+            with suppress(ApiError):  # Only the request matters.
+                await self.send("wait", {"steps": names, "peek": True, "timeout": 0})
+            self.history.queued.difference_update(names)
 
     async def send(self, name: str, body: Json) -> Json:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""

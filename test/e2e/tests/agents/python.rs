@@ -111,3 +111,8 @@ fn langgraph_resumes_after_a_cancellation_or_failure() {
 fn a_renamed_step_parks_and_a_patch_changes_only_future_turns() {
     run("upgrades");
 }
+
+#[test]
+fn a_plain_step_in_an_event_loop_is_no_divergence() {
+    run("blocking");
+}

@@ -165,3 +165,8 @@ upgrades() {
     soon has mailer .state WAITING; agent send mailer bye; completes mailer
     same "$(effects)" 'one two THREE'
 }
+
+blocking() {
+    submit_python blocking none blocking.py --detach; soon has blocking .state WAITING
+    agent send blocking go --subject first; completes blocking
+}

@@ -184,3 +184,19 @@ fn repeating_a_cancelled_effect_needs_a_decision() {
     w.start(a);
     assert_eq!(w.act(a, "x", A::Local).attempt, 2);
 }
+
+#[test]
+fn a_resume_keeps_a_failure_that_led_to_a_cancellation() {
+    let (mut w, a) = running();
+    w.act(a, "x", A::Local);
+    w.call(
+        a,
+        finish_with("x", |f| (f.outcome, f.retry) = (failure(), false)),
+    );
+    w.call(a, cancel_step("y"));
+    w.call(a, fail());
+    w.end(a, crash());
+    w.run(resume(a, None));
+    w.start(a);
+    assert_eq!(w.act(a, "x", A::Local).state, StepState::Failed);
+}

@@ -75,7 +75,6 @@ impl Draft<'_> {
         let last = || {
             self.table
                 .steps(id)
-                .filter(|step| !step.is_withdrawn())
                 .max_by_key(|step| step.sequence)
                 .map(|step| &step.name)
         };

@@ -185,6 +185,29 @@ fn a_renamed_function_differs_from_an_added_one() {
     }
 }
 
+fn request_defining(name: &str, labels: &[&str]) -> P {
+    let labels = labels.iter().map(|&label| label.into()).collect();
+    request_with(name, |step| step.replay.defined = Some(labels))
+}
+
+#[test]
+fn a_function_that_was_renamed_with_its_parameters_parks() {
+    for (other, renamed) in [("mail", false), ("fetch", true)] {
+        let call = request_defining("post:bbbbbbbbbbbb", &["post", "last", other]);
+        assert_eq!(recorded(&[OLD, "last"]).upgraded().parks(call), renamed);
+    }
+}
+
+#[test]
+fn a_removed_function_conflicts_until_the_fiber_has_caught_up() {
+    let mut run = recorded(&["f/removed", "f/kept", "last"]).upgraded();
+    let call = request_defining("f/new", &["new", "kept", "last"]);
+    run.runs(&["last"]);
+    assert!(run.holds(call.clone()));
+    run.runs(&["f/kept"]);
+    assert!(!run.holds(call));
+}
+
 #[test]
 fn an_added_receive_or_stash_cannot_disturb_old_turns() {
     let receives = |name: &str| request_with(name, |step| step.action = receive(None));

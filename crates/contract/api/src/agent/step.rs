@@ -84,8 +84,8 @@ wire! {
         /// Complete the step at once: with `false` while the run replays steps that an earlier
         /// program recorded, and otherwise with `true`.
         pub patch: Option<bool>,
-        /// Labels of the program's local steps. A recorded step with the same input and an unlisted
-        /// label counts as renamed, which is a divergence.
+        /// Labels of the program's local steps. A recorded step with an unlisted label counts as
+        /// renamed, which is a divergence, if it has the same input or the replay has not ended.
         pub defined: Option<Vec<String>>,
         /// Wait for the action to finish. Default: `true`.
         pub wait: Option<bool>,

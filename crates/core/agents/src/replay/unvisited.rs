@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReplayRule;
 use super::history::{ExpectedStep, split};
-use crate::{BeginStep, StepKind, Text};
+use crate::{BeginStep, StepKind, StepState, Text};
 
 /// The fewest hexadecimal digits after a colon that count as a digest.
 const DIGEST_MIN: usize = 8;
@@ -20,6 +20,8 @@ enum Group {
     Shape(String),
     /// The input and the last label.
     Call(u64, String),
+    /// The last label of a completed local step.
+    Function(String),
 }
 
 #[derive(Debug, Default)]
@@ -28,6 +30,8 @@ pub(super) struct UnvisitedSteps {
     steps: BTreeMap<usize, ExpectedStep>,
     names: BTreeMap<Text, usize>,
     groups: BTreeSet<(Group, usize)>,
+    /// The position of the last step in or below each fiber.
+    fiber_ends: BTreeMap<String, usize>,
 }
 
 /// Returns the label of `LABEL:DIGEST@STASH#REPEAT`, whose other parts are optional.
@@ -59,6 +63,9 @@ fn groups(expected: &ExpectedStep) -> Vec<Group> {
     if step.replay.rule == ReplayRule::Undeclared {
         groups.push(Group::Undeclared);
     }
+    if step.kind == StepKind::Local && step.state == StepState::Completed {
+        groups.push(Group::Function(label(split(&step.name).1).to_owned()));
+    }
     match step.kind {
         StepKind::Receive => groups.push(Group::Receive),
         _ => groups.extend(step.input.map(|input| call(&step.name, input))),
@@ -70,7 +77,11 @@ impl UnvisitedSteps {
     pub fn new(history: Vec<ExpectedStep>) -> Self {
         let mut all = Self::default();
         for (at, expected) in history.into_iter().enumerate() {
-            all.names.insert(expected.step.name.clone(), at);
+            let name = &expected.step.name;
+            for (end, _) in name.match_indices('/') {
+                all.fiber_ends.insert(name[..end].to_owned(), at);
+            }
+            all.names.insert(name.clone(), at);
             all.groups
                 .extend(groups(&expected).into_iter().map(|group| (group, at)));
             all.steps.insert(at, expected);
@@ -171,19 +182,39 @@ impl UnvisitedSteps {
             .or(strict)
     }
 
-    /// Finds a step with the same input, and a label that the program no longer defines.
+    /// Finds a step whose function the program no longer defines, and that the new step may replace.
     fn renamed(&self, begin: &BeginStep) -> Option<&ExpectedStep> {
         let (defined, input) = (begin.replay.defined.as_ref()?, begin.input.short());
-        let mut from = (Group::Call(input, String::new()), 0);
+        let defined = BTreeSet::from_iter(defined.iter().map(|name| label(name)));
+        // A parallel fiber may have reached the end first.
+        let fiber_end = self.fiber_ends.get(split(&begin.name).0);
+        let in_history =
+            !self.is_caught_up() || fiber_end.is_some_and(|at| self.steps.contains_key(at));
+        let same_input = self.first_undefined(&defined, |old| Group::Call(input, old));
+        if same_input.is_some() || !in_history || begin.replay.rule == ReplayRule::Skippable {
+            return same_input;
+        }
+        self.first_undefined(&defined, Group::Function)
+    }
+
+    /// Searches the groups that `group_of` makes from labels, with one lookup for each label.
+    fn first_undefined(
+        &self,
+        defined: &BTreeSet<&str>,
+        group_of: impl Fn(String) -> Group,
+    ) -> Option<&ExpectedStep> {
+        let mut from = (group_of(String::new()), 0);
         loop {
-            match self.groups.range(from..).next()? {
-                (Group::Call(other, old), at) if *other == input => {
-                    if !defined.iter().any(|name| label(name) == old.as_str()) {
-                        return self.steps.get(at);
-                    }
-                    from = (Group::Call(input, old.clone()), usize::MAX);
-                }
-                _ => return None,
+            let (group, at) = self.groups.range(from..).next()?;
+            let (Group::Call(_, old) | Group::Function(old)) = group else {
+                return None;
+            };
+            from = (group_of(old.clone()), usize::MAX);
+            if from.0 != *group {
+                return None;
+            }
+            if !defined.contains(old.as_str()) {
+                return self.steps.get(at);
             }
         }
     }

@@ -33,6 +33,8 @@ pub struct LogTarget {
 pub struct StagedEnv {
     /// Variables that override those of the image and the spec.
     pub values: Env,
+    /// Variables that apply unless something else sets them.
+    pub defaults: Env,
     /// Directories to append to search paths such as `PATH`.
     pub search_paths: Env,
 }
@@ -41,6 +43,9 @@ impl StagedEnv {
     /// Adds the variables to `env`.
     pub fn apply_to(&self, env: &mut Env) {
         env.extend(self.values.iter());
+        for (name, value) in self.defaults.iter() {
+            env.set_default(name, value);
+        }
         for (name, dir) in self.search_paths.iter() {
             let path = env.get(name).map(|before| format!("{before}:{dir}"));
             env.set(name, path.as_deref().unwrap_or(dir));

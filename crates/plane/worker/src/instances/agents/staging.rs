@@ -7,6 +7,7 @@ use prism_checkpoint::RootLayout;
 use prism_driver::{DiskSource, StagedEnv, StagedInstance, Volume};
 use prism_lifecycle::SavedInstance;
 use prism_spec::{ImageRef, InstanceSpec, TASK_DIR};
+use prism_types::AgentId;
 
 use super::sandbox::AgentSandbox;
 use crate::instances::operations::blocking;
@@ -32,6 +33,14 @@ pub(crate) fn add_variables(spec: &InstanceSpec, env: &mut StagedEnv) {
         values.set("PRISM_AGENT_ENTRY", entry);
     }
     env.search_paths.set("PYTHONPATH", PYTHON_DIR);
+    env.defaults.set("PYTHONHASHSEED", hash_seed(agent.id));
+}
+
+/// Gives Python's sets the same order in each run. Replays depend on it, so it must not change.
+fn hash_seed(agent: AgentId) -> u32 {
+    agent.to_string().bytes().fold(0, |seed: u32, byte| {
+        seed.wrapping_mul(33).wrapping_add(u32::from(byte))
+    })
 }
 
 /// Waits for the leader for as long as it takes. The secrets must already be staged.

@@ -193,7 +193,7 @@ impl Gpus {
     ) -> StagedEnv {
         let mut env = StagedEnv {
             values,
-            search_paths: Env::default(),
+            ..StagedEnv::default()
         };
         if !spec.resources.gpu.is_none() {
             let has_image = *spec.image() != ImageRef::Host || spec.resolved.image.is_some();

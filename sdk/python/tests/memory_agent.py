@@ -3,6 +3,7 @@
 import itertools
 import json
 import random
+import threading
 import time
 
 import prism
@@ -18,6 +19,8 @@ class MemoryAgent:
         self.features = ["replay"]
         # Ends every sleep at once, as if the process had been stopped for that long.
         self.skips_time = False
+        # Set by a call that prevents an idle stop.
+        self.kept_awake = threading.Event()
         self._random, self._sequences = random.Random(seed), itertools.count(1)
 
     def run(self, main):
@@ -32,6 +35,9 @@ class MemoryAgent:
 
     async def post(self, path, body):
         call, request = path.rpartition("/")[2], json.loads(body)
+        if call == "wait" and request.get("timeout"):
+            self.kept_awake.set()
+            return 200, b"{}"
         await pause(self._random.random() / 500)
         self.calls.append((call, request))
         while (reply := getattr(self, f"_{call}", lambda _: {})(request)) is None:
@@ -63,8 +69,8 @@ class MemoryAgent:
         step["skippable"] = request.get("skippable", False)
         if step["state"] == "RETRYING":
             step["state"] = "RUNNING"
-        if step["state"] == "RUNNING" and request.keys() & {"sleep", "receive"}:
-            step.update(state="WAITING", kind="sleep" if "sleep" in request else "receive")
+        if step["state"] == "RUNNING" and (kinds := request.keys() & {"sleep", "receive", "command"}):
+            step.update(state="WAITING", kind=kinds.pop())
             if "sleep" in request:
                 step["due"] = time.monotonic() + request["sleep"]["for"] * (not self.skips_time)
         waits = step["state"] == "WAITING" and request.get("wait", True)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
-from .._dual import block
+from ..agents.awake import keep_awake
 from ..agents.history import ancestors
 from ..agents.scope import Scope
 from ..agents.session import Session
-from ..errors import ApiError, Cancelled, StepCancelled, Stopped
+from ..errors import StepCancelled
 
 
 class GraphRun:
@@ -31,32 +31,22 @@ class GraphRun:
         recorded = name in history.cancelled and history.sequences[name] < self._position
         return recorded or name in self._cancelled_before
 
-    def _awaited(self) -> tuple[list[str], list[str]]:
-        """Return the steps that the graph waits for, and those of the whole program."""
-        names = [name for names in list(self.session.polls.values()) for name in names]
-        return [name for name in names if not self.paths.isdisjoint(ancestors(name))], names
+    def _own(self, names: list[str]) -> list[str]:
+        """Select the steps of the graph's tasks."""
+        return [name for name in names if not self.paths.isdisjoint(ancestors(name))]
 
     def cancel(self) -> None:
         """End the waits of nodes in threads, which asyncio cannot cancel, and refuse their next steps."""
         self.cancelled = True
-        for name in self._awaited()[0]:
+        for name in self._own(self.session.awaited()):
             self.session.cancellations.add(name)
 
     @contextmanager
     def awake(self) -> Iterator[None]:
         """Keep the process while a node waits for a model, and another task for a message or timer."""
         done = threading.Event()
-
-        def watch() -> None:
-            while not done.wait(0.05):
-                own, names = self._awaited()
-                if names and not own:
-                    # A wait with a timeout keeps the process running.
-                    with suppress(ApiError, Cancelled, Stopped):
-                        block(self.session.send("wait", {"steps": names[:1], "peek": True, "timeout": 1}))
-
         if self.session.replays:
-            threading.Thread(target=watch, daemon=True).start()
+            keep_awake(self.session, lambda names: not self._own(names), done.is_set)
         try:
             yield
         finally:

@@ -21,6 +21,8 @@ from .waits import Call, interrupt, perform
 
 # The actions during which an idle process is stopped.
 _SUSPENDING = ("sleep", "receive", "approval", "call", "join", "watch", "job", "sweep")
+# The actions that only wait.
+_PASSIVE = ("sleep", "receive", "approval", "join", "watch")
 # Inside a step, other actions outlive their task, so that the next attempt finds them.
 _CANCELLED_IN_STEPS = ("receive", "approval", "command")
 
@@ -221,6 +223,8 @@ class Action(Generic[P, T]):
         prepare(session, request)
 
         async def run() -> Any:
+            if plan.kind == "receive" and scope.attempt:
+                await session.cancellations.flush()  # A cancelled receive would take the message.
             # Cancelling the agent ends its open waits, so none is ahead of a cleanup step.
             if plan.kind == "receive" and not scope.cleanup:
                 session.receivers.add(request["name"], plan.fields["subject"])
@@ -235,8 +239,9 @@ class Action(Generic[P, T]):
                 step = await _wait_in_step(session, request, scope.attempt.number)
             else:
                 work = functools.partial(_wait, session, "step", request, names)
-                suspends = self._suspend and plan.kind in _SUSPENDING
-                step = await perform(scope, Call("step", names, work, suspends=suspends))
+                call = Call("step", names, work, suspends=self._suspend and plan.kind in _SUSPENDING)
+                call.passive = plan.kind in _PASSIVE
+                step = await perform(scope, call)
             return plan.decode(result_of(step))
 
         async def start() -> Pending[T]:

@@ -88,6 +88,7 @@ async def run_step(
     prepare(scope.session, request)
     local = LocalStep(scope, request, function, retries, encode)
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
+    call.passive = not local.writes and "timeout" not in request
     return result_of(await perform(scope, call))
 
 

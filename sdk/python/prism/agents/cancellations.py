@@ -36,21 +36,28 @@ class Cancellations:
         self._session = session
         self.names: set[str] = set()
         self.unsent: dict[str, LocalStep | None] = {}
+        self._passive: set[str] = set()
 
     def __contains__(self, name: str) -> bool:
         return name in self.names or not self.names.isdisjoint(ancestors(name))
 
-    def add(self, name: str, local: LocalStep | None = None) -> None:
+    def add(self, name: str, local: LocalStep | None = None, *, passive: bool = False) -> None:
         """Queue the cancellation of a step whose outcome the program has not used."""
         if name not in self.names and name not in self._session.history.cancelled:
             self.unsent[name] = local
+            if passive:
+                self._passive.add(name)
         self.names.add(name)
 
-    async def flush(self) -> None:
+    def queued(self, *, passive: bool) -> list[tuple[str, LocalStep | None]]:
+        """Return the queue, with or without the steps that do no harm while they stay open."""
+        return [entry for entry in list(self.unsent.items()) if passive or entry[0] not in self._passive]
+
+    async def flush(self, *, passive: bool = True) -> None:
         """Make the queued cancellations final."""
         if self._session.stopping:
             await self.discard()
-        while batch := list(self.unsent.items())[:NAMES_MAX]:
+        while batch := self.queued(passive=passive)[:NAMES_MAX]:
             attempts = [local.attempt for _, local in batch if local and local.attempt and not local.outcome]
             usage = {"tokens": sum(a.tokens for a in attempts), "cost": sum(a.cost for a in attempts)}
             try:
@@ -66,6 +73,7 @@ class Cancellations:
                         await self._session.send("cancel_steps", {"steps": [name]})
             for name, _ in batch:
                 self.unsent.pop(name, None)
+                self._passive.discard(name)
 
     async def discard(self) -> None:
         """Drop the queued cancellations, and end their attempts so that a later run can retry them."""

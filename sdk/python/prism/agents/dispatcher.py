@@ -16,6 +16,7 @@ from contextvars import Context
 from .._dual import BLOCKING, Async
 from ..errors import StepFailed, leaves
 from . import event_loop
+from .awake import keep_awake
 from .cancellations import cancelled_step, is_cancelled
 from .outcomes import OutcomeQueue, Waiter
 from .session import Json, Session
@@ -28,7 +29,8 @@ _BARRIER_SECONDS = 5.0
 _NEW_STEP_SECONDS = 0.5
 # How long a replay gets to cancel a step again.
 _CANCEL_SECONDS = 10.0
-_AWAKE_SECONDS = 0.1
+# How much longer a replay waits for an earlier step while an unrecorded timer may lead to it.
+_PATIENCE_FACTOR_MAX = 60
 # How long a program gets to fail before its cancellations become final.
 _FLUSH_SECONDS, _FLUSH_AFTER_ERROR_SECONDS = 0.05, 2.0
 
@@ -50,6 +52,11 @@ def _is_handling_failure() -> bool:
     return error is not None and any(isinstance(leaf, StepFailed) for leaf in leaves(error))
 
 
+def _recorded_seconds(waiter: Waiter) -> float:
+    step = waiter.reply
+    return (step["finished"] - step["started"]) / 1000 if isinstance(step, dict) and "finished" in step else 0
+
+
 class Dispatcher:
     """The calls that the tasks of one event loop wait for."""
 
@@ -62,7 +69,7 @@ class Dispatcher:
         self._waiters: dict[Waiter, None] = {}
         self._unsent: dict[Waiter, None] = {}
         self._suspending: set[Waiter] = set()
-        # Steps in the handler of a failed step. The program may still fail, so they cancel nothing.
+        # Steps in the handler of a failed step. The program may still fail, so cancellations can wait.
         self._handling: set[Waiter] = set()
         self._replaying: set[Waiter] = set()
         # Waiters without a place in the journal. They resume in order, before any further outcome.
@@ -73,13 +80,16 @@ class Dispatcher:
         self._flush: asyncio.Task[None] | None = None
         self._warned: Waiter | None = None
         self._after_error = False
+        # Whether an outcome is held back. Nothing would wake the agent for it after an idle stop.
+        self._holding = False
+        keep_awake(session, lambda names: self.timers.need_process(names) or self._holding, loop.is_closed)
 
     async def perform(self, call: Call) -> Json:
         """Return the call's reply in a turn of its own."""
         future = self.loop.create_future()
         waiter = self.add(call, lambda: None if future.done() else future.set_result(None))
         self.timers.note_call(call)
-        # A step that writes could wait for a cancelled one.
+        event_loop.leave_background()
         if call.local and not call.local.writes and _is_handling_failure():
             self._handling.add(waiter)
         try:
@@ -130,7 +140,7 @@ class Dispatcher:
         if waiter.task:
             waiter.task.cancel()
         if call.owns_step:
-            self.session.cancellations.add(call.names[0], call.local)
+            self.session.cancellations.add(call.names[0], call.local, passive=call.passive)
         self.wake()
 
     def interrupt(self, name: str, fiber: bool) -> None:
@@ -153,6 +163,7 @@ class Dispatcher:
             while self._barriers:
                 self._resume(self._barriers.popleft())
             return
+        self._holding = False
         self.timers.end_turn()
         if self._replaying or self._serve_barriers():
             return
@@ -163,21 +174,16 @@ class Dispatcher:
                 return
         if first is None:
             delay = _FLUSH_AFTER_ERROR_SECONDS if self._after_error else _FLUSH_SECONDS
-            oldest = next(iter(self.session.cancellations.unsent), None)
-            if oldest and not (self._flush or self._handling) and self._turns.has_waited(oldest, delay):
+            queued = self.session.cancellations.queued(passive=not self._handling)
+            if queued and not self._flush and self._turns.has_waited(queued[0][0], delay):
                 self._start_flush()
         elif not self._outcomes.is_certain(first):
             if not self._check or self._check.done():
                 self._check = self._spawn(self._outcomes.check(), Context())
-        elif not (first.busy or self._awaits_cancel(first) or self._awaits_earlier_step(first)):
+        elif first.busy or self._awaits_cancel(first) or self._awaits_earlier_step(first):
+            self._holding = True
+        else:
             self._resume(first)
-        elif self._suspending and not first.busy and (not self._check or self._check.done()):
-            self._check = self._spawn(self._stay_awake(), Context())
-
-    async def _stay_awake(self) -> None:
-        """Prevent an idle stop while an outcome is held back, because nothing would wake the agent."""
-        await self._outcomes.check()
-        await asyncio.sleep(_AWAKE_SECONDS)
 
     def _is_recorded(self, waiter: Waiter | None) -> bool:
         return waiter is not None and (waiter.position or 0) <= self.session.history.last
@@ -215,14 +221,17 @@ class Dispatcher:
                 f"prism: an earlier run cancelled step {step['name']}, but this run has not", file=sys.stderr
             )
         # The timeout of a library takes as long as it did the first time.
-        lasted = (step["finished"] - step["started"]) / 1000 if self._turns.has_other_timers() else 0
+        lasted = _recorded_seconds(first) if self.timers.has_unrecorded() else 0
         return not self._turns.has_waited(first, _CANCEL_SECONDS + lasted)
 
     def _awaits_earlier_step(self, first: Waiter) -> bool:
         """Let a task catch up that waits for something other than a step, such as a thread."""
         history, position = self.session.history, first.position or 0
         if history.has_gap(position):
-            if not self.is_sequential() and not self._turns.has_waited(first, history.patience):
+            if self.timers.expire_tracked():
+                return True
+            extra = min(_recorded_seconds(first), _PATIENCE_FACTOR_MAX) if self.timers.has_tracked() else 0
+            if not self.is_sequential() and not self._turns.has_waited(first, history.patience * (1 + extra)):
                 return True
             history.skip_gap(position)
         return False
@@ -243,9 +252,9 @@ class Dispatcher:
     async def _work(self, waiter: Waiter) -> None:
         reply: Json | BaseException
         try:
-            if self.session.cancellations.unsent and not (
-                waiter in self._replaying or waiter in self._handling
-            ):
+            if waiter in self._handling and waiter not in self._replaying:
+                await self.session.cancellations.flush(passive=False)
+            elif self.session.cancellations.unsent and waiter not in self._replaying:
                 await asyncio.shield(self._start_flush())
             reply = await waiter.call.work()
             self.session.history.queued.difference_update(waiter.call.names)

@@ -7,14 +7,16 @@ import functools
 import itertools
 import os
 import sys
+import threading
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from contextvars import Context, ContextVar
 from types import FrameType
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet, ref
 
-from .scope import PROGRAM_PACKAGES, current, is_ordered
+from .scope import PROGRAM_PACKAGES, current, ordered_session
+from .session import Session
 
 # Set in the SDK's tasks and callbacks, which are no part of a turn.
 INTERNAL = ContextVar("prism_internal", default=False)
@@ -27,6 +29,8 @@ _SPINS_MIN, _SPINS_MAX, _SPIN_SECONDS_MAX = 50, 1000, 0.1
 _WRAPPERS = ("asyncio", "anyio", "async_timeout", "contextlib")
 _STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _library_tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
+# The tasks of libraries that have not called Prism, each with the task that started it.
+_background_tasks: WeakKeyDictionary[asyncio.Task[Any], ref[asyncio.Task[Any]]] = WeakKeyDictionary()
 
 
 class TurnWatcher:
@@ -83,10 +87,22 @@ class TurnWatcher:
         self._alarm = self._loop.call_at(self._since + seconds, self.wake, context=self._context)
         return False
 
-    def has_other_timers(self) -> bool:
-        """Return whether a timer of the program or of a library may still fire."""
-        timers = getattr(self._loop, "_scheduled", None)
-        return timers is None or any(not t.cancelled() and t is not self._alarm for t in timers)
+
+def existing_timers(loop: asyncio.AbstractEventLoop) -> list[asyncio.TimerHandle]:
+    """Return the timers that a script has set before its first call installed the hooks."""
+    return list(getattr(loop, "_scheduled", ()))
+
+
+def is_background(task: asyncio.Task[Any] | None) -> bool:
+    """Return whether a task works for a library alone, as the keepalive of a connection does."""
+    return task is not None and task in _background_tasks
+
+
+def leave_background() -> None:
+    """Note that the current task, and so each task that led to it, works for the program."""
+    task = asyncio.current_task()
+    while task and (parent := _background_tasks.pop(task, None)):
+        task = parent()
 
 
 def run_timer(loop: Any, handle: asyncio.TimerHandle) -> None:
@@ -142,14 +158,15 @@ class OrderedSet(set[Any]):
 
 def _program_function(frame: FrameType | None) -> str | None:
     """Name the program's function that called asyncio. Return `None` if a library did."""
+    task = asyncio.current_task()
+    outermost = getattr(task.get_coro(), "cr_frame", None) if task else None
     while frame and frame.f_code is not asyncio.Handle._run.__code__:
         package, file = frame.f_globals.get("__name__", "").partition(".")[0], frame.f_code.co_filename
         if package not in _WRAPPERS:
             installed = "-packages" + os.sep in file or file.startswith(_STANDARD_LIBRARY)
             is_library = package == "prism" or (installed and package not in PROGRAM_PACKAGES)
             return None if is_library else frame.f_code.co_name
-        frame = frame.f_back
-    task = asyncio.current_task()
+        frame = None if frame is outermost else frame.f_back
     return "" if task and task not in _library_tasks else None
 
 
@@ -158,29 +175,47 @@ def _timeout_of(callback: Any) -> str | None:
     return package if (package, getattr(callback, "__name__", "")) in TIMEOUT_CALLBACKS else None
 
 
-def _in_program() -> bool:
-    return not INTERNAL.get() and is_ordered() and asyncio._get_running_loop() is not None
+def _program_session() -> Session | None:
+    return None if INTERNAL.get() or not asyncio._get_running_loop() else ordered_session()
+
+
+def install() -> None:
+    """Hook the classes of loops, because the program or a framework may create the loop."""
+    _hook(asyncio.BaseEventLoop, "call_at")
+    if uvloop := getattr(sys.modules.get("uvloop"), "Loop", None):
+        _hook(uvloop, "call_later")
+    # `as_completed`, `wait` and `TaskGroup` start, return and cancel tasks in the order of a set.
+    for name in ("asyncio.tasks", "asyncio.taskgroups"):
+        if module := sys.modules.get(name):
+            vars(module)["set"] = lambda items=(): OrderedSet(items) if _program_session() else set(items)
 
 
 @functools.cache
-def install() -> None:
-    """Hook the loop's class, because the program or a framework may create the loop."""
+def _hook(base: Any, timer_method: str) -> None:
+    """Replace `create_task`, and the method through which the loop sets all its timers."""
     from .dispatcher import dispatcher_of
 
-    base: Any = asyncio.BaseEventLoop
-    native_call_at, native_create_task = base.call_at, base.create_task
+    native_set_timer, native_create_task = getattr(base, timer_method), base.create_task
 
-    def call_at(loop: Any, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
-        if (
-            _in_program()
-            and (function := _timeout_of(callback) or _program_function(sys._getframe(1))) is not None
-        ):
-            scope = current()
-            return dispatcher_of(scope.session).timers.add(scope, function, when, callback, args, context)
-        return native_call_at(loop, when, callback, *args, context=context)
+    def set_timer(loop: Any, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
+        if not (session := _program_session()):
+            return native_set_timer(loop, when, callback, *args, context=context)
+        deadline, depth = (when, 1) if timer_method == "call_at" else (loop.time() + when, 2)
+        if (function := _timeout_of(callback) or _program_function(sys._getframe(depth))) is not None:
+            return dispatcher_of(session).timers.add(current(), function, deadline, callback, args, context)
+        # A loop in another thread may belong to a library.
+        is_own = loop in session.dispatchers or threading.current_thread() is threading.main_thread()
+        timers = dispatcher_of(session).timers if is_own else None
+        handle = native_set_timer(loop, when, callback, *args, context=context)
+        if timers and (task := asyncio.current_task()):
+            timers.track(handle, deadline, task)
+        return handle
+
+    def call_later(loop: Any, delay: float, callback: Any, *args: Any, context: Any = None) -> Any:
+        return set_timer(loop, delay, callback, *args, context=context)
 
     def create_task(loop: Any, *args: Any, **options: Any) -> Any:
-        if not _in_program():
+        if not _program_session():
             return native_create_task(loop, *args, **options)
         factory, is_library = loop.get_task_factory(), _program_function(sys._getframe(1)) is None
         loop.set_task_factory(factory if factory or is_library else _ProgramTask)
@@ -191,10 +226,8 @@ def install() -> None:
         # The stack of `create_task(asyncio.sleep(1))` will not show whose timer it is.
         if is_library:
             _library_tasks.add(task)
+            _background_tasks[task] = ref(asyncio.current_task() or task)
         return task
 
-    base.call_at, base.create_task = call_at, create_task
-    # `as_completed`, `wait` and `TaskGroup` start, return and cancel tasks in the order of a set.
-    for name in ("asyncio.tasks", "asyncio.taskgroups"):
-        if module := sys.modules.get(name):
-            vars(module)["set"] = lambda items=(): OrderedSet(items) if _in_program() else set(items)
+    base.create_task = create_task
+    setattr(base, timer_method, set_timer if timer_method == "call_at" else call_later)

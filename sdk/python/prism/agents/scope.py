@@ -167,10 +167,10 @@ def is_entered() -> bool:
     return _CURRENT.get() is not None
 
 
-def is_ordered() -> bool:
-    """Return whether the calling code belongs to a connected agent, and runs outside its steps."""
+def ordered_session() -> Session | None:
+    """Return the session if the calling code belongs to a connected agent, and runs outside its steps."""
     scope = _CURRENT.get() or _hosted
-    return scope is not None and scope.is_ordered()
+    return scope.session if scope and scope.is_ordered() else None
 
 
 def current() -> Scope:

@@ -55,7 +55,7 @@ class Session:
         self.thread_order = ThreadOrder()
         self.dispatchers: dict[AbstractEventLoop, Dispatcher] = {}
         # The steps that each long poll in progress waits for.
-        self.polls: dict[object, list[str]] = {}
+        self._polls: dict[object, list[str]] = {}
         self.timers: set[str] = set()
         self.dropped: list[str] = []
 
@@ -96,6 +96,10 @@ class Session:
         """Refuse a feature that an older cluster lacks."""
         if not self.replays:
             raise UsageError(f"{feature} needs a newer Prism; upgrade all servers and this agent's node")
+
+    def awaited(self) -> list[str]:
+        """Return the steps that the program's requests wait for."""
+        return [name for names in list(self._polls.values()) for name in names]
 
     def forget(self, fiber: str) -> None:
         """Forget the names that a stash has dropped."""
@@ -144,7 +148,7 @@ class Session:
     async def poll(self, name: str, body: Json, states: tuple[str, ...] = FINISHED) -> Json:
         """Repeat a long poll until it returns a step in one of `states`."""
         key = object()
-        self.polls[key] = body["steps"] if name == "wait" else [body["name"]]
+        self._polls[key] = body["steps"] if name == "wait" else [body["name"]]
         try:
             while True:
                 began = time.monotonic()
@@ -155,7 +159,7 @@ class Session:
                     return step
                 await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
         finally:
-            del self.polls[key]
+            del self._polls[key]
 
 
 def _raise_unless_transient(status: int, content: bytes) -> None:

@@ -1,18 +1,20 @@
 """Gives the program's asyncio timers a place in the order of outcomes.
 
 A timer becomes a `sleep` step when it expires, or earlier if the process may be stopped for being idle.
-A timeout around a local step therefore costs nothing unless it fires.
+A timeout around a local step therefore costs nothing unless it fires. A timer that is not recorded
+could not wake the agent, so it keeps the process running.
 """
 
 from __future__ import annotations
 
 import asyncio
 import sys
+import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from .._json import digest
-from .event_loop import run_timer
+from .event_loop import existing_timers, is_background, run_timer
 from .scope import Scope, labelled
 from .waits import Call
 
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 _CHAIN_MAX, _SHORT_SECONDS = 20, 4.5
 # Leaves most of the journal to the program's steps.
 _RECORDS_MAX = 2000
+# How long after its deadline a busy loop may still run a timer.
+_LATE_SECONDS = 1.0
 _FOREVER_SECONDS = 10 * 365 * 86400
 
 
@@ -45,7 +49,7 @@ class Timer(asyncio.TimerHandle):
 
     def cancel(self) -> None:
         self.owner.remove(self)
-        super().cancel()
+        asyncio.Handle.cancel(self)  # The loop does not know this timer.
 
 
 class Timers:
@@ -56,10 +60,38 @@ class Timers:
         self._active: set[Timer] = set()
         self._new: list[Timer] = []
         self._unpaired: dict[str, list[Timer]] = {}
-        self._unrecorded: dict[Timer, None] = {}
+        self._recordable: dict[Timer, None] = {}
         self._expired: deque[Timer] = deque()
         self._recording: Timer | None = None
+        self._recorded: set[str] = set()
+        # The handle, deadline and task of each timer that will never be recorded.
+        self._tracked: dict[int, tuple[asyncio.Handle, float, asyncio.Task[Any] | None]] = {}
         self._chain, self._warned = 0, False
+        for handle in existing_timers(self._loop):
+            self.track(handle, handle.when())
+
+    def track(self, handle: asyncio.Handle, when: float, task: asyncio.Task[Any] | None = None) -> None:
+        """Note a timer that will never be recorded."""
+        if (left := when - self._loop.time()) < _FOREVER_SECONDS:
+            self._tracked[id(handle)] = handle, time.monotonic() + left + _LATE_SECONDS, task
+
+    def has_tracked(self) -> bool:
+        """Return whether the program may depend on a timer that will never be recorded."""
+        now, found = time.monotonic(), False
+        for key, (handle, deadline, task) in self._tracked.copy().items():
+            if handle.cancelled() or deadline < now:
+                self._tracked.pop(key, None)
+            else:
+                found = found or not is_background(task)
+        return found
+
+    def has_unrecorded(self) -> bool:
+        """Return whether a timer may fire that the journal does not hold."""
+        return self.has_tracked() or bool(self._recordable)
+
+    def need_process(self, awaited: list[str]) -> bool:
+        """Return whether an idle stop would lose a timer, or the work that a recorded timeout guards."""
+        return self.has_unrecorded() or self._recorded.issuperset(awaited)
 
     def add(self, scope: Scope, function: str, when: float, callback: Any, args: Any, context: Any) -> Timer:
         """Create a timer for a call of `loop.call_at` in one of the program's functions."""
@@ -84,7 +116,8 @@ class Timers:
     def remove(self, timer: Timer) -> None:
         """Forget a timer, and cancel its step if it has not fired."""
         self._active.discard(timer)
-        self._unrecorded.pop(timer, None)
+        self._recorded.discard(timer.name)
+        self._recordable.pop(timer, None)
         if timer.alarm:
             timer.alarm.cancel()
         waiter, timer.waiter = timer.waiter, None
@@ -120,8 +153,13 @@ class Timers:
                 if history.replaying and history.is_ahead():
                     when = self._loop.time()
             elif self._has_room(timer):
-                self._unrecorded[timer] = None
+                self._recordable[timer] = None
+        self._set_alarm(timer, when)
+
+    def _set_alarm(self, timer: Timer, when: float) -> None:
         timer.alarm = self._loop.call_at(when, self._ring, timer)
+        if timer not in self._recordable:
+            self.track(timer.alarm, when)
 
     def _has_room(self, timer: Timer) -> bool:
         if len(self._session.timers) < _RECORDS_MAX or not (timer.is_sleep or timer.chain >= _CHAIN_MAX):
@@ -141,7 +179,7 @@ class Timers:
         while self._expired and not (record and self._recording and self._recording.waiter):
             timer = self._expired.popleft()
             if timer in self._active and not timer.waiter:
-                if record and timer in self._unrecorded:
+                if record and timer in self._recordable:
                     self._recording = timer
                     self._record(timer)
                 else:
@@ -149,9 +187,18 @@ class Timers:
                 return True
         return False
 
+    def expire_tracked(self) -> bool:
+        """Like `expire`, but only for a timer that an earlier run would not have recorded either."""
+        for timer in self._expired:
+            if timer in self._active and not timer.waiter and timer not in self._recordable:
+                self._expired.remove(timer)
+                self._fire(timer)
+                return True
+        return False
+
     def persist(self) -> None:
         """Record the pending timers, so that they can wake the agent."""
-        for timer in list(self._unrecorded):
+        for timer in list(self._recordable):
             self._record(timer)
 
     def _record(self, timer: Timer) -> None:
@@ -170,12 +217,14 @@ class Timers:
             if waiter and isinstance(waiter.reply, dict) and waiter.reply["state"] == "COMPLETED":
                 self._fire(timer)
             elif waiter:
-                timer.alarm = self._loop.call_at(timer.when(), self._ring, timer)
+                self._set_alarm(timer, timer.when())
 
-        self._unrecorded.pop(timer, None)
+        self._recordable.pop(timer, None)
+        self._recorded.add(name)
         session.timers.add(name)
         call = Call("step", [name], sleep)
         call.cleanup = True  # Timers keep running in a cancelled fiber or agent.
+        call.passive = True
         timer.waiter = self._dispatcher.add(call, resume)
 
     def _fire(self, timer: Timer) -> None:

@@ -37,6 +37,8 @@ class Call:
         self.kind, self.names, self.work, self.suspends, self.local = kind, names, work, suspends, local
         self.has_outcome, self.owns_step = kind in ("step", "wait"), kind in ("step", "start")
         self.cleanup = False
+        # Whether the step neither acts nor holds up others once its task is cancelled.
+        self.passive = False
 
 
 async def perform(scope: Scope, call: Call) -> Json:

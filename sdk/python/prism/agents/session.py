@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from .._dual import BLOCKING, pause
 from .._json import dumps
 from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout, Stopped, UsageError
-from .cancellations import Cancellations, is_cancelled
+from .cancellations import NAMES_MAX, Cancellations, is_cancelled
 from .history import History
 from .receivers import Receivers
 from .thread_order import ThreadOrder
@@ -28,7 +28,6 @@ FINISHED = ("COMPLETED", "FAILED", "CANCELLED")
 VALUE_BYTES_MAX = 16 << 20
 _BODY_BYTES_MAX = VALUE_BYTES_MAX + (1 << 20)
 _POLL_SECONDS_MIN = 0.2
-_REPORTED_MAX = 1000
 
 
 class Transport(Protocol):
@@ -111,6 +110,8 @@ class Session:
         if self.cancellations.unsent and BLOCKING.get():
             await self.cancellations.flush()
         try:
+            if BLOCKING.get():
+                await self._report_queued_steps()
             return await self.send(name, body)
         except (Cancelled, Stopped):
             self.stopping = True
@@ -118,7 +119,7 @@ class Session:
 
     async def _report_queued_steps(self) -> None:
         """Prism would hold a new call for these steps, while their requests wait for that call."""
-        while names := list(self.history.queued)[:_REPORTED_MAX]:
+        while names := list(self.history.queued)[:NAMES_MAX]:
             with suppress(ApiError):  # Only the request matters.
                 await self.send("wait", {"steps": names, "peek": True, "timeout": 0})
             self.history.queued.difference_update(names)

@@ -61,8 +61,8 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
         timeout: The limit for one attempt, which is repeated only with `on_crash="retry"`.
         preview: Whether the journal shows the start of the arguments. Default: true.
         retry_on: Exceptions that cause another attempt; others raise `StepFailed`. Default: all.
-        writes: Whether the step changes the agent's directory. Required only if it does so in
-            parallel with another step or inside one.
+        writes: Whether the step changes the agent's directory. Such steps run one at a time, so
+            that a crash undoes their partial writes. Default: detected.
         name: A fixed name. Other arguments then park the agent instead of starting a new step.
         ignore: Parameters that do not identify the step, such as a client or `self`.
     """

@@ -13,12 +13,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from generate import generate
-from trial import Trial
+from trial import Starved, Trial
 from wire import api
 
 FIRST_SEED, SEEDS, STOPS_PER_AGENT = map(int, sys.argv[1:])
 SEEDS_AT_ONCE, AGENTS_PER_SEED = 10, 2
-AGENTS_MAX = 1000
+AGENTS_MAX, STARVED_MAX = 1000, 10
 totals = Counter()
 # These points come before or after all of a program's own code, so one program covers them.
 COMMON = ("start", "complete", "step end", "finish last", "last. after its write")
@@ -68,6 +68,10 @@ async def run_agents(seed, numbers, covered):
         plan = StopPlan(name, covered)
         trial = Trial(name, f"seed_{seed}.py", plan.should_stop)
         await trial.run()
+        if isinstance(trial.failure, Starved) and totals["starved"] < STARVED_MAX:
+            totals.update(starved=1)
+            covered.difference_update(trial.stops)
+            continue
         totals.update(agents=1, stops=len(trial.stops), idle_stops=trial.idle_stops)
         if trial.failure:
             totals.update(failures=1)

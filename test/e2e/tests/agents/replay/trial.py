@@ -10,6 +10,7 @@ import socket
 import struct
 import time
 from contextlib import closing, suppress
+from pathlib import Path
 
 from oracle import Oracle, require
 from wire import api, read_message, response
@@ -20,6 +21,10 @@ IDLE_SECONDS = 1.5
 DELAYS = [0, 0, 0, 0, 0, 0.005, 0.02, 0.06]
 
 
+class Starved(Exception):
+    """A process got no CPU for its whole `idle_after`, so Prism stopped it while it still had work."""
+
+
 class Process:
     """One run of the agent."""
 
@@ -27,13 +32,20 @@ class Process:
         pid = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
         self.socket, self.pidfd = f"/proc/{pid}/root{path}", os.pidfd_open(pid)
         self.stopped = asyncio.Event()
-        self.killed = False
+        self.killed = self.blocked = False
+        self.wait_channel = Path(f"/proc/{pid}/wchan")
         asyncio.get_running_loop().add_reader(self.pidfd, self._exited)
 
     def _exited(self):
         asyncio.get_running_loop().remove_reader(self.pidfd)
         os.close(self.pidfd)
         self.stopped.set()
+
+    async def watch(self):
+        with suppress(OSError):
+            while not self.stopped.is_set():
+                self.blocked |= "poll" in self.wait_channel.read_text()
+                await asyncio.sleep(0.1)
 
     def kill(self):
         signal.pidfd_send_signal(self.pidfd, signal.SIGKILL)
@@ -48,11 +60,12 @@ class Trial:
         self.process = self.failure = None
         self.history, self.stops, self.mail, self.tasks = [], [], {}, set()
         self.idle_stops, self.writers = 0, {}
-        self.began = self.active = time.monotonic()
+        self.began = self.active = self.logged = time.monotonic()
         self.ended = False
 
     def log(self, text):
-        self.history.append(f"{time.monotonic() - self.began:7.3f} {text}")
+        self.logged = time.monotonic()
+        self.history.append(f"{self.logged - self.began:7.3f} {text}")
 
     def spawn(self, work):
         async def guarded():
@@ -97,6 +110,12 @@ class Trial:
                 await api("POST", f"{self.name}/resume", {"retry": True})
                 continue
             require(agent["state"] in ("PENDING", "RUNNING", "WAITING"), state)
+            if (
+                agent["state"] == "WAITING"
+                and not self.process.blocked
+                and time.monotonic() > self.logged + 5
+            ):
+                raise Starved
             require(time.monotonic() - self.active < PATIENCE_SECONDS, f"stuck: {state}")
 
     def overlapped_writers(self):
@@ -124,6 +143,7 @@ class Trial:
             if not path.startswith("/v1/"):
                 if path == "/started":
                     process = self.process = Process(writer.get_extra_info("socket"), body.pop("socket"))
+                    self.spawn(process.watch())
                 answer = None if process.stopped.is_set() else await self.observe(process, path[1:], body)
                 if process.stopped.is_set():
                     await reader.read()  # A command must not continue after its program was killed.
@@ -147,6 +167,7 @@ class Trial:
         call += f" {body['number']}" if verb == "stash" else ""
         await asyncio.sleep(self.random.choice(DELAYS))
         self.reach(process, f"before {call}")
+        process.blocked = False
         if not process.stopped.is_set():
             self.log(f"-> {call}")
             if verb == "step" and body.get("writes"):
@@ -170,6 +191,7 @@ class Trial:
             self.log(f"<- {call}: {' '.join(str(body[name]) for name in fields if body.get(name))}")
             self.reach(process, f"after {call}")
             program.write(raw)
+            process.blocked = False
 
     async def send(self, process, call, subject, number):
         """Each receive gets a message. The last one follows an idle stop, and so a replay of everything."""

@@ -46,10 +46,10 @@ pub struct AgentRecord {
     pub entry: Option<Arc<ChildEntry>>,
     /// The input.
     #[serde(rename = "in", default, skip_serializing_if = "is_default")]
-    pub input: Option<Payload>,
+    pub input: Option<Box<Payload>>,
     /// The method schemas, as a JSON object.
     #[serde(rename = "me", default, skip_serializing_if = "is_default")]
-    pub methods: Option<Payload>,
+    pub methods: Option<Box<Payload>>,
     /// Limits on `usage`.
     #[serde(rename = "b", default, skip_serializing_if = "is_default")]
     pub budget: Option<Box<Budget>>,
@@ -106,7 +106,7 @@ pub struct AgentRecord {
     pub archives: Vec<BlobRef>,
     /// The result of a completed agent.
     #[serde(rename = "re", default, skip_serializing_if = "is_default")]
-    pub result: Option<Payload>,
+    pub result: Option<Box<Payload>>,
     /// The last number given to a step or message.
     #[serde(rename = "s", default, skip_serializing_if = "is_default")]
     pub sequence: u64,
@@ -147,6 +147,9 @@ pub struct RecordCounts {
     /// Running steps that have exceeded their timeout.
     #[serde(rename = "od", default, skip_serializing_if = "is_default")]
     pub overdue_steps: u32,
+    /// Open steps that are exempt from the limit. See [`crate::StepRecord::is_set_aside`].
+    #[serde(rename = "sa", default, skip_serializing_if = "is_default")]
+    pub set_aside_steps: u32,
     /// Steps in archives.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
     pub archived_steps: u32,
@@ -170,6 +173,9 @@ impl RecordCounts {
                 add(&mut self.steps);
                 if step.is_open() {
                     add(&mut self.open_steps);
+                }
+                if step.is_set_aside() {
+                    add(&mut self.set_aside_steps);
                 }
                 if step.overdue {
                     add(&mut self.overdue_steps);

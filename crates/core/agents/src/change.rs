@@ -148,7 +148,11 @@ impl Record {
     pub fn payloads(&self) -> impl Iterator<Item = &Payload> {
         let one = |payload| [payload, None, None];
         let payloads = match self {
-            Self::Agent(r) => [r.input.as_ref(), r.methods.as_ref(), r.result.as_ref()],
+            Self::Agent(r) => [
+                r.input.as_deref(),
+                r.methods.as_deref(),
+                r.result.as_deref(),
+            ],
             Self::Step(r) => one(match r.wait.as_deref() {
                 Some(StepWait::Approval { details, .. }) => details.as_ref(),
                 _ => r.result.as_ref().and_then(StepResult::payload),

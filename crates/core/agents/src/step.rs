@@ -1,5 +1,6 @@
 //! The record of a step in an agent's journal.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use prism_types::{AgentId, Id, JobId, Name, Reason, TimeMs, is_default};
@@ -155,7 +156,7 @@ pub struct StepRecord {
     pub partly_saved: bool,
     /// The short digest of the token of the running attempt.
     #[serde(rename = "to", default, skip_serializing_if = "is_default")]
-    pub token: Option<u64>,
+    pub token: Option<NonZeroU64>,
     /// The event that a waiting step needs, other than a time.
     #[serde(rename = "w", default, skip_serializing_if = "is_default")]
     pub wait: Option<Box<StepWait>>,

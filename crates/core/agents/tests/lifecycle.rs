@@ -58,6 +58,35 @@ fn crashes_without_progress_back_off_and_park() {
 }
 
 #[test]
+fn a_resume_after_a_crash_loop_retries_a_handled_failure_only_on_request() {
+    for (handled, resolution, attempt) in [
+        (false, None, 2),
+        (true, None, 1),
+        (true, Some(Resolution::Retry), 2),
+    ] {
+        let (mut w, a) = running();
+        w.act(a, "x", A::Local);
+        w.call(
+            a,
+            finish_with("x", |f| (f.outcome, f.retry) = (failure(), false)),
+        );
+        w.advance(Millis(1));
+        if handled {
+            w.act(a, "next", receive(None));
+        }
+        for _ in 0..FAILED_STARTS_MAX {
+            w.restart(a);
+        }
+        w.end(a, crash());
+        assert_eq!(w.reason(a), AgentReason::CrashLoop);
+        w.archive(a);
+        w.run(resume(a, resolution));
+        w.start(a);
+        assert_eq!(w.act(a, "x", A::Local).attempt, attempt);
+    }
+}
+
+#[test]
 fn a_failed_agent_resumes_at_the_failed_step() {
     let (mut w, a) = running();
     let x = w.local(a, "x");

@@ -75,6 +75,40 @@ fn a_loser_can_be_polled() {
 }
 
 #[test]
+fn a_loser_can_be_polled_after_its_start_was_replayed() {
+    let (mut w, a) = racing();
+    winner(&mut w, a, "work");
+    w.restart(a);
+    w.run(send("a", "1"));
+    let mut tracker = ReplayTracker::new(&w.table, w.agent(a), true);
+    for state in [StepState::Waiting, StepState::Completed] {
+        let mut call = detached("stop", receive(None));
+        assert!(tracker.admit(&mut call));
+        assert_eq!(w.step(a, call).state, state);
+    }
+}
+
+#[test]
+fn a_loser_can_be_polled_after_a_stash_and_a_restart() {
+    let (mut w, a) = racing();
+    winner(&mut w, a, "work");
+    w.call(a, stash("", 1));
+    w.restart(a);
+    w.run(send("a", "1"));
+    assert_eq!(json(&w.step(a, detached("stop", receive(None))))["body"], 1);
+}
+
+#[test]
+fn losers_do_not_count_against_the_limit_of_open_steps() {
+    let (mut w, a) = racing();
+    for turn in 0..=OPEN_STEPS_MAX {
+        let name = turn.to_string();
+        w.call(a, detached(&name, receive(None)));
+        w.call(a, first_of(&[name.as_str(), "work"]));
+    }
+}
+
+#[test]
 fn a_message_between_two_waits_wins_the_second() {
     let (mut w, a) = racing();
     winner(&mut w, a, "work");

@@ -93,7 +93,7 @@ impl AgentService {
             to,
             method: call.method.as_str().into(),
             body: store.store_field(&call.body).await?,
-            schemas: callee.and_then(|callee| callee.methods.clone()),
+            schemas: callee.and_then(|callee| callee.methods.as_deref().cloned()),
             timeout: millis(call.timeout).unwrap_or(CALL_TIMEOUT),
         })
     }

@@ -2,18 +2,15 @@
 
 use prism_agents::{AgentCommand, BlobRef, Caller, FileReport, ProgramCall};
 use prism_protocol::HostReply;
-use prism_state::{DataFormat, State};
+use prism_state::State;
 use prism_types::Name;
 
+use crate::replays::has_replay_format;
 use crate::service::invalid;
 use crate::{AgentService, Result};
 
 /// Sizes are rounded up, so that most saves need no second commit.
 const SIZE_UNIT: u64 = 64 << 10;
-
-fn accepts_reports(state: &State) -> bool {
-    state.data_format() >= DataFormat::Volumes
-}
 
 impl AgentService {
     pub(crate) async fn report_files(
@@ -21,7 +18,7 @@ impl AgentService {
         caller: Caller,
         report: FileReport,
     ) -> Result<HostReply> {
-        if !self.control.read(accepts_reports).await {
+        if !self.control.read(has_replay_format).await {
             return Err(invalid(
                 "reports about files need a newer data format; upgrade all servers",
             ));
@@ -50,7 +47,7 @@ impl AgentService {
                 .saturating_sub(before);
             let quota = state.namespace(namespace)?.quota.disk;
             let exceeds_quota = quota.is_some_and(|quota| others.saturating_add(bytes) > quota.0);
-            (bytes != before && accepts_reports(state)).then_some(FileReport::Size {
+            (bytes != before && has_replay_format(state)).then_some(FileReport::Size {
                 bytes,
                 exceeds_quota,
             })

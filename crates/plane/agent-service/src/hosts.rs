@@ -195,7 +195,7 @@ fn status(state: &State, node: NodeId, caller: Caller) -> Result<HostReply> {
         .filter(|step| step.state == StepState::Running);
     Ok(HostReply::Status(RunStatus {
         directory: agent.directory,
-        supports_replay: crate::replays::checks_replays(state),
+        supports_replay: crate::replays::has_replay_format(state),
         ignore: state
             .agent_program(agent)
             .map(|program| program.ignore.clone())

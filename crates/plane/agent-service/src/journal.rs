@@ -60,7 +60,7 @@ impl AgentService {
         let (agent, stashes) = self.stashes(id).await?;
         let input = self
             .payloads(&agent.namespace)
-            .load_optional(agent.input.as_ref())
+            .load_optional(agent.input.as_deref())
             .await?;
         // One read, so that a step that finishes meanwhile is in one of the two lists.
         let read = |s: &State| Vec::from_iter(s.agents().steps(id).cloned());

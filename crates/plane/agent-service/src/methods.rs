@@ -122,7 +122,7 @@ impl AgentService {
     async fn methods(&self, agent: &AgentRecord) -> Result<Methods> {
         match self
             .payloads(&agent.namespace)
-            .load_optional(agent.methods.as_ref())
+            .load_optional(agent.methods.as_deref())
             .await?
         {
             Some(json) => serde_json::from_str(json.as_str()).map_err(internal),

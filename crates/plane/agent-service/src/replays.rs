@@ -44,13 +44,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn checks_replays(state: &State) -> bool {
+/// Whether the data format has replay checks, cancellations and reports about files.
+pub(crate) fn has_replay_format(state: &State) -> bool {
     state.data_format() >= DataFormat::Volumes
 }
 
 /// The features that `start` reports. A host without them drops the field.
 pub(crate) fn features(state: &State) -> Vec<String> {
-    Vec::from_iter(checks_replays(state).then(|| "replay".to_owned()))
+    Vec::from_iter(has_replay_format(state).then(|| "replay".to_owned()))
 }
 
 pub(crate) fn options(step: &StepCall) -> ReplayOptions {
@@ -78,7 +79,7 @@ impl Replays {
             self.runs.retain(|key, _| current(*key).is_some());
             self.prune_at = 2 * self.runs.len() + 1;
         }
-        let checks = checks_replays(state);
+        let checks = has_replay_format(state);
         let run = self.runs.entry(key).or_insert_with(|| {
             Arc::new(Mutex::new(TrackedRun {
                 tracker: ReplayTracker::new(state.agents(), agent, checks),
@@ -109,7 +110,7 @@ impl AgentService {
     /// Records the version that a run gave to `start`, and notes which features it is told of.
     pub(crate) async fn start_replay(&self, caller: Caller, version: Option<&str>) -> Result<()> {
         if version.is_some() || caller.instance.is_none() {
-            let digest = version.map_or(0, |text| Digest::of(text.as_bytes()).short());
+            let digest = version.map_or(0, |text| Digest::of(text.as_bytes()).short() as u32);
             self.update_replay(caller, ReplayUpdate::Version(digest))
                 .await?;
         }

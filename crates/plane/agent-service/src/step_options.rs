@@ -10,13 +10,14 @@ use prism_api::agent::{
 };
 
 use crate::calls::texts;
-use crate::replays::checks_replays;
+use crate::replays::has_replay_format;
 use crate::{AgentService, Result, actions};
 
 impl AgentService {
     /// Cached, because a read waits for the commit in progress.
     async fn supports_replay(&self) -> bool {
-        if !self.replay_supported.load(Ordering::Relaxed) && self.control.read(checks_replays).await
+        if !self.replay_supported.load(Ordering::Relaxed)
+            && self.control.read(has_replay_format).await
         {
             self.replay_supported.store(true, Ordering::Relaxed);
         }
@@ -36,6 +37,7 @@ impl AgentService {
                 raise: step.on_exhausted == Some(OnExhausted::Raise),
             },
             detached: !step.wait,
+            repeated: false,
             peek: step.peek,
         })
     }

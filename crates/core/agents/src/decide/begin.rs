@@ -1,5 +1,7 @@
 //! Begins a step, or replays it from the journal.
 
+use std::num::NonZeroU64;
+
 use prism_types::{AgentId, Id, Reason, Rejection, is_default};
 
 use super::lifecycle::blocked_cause;
@@ -27,7 +29,7 @@ impl Draft<'_> {
         let token = begin
             .token
             .as_ref()
-            .map(|token| Digest::of(token.as_bytes()).short());
+            .and_then(|token| NonZeroU64::new(Digest::of(token.as_bytes()).short()));
         let Some(mut step) = known else {
             if !begin.cleanup && self.table.is_below_withdrawn(id, name) {
                 let mut step = self.new_step(id, begin, stash)?;
@@ -160,7 +162,10 @@ impl Draft<'_> {
             );
         }
         check_limit(
-            agent.counts.open_steps,
+            agent
+                .counts
+                .open_steps
+                .saturating_sub(agent.counts.set_aside_steps),
             OPEN_STEPS_MAX,
             "open steps",
             "wait for some to finish, or cancel them",
@@ -213,7 +218,12 @@ impl Draft<'_> {
         hash_id(&bytes)
     }
 
-    fn attempt(&mut self, mut step: StepRecord, begin: &BeginStep, token: Option<u64>) -> Result {
+    fn attempt(
+        &mut self,
+        mut step: StepRecord,
+        begin: &BeginStep,
+        token: Option<NonZeroU64>,
+    ) -> Result {
         if self.may_have_run(&step) {
             return Ok(self.hold_restored(step));
         }

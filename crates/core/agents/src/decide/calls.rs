@@ -18,7 +18,7 @@ impl Draft<'_> {
     /// A starting callee can declare its methods between a call's check and its commit.
     pub fn check_schemas(&self, callee: AgentId, checked: Option<&Payload>) -> Result<()> {
         let callee = self.agent(callee);
-        if callee.methods.as_ref() == checked {
+        if callee.methods.as_deref() == checked {
             return Ok(());
         }
         let message = format!(
@@ -120,7 +120,11 @@ impl Draft<'_> {
         let agent = self.agent(id);
         if agent.phase == AgentPhase::Completed {
             return Ok(StepResult::Value(
-                agent.result.clone().unwrap_or_else(Payload::null),
+                agent
+                    .result
+                    .as_deref()
+                    .cloned()
+                    .unwrap_or_else(Payload::null),
             ));
         }
         let cause = agent

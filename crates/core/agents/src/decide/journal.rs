@@ -82,6 +82,7 @@ impl Draft<'_> {
             } else {
                 // The next run starts after the code that began this step.
                 self.relax_step(step, ReplayRule::Skippable);
+                self.forget_lost_wait(step);
             }
         }
         for stash in with_prefix(&self.table.stashes, id, &prefix) {

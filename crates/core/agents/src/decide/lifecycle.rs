@@ -71,7 +71,13 @@ impl Draft<'_> {
     }
 
     /// Marks the failed step that a resume retries: the named one, or else the last to finish.
-    pub fn mark_for_retry(&mut self, id: AgentId, name: Option<&Text>) -> Option<Text> {
+    /// After a crash loop, a failure that the program handled is retried only on request.
+    pub fn mark_for_retry(
+        &mut self,
+        id: AgentId,
+        name: Option<&Text>,
+        reason: AgentReason,
+    ) -> Option<Text> {
         let last = || {
             self.table
                 .steps(id)
@@ -81,6 +87,10 @@ impl Draft<'_> {
         let mut step = self.step(id, name.or_else(last)?).filter(|step| {
             step.state == StepState::Failed || (name.is_some() && step.is_withdrawn())
         })?;
+        if reason == AgentReason::CrashLoop && self.continued_after(&step) {
+            step.blocked.get_or_insert(reason);
+            return Some(self.put_step(step).name.clone());
+        }
         self.waive_error_handling(&step);
         let cut_short = step.is_withdrawn() || step.failed_with(Reason::Timeout);
         let at_most_once = step.kind.is_local() && step.on_crash == OnCrash::Park;
@@ -113,7 +123,11 @@ impl Draft<'_> {
         self.update(id, |agent| {
             agent.program = upgrade.program;
             agent.grace = upgrade.grace;
-            agent.methods = upgrade.methods.clone().or(agent.methods.take());
+            agent.methods = upgrade
+                .methods
+                .clone()
+                .map(Box::new)
+                .or(agent.methods.take());
             if agent.parent.is_none() {
                 agent.request = upgrade.request.short();
             }

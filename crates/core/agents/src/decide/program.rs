@@ -107,7 +107,7 @@ impl Draft<'_> {
 
     fn started(&mut self, id: AgentId, methods: Option<&Payload>) -> CommandReply {
         if methods.is_some() {
-            self.update(id, |agent| agent.methods = methods.cloned());
+            self.update(id, |agent| agent.methods = methods.cloned().map(Box::new));
         }
         CommandReply::Started(self.agent(id).fence)
     }
@@ -122,7 +122,7 @@ impl Draft<'_> {
         if self.agent(id).is_ending() {
             return self.end_cleanup(id);
         }
-        self.update(id, |agent| agent.result = result.cloned());
+        self.update(id, |agent| agent.result = result.cloned().map(Box::new));
         self.set_phase(id, AgentPhase::Completed, None);
     }
 
@@ -131,7 +131,7 @@ impl Draft<'_> {
             return self.end_cleanup(id);
         }
         let mut cause = AgentCause::new(AgentReason::ProgramFailed, message);
-        cause.step = self.mark_for_retry(id, step);
+        cause.step = self.mark_for_retry(id, step, cause.reason);
         self.set_phase(id, AgentPhase::Failed, Some(cause));
     }
 

@@ -110,6 +110,17 @@ impl Draft<'_> {
         }
     }
 
+    /// Notes that no run will replay the wait that a receive lost, because a stash follows it.
+    pub fn forget_lost_wait(&mut self, step: &StepRecord) {
+        if step.is_set_aside()
+            && let Some(mut step) = self.step(step.agent, &step.name)
+            && let Some(receiver) = &mut step.receiver
+        {
+            receiver.set_aside = Some(0);
+            self.put_step(step);
+        }
+    }
+
     /// Makes a new receive, or one from an older data format, able to lose a wait.
     pub fn track_receiver(&self, step: &mut StepRecord, begin: &BeginStep) {
         let StepAction::Receive { subject, timeout } = &begin.action else {
@@ -137,12 +148,15 @@ impl Draft<'_> {
     /// Answers a request for a step. Starting a receive neither awaits nor reads it.
     pub fn answer_begin(&mut self, mut step: StepRecord, begin: &BeginStep) -> CommandReply {
         let options = begin.options;
-        // A run starts a step only once, so a request after the lost wait polls for a message.
+        // Any request polls for a message, except one that replays the start before the lost wait.
         let set_aside = step
             .receiver
             .as_ref()
             .and_then(|receiver| receiver.set_aside);
-        let polls = !options.peek && set_aside == Some(self.agent(step.agent).fence);
+        let polls = !options.peek
+            && set_aside.is_some_and(|fence| {
+                options.repeated || fence == 0 || fence == self.agent(step.agent).fence
+            });
         if polls || !options.detached {
             self.revive(&mut step);
         }

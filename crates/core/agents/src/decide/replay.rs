@@ -85,6 +85,15 @@ impl Draft<'_> {
         }
     }
 
+    /// Whether the program began a step, which is still open, after it could see this failure.
+    pub fn continued_after(&self, failed: &StepRecord) -> bool {
+        !failed.undelivered
+            && self.table.open_steps(failed.agent).any(|step| {
+                Some(step.started) > failed.finished
+                    && !are_parallel_items(&step.name, &failed.name)
+            })
+    }
+
     /// Waives the steps that may have handled a failure, since its retry may succeed.
     pub fn waive_error_handling(&mut self, failed: &StepRecord) {
         let table = self.table;

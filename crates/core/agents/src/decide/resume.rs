@@ -108,6 +108,13 @@ impl Draft<'_> {
             return Ok(());
         }
         let reason = step.blocked.take();
+        if reason == Some(AgentReason::CrashLoop) {
+            if matches!(resolution, None | Some(Resolution::Fail)) {
+                self.put_step(step);
+                return Ok(());
+            }
+            self.waive_error_handling(&step);
+        }
         if let (
             Some(
                 reason @ (AgentReason::UnknownOutcome

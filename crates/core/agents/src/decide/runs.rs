@@ -166,7 +166,7 @@ impl Draft<'_> {
             let message =
                 format!("the process failed {failures} times without progress: {message}");
             let mut cause = AgentCause::new(AgentReason::CrashLoop, &message);
-            cause.step = self.mark_for_retry(id, None);
+            cause.step = self.mark_for_retry(id, None, cause.reason);
             self.park(id, cause);
         }
     }

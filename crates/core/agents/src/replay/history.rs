@@ -40,7 +40,8 @@ fn is_expected(table: &AgentTable, agent: &AgentRecord, step: &StepRecord) -> bo
     let (mark, fiber) = (step.replay, split(&step.name).0);
     let applies = match mark.rule {
         ReplayRule::Required => true,
-        ReplayRule::Undeclared => mark.epoch != agent.epochs.current,
+        // An older server resets the current epoch when it rewrites the agent.
+        ReplayRule::Undeclared => mark.epoch < agent.epochs.current,
         ReplayRule::Skippable | ReplayRule::Waived => false,
     };
     // An operator who allows another attempt may also have fixed the step's arguments.

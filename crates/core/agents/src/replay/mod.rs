@@ -4,6 +4,7 @@
 //! It shows each call to the tracker before it proposes the call.
 
 mod history;
+mod polls;
 mod records;
 mod tracker;
 mod unvisited;

@@ -16,7 +16,7 @@ pub struct ProgramEpochs {
     pub accepted: u32,
     /// The short digest of the version that the program gave to `start`, or 0.
     #[serde(rename = "v", default, skip_serializing_if = "is_default")]
-    pub version: u64,
+    pub version: u32,
 }
 
 /// Whether a replay must request a step.
@@ -39,13 +39,24 @@ pub enum ReplayRule {
 
 /// A step's rule, and the program that recorded it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(ReplayRule, u32)", into = "(ReplayRule, u32)")]
 pub struct ReplayMark {
     /// The rule.
-    #[serde(rename = "r")]
     pub rule: ReplayRule,
     /// See [`ProgramEpochs::current`].
-    #[serde(rename = "e")]
     pub epoch: u32,
+}
+
+impl From<(ReplayRule, u32)> for ReplayMark {
+    fn from((rule, epoch): (ReplayRule, u32)) -> Self {
+        Self { rule, epoch }
+    }
+}
+
+impl From<ReplayMark> for (ReplayRule, u32) {
+    fn from(mark: ReplayMark) -> Self {
+        (mark.rule, mark.epoch)
+    }
 }
 
 impl ReplayMark {
@@ -85,7 +96,7 @@ pub enum ReplayStage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayUpdate {
     /// Sets [`ProgramEpochs::version`].
-    Version(u64),
+    Version(u32),
     /// The replay has reached a stage.
     Stage(ReplayStage),
     /// Replaces a run whose replay cannot be checked after a leader change.

@@ -3,6 +3,7 @@
 use prism_types::{AgentId, Millis, TimeMs};
 
 use super::history::{ExpectedStep, enclosing_steps, expected_steps, split};
+use super::polls::SetAsideReceives;
 use super::unvisited::UnvisitedSteps;
 use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, StepSummary};
 use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepState, Text};
@@ -43,6 +44,7 @@ pub struct ReplayTracker {
     /// Whether an earlier leader served part of the replay.
     partial: bool,
     unvisited: UnvisitedSteps,
+    receives: SetAsideReceives,
     stall: Option<Stall>,
 }
 
@@ -59,6 +61,7 @@ impl ReplayTracker {
                 true => UnvisitedSteps::new(expected_steps(table, agent)),
                 false => UnvisitedSteps::default(),
             },
+            receives: SetAsideReceives::new(table, agent.id),
             stall: None,
         }
     }
@@ -74,6 +77,7 @@ impl ReplayTracker {
     /// Notes the steps that a call names, and sets the result of a patch marker. Returns false if
     /// the call needs [`Self::judge`].
     pub fn admit(&mut self, call: &mut ProgramCall) -> bool {
+        self.receives.observe(call);
         if self.unvisited.count() == 0 {
             self.decide_patch(call);
             return true;

@@ -74,7 +74,7 @@ pub(crate) async fn upgrade(app: &App, request: &ApiRequest) -> ApiResult<Respon
             let old = app
                 .agents
                 .payloads(&agent.namespace)
-                .load_optional(agent.input.as_ref())
+                .load_optional(agent.input.as_deref())
                 .await?;
             if new.canonical() != old.unwrap_or_default().canonical() {
                 let message =

@@ -77,7 +77,7 @@ pub(crate) async fn call(app: &Arc<App>, request: &ApiRequest) -> ApiResult<Resp
         agent: agent.id,
         id: Id::new(ms, entropy),
         method: method.into(),
-        schemas: agent.methods.clone(),
+        schemas: agent.methods.as_deref().cloned(),
         body: app
             .agents
             .payloads(&agent.namespace)

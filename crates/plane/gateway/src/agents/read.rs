@@ -113,9 +113,9 @@ pub(super) async fn view(app: &App, id: AgentId) -> ApiResult<AgentView> {
         view.message = Some(placement.sentence);
     }
     let store = app.agents.payloads(&agent.namespace);
-    view.result = store.load_optional(agent.result.as_ref()).await?;
+    view.result = store.load_optional(agent.result.as_deref()).await?;
     // An agent that is parked for lost data must remain visible.
-    view.input = match store.load_optional(agent.input.as_ref()).await {
+    view.input = match store.load_optional(agent.input.as_deref()).await {
         Err(Rejection {
             reason: Reason::Lost,
             ..

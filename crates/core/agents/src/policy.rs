@@ -12,8 +12,8 @@ pub struct StepOptions {
     pub policy: StepPolicy,
     /// Whether the request starts an action without waiting for it.
     pub detached: bool,
-    /// Whether this run has already named the `receive`. Set by [`crate::ReplayTracker`].
-    pub repeated: bool,
+    /// Whether the request follows a replayed wait for the step. Set by [`crate::ReplayTracker`].
+    pub polls: bool,
     /// Whether the outcome stays unread.
     pub peek: bool,
     /// Whether a `receive` is set aside when it loses a wait. Needs data format 4.

@@ -24,8 +24,8 @@ pub struct Receiver {
     /// The latest winner of a wait that the step lost.
     #[serde(rename = "l", default, skip_serializing_if = "is_default")]
     pub lost_to: Rank,
-    /// The fence of the run that set the step aside, or 0 after a later stash. The step takes no
-    /// message until it is awaited or polled.
+    /// The fence of the run that set the step aside, or 0 if no run will replay the cause. The step
+    /// takes no message until it is awaited or polled.
     #[serde(rename = "a", default, skip_serializing_if = "is_default")]
     pub set_aside: Option<u64>,
 }

@@ -75,16 +75,41 @@ fn a_loser_can_be_polled() {
 }
 
 #[test]
-fn a_loser_can_be_polled_after_its_start_was_replayed() {
+fn a_loser_can_be_polled_only_after_its_wait_was_replayed() {
     let (mut w, a) = racing();
     winner(&mut w, a, "work");
     w.restart(a);
     w.run(send("a", "1"));
     let mut tracker = ReplayTracker::new(&w.table, w.agent(a), true);
-    for state in [StepState::Waiting, StepState::Completed] {
-        let mut call = detached("stop", receive(None));
+    let poll = || detached("stop", receive(None));
+    for (mut call, left) in [
+        (poll(), 1),
+        (poll(), 1),
+        (first_of(&["stop", "work"]), 1),
+        (poll(), 0),
+    ] {
         assert!(tracker.admit(&mut call));
-        assert_eq!(w.step(a, call).state, state);
+        w.call(a, call);
+        assert_eq!(w.agent(a).counts.messages, left);
+    }
+}
+
+#[test]
+fn a_new_leader_tells_a_poll_from_a_resent_start() {
+    let (mut w, a) = racing();
+    winner(&mut w, a, "work");
+    w.restart(a);
+    w.call(a, P::Replay(ReplayUpdate::Stage(ReplayStage::Done)));
+    w.run(send("a", "1"));
+    let mut tracker = ReplayTracker::new(&w.table, w.agent(a), true);
+    for (token, left) in [("start", 1), ("start", 1), ("poll", 0)] {
+        let mut call = begin_with("stop", receive(None), |begin| {
+            begin.options.detached = true;
+            begin.token = Some(token.into());
+        });
+        assert!(tracker.admit(&mut call));
+        w.call(a, call);
+        assert_eq!(w.agent(a).counts.messages, left);
     }
 }
 

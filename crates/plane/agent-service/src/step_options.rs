@@ -37,7 +37,7 @@ impl AgentService {
                 raise: step.on_exhausted == Some(OnExhausted::Raise),
             },
             detached: !step.wait,
-            repeated: false,
+            polls: false,
             peek: step.peek,
         })
     }

@@ -44,9 +44,9 @@ impl Server {
         self.control = Some(Control {
             fence,
             runner: RoundRunner::new(&state, config, now),
+            replays: Default::default(),
             // Some clusters upgrade only under a later leader, so their stores mix both formats.
             // The legacy format cannot store that a driver can pause.
-            replays: Default::default(),
             upgrades_format: Feature::Pauses.is_on(sim)
                 || state.cluster().is_some()
                 || now.0.is_multiple_of(2),

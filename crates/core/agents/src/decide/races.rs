@@ -110,10 +110,10 @@ impl Draft<'_> {
         }
     }
 
-    /// Notes that no run will replay the wait that a receive lost, because a stash follows it.
+    /// Notes that no replayed wait will precede a poll of this receive.
     pub fn forget_lost_wait(&mut self, step: &StepRecord) {
-        if step.is_set_aside()
-            && let Some(mut step) = self.step(step.agent, &step.name)
+        if let Some(mut step) = self.step(step.agent, &step.name)
+            && step.is_set_aside()
             && let Some(receiver) = &mut step.receiver
         {
             receiver.set_aside = Some(0);
@@ -155,7 +155,7 @@ impl Draft<'_> {
             .and_then(|receiver| receiver.set_aside);
         let polls = !options.peek
             && set_aside.is_some_and(|fence| {
-                options.repeated || fence == 0 || fence == self.agent(step.agent).fence
+                options.polls || fence == 0 || fence == self.agent(step.agent).fence
             });
         if polls || !options.detached {
             self.revive(&mut step);

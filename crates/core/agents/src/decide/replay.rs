@@ -60,6 +60,7 @@ impl Draft<'_> {
             {
                 let (event, sequence) = receiver.lost_to;
                 unread.extend(self.set_aside(StepRecord::clone(step), (event, sequence + 1)));
+                self.forget_lost_wait(step);
             }
         }
         self.return_messages(unread);

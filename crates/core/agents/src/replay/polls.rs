@@ -2,37 +2,69 @@
 
 use std::collections::BTreeMap;
 
-use prism_types::AgentId;
+use super::ReplayStage;
+use crate::{AgentRecord, AgentTable, ProgramCall, Text};
 
-use crate::{AgentTable, ProgramCall, Text};
-
-/// The receives that earlier runs set aside, and whether this run has named each.
 #[derive(Debug)]
-pub(super) struct SetAsideReceives(BTreeMap<Text, bool>);
+enum Progress {
+    Unseen,
+    /// The run has requested the step, with this token.
+    Requested(Option<Text>),
+    /// The run has replayed a wait for the step.
+    Raced,
+}
+
+/// The receives that were set aside before this leader saw the run.
+#[derive(Debug)]
+pub(super) struct SetAsideReceives {
+    steps: BTreeMap<Text, Progress>,
+    /// Whether an earlier leader may have served the waits.
+    inherited: bool,
+}
 
 impl SetAsideReceives {
-    pub fn new(table: &AgentTable, agent: AgentId) -> Self {
-        let steps = table.open_steps(agent).filter(|step| step.is_set_aside());
-        Self(steps.map(|step| (step.name.clone(), false)).collect())
+    pub fn new(table: &AgentTable, agent: &AgentRecord) -> Self {
+        let steps = table
+            .open_steps(agent.id)
+            .filter(|step| step.is_set_aside());
+        Self {
+            steps: steps
+                .map(|step| (step.name.clone(), Progress::Unseen))
+                .collect(),
+            inherited: agent.replay_stage() != ReplayStage::Fresh,
+        }
     }
 
-    /// Sets [`crate::StepOptions::repeated`].
+    /// Sets [`crate::StepOptions::polls`].
     pub fn observe(&mut self, call: &mut ProgramCall) {
         match call {
-            ProgramCall::Begin(begin) => begin.options.repeated = self.visit(&begin.name),
+            ProgramCall::Begin(begin) => {
+                begin.options.polls = self.is_poll(&begin.name, begin.token.as_ref())
+            }
             ProgramCall::Wait(names) => {
                 for name in names.iter() {
-                    self.visit(name);
+                    if let Some(progress) = self.steps.get_mut(name) {
+                        *progress = Progress::Raced;
+                    }
                 }
             }
             _ => {}
         }
     }
 
-    /// Returns whether the run had already named the step.
-    fn visit(&mut self, name: &str) -> bool {
-        self.0
-            .get_mut(name)
-            .is_some_and(|named| std::mem::replace(named, true))
+    fn is_poll(&mut self, name: &str, token: Option<&Text>) -> bool {
+        let Some(progress) = self.steps.get_mut(name) else {
+            return false;
+        };
+        match progress {
+            Progress::Unseen => {
+                *progress = Progress::Requested(token.cloned());
+                false
+            }
+            Progress::Requested(first) => {
+                self.inherited && (token.is_none() || token != first.as_ref())
+            }
+            Progress::Raced => true,
+        }
     }
 }

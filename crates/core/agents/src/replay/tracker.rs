@@ -61,7 +61,7 @@ impl ReplayTracker {
                 true => UnvisitedSteps::new(expected_steps(table, agent)),
                 false => UnvisitedSteps::default(),
             },
-            receives: SetAsideReceives::new(table, agent.id),
+            receives: SetAsideReceives::new(table, agent),
             stall: None,
         }
     }

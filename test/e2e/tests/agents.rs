@@ -151,6 +151,11 @@ fn files_stay_pinned_until_an_upgrade() {
 }
 
 #[test]
+fn a_replay_that_exits_early_parks() {
+    run(AS_ROOT, "early-exit.sh");
+}
+
+#[test]
 fn an_edited_prompt_parks_the_agent_before_it_repeats_an_effect() {
     run(AS_ROOT, "divergence.sh");
 }

@@ -20,6 +20,7 @@ from ._dual import BLOCKING, Async, Operation, call_user, in_thread
 from .adapters.failures import dump_error, load_error
 from .adapters.langgraph_errors import close_tool_calls, with_defaults
 from .adapters.langgraph_saver import RUN, PrismSaver
+from .adapters.langgraph_upgrades import missing_parts
 from .adapters.tasks import GraphRun
 from .agents.attempt import run_step
 from .agents.pins import BOOKKEEPING
@@ -165,7 +166,14 @@ class _Invocation:
             forks = "checkpoint_id" in config["configurable"]
             if not (resumes or forks) and self.saver._follows_unfinished(name, self.thread):
                 close_tool_calls(self.graph, config, self.input)
-            return self.saver._begin(name, self.thread)
+            started = self.saver._begin(name, self.thread)
+        if started or (resumes and not getattr(self.input, "goto", None)):
+            for part in missing_parts(self.graph, self.saver, self.graph.get_state(config, subgraphs=True)):
+                self.scope.session.halt(
+                    f"thread {self.thread} is waiting at {part}, which the graph no longer has; "
+                    "keep it until the thread has passed it"
+                )
+        return started
 
 
 async def _nothing() -> Json:

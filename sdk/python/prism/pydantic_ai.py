@@ -12,10 +12,10 @@ import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from pydantic_ai import AgentRunResult, RunContext, ToolFailed, UserPromptNode
+from pydantic_ai import AgentRunResult, RunContext, ToolFailed, UnexpectedModelBehavior, UserPromptNode
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     NON_RETRYABLE_ERRORS,
@@ -65,6 +65,16 @@ class _Prompt:
     text: object
     edited: bool = False
     needs_step: bool = False
+    # The tools of the recorded calls that the replay has yet to make, by label.
+    due_calls: dict[str, str] = field(default_factory=dict)
+
+    def check_calls(self) -> None:
+        """Halt if the library refused a recorded call, which would replace its result in the history."""
+        for tool in self.due_calls.values():
+            self.scope.session.halt(
+                f"the recorded run {self.scope.path} called the tool `{tool}`, which is now missing or "
+                "rejects the call; keep the tool's name and parameters until a stash drops that run"
+            )
 
     async def record(self) -> None:
         """Wait until the first request: a run that is cancelled earlier would capture no messages."""
@@ -84,7 +94,11 @@ def _pin_prompt(parent: Scope, name: str, text: object) -> _Prompt:
         return _Prompt(parent.child(name), text)
     history = parent.session.history
     runs = recorded_runs(history)
-    scope = parent.child(runs.select(name))
+    parent.session.guard = runs.guard
+    try:
+        scope = parent.child(runs.select(name))
+    except UsageError as error:
+        parent.session.halt(str(error))
     step = scope.qualify("prompt")
     # Files and images are too large to record. The step still shows which runs overlap.
     prompt = _Prompt(scope, text if isinstance(text, str) else None)
@@ -93,6 +107,10 @@ def _pin_prompt(parent: Scope, name: str, text: object) -> _Prompt:
         prompt.text = block(scope.session.send("wait", {"steps": [step]})).get("result")
         prompt.edited = prompt.text is not None
     return prompt
+
+
+def _call_label(ctx: RunContext[Any], call: ToolCallPart) -> str:
+    return labelled(call.tool_name, digest([ctx.run_step, call.tool_call_id, call.args]))
 
 
 def _concerns_model(error: StepFailed) -> bool:
@@ -171,7 +189,12 @@ class PrismDurability(BaseDurabilityCapability[Any]):
         _active_runs.add((scope, label))
         try:
             with prompt.scope, replay_scope():
-                return await super().wrap_run(ctx, handler=handler)
+                result = await super().wrap_run(ctx, handler=handler)
+            prompt.check_calls()
+            return result
+        except UnexpectedModelBehavior:
+            prompt.check_calls()
+            raise
         finally:
             _active_runs.remove((scope, label))
             _prompt.reset(token)
@@ -181,12 +204,23 @@ class PrismDurability(BaseDurabilityCapability[Any]):
             node.user_prompt = str(prompt.text)
         return await super().before_node_run(ctx, node=node)
 
+    async def after_model_request(self, ctx: RunContext[Any], **options: Any) -> ModelResponse:
+        response = await super().after_model_request(ctx, **options)
+        if prompt := _prompt.get():
+            recorded = recorded_runs(prompt.scope.session.history)
+            for call in response.tool_calls:
+                if prompt.scope.qualify(label := _call_label(ctx, call)) in recorded:
+                    prompt.due_calls[label] = call.tool_name
+        return response
+
     async def wrap_tool_execute(self, ctx: RunContext[Any], *, call: ToolCallPart, **options: Any) -> Any:
         """Put each tool call in a fiber, because the calls of one response run in parallel."""
         if not self.in_durable_context:
             return await super().wrap_tool_execute(ctx, call=call, **options)
         scope = current()
-        label = labelled(call.tool_name, digest([ctx.run_step, call.tool_call_id, call.args]))
+        label = _call_label(ctx, call)
+        if prompt := _prompt.get():
+            prompt.due_calls.pop(label, None)
         token = _arguments.set(preview(options["args"]))
         try:
             with scope.child(scope.claim(label, ordered=True)) as inner:
@@ -231,6 +265,8 @@ class _StepBackend(JournalCallableOperationBackend[StepPolicy]):
 
         scope = current()
         if isinstance(operation_id, ModelRequestId) and (prompt := _prompt.get()):
+            if scope is prompt.scope:
+                prompt.check_calls()
             await prompt.record()
         label = "tool" if isinstance(operation_id, ToolsetCallToolId) else name.rpartition("__")[2]
         request = scope.request(label, [name, _identity(operation_id, cache_key)], ordered=True)
@@ -240,7 +276,10 @@ class _StepBackend(JournalCallableOperationBackend[StepPolicy]):
             run_prompt = _prompt.get()
             text = run_prompt.text if run_prompt else None
             request["preview"] = preview({"prompt": text}) if isinstance(text, str) else ""
-        result = await run_step(scope, {**request, **config}, run, lambda error: not is_non_retryable(error))
+        request.update(config)
+        ctx = next((part for part in cache_key if isinstance(part, RunContext)), None)
+        deps = {"deps": ctx.deps} if ctx else None
+        result = await run_step(scope, request, run, lambda error: not is_non_retryable(error), None, deps)
         record_durable_unit(executed=executed)
         return result
 
@@ -251,7 +290,7 @@ def _identity(operation: DurableOperationId, key: tuple[Any, ...]) -> list[objec
         (part.run_step, part.tool_call_id) for part in key if isinstance(part, RunContext)
     ]
     if isinstance(operation, EventStreamHandlerId):
-        identity += [getattr(key[0], field, None) for field in ("event_kind", "tool_call_id")]
+        identity += [getattr(key[0], name, None) for name in ("event_kind", "tool_call_id")]
     if isinstance(operation, CapabilityOperationId):
         identity.append({name: value for name, value in key[1].items() if isinstance(value, (str, int))})
     return identity

@@ -41,6 +41,21 @@ class EditedPrompts(unittest.TestCase):
         runs.select(NEW)
         self.assertRaises(prism.UsageError, runs.select, A)
 
+    def test_a_taken_answer_reaches_no_new_step_before_the_next_wait(self):
+        runs = recorded(f"{A}/model", "mail:1", "receive:1")
+        runs.select(NEW)
+        for step in ("mail:1", "receive:1"):
+            self.assertIn(A, runs.guard("step", {"name": "notify:1"}))
+            self.assertIsNone(runs.guard("step", {"name": step}))
+            runs._history.reach([step])
+        self.assertIsNone(runs.guard("step", {"name": "notify:1"}))
+
+    def test_an_unfinished_run_continues_but_its_answer_is_not_stashed(self):
+        runs = recorded(f"{A}/model")
+        runs.select(NEW)
+        self.assertIsNone(runs.guard("step", {"name": f"{A}/model#2"}))
+        self.assertIn(A, runs.guard("stash", {"fiber": "chat"}))
+
 
 class InstantAgent(MemoryAgent):
     """Completes calls at once, and treats every patch as added to old history."""

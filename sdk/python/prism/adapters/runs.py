@@ -7,9 +7,12 @@ import re
 from dataclasses import dataclass, field
 
 from ..agents.history import History, ancestors
+from ..agents.session import Json
 from ..errors import UsageError
 
 _RUN_NAME = re.compile(r"(.*):[0-9a-f]{12}(@\d+)?(#\d+)?")
+_WAITS = ("receive:", "approval:", "sleep:")
+_FOLLOWERS_MAX = 20
 
 
 @dataclass
@@ -46,8 +49,14 @@ class RecordedRuns:
         self._series: dict[object, _Series] = {}
         self._adopted: set[str] = set()
         expected, latest = set(history.expected), dict[str, str]()
-        for position, name in enumerate([*history.sequences, *history.open]):
+        self._names = [*history.sequences, *history.open]
+        self._required = expected.union(history.open)
+        self._fiber_starts: dict[str, int] = {}
+        # Runs whose place an added run may have taken, with the steps that followed them.
+        self._unconfirmed: dict[str, list[str]] = {}
+        for position, name in enumerate(self._names):
             for path in ancestors(name):
+                self._fiber_starts.setdefault(path, position)
                 if path in self._runs:
                     self._runs[path].last = position
                 elif key := _series_of(path):
@@ -75,7 +84,49 @@ class RecordedRuns:
         series.next, series.end = max(series.next, run.index + 1), max(series.end, run.last)
         if run.path != path:
             self._adopted.add(run.path)
+            self._unconfirmed[run.path] = self._followers(run)
         return run.path
+
+    def guard(self, call: str, request: Json) -> str | None:
+        """Refuse new work until the replay shows that a prompt was edited, and no run was added."""
+        if not self._unconfirmed or call not in ("step", "stash"):
+            return None
+        name = request["name"] if call == "step" else "a stash"
+        is_pin = name.rpartition("/")[2].startswith("pin.")
+        is_marker = request.get("patch") or (request.get("skippable") and (is_pin or "sleep" in request))
+        if is_marker or name in self._history:
+            return None
+        place = name if call == "step" else f"{request.get('fiber')}/"
+        fibers = {path for path in ancestors(place) if path in self._fiber_starts or path in self._history}
+        for path, followers in list(self._unconfirmed.items()):
+            known = [step for step in followers if self._adopted.isdisjoint(ancestors(step))]
+            if known and known[-1] in self._history.reached:
+                self._unconfirmed.pop(path, None)
+            # The run itself and other recorded fibers may continue.
+            elif fibers.issubset(ancestors(path)):
+                return (
+                    f"{name} could use the answer that the run {path} gave to another prompt; "
+                    "put added runs and steps under `if prism.patched(NAME)`, "
+                    "or write an edited prompt as `prism.pin(NAME, new, before=old)`"
+                )
+        return None
+
+    def _followers(self, run: _Run) -> list[str]:
+        """Return the steps after a run up to the next wait, except those of parallel work."""
+        followers, own = [], set(ancestors(run.path))
+        for position in range(run.last + 1, len(self._names)):
+            name = self._names[position]
+            label = name.rpartition("/")[2]
+            if name not in self._required or name in self._history.reached:
+                continue
+            if all(path in own or self._fiber_starts[path] > run.last for path in ancestors(name)):
+                if any(path in self._history for path in ancestors(name)):
+                    continue
+                followers.append(name)
+                in_run = any(path in self._runs for path in set(ancestors(name)) - own)
+                if not in_run and (label.startswith(_WAITS) or len(followers) >= _FOLLOWERS_MAX):
+                    break
+        return followers
 
     def _due(self, series: _Series) -> _Run | None:
         """Return the next run, unless it overlapped another, which only their prompts tell apart."""

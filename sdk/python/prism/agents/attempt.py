@@ -21,6 +21,7 @@ from ..errors import (
     describe,
     print_traceback,
 )
+from .mutations import Mutations
 from .policy import prepare, seconds
 from .scope import Scope
 from .session import FINISHED, VALUE_BYTES_MAX, Json, result_of
@@ -81,15 +82,19 @@ async def run_step(
     function: Callable[[], Any],
     retries: Callable[[Exception], bool],
     encode: Encoder = None,
+    arguments: Json | None = None,
 ) -> Any:
     """Return the step's recorded result as a JSON value, calling `function` if there is none."""
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
     prepare(scope.session, request)
-    local = LocalStep(scope, request, function, retries, encode)
+    local = LocalStep(scope, request, function, retries, encode, arguments)
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
-    return result_of(await perform(scope, call))
+    try:
+        return local.mutations.restore(result_of(await perform(scope, call)))
+    finally:
+        local.mutations.close()
 
 
 class _TimedOut(Exception):
@@ -106,7 +111,9 @@ class LocalStep:
         function: Callable[[], Any],
         retries: Callable[[Exception], bool],
         encode: Encoder = None,
+        arguments: Json | None = None,
     ) -> None:
+        self.mutations = Mutations(scope.session, request["name"], arguments or {})
         self._scope, self._session, self._request = scope, scope.session, request
         self._function, self._retries, self._encode = function, retries, encode
         self.writes = bool(request.get("writes"))
@@ -155,7 +162,8 @@ class LocalStep:
 
     async def _execute(self, attempt: Attempt) -> Json:
         try:
-            result = _recordable(await self._call(), self._encode)
+            self.mutations.watch()
+            result = self.mutations.attach(_recordable(await self._call(), self._encode))
         except Cancelled as error:
             await self._session.call("finish", self._failure(attempt, error, retry=True))
             raise

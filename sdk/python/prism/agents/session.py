@@ -6,10 +6,11 @@ import json
 import os
 import sys
 import time
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
-from .._dual import BLOCKING, pause
+from .._dual import BLOCKING, block, pause
 from .._json import dumps
 from ..errors import ApiError, Cancelled, StepCancelled, StepFailed, StepTimeout, Stopped, UsageError
 from .cancellations import NAMES_MAX, Cancellations, is_cancelled
@@ -57,6 +58,9 @@ class Session:
         self._polls: dict[object, list[str]] = {}
         self.timers: set[str] = set()
         self.dropped: list[str] = []
+        # An adapter's check of each call, which returns a reason to halt.
+        self.guard: Callable[[str, Json], str | None] | None = None
+        self._halted: str | None = None
 
     @classmethod
     def hosted(cls) -> Session:
@@ -100,6 +104,13 @@ class Session:
         """Return the steps that the program's requests wait for."""
         return [name for names in list(self._polls.values()) for name in names]
 
+    def halt(self, problem: str) -> NoReturn:
+        """Fail an agent whose replay has gone wrong. A program could catch a mere error and continue."""
+        if not self._halted:
+            self._halted, self.stopping = f"{problem}, then upgrade and resume the agent", True
+            block(self.send("fail", {"message": self._halted, "step": None}))
+        raise Stopped(self._halted)
+
     def forget(self, fiber: str) -> None:
         """Forget the names that a stash has dropped."""
         for names in (self.timers, self.cancellations.names):
@@ -126,6 +137,8 @@ class Session:
 
     async def send(self, name: str, body: Json) -> Json:
         """Send a call. All calls are idempotent, so an outage of any length only delays them."""
+        if name != "fail" and (problem := self._halted or (self.guard and self.guard(name, body))):
+            self.halt(problem)
         request, failures = dumps(body), 0
         if len(request) > _BODY_BYTES_MAX:
             raise ApiError(

@@ -79,13 +79,15 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
     _defined.add(segment(name or labelled(signature.name, "0" * 12)))
     PROGRAM_PACKAGES.add(str(getattr(function, "__module__", "")).partition(".")[0])
 
-    async def run(scope: Scope, request: Json, body: Callable[[], Any]) -> Any:
+    async def run(scope: Scope, request: Json, inputs: Json, body: Callable[[], Any]) -> Any:
         signature.hint("return")  # A bad hint must fail before the effect.
 
         def encode(value: Any) -> Any:
             return signature.encode("return", value, shared=False)
 
-        result = await run_step(scope, request, body, lambda error: isinstance(error, retry_on), encode)
+        result = await run_step(
+            scope, request, body, lambda error: isinstance(error, retry_on), encode, inputs
+        )
         return signature.decode("return", result)
 
     # Not `async def`: the calling task names the step, before `gather` or `wait_for` moves it to another.
@@ -104,7 +106,7 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
             request["preview"] = preview(inputs) if previewed else ""
             if scope.session.replays and scope.session.started["fence"] > 1:
                 request["defined"] = list(_defined)
-        work = run(scope, request, lambda: function(*args, **kwargs))
+        work = run(scope, request, inputs, lambda: function(*args, **kwargs))
         return work if asynchronous else block(work)
 
     if asynchronous and sys.version_info >= (3, 12):

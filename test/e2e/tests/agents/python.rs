@@ -83,6 +83,14 @@ fn pydantic_ai_repeats_no_model_call_after_kills() {
 }
 
 #[test]
+fn changed_tools_nodes_and_runs_never_replay_silently() {
+    let sdk = Place::repo("sdk/python");
+    run(&format!(
+        "PYTHONPATH='{sdk}:{sdk}/tests' $frameworks/bin/python -B adapter_upgrades.py"
+    ));
+}
+
+#[test]
 fn unions_keep_their_members_between_agents() {
     run("typed");
 }

@@ -123,6 +123,9 @@ class Session:
         try:
             if BLOCKING.get():
                 await self._report_queued_steps()
+            blocks = name == "step" and BLOCKING.get() and body["name"] not in self.history
+            if blocks or name in ("stash", "complete"):
+                await self._report_queued_steps()
             return await self.send(name, body)
         except (Cancelled, Stopped):
             self.stopping = True

@@ -166,6 +166,7 @@ impl AgentDirectory {
         let spool = tempfile::tempfile_in(self.options.path.with_file_name("."))?;
         let mut index = self.base().cloned().unwrap_or_default();
         self.captures += 1;
+        self.selection.workdir.forget_sizes();
         let found = FileOperation::Capture.run(
             &self.options,
             &mut self.selection,

@@ -121,7 +121,7 @@ fn find_in_root(
             && !is_saved
             && root
                 .original(&file.path)?
-                .is_none_or(|original| !original.equals(&file))
+                .is_none_or(|original| !original.has_metadata_of(&file))
         {
             found.add(&file.path, &cause(selection, &file, in_workdir));
         }

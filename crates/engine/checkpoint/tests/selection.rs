@@ -19,6 +19,13 @@ fn get(saved: &SavedDirectory, path: &str) -> String {
     fs::read_to_string(saved.root.path().join(path)).unwrap_or_else(|_| "missing".to_owned())
 }
 
+fn overfill(saved: &SavedDirectory, directory: &str) {
+    for n in 1..=2 {
+        let file = fs::File::create(put(saved, &format!("{directory}/{n}"), ""));
+        file.unwrap().set_len(600 << 20).unwrap();
+    }
+}
+
 fn select(saved: &mut SavedDirectory) -> Vec<String> {
     let root = RootLayout {
         upper: saved.root.path().join("upper"),
@@ -92,12 +99,7 @@ fn an_excess_in_the_working_directory_does_not_fail_the_save() {
     let mut saved = started();
     saved.directory.enter_step();
     put(&saved, "upper/work/small", "x");
-    for path in ["upper/work/data/1", "upper/work/data/2"] {
-        fs::File::create(put(&saved, path, ""))
-            .unwrap()
-            .set_len(600 << 20)
-            .unwrap();
-    }
+    overfill(&saved, "upper/work/data");
     assert_eq!(saved.directory.unsaved_files().unwrap().len(), 2);
     restart(&mut saved);
     assert_eq!(get(&saved, "upper/work/small"), "x");
@@ -123,4 +125,57 @@ fn warnings_are_bounded_and_skip_caches_and_temporary_files() {
     let warnings = saved.directory.unsaved_files().unwrap();
     assert_eq!(warnings.len(), 4, "{warnings:?}");
     assert!(warnings[3].starts_with("/root/notes "));
+}
+
+#[test]
+fn an_oversized_build_does_not_displace_the_edits_beside_it() {
+    let mut saved = started();
+    put(&saved, "lower/work/app/main", "old");
+    saved.directory.enter_step();
+    put(&saved, "upper/work/app/main", "edited");
+    overfill(&saved, "upper/work/app/target");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/app/main"), "edited");
+    assert!(!saved.root.path().join("upper/work/app/target").exists());
+}
+
+#[test]
+fn an_oversized_directory_is_saved_once_it_fits() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/out/report", "x");
+    overfill(&saved, "upper/work/out/raw");
+    assert!(!saved.directory.has_changed());
+    saved.directory.leave_steps();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/out/raw/1", "");
+    put(&saved, "upper/work/out/raw/2", "");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/out/report"), "x");
+}
+
+#[test]
+fn a_replacement_with_the_same_size_and_time_is_saved() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    for (path, text) in [("lower/work/a", "old"), ("upper/work/a", "new")] {
+        let file = fs::File::open(put(&saved, path, text)).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    assert!(saved.directory.has_changed());
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/a"), "new");
+}
+
+#[test]
+fn files_of_code_outside_steps_do_not_count_against_the_limits() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/clone/main", "x");
+    assert!(saved.directory.has_changed());
+    saved.directory.leave_steps();
+    overfill(&saved, "upper/work/clone/packages");
+    saved.directory.enter_step();
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/clone/main"), "x");
 }

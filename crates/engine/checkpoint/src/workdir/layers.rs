@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use prism_blobs::ObjectId;
+use prism_blobs::{FileContent, ObjectId};
 use rustix::fs::{FileType, OFlags, Stat};
 use serde::{Deserialize, Serialize};
 
@@ -40,22 +40,34 @@ impl OriginalFile {
     }
 
     /// A change of owner, or opening a file for writing, copies it up unchanged.
-    pub(crate) fn equals(&self, copy: &ListedFile) -> bool {
+    pub(crate) fn has_metadata_of(&self, copy: &ListedFile) -> bool {
         let (old, new) = (FileStamp::new(&self.stat), copy.stamp);
         old.mode == new.mode
             && (copy.is_directory() || (old.size, old.modified) == (new.size, new.modified))
+    }
+
+    /// Also compares contents, because `mv` and `cp -p` keep the modification time.
+    pub(super) fn is_identical(&self, tree: &DirectoryTree, copy: &ListedFile) -> Result<bool> {
+        let stamp = FileStamp::new(&self.stat);
+        Ok(self.has_metadata_of(copy)
+            && (stamp.file_type() != FileType::RegularFile
+                || content(&self.layer, &self.path, &stamp)?
+                    == content(tree, &copy.path, &copy.stamp)?))
     }
 
     /// Identifies the path and the content.
     pub(super) fn digest(&self) -> Result<ObjectId> {
         let (stamp, mut bytes) = (FileStamp::new(&self.stat), self.path.clone());
         if stamp.file_type() == FileType::RegularFile {
-            let file = self.layer.open_file(&self.path, &stamp)?;
-            let content = read_chunks(&file, stamp.size, |_, _| Ok(()))?;
+            let content = content(&self.layer, &self.path, &stamp)?;
             bytes = postcard::to_extend(&content, bytes).map_err(io::Error::other)?;
         }
         Ok(ObjectId::of(&bytes))
     }
+}
+
+fn content(tree: &DirectoryTree, path: &[u8], stamp: &FileStamp) -> io::Result<FileContent> {
+    read_chunks(&tree.open_file(path, stamp)?, stamp.size, |_, _| Ok(()))
 }
 
 impl RootLayout {

@@ -10,14 +10,14 @@ use super::ChangedFile;
 use crate::scan::{ListedFile, MAX_NAME_BYTES, join};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct VersionSize {
+pub(super) struct VersionSize {
     bytes: u64,
     entries: usize,
     name_bytes: usize,
 }
 
 impl VersionSize {
-    fn with(mut self, files: &[ListedFile]) -> Self {
+    pub(super) fn with(mut self, files: &[ListedFile]) -> Self {
         for file in files {
             if file.stamp.file_type() == FileType::RegularFile {
                 self.bytes = self.bytes.saturating_add(file.stamp.size);
@@ -28,7 +28,7 @@ impl VersionSize {
         self
     }
 
-    fn fits(self) -> bool {
+    pub(super) fn fits(self) -> bool {
         self.bytes <= MAX_DIRECTORY_BYTES
             && self.entries <= MAX_ENTRIES
             && self.name_bytes <= MAX_NAME_BYTES
@@ -39,9 +39,6 @@ impl VersionSize {
 pub(crate) fn add_changes(listing: &mut Vec<ListedFile>, changes: Vec<ChangedFile>) {
     let mut groups: BTreeMap<Vec<u8>, Vec<ListedFile>> = BTreeMap::new();
     for ChangedFile { mut file, original } in changes {
-        if file.stamp.size > MAX_DIRECTORY_BYTES {
-            continue;
-        }
         let top = file.path.split(|byte| *byte == b'/').next();
         let group = groups.entry(top.unwrap_or_default().to_vec()).or_default();
         file.path = join(WORKDIR_CHANGES, &file.path);

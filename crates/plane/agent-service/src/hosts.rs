@@ -54,6 +54,7 @@ impl AgentService {
         };
         let namespace = self.verify(node, caller).await?;
         let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
+        let mut grew_again = false;
         if let Some(version) = directory {
             let committed = self.control.read(committed).await?;
             let blobs = self.control.blobs();
@@ -65,15 +66,20 @@ impl AgentService {
                 SavedItem::Directory,
                 stored.map_err(Rejection::from),
             )?;
-            self.charge_directory(caller, &namespace, version).await?;
+            grew_again = self.charge_directory(caller, &namespace, version).await?;
         }
         let context = CallContext {
             caller,
             namespace,
             token: None,
         };
-        self.answer_host(node, context, request.call, directory)
-            .await
+        let reply = self
+            .answer_host(node, context, request.call, directory)
+            .await?;
+        if grew_again {
+            self.limit_quota_excess(caller).await;
+        }
+        Ok(reply)
     }
 
     /// `directory` is already durable.

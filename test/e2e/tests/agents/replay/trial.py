@@ -208,6 +208,8 @@ class Trial:
 
     async def observe(self, process, event, fields):
         self.log(f"{event} {json.dumps(fields)}")
+        if event in ("effect", "ended"):
+            self.active = time.monotonic()
         if event == "written":
             self.reach(process, f"inside {fields['node']} after its write")
             return self.random.choice(DELAYS)

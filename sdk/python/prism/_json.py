@@ -38,6 +38,15 @@ def restore(hint: Any, value: Any) -> Any:
     return decode(hint, value)
 
 
+def restore_recorded(hint: Any, value: Any) -> Any:
+    """Like `restore`, for a value that an earlier program may have stored with more fields."""
+    with suppress(TypeError, ValueError):
+        return restore(hint, value)
+    from ._removed_fields import prune
+
+    return restore(hint, prune(hint, value))
+
+
 def store(hint: Any, value: Any, *, shared: bool = False) -> Any:
     """Return the JSON value from which `restore` rebuilds `value`, or raise `TypeError` with the cause."""
     if hint is Any or (hint is type(value) and hint in (type(None), bool, int, float, str, list, dict)):

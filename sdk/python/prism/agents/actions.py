@@ -13,6 +13,7 @@ from .._json import dumps
 from ..errors import ApiError, UsageError
 from .attempt import detach, is_task_cancellation
 from .cancellations import is_cancelled
+from .functions import declare
 from .losers import cancel_dropped
 from .policy import Duration as Duration, prepare, span as span
 from .scope import Scope, current, is_entered
@@ -23,6 +24,8 @@ from .waits import Call, interrupt, perform
 _SUSPENDING = ("sleep", "receive", "approval", "call", "join", "watch", "job", "sweep")
 # The actions that only wait.
 _PASSIVE = ("sleep", "receive", "approval", "join", "watch")
+# The actions that could repeat the effect of a function that they replace.
+_EFFECTS = ("command", "job", "sweep", "send", "publish", "call", "reply", "spawn", "cancel", "set")
 # Inside a step, other actions outlive their task, so that the next attempt finds them.
 _CANCELLED_IN_STEPS = ("receive", "approval", "command")
 
@@ -100,6 +103,7 @@ class Plan(Generic[T]):
     ) -> None:
         # The copy keeps later changes to the arguments out of the request.
         self.fields = json.loads(dumps(fields))
+        self.arguments = dict(fields)
         self.kind, self.decode, self.options = kind, decode, options
         self._encode: tuple[str, Callable[[], Any]] | None = None
 
@@ -109,6 +113,7 @@ class Plan(Generic[T]):
             self.fields[field], plain = json.loads(dumps(value)), True
         except TypeError:
             self.fields[field], plain = encode(), False
+        self.arguments[field] = value if plain else self.fields[field]
         self._encode = (field, encode) if plain else None
         return self
 
@@ -216,11 +221,13 @@ class Action(Generic[P, T]):
         if plan.options.get("writes"):
             scope.check_can_save(f"a {plan.kind}")
         name = plan.add_tags(scope, self._name)
-        request = scope.request(plan.kind, plan.fields, name)
+        request = scope.request(plan.kind, plan.fields, name, source=plan.arguments)
         request.update(plan.options, wait=wait, suspend=self._suspend, token=os.urandom(8).hex())
         request[plan.kind], request["timeout"] = plan.fields, self._timeout
         session, names = scope.session, [request["name"]]
         prepare(session, request)
+        if plan.kind in _EFFECTS:
+            declare(session, request)
 
         async def run() -> Any:
             if plan.kind == "receive" and scope.attempt:

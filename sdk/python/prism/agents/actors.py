@@ -7,10 +7,9 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
-from .._codec import decode_fields
 from .._dual import Async, P, T, call_user, is_async
-from .._hints import field_hints
-from .._json import store, untagged
+from .._hints import bound_hints, field_hints
+from .._json import restore_recorded, store, untagged
 from .._schema import method_schemas
 from ..errors import describe, print_traceback
 from .actions import Action, Duration, Plan, span
@@ -132,7 +131,8 @@ async def _serve(cls: type[Actor], input: Any) -> None:
     actor, methods = await call_user(functools.partial(cls, **arguments)), _methods(cls)
     with fiber("calls") as calls:
         while True:
-            vars(actor).update(decode_fields(cls, calls.state or {}))
+            for name, value in (calls.state or {}).items():
+                vars(actor)[name] = restore_recorded(bound_hints(cls).get(name, Any), value)
             await _dispatch(actor, methods, await receive.aio())
             await calls.stash.aio(_state(actor))
 

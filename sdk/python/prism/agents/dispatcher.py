@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextvars import Context
 
 from .._dual import BLOCKING, Async
-from ..errors import StepFailed, leaves
+from ..errors import Cancelled, StepFailed, leaves
 from . import event_loop
 from .awake import keep_awake
 from .cancellations import cancelled_step, is_cancelled
@@ -55,6 +55,10 @@ def _is_handling_failure() -> bool:
 def _recorded_seconds(waiter: Waiter) -> float:
     step = waiter.reply
     return (step["finished"] - step["started"]) / 1000 if isinstance(step, dict) and "finished" in step else 0
+
+
+class _TaskCancelled(Cancelled, asyncio.CancelledError):
+    """A task was cancelled before it learned that its agent was. The handlers for both must run."""
 
 
 class Dispatcher:
@@ -98,8 +102,12 @@ class Dispatcher:
             self.timers.note_call(None)
             future = self.loop.create_future()
             self.withdraw(waiter)
-            if not self.session.ended and waiter in self._waiters:
-                await future
+            try:
+                if not self.session.ended and waiter in self._waiters:
+                    await future
+            finally:
+                if self.session.cancelled and not call.cleanup:
+                    raise _TaskCancelled("the agent was cancelled") from None
             raise
         if isinstance(waiter.reply, BaseException):
             raise waiter.reply

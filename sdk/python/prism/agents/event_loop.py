@@ -117,13 +117,14 @@ def run_timer(loop: Any, handle: asyncio.TimerHandle) -> None:
             loop.time = replaced
 
 
-class _ProgramTask(asyncio.Task):  # type: ignore[type-arg]
+class ProgramTask(asyncio.Task):  # type: ignore[type-arg]
     """A task with the same hash in every run, so that sets of tasks keep their order."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> None:
         scope = current()
         self._hash = zlib.crc32(scope.path.encode()) + scope.tasks
         scope.tasks += 1
+        self.cleanup = scope.cleanup
         super().__init__(coroutine, loop=loop, **options)
 
     def __hash__(self) -> int:
@@ -218,7 +219,7 @@ def _hook(base: Any, timer_method: str) -> None:
         if not _program_session():
             return native_create_task(loop, *args, **options)
         factory, is_library = loop.get_task_factory(), _program_function(sys._getframe(1)) is None
-        loop.set_task_factory(factory if factory or is_library else _ProgramTask)
+        loop.set_task_factory(factory if factory or is_library else ProgramTask)
         try:
             task = native_create_task(loop, *args, **options)
         finally:

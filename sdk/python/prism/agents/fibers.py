@@ -9,7 +9,8 @@ from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from .._dual import Async, Operation, T, block, call_user, is_async
-from .._json import digest, dumps, restore, store
+from .._json import dumps, restore, restore_recorded, store
+from .cleanups import shielded
 from .losers import cancel_before_stash
 from .scope import Scope, current, labelled
 from .session import Json
@@ -31,7 +32,7 @@ class Fiber(Generic[T]):
         self.state = initial
         if saved := self._stashes.get(scope.path):
             scope.stash = saved["number"]
-            self.state = restore(hint, json.loads(dumps(saved["state"])))
+            self.state = restore_recorded(hint, json.loads(dumps(saved["state"])))
         self.stash = Operation(self._stash)
         self.cancel = Operation(self._cancel)
 
@@ -127,8 +128,8 @@ def fiber(name: str, initial: Any = None, *, hint: Any = None, skippable: bool =
 @contextmanager
 def cleanup(name: str = "cleanup") -> Iterator[None]:
     """Open a fiber whose steps may run after a cancellation, for the agent's `grace` period."""
-    with fiber(name):
-        current().cleanup = True
+    with current().shared_child(name) as scope, shielded(scope.session):
+        scope.cleanup = True
         yield
 
 
@@ -147,7 +148,7 @@ def parallel(function: Callable[[Item], Any], items: Iterable[Item], *, limit: i
     if limit < 1:
         raise ValueError(f"limit must be at least 1, got {limit}")
     parent, label = current(), Signature(function).name
-    branches = [(parent.claim(labelled(label, digest(item))), item) for item in items]
+    branches = [(parent.claim(labelled(label, parent.identify(label, item))), item) for item in items]
 
     async def run(path: str, item: Item) -> Any:
         with parent.child(path) as scope:

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any
+
+from .digests import RecordedDigests
+
+# Patch markers, pins and adapters' operations. A function's name has no dot.
+_SDK_LABEL = r"(patched|pin)\.[^@#]*|(tool|event_stream_handler|.*\..*)(?=:[0-9a-f]{12})"
 
 
 def ancestors(name: str) -> Iterator[str]:
@@ -24,6 +30,8 @@ class History:
         self.last = max(self.sequences.values(), default=0)
         self.cancelled = {step["name"] for step in self._steps if step["cancelled"]}
         self.open = {step["name"]: step for step in started.get("open_steps", ())}
+        names = (*self.sequences, *self.open)
+        self.digests = RecordedDigests(path for name in names for path in (name, *ancestors(name)))
         self.reached: set[str] = set()
         # Reached steps whose requests may still wait in an event loop.
         self.queued: set[str] = set()
@@ -50,6 +58,12 @@ class History:
         """The finished steps that an unchanged program asks for again, in order."""
         names = (step["name"] for step in self._steps if not (step["skippable"] or step["cancelled"]))
         return [name for name in names if not any(parent in self for parent in ancestors(name))]
+
+    @cached_property
+    def sdk_labels(self) -> set[str]:
+        """The recorded labels that belong to no function of the program."""
+        matches = (re.match(_SDK_LABEL, name.rpartition("/")[2]) for name in self.sequences)
+        return {match[0] for match in matches if match}
 
     def has_gap(self, sequence: float) -> bool:
         """Return whether the program has yet to reach a step that finished before `sequence`."""

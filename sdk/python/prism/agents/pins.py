@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .._dual import Operation, T
-from .._json import restore, store
+from .._json import restore_recorded, store
 from .attempt import LocalStep
 from .patches import patched
 from .policy import prepare
@@ -49,5 +49,5 @@ async def pin(name: str, value: T, *, before: T = _UNSET, hint: Any = None) -> T
     record = result_of(await perform(scope, Call("other", [request["name"]], step.run)))
     # `before` also corrects an upgrade that added the call and changed the value at once.
     stored = store(hint, before) if record.get("added") and before is not _UNSET else record["value"]
-    result: T = restore(hint, stored)
+    result: T = restore_recorded(hint, stored)
     return result

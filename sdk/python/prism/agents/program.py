@@ -13,6 +13,7 @@ from .._dual import Async, T, block, call_user, is_async
 from .._json import untagged
 from ..errors import Cancelled, StepFailed, Stopped, UsageError, describe, leaves, print_traceback
 from .actions import Action, Plan
+from .cleanups import finish_tasks
 from .scope import PROGRAM_PACKAGES, Scope, current, hosted_root
 from .session import Json, Session
 from .signature import Signature
@@ -161,7 +162,11 @@ async def _conclude(entry: Entry, root: Scope) -> Any:
     session = root.session
     try:
         with root:
-            result = await entry.main(session.started["input"])
+            try:
+                result = await entry.main(session.started["input"])
+            finally:
+                if session.cancelled and entry.asynchronous:
+                    await finish_tasks(session)
         sys.stdout.flush()
         await perform(root, Call("other", (), lambda: session.call("complete", {"result": untagged(result)})))
         return result

@@ -52,6 +52,7 @@ class Scope:
         self.stash = 0
         self.tasks = 0
         self._calls: dict[tuple[str, str], tuple[int, object]] = {}
+        self._shared: dict[str, Scope] = {}
 
     def __enter__(self) -> Scope:
         self._token = _CURRENT.set(self)
@@ -90,9 +91,36 @@ class Scope:
         name = self.qualify(label)
         return f"{name}#{count + 1}" if count else name
 
-    def request(self, label: str, inputs: object, name: str | None = None, *, ordered: bool = False) -> Json:
+    def shared_child(self, label: str) -> Scope:
+        """Open a fiber that parallel callers share. Each caller numbers its own repeats."""
+        caller = _caller()
+        with _naming:
+            is_first = self._calls.get((label, ""), (0, caller))[1] is caller
+            key = label, "" if is_first else str(id(caller))
+            count = self._calls.get(key, (0,))[0]
+            self._calls[key] = count + 1, caller
+            child = self.child(self.qualify(label) + (f"#{count + 1}" if count else ""))
+            first = self._shared.setdefault(child.path, child)
+            child._calls, child._shared = first._calls, first._shared
+        return child
+
+    def identify(self, label: str, inputs: object, source: object = None) -> str:
+        """Return the digest for a call's name. `source` has the objects that `inputs` was made from."""
+        return self.session.history.digests.select(
+            label, digest(inputs), source or inputs, lambda hashed: self.qualify(labelled(label, hashed))
+        )
+
+    def request(
+        self,
+        label: str,
+        inputs: object,
+        name: str | None = None,
+        *,
+        ordered: bool = False,
+        source: object = None,
+    ) -> Json:
         """Return the fields that identify a step. Prism parks the agent if a `name` gets other inputs."""
-        hashed = digest(inputs)
+        hashed = digest(inputs) if name else self.identify(label, inputs, source)
         name = self.claim(name or labelled(label, hashed), hashed, ordered=ordered)
         request = {"name": name, "input": hashed, "stash": self.stash, "cleanup": self.cleanup}
         if self.skippable and self.session.replays:
@@ -114,6 +142,7 @@ class Scope:
         self.stash += 1
         self.tasks = 0
         self._calls.clear()
+        self._shared.clear()
         self.session.forget(self.path)
 
     def check_can_save(self, operation: str) -> None:
@@ -171,6 +200,12 @@ def ordered_session() -> Session | None:
     """Return the session if the calling code belongs to a connected agent, and runs outside its steps."""
     scope = _CURRENT.get() or _hosted
     return scope.session if scope and scope.is_ordered() else None
+
+
+def is_cleanup() -> bool:
+    """Return whether the calling code runs inside `prism.cleanup`."""
+    scope = _CURRENT.get()
+    return scope is not None and scope.cleanup
 
 
 def current() -> Scope:

@@ -50,6 +50,12 @@ class Session:
         self.replays = False
         # Whether a call has raised `Cancelled` or `Stopped`.
         self.stopping = False
+        # Whether a call has raised `Cancelled`.
+        self.cancelled = False
+        # The tasks inside `prism.cleanup`.
+        self.cleaning: set[object] = set()
+        # The task that ends a cancelled agent, once the main function has returned.
+        self.concluding: object = None
         self.history = History({})
         self.cancellations = Cancellations(self)
         self.thread_order = ThreadOrder()
@@ -127,8 +133,9 @@ class Session:
             if blocks or name in ("stash", "complete"):
                 await self._report_queued_steps()
             return await self.send(name, body)
-        except (Cancelled, Stopped):
+        except (Cancelled, Stopped) as error:
             self.stopping = True
+            self.cancelled |= isinstance(error, Cancelled)
             raise
 
     async def _report_queued_steps(self) -> None:
@@ -172,7 +179,7 @@ class Session:
                 step = await self.call(name, body)
                 if step["state"] in states:
                     if step["state"] == "CANCELLED" and not is_cancelled(step):
-                        self.stopping = True
+                        self.stopping = self.cancelled = True
                     return step
                 await pause(max(0, began + _POLL_SECONDS_MIN - time.monotonic()))
         finally:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any, get_type_hints
 
 from .._dual import unwrap
-from .._json import restore, store, untagged
+from .._json import restore, restore_recorded, store, untagged
 from ..errors import UsageError
 
 _CO_VARKEYWORDS = 0x08
@@ -62,7 +62,8 @@ class Signature:
     def decode(self, name: str, value: Any) -> Any:
         """Convert a JSON value by the hint of a parameter, or of `return`."""
         try:
-            return restore(self.hint(name), value)
+            # In an argument, an unknown field may be a misspelling.
+            return (restore_recorded if name == "return" else restore)(self.hint(name), value)
         except (TypeError, ValueError) as error:
             raise TypeError(f"invalid `{name}` of {self.name}: {error}") from None
 

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, overload
 from .._dual import Operation, block, is_async
 from ..errors import UsageError
 from .attempt import Attempt, run_step
+from .functions import declare, define
 from .policy import Backoff, Duration
 from .previews import preview
-from .scope import PROGRAM_PACKAGES, Scope, current, labelled, segment
+from .scope import PROGRAM_PACKAGES, Scope, current
 from .session import Json
 from .signature import Signature
 
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 F = TypeVar("F", bound=Callable[..., Any])
-# The labels of all step functions, by which Prism tells a renamed function from an added one.
-_defined: set[str] = set()
 
 
 class StepPolicy(TypedDict, total=False):
@@ -76,7 +75,7 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
     name, ignore = options.pop("name", None), options.pop("ignore", ())
     retry_on = options.pop("retry_on", (Exception,))
     previewed = options.pop("preview", True)
-    _defined.add(segment(name or labelled(signature.name, "0" * 12)))
+    define(signature.name, name)
     PROGRAM_PACKAGES.add(str(getattr(function, "__module__", "")).partition(".")[0])
 
     async def run(scope: Scope, request: Json, inputs: Json, body: Callable[[], Any]) -> Any:
@@ -104,8 +103,7 @@ def step(function: Any = None, /, **options: Unpack[StepOptions]) -> Any:
         request.update(scope.step_defaults, **options)
         if request["name"] not in scope.session.history.sequences:
             request["preview"] = preview(inputs) if previewed else ""
-            if scope.session.replays and scope.session.started["fence"] > 1:
-                request["defined"] = list(_defined)
+        declare(scope.session, request)
         work = run(scope, request, inputs, lambda: function(*args, **kwargs))
         return work if asynchronous else block(work)
 

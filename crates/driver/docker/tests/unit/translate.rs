@@ -109,6 +109,17 @@ fn a_secret_stays_literal_and_changes_the_digest() {
 }
 
 #[test]
+fn the_spec_overrides_a_staged_default() {
+    let (mut spec, mut staged) = inputs();
+    spec.env.insert("SET".into(), "spec".into());
+    staged.env.defaults.set("SET", "default");
+    staged.env.defaults.set("UNSET", "default");
+    let env = body(&spec, &staged).env.unwrap();
+    assert!(env.contains(&"SET=spec".to_owned()));
+    assert!(env.contains(&"UNSET=default".to_owned()));
+}
+
+#[test]
 fn privileged_mode_needs_the_operators_permission() {
     let (mut spec, staged) = inputs();
     if let KindSpec::Docker(docker) = &mut spec.kind {

@@ -104,6 +104,7 @@ def sub_agents():
 @prism.agent
 def tour():
     effect([*steps(), *keys_and_messages(), *work(), *sub_agents()])
+    assert prism.pin("hash", str(hash("text"))) == str(hash("text"))
     kill_once("end")
     with prism.db() as db:
         assert db.execute("SELECT count(DISTINCT code) FROM tickets").fetchone() == (3,)

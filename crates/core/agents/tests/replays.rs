@@ -293,6 +293,22 @@ fn cancelled_steps_and_fibers_are_not_required() {
 }
 
 #[test]
+fn a_replay_cannot_cancel_a_step_whose_outcome_was_used() {
+    let cancel = |name: &str| {
+        P::CancelSteps(Box::new(CancelSteps {
+            steps: vec![name.into()],
+            fiber: None,
+            usage: Usage::default(),
+            directory: None,
+        }))
+    };
+    let mut run = recorded(&["a", "b"]).restarted();
+    assert!(!run.holds(cancel("unused")));
+    assert!(run.parks(cancel("a")));
+    assert!(!run.w.table.step(run.a, "a").unwrap().is_withdrawn());
+}
+
+#[test]
 fn cleanup_is_no_divergence() {
     let mut run = recorded(&["a"]).restarted();
     run.w.run(C::Cancel(run.a));

@@ -13,7 +13,7 @@ wire! {
 
     /// One side of a divergence.
     pub struct DivergentStep {
-        /// The step's kind, `stash` or `complete`.
+        /// The step's kind, `stash`, `cancel_steps` or `complete`.
         pub kind: String,
         /// Name of the step, or of a stash's fiber.
         pub name: String,

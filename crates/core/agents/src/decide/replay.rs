@@ -125,6 +125,7 @@ fn diverged_cause(divergence: &Divergence) -> AgentCause {
     let (recorded, requested) = (&divergence.recorded, &divergence.requested);
     let call = match &*requested.kind {
         "complete" => "tried to complete".to_owned(),
+        "cancel_steps" => format!("tried to cancel step {:?}", requested.name),
         "stash" => format!("tried to stash fiber {:?}", requested.name),
         _ => format!("requested the new step {:?}", requested.name),
     };

@@ -6,7 +6,7 @@ use super::history::{ExpectedStep, enclosing_steps, expected_steps, split};
 use super::polls::SetAsideReceives;
 use super::unvisited::UnvisitedSteps;
 use super::{Divergence, ReplayRule, ReplayStage, ReplayUpdate, StepSummary};
-use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepState, Text};
+use crate::{AgentRecord, AgentTable, ProgramCall, StepKind, StepRecord, StepState, Text};
 
 /// The least time that an idle program has to request another recorded step.
 const PATIENCE_MIN: Millis = Millis(5_000);
@@ -128,6 +128,7 @@ impl ReplayTracker {
             },
             // The steps that the stash drops would run again.
             ProgramCall::Stash(stash) if !steps.is_caught_up() => steps.below(&stash.fiber).next(),
+            ProgramCall::CancelSteps(_) => steps.ahead(),
             ProgramCall::Complete { .. } => steps.first_strict(),
             _ => None,
         }
@@ -147,6 +148,14 @@ impl ReplayTracker {
         let Some(expected) = self.conflict(call) else {
             return ReplayVerdict::Proceed;
         };
+        if let ProgramCall::CancelSteps(cancel) = call
+            && !cancel
+                .steps
+                .iter()
+                .any(|name| was_read_before(table, name, &expected.step))
+        {
+            return ReplayVerdict::Proceed;
+        }
         let (step, upgraded) = (expected.step.clone(), !expected.strict);
         let lead_time = expected.lead_time;
         if !agent.needs_run() || agent.run.as_ref().is_some_and(|run| run.stop_by.is_some()) {
@@ -210,6 +219,17 @@ fn is_exempt(table: &AgentTable, agent: &AgentRecord, call: &ProgramCall) -> boo
         || enclosing_steps(table, agent, &begin.name).any(|step| step.state == StepState::Running)
 }
 
+/// Whether `later` may depend on the named step's outcome, which a cancellation would withdraw.
+fn was_read_before(table: &AgentTable, name: &str, later: &StepRecord) -> bool {
+    table.step(later.agent, name).is_some_and(|step| {
+        step.has_outcome()
+            && !step.is_withdrawn()
+            && !step.undelivered
+            && step.replay.rule != ReplayRule::Skippable
+            && step.finished.is_some_and(|at| at <= later.started)
+    })
+}
+
 fn summary(call: &ProgramCall) -> StepSummary {
     let (kind, name, preview) = match call {
         ProgramCall::Begin(begin) => (
@@ -218,6 +238,11 @@ fn summary(call: &ProgramCall) -> StepSummary {
             begin.preview.clone(),
         ),
         ProgramCall::Stash(stash) => ("stash", &*stash.fiber, None),
+        ProgramCall::CancelSteps(cancel) => (
+            "cancel_steps",
+            cancel.steps.first().map_or("", |name| &**name),
+            None,
+        ),
         _ => ("complete", "", None),
     };
     StepSummary {

@@ -106,9 +106,14 @@ impl UnvisitedSteps {
         self.first(Group::Strict)
     }
 
+    /// A step at the end of the history, or else another that the run must still request.
+    pub fn ahead(&self) -> Option<&ExpectedStep> {
+        self.first(Group::Last).or_else(|| self.first_strict())
+    }
+
     /// Whether the run has reached the end of the history. Steps that an upgrade removed may remain.
     pub fn is_caught_up(&self) -> bool {
-        self.first_strict().is_none() && self.first(Group::Last).is_none()
+        self.ahead().is_none()
     }
 
     /// Whether steps of an earlier program lie ahead of code in this fiber.

@@ -103,7 +103,6 @@ class Plan(Generic[T]):
     ) -> None:
         # The copy keeps later changes to the arguments out of the request.
         self.fields = json.loads(dumps(fields))
-        self.arguments = dict(fields)
         self.kind, self.decode, self.options = kind, decode, options
         self._encode: tuple[str, Callable[[], Any]] | None = None
 
@@ -113,7 +112,6 @@ class Plan(Generic[T]):
             self.fields[field], plain = json.loads(dumps(value)), True
         except TypeError:
             self.fields[field], plain = encode(), False
-        self.arguments[field] = value if plain else self.fields[field]
         self._encode = (field, encode) if plain else None
         return self
 
@@ -221,7 +219,7 @@ class Action(Generic[P, T]):
         if plan.options.get("writes"):
             scope.check_can_save(f"a {plan.kind}")
         name = plan.add_tags(scope, self._name)
-        request = scope.request(plan.kind, plan.fields, name, source=plan.arguments)
+        request = scope.request(plan.kind, plan.fields, name)
         request.update(plan.options, wait=wait, suspend=self._suspend, token=os.urandom(8).hex())
         request[plan.kind], request["timeout"] = plan.fields, self._timeout
         session, names = scope.session, [request["name"]]

@@ -104,23 +104,15 @@ class Scope:
             child._calls, child._shared = first._calls, first._shared
         return child
 
-    def identify(self, label: str, inputs: object, source: object = None) -> str:
-        """Return the digest for a call's name. `source` has the objects that `inputs` was made from."""
+    def identify(self, label: str, inputs: object) -> str:
+        """Return the digest for a call's name."""
         return self.session.history.digests.select(
-            label, digest(inputs), source or inputs, lambda hashed: self.qualify(labelled(label, hashed))
+            label, digest(inputs), inputs, lambda hashed: self.qualify(labelled(label, hashed))
         )
 
-    def request(
-        self,
-        label: str,
-        inputs: object,
-        name: str | None = None,
-        *,
-        ordered: bool = False,
-        source: object = None,
-    ) -> Json:
+    def request(self, label: str, inputs: object, name: str | None = None, *, ordered: bool = False) -> Json:
         """Return the fields that identify a step. Prism parks the agent if a `name` gets other inputs."""
-        hashed = digest(inputs) if name else self.identify(label, inputs, source)
+        hashed = digest(inputs) if name else self.identify(label, inputs)
         name = self.claim(name or labelled(label, hashed), hashed, ordered=ordered)
         request = {"name": name, "input": hashed, "stash": self.stash, "cleanup": self.cleanup}
         if self.skippable and self.session.replays:

@@ -89,6 +89,11 @@ impl AgentService {
                 .then(|| FileReport::QuotaExceeded(message.into()))
         };
         if let Some(report) = self.control.read(report).await {
+            // An interrupted step may replace the park's reason with its own.
+            let warning = "open steps were stopped because the saved files exceeded the disk quota";
+            _ = self
+                .report_files(caller, FileReport::Warnings(vec![warning.into()]))
+                .await;
             // After an error, the next growth tries again.
             _ = self.report_files(caller, report).await;
         }

@@ -13,10 +13,10 @@ agent rm app; soon used 0
 
 # A step that stays open cannot postpone the park while the files keep growing.
 program() {
-    begin server
+    begin server "$retry"
     for n in 1 2; do begin "write$n"; head -c 1500000 /dev/urandom > "/agent/$n"; finish "write$n"; done
     hold end
 }
 prismctl namespace set default --disk 1Mi
 launch busy; settles busy PARKED; has busy .reason quota_exceeded
-step_has busy write2 .state COMPLETED
+step_has busy write2 .state COMPLETED; has busy '.warnings | length' 1

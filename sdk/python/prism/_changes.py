@@ -8,15 +8,21 @@ import sys
 from collections import deque
 from collections.abc import Iterator
 from enum import Enum
+from operator import is_
 from types import SimpleNamespace
 from typing import Any
 
-from ._json import restore, store
+from ._json import digest, restore, store
 
-SCALARS = (type(None), bool, int, float, str)
+SCALARS = frozenset((type(None), bool, int, float, str))
 ABSENT: Any = object()
-_CHANGED = object()
+_LIBRARIES = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
 _CONTAINERS = {kind.__name__: kind for kind in (list, tuple, set, frozenset, dict)}
+
+
+def is_library(file: str) -> bool:
+    """Return whether a source file belongs to Python, the SDK or an installed package."""
+    return file.startswith(_LIBRARIES) or "-packages" in file
 
 
 @functools.lru_cache(1024)
@@ -25,15 +31,14 @@ def _holds_data(kind: Any) -> bool:
     if kind is SimpleNamespace or hasattr(kind, "__dataclass_fields__") or hasattr(kind, "model_dump"):
         return True
     file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
-    libraries = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
-    return bool(file) and not (file.startswith(libraries) or "-packages" in file or issubclass(kind, Enum))
+    return bool(file) and not (is_library(file) or issubclass(kind, Enum))
 
 
-def _entries(value: Any) -> dict[Any, Any]:
+def _entries(value: Any) -> dict[Any, Any] | list[Any]:
     if isinstance(value, dict):
         return dict(value)
     if isinstance(value, (list, tuple, deque)):
-        return dict(enumerate(list(value)))
+        return list(value)
     if isinstance(value, set):
         return dict.fromkeys(value)
     if not _holds_data(value.__class__):
@@ -47,40 +52,72 @@ class Snapshot:
 
     def __init__(self, value: Any) -> None:
         self._root = value
-        self._before: dict[int, tuple[Any, dict[Any, Any]]] = {}
+        self._before: dict[int, Any] = {}
+        self._objects = []
         pending = [value]
         while pending:
-            item = pending.pop()
-            if type(item) not in SCALARS and id(item) not in self._before:
-                self._before[id(item)] = item, (entries := _entries(item))
-                pending += entries.values()
+            if id(item := pending.pop()) not in self._before:
+                entries = self._before[id(item)] = _entries(item)
+                self._objects.append(item)
+                values = entries.values() if isinstance(entries, dict) else entries
+                if not SCALARS.issuperset(map(type, values)):
+                    pending += [child for child in values if type(child) not in SCALARS]
 
-    def changes(self) -> Iterator[tuple[tuple[Any, ...], Any]]:
-        """Yield the path and value of each changed entry, including those that earlier calls yielded."""
-        pending: list[tuple[tuple[Any, ...], int]] = [((), id(self._root))]
+    def changes(self) -> Iterator[tuple[tuple[Any, ...], Any, Any]]:
+        """Yield the path, old value and new value of each changed entry."""
+        if all(map(_is_identical, self._before.values(), map(_entries, self._objects))):
+            return
+        pending: list[tuple[tuple[Any, ...], Any]] = [((), self._root)]
         unvisited = dict(self._before)
         while pending:
-            path, identity = pending.pop()
-            if identity not in unvisited:
+            path, item = pending.pop()
+            if id(item) not in unvisited:
                 continue
-            item, before = unvisited.pop(identity)
-            after = _entries(item)
+            before, after = unvisited.pop(id(item)), _entries(item)
+            if isinstance(after, list):
+                before, after = dict(enumerate(before)), dict(enumerate(after))
             for key in {**after, **before}:
                 old, new = before.get(key, ABSENT), after.get(key, ABSENT)
-                if type(old) in SCALARS and type(old) is type(new) and old == new:
+                if type(old) in SCALARS and not _differs(old, new):
                     continue
                 if old is new:
-                    pending.append(((*path, key), id(new)))
+                    pending.append(((*path, key), new))
                 else:
-                    before[key] = _CHANGED
-                    yield (*path, key), new
+                    yield (*path, key), old, new
+
+
+def _is_identical(before: Any, after: Any) -> bool:
+    if len(before) != len(after) or not all(map(is_, before, after)):
+        return False
+    return isinstance(before, list) or all(map(is_, before.values(), after.values()))
+
+
+def fingerprint(value: Any) -> str:
+    """Summarize an entry, so that a replay notices a newer value. Only scalars are told apart."""
+    if value is ABSENT:
+        return "absent"
+    return digest(ascii(value))[:4] if type(value) in SCALARS else "object"
+
+
+def lookup(target: Any, path: tuple[Any, ...]) -> Any:
+    """Return an entry, or `ABSENT`. Only what a snapshot covers can be reached."""
+    for key in path:
+        if isinstance(target, dict):
+            target = target.get(key, ABSENT)
+        elif isinstance(target, set):
+            target = None if key in target else ABSENT
+        elif isinstance(target, (list, tuple, deque)):
+            target = target[key] if key < len(target) else ABSENT
+        elif _holds_data(target.__class__) and not key.startswith("_"):
+            target = dict(_entries(target)).get(key, ABSENT)
+        else:
+            raise LookupError(f"there is no entry {key!r}")
+    return target
 
 
 def assign(target: Any, path: tuple[Any, ...], value: Any = ABSENT) -> None:
-    """Set or remove an entry. Doing so twice is harmless, and an equal entry keeps its identity."""
-    *parents, key = path
-    for part in parents:
-        target = target[part] if isinstance(target, (dict, list, tuple, deque)) else getattr(target, part)
+    """Set or remove an entry. An equal entry keeps its identity."""
+    target, key = lookup(target, path[:-1]), path[-1]
     if isinstance(target, set):
         (target.discard if value is ABSENT else target.add)(key)
     elif isinstance(target, (list, deque)):
@@ -127,7 +164,11 @@ def load(data: Any) -> Any:
 
 
 def _find_class(name: str) -> Any:
-    from importlib import import_module
-
+    """Find a loaded class. Recorded data must not import a module or name a function."""
     module, _, path = name.partition(":")
-    return functools.reduce(getattr, path.split("."), import_module(module))
+    found: Any = sys.modules.get(module)
+    for part in path.split("."):
+        found = getattr(found, "__dict__", {}).get(part)
+    if not isinstance(found, type):
+        raise LookupError(f"{name} is not a class of an imported module")
+    return found

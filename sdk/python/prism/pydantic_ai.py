@@ -278,7 +278,7 @@ class _StepBackend(JournalCallableOperationBackend[StepPolicy]):
             request["preview"] = preview({"prompt": text}) if isinstance(text, str) else ""
         request.update(config)
         ctx = next((part for part in cache_key if isinstance(part, RunContext)), None)
-        deps = {"deps": ctx.deps} if ctx else None
+        deps = {"deps": ctx.deps} if ctx and not isinstance(operation_id, ModelRequestId) else None
         result = await run_step(scope, request, run, lambda error: not is_non_retryable(error), None, deps)
         record_durable_unit(executed=executed)
         return result

@@ -39,8 +39,6 @@ class History:
         self.replaying = False
         # The seconds to wait for the program to reach an earlier step.
         self.patience = 1.0
-        # For each object that steps changed, the latest version that a replay must no longer apply.
-        self.outdated: dict[str, int] = {}
         self._next = 0
 
     def __contains__(self, name: str) -> bool:

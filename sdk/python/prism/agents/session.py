@@ -64,6 +64,8 @@ class Session:
         self._polls: dict[object, list[str]] = {}
         self.timers: set[str] = set()
         self.dropped: list[str] = []
+        # The warnings that were printed, so that a loop does not repeat them.
+        self.warnings: set[object] = set()
         # An adapter's check of each call, which returns a reason to halt.
         self.guard: Callable[[str, Json], str | None] | None = None
         self._halted: str | None = None
@@ -127,8 +129,6 @@ class Session:
         if self.cancellations.unsent and BLOCKING.get():
             await self.cancellations.flush()
         try:
-            if BLOCKING.get():
-                await self._report_queued_steps()
             blocks = name == "step" and BLOCKING.get() and body["name"] not in self.history
             if blocks or name in ("stash", "complete"):
                 await self._report_queued_steps()

@@ -37,7 +37,8 @@ def mail(text):
 
 
 def shop(tool=buy, name="buy", prompt="shop", added=False):
-    bot = Agent(FunctionModel(model), name="bot", tools=[Tool(tool, name=name)], capabilities=[PrismDurability()])
+    tools = [Tool(tool, name=name, sequential=True)]
+    bot = Agent(FunctionModel(model), name="bot", tools=tools, capabilities=[PrismDurability()])
 
     async def main():
         cart = []

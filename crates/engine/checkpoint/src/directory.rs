@@ -15,6 +15,7 @@ use crate::index::DirectoryIndex;
 use crate::restore::write_files;
 use crate::scan::DirectoryTree;
 use crate::selection::FileSelection;
+use crate::workdir::overwritten;
 use crate::{BlobClient, Capture, RootLayout};
 
 /// The location and ownership of an agent's directory.
@@ -37,6 +38,8 @@ pub struct AgentDirectory {
     selection: FileSelection,
     /// The contents at the last fingerprint, so that the next one reads only changed files.
     observed: Option<DirectoryIndex>,
+    /// Present from a restore until the first step, while the program may be replaying.
+    replay_blobs: Option<BlobClient>,
     captures: u64,
     /// The number of the capture whose upload began last.
     last_upload: Arc<AtomicU64>,
@@ -68,6 +71,7 @@ impl AgentDirectory {
         Ok(Self {
             committed: Some((0, index)),
             selection,
+            replay_blobs: version.map(|_| blobs.clone()),
             ..Self::adopt(options)
         })
     }
@@ -76,6 +80,9 @@ impl AgentDirectory {
     /// of a sandbox that has yet to start. Call it once, after [`Self::restore`]. Returns warnings.
     pub fn select(&mut self, ignore: Vec<String>, root: Option<RootLayout>) -> Result<Vec<String>> {
         self.selection = FileSelection::new(ignore, root);
+        if let Some((_, index)) = &self.committed {
+            self.selection.workdir.set_saved(&index.manifest);
+        }
         let mut warnings = self.selection.invalid_patterns();
         warnings.extend(self.run(FileOperation::RestoreWorkdir)?.warnings);
         self.run(FileOperation::ScanWorkdir)?;
@@ -89,6 +96,10 @@ impl AgentDirectory {
         if !self.selection.workdir.outside_steps {
             return;
         }
+        if let Err(error) = self.keep_overwritten() {
+            tracing::warn!(%error, "cannot keep the saved files that a replay has overwritten");
+        }
+        self.replay_blobs = None;
         let mut result = self.run(FileOperation::ScanWorkdir).map(drop);
         self.selection.workdir.outside_steps = false;
         if std::mem::take(&mut self.selection.workdir.setup_changed) {
@@ -98,6 +109,20 @@ impl AgentDirectory {
             // At worst, more files are saved.
             tracing::debug!(%error, "cannot record the files that precede a step");
         }
+    }
+
+    fn keep_overwritten(&mut self) -> Result<()> {
+        let Some(blobs) = self.replay_blobs.clone() else {
+            return Ok(());
+        };
+        let positions = self.run(FileOperation::FindOverwritten)?.overwritten;
+        if let Some((_, index)) = &self.committed
+            && !positions.is_empty()
+        {
+            overwritten::download(&self.options.path, &index.manifest, &positions, &blobs)?;
+            self.run(FileOperation::KeepOverwritten)?;
+        }
+        Ok(())
     }
 
     /// Reverses [`Self::enter_step`]. The last step's changes must have been checked or captured.
@@ -136,6 +161,7 @@ impl AgentDirectory {
         Self {
             selection: FileSelection::load(&options.path),
             observed: None,
+            replay_blobs: None,
             options,
             committed: None,
             captures: 0,
@@ -163,6 +189,9 @@ impl AgentDirectory {
     /// Copies the changes while the program is frozen or has exited. Returns `None` if the
     /// directory equals the committed version.
     pub fn capture(&mut self) -> Result<Option<Capture>> {
+        if self.base().is_some() {
+            self.keep_overwritten()?;
+        }
         let spool = tempfile::tempfile_in(self.options.path.with_file_name("."))?;
         let mut index = self.base().cloned().unwrap_or_default();
         self.captures += 1;
@@ -200,6 +229,11 @@ impl AgentDirectory {
 
     /// Records that the leader committed the capture. Captures must commit in order.
     pub fn committed(&mut self, capture: Capture) {
+        if self.selection.workdir.set_saved(&capture.index.manifest)
+            && let Err(error) = self.selection.store(&self.options.path)
+        {
+            tracing::debug!(%error, "cannot record the saved paths for the next daemon");
+        }
         self.committed = Some((capture.number, capture.index));
     }
 }

@@ -41,6 +41,8 @@ pub(crate) enum FileOperation {
     Compare,
     /// Replaces the index with that of the directory's present contents.
     Capture,
+    FindOverwritten,
+    KeepOverwritten,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -48,6 +50,7 @@ pub(crate) struct FoundChanges {
     pub(crate) has_changed: bool,
     pub(crate) chunks: Vec<SpooledObject>,
     pub(crate) warnings: Vec<String>,
+    pub(crate) overwritten: Vec<usize>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -103,6 +106,10 @@ impl FileOperation {
                 found.warnings = workdir::restore(path, selection.root.as_ref(), &index.manifest)?
             }
             Self::ScanWorkdir => drop(selection.scan_workdir()?),
+            Self::FindOverwritten => {
+                found.overwritten = workdir::overwritten::find(selection, &index.manifest)?
+            }
+            Self::KeepOverwritten => workdir::overwritten::keep(path, selection, &index.manifest)?,
             Self::FindUnsaved => found.warnings = unsaved::find(path, selection)?,
             Self::Compare => found.has_changed = index.differs(&selection.list(path)?)?,
             Self::Capture => {

@@ -163,7 +163,8 @@ impl FileSelection {
                 || self.ignore.ignores(&file.path, file.is_directory()) == Some(true)
         })?;
         let (workdir, changes) = self.scan_workdir()?.unzip();
-        workdir::add_changes(&mut listing, changes.unwrap_or_default());
+        let left_out = workdir::add_changes(&mut listing, changes.unwrap_or_default())?;
+        self.workdir.set_oversized(left_out);
         Ok(SelectedFiles {
             directory,
             workdir,

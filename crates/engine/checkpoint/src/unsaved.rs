@@ -14,6 +14,7 @@ use crate::RootLayout;
 use crate::error::Result;
 use crate::scan::{DirectoryTree, ListedFile, Visit, below, join};
 use crate::selection::{FileSelection, SelectedFiles, compile};
+use crate::workdir::overwritten::SUFFIX;
 
 pub(crate) const WARNINGS_MAX: usize = 10;
 /// For each directory at the second level, so that one installed package cannot hide other files.
@@ -80,6 +81,11 @@ pub(crate) fn find(directory: &Path, selection: &mut FileSelection) -> Result<Ve
         find_in_root(root, selection, &saved, &mut found)?;
     }
     let mut warnings = Vec::from_iter(found.0.into_values().flatten());
+    warnings.extend(saved.listing.iter().filter_map(|file| {
+        let path = below(WORKDIR_CHANGES, &file.path)?.strip_suffix(SUFFIX.as_bytes())?;
+        let name = String::from_utf8_lossy(path);
+        Some(format!("code outside a step overwrote {name}; write it in a step. The saved version is {name}{SUFFIX}"))
+    }));
     if warnings.len() > WARNINGS_MAX {
         warnings.truncate(WARNINGS_MAX);
         warnings.push("more files will not be saved".to_owned());
@@ -114,6 +120,10 @@ fn find_in_root(
                     .ignores_outside(in_workdir.unwrap_or(&file.path), is_directory))
             || root.mounts.contains(&Path::new("/").join(path))
         {
+            return Ok(Visit::SkipContents);
+        }
+        if in_workdir.is_some_and(|path| selection.workdir.is_oversized(path)) {
+            found.add(&file.path, &cause(selection, &file, in_workdir));
             return Ok(Visit::SkipContents);
         }
         let is_saved = in_workdir.is_some_and(|path| saved.contains(&join(WORKDIR_CHANGES, path)));

@@ -20,9 +20,9 @@ fn get(saved: &SavedDirectory, path: &str) -> String {
 }
 
 fn overfill(saved: &SavedDirectory, directory: &str) {
-    for n in 1..=2 {
+    for n in 1..=5 {
         let file = fs::File::create(put(saved, &format!("{directory}/{n}"), ""));
-        file.unwrap().set_len(600 << 20).unwrap();
+        file.unwrap().set_len(300 << 20).unwrap();
     }
 }
 
@@ -100,7 +100,9 @@ fn an_excess_in_the_working_directory_does_not_fail_the_save() {
     saved.directory.enter_step();
     put(&saved, "upper/work/small", "x");
     overfill(&saved, "upper/work/data");
-    assert_eq!(saved.directory.unsaved_files().unwrap().len(), 2);
+    let warnings = saved.directory.unsaved_files().unwrap();
+    assert_eq!(warnings.len(), 1);
+    assert!(warnings[0].starts_with("/work/data will not"));
     restart(&mut saved);
     assert_eq!(get(&saved, "upper/work/small"), "x");
 }
@@ -143,15 +145,15 @@ fn an_oversized_build_does_not_displace_the_edits_beside_it() {
 fn an_oversized_directory_is_saved_once_it_fits() {
     let mut saved = started();
     saved.directory.enter_step();
-    put(&saved, "upper/work/out/report", "x");
-    overfill(&saved, "upper/work/out/raw");
+    overfill(&saved, "upper/work/raw");
     assert!(!saved.directory.has_changed());
     saved.directory.leave_steps();
     saved.directory.enter_step();
-    put(&saved, "upper/work/out/raw/1", "");
-    put(&saved, "upper/work/out/raw/2", "");
+    for n in 1..=5 {
+        put(&saved, &format!("upper/work/raw/{n}"), "x");
+    }
     restart(&mut saved);
-    assert_eq!(get(&saved, "upper/work/out/report"), "x");
+    assert_eq!(get(&saved, "upper/work/raw/1"), "x");
 }
 
 #[test]
@@ -178,4 +180,91 @@ fn files_of_code_outside_steps_do_not_count_against_the_limits() {
     saved.directory.enter_step();
     restart(&mut saved);
     assert_eq!(get(&saved, "upper/work/clone/main"), "x");
+}
+
+#[test]
+fn a_setup_directory_is_saved_whole_once_a_step_writes_to_it() {
+    let mut saved = started();
+    put(&saved, "upper/work/out/setup", "x");
+    saved.directory.enter_step();
+    put(&saved, "upper/work/out/report", "y");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/out/setup"), "x");
+    assert_eq!(get(&saved, "upper/work/out/report"), "y");
+}
+
+#[test]
+fn an_edit_of_a_setup_file_is_saved() {
+    let mut saved = started();
+    put(&saved, "upper/work/notes", "x");
+    saved.directory.enter_step();
+    put(&saved, "upper/work/notes", "edited");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/notes"), "edited");
+}
+
+#[test]
+fn a_clone_that_steps_only_read_is_not_saved() {
+    let mut saved = started();
+    put(&saved, "upper/work/repo/.git/index", "x");
+    saved.directory.enter_step();
+    put(&saved, "upper/work/repo/.git/index", "refreshed");
+    put(&saved, "upper/work/repo/__pycache__/a", "x");
+    assert!(!saved.directory.has_changed());
+}
+
+#[test]
+fn an_edit_that_a_replay_overwrites_is_kept_and_reported() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/config", "edited");
+    restart(&mut saved);
+    put(&saved, "upper/work/config", "default");
+    saved.directory.enter_step();
+    assert_eq!(saved.directory.unsaved_files().unwrap().len(), 1);
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/config.before-replay"), "edited");
+}
+
+#[test]
+fn only_the_oversized_part_of_a_new_directory_is_left_out() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/app/main", "x");
+    overfill(&saved, "upper/work/app/packages");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/app/main"), "x");
+}
+
+#[test]
+fn saved_files_stay_when_their_directory_outgrows_the_limits() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    put(&saved, "upper/work/app/main", "x");
+    saved.save();
+    overfill(&saved, "upper/work/app");
+    restart(&mut saved);
+    assert_eq!(get(&saved, "upper/work/app/main"), "x");
+}
+
+#[test]
+fn a_saved_file_that_outgrows_the_limits_fails_the_save() {
+    let mut saved = started();
+    saved.directory.enter_step();
+    let path = put(&saved, "upper/work/data", "x");
+    saved.save();
+    fs::File::create(path).unwrap().set_len(2 << 30).unwrap();
+    assert!(saved.directory.capture().is_err());
+}
+
+#[test]
+fn an_upgrade_inside_a_removed_directory_is_not_hidden() {
+    let mut saved = started();
+    put(&saved, "lower/work/old/deep/a", "x");
+    saved.directory.enter_step();
+    put(&saved, "upper/work/old", "file");
+    assert!(restart(&mut saved).is_empty());
+    put(&saved, "lower/work/old/deep/b", "x");
+    assert_eq!(restart(&mut saved).len(), 1);
+    assert_eq!(get(&saved, "upper/work/old"), "missing");
 }

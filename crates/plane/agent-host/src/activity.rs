@@ -27,6 +27,8 @@ pub(crate) struct RunActivity {
     pub warnings: Vec<String>,
     /// Whether a command that declared writes has started.
     pub command_wrote: bool,
+    /// Whether such a command left a process running. Changes between steps are then saved too.
+    pub has_background_writer: bool,
     /// The calls in progress, each with its awaited steps if it allows a suspension.
     calls: BTreeMap<u64, Option<Vec<String>>>,
 }

@@ -21,6 +21,11 @@ pub trait RunSandbox: Send + Sync {
     /// CPU time of the run and its commands so far, if known. May block.
     fn cpu_time(&self) -> Option<Millis>;
 
+    /// Whether a process has outlived the command that started it. May block.
+    fn has_background_process(&self) -> bool {
+        false
+    }
+
     /// The byte strings to mask: the run's secrets and their escaped forms. Read once.
     fn secret_patterns(&self) -> Vec<Vec<u8>>;
 

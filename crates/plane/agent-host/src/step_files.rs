@@ -132,12 +132,28 @@ impl HostedRun {
         }
     }
 
+    /// Must precede the step's save, which then includes the writes of a process that has exited.
+    async fn check_background_writer(&self, name: &str) {
+        let may_exist = {
+            let activity = self.activity.borrow();
+            let is_writer = |step: &LocalStep| step.command.is_some() && step.writes == Some(true);
+            activity.has_background_writer || activity.steps.get(name).is_some_and(is_writer)
+        };
+        if may_exist {
+            let sandbox = self.config.sandbox.clone();
+            let found = blocking(move || sandbox.has_background_process()).await;
+            self.activity
+                .send_modify(|activity| activity.has_background_writer = found);
+        }
+    }
+
     /// Finishes a step that declared writes.
     pub async fn save_step_and_send(
         &self,
         name: &str,
         call: &HostCall,
     ) -> Result<HostReply, Rejection> {
+        self.check_background_writer(name).await;
         let save = self.capture(self.lock_directory().await).await?;
         self.commit_step(name, save, call).await
     }
@@ -149,6 +165,7 @@ impl HostedRun {
         name: &str,
         call: &HostCall,
     ) -> Result<HostReply, Rejection> {
+        self.check_background_writer(name).await;
         let (mut directory, mut unsaved) = self.may_have_written(name).await;
         let (number, deadline) = (directory.committed_number(), Instant::now() + WRITER_WAIT);
         while unsaved && Instant::now() < deadline {
@@ -214,7 +231,8 @@ impl HostedRun {
         call: &HostCall,
     ) -> Result<HostReply, Rejection> {
         self.update_step(name, |step| step.committing = true);
-        if self.activity.borrow().beside(name, |_, _| true).is_none() {
+        let is_last = self.activity.borrow().beside(name, |_, _| true).is_none();
+        if is_last && !self.activity.borrow().has_background_writer {
             save.directory.leave_steps();
         }
         let reply = self.commit(save, call).await;

@@ -1,20 +1,20 @@
 //! Separates the changes of steps from those of *setup code*, which runs outside steps. Setup code
-//! runs again on every replay and may fail if its files already exist, so they are not saved.
+//! runs again on every replay and may fail if its files already exist, so they are not saved until a
+//! step changes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prism_blobs::{MAX_DIRECTORY_BYTES, MAX_ENTRIES, MAX_PATH_BYTES, ObjectId, WORKDIR_CHANGES};
+use prism_blobs::{MAX_ENTRIES, MAX_PATH_BYTES, Manifest, ObjectId, WORKDIR_CHANGES};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
 use super::DELETED;
 use super::layers::{RootLayout, is_opaque, is_whiteout};
-use super::limits::VersionSize;
 use crate::error::Result;
-use crate::scan::{DirectoryTree, FileStamp, ListedFile, Visit, join, parent};
+use crate::scan::{DirectoryTree, FileStamp, ListedFile, Visit, ancestors, below, join, parent};
 use crate::selection::IgnoreList;
 
-/// Bounds a scan. Unchanged copies count too, so this exceeds the size of a version.
+/// Bounds the scan of a top-level entry. Unchanged copies count too, so this exceeds a version.
 const SCANNED_MAX: usize = 5 * MAX_ENTRIES;
 
 type Listing = BTreeMap<Vec<u8>, ListedFile>;
@@ -28,14 +28,16 @@ pub(crate) struct ChangedFile {
     pub(super) file: ListedFile,
     /// The digest of the file that it replaces.
     pub(super) original: Option<ObjectId>,
+    /// Whether the committed version has this path.
+    pub(super) was_saved: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum FileOrigin {
     /// Changed by a step. Has the digest of the original.
     Step(Option<ObjectId>),
-    /// Created by setup code.
-    Setup,
+    /// Created by setup code, which left it with this stamp.
+    Setup(FileStamp),
     /// An original that no step has changed for as long as it has this stamp.
     Copy(FileStamp),
 }
@@ -48,6 +50,8 @@ pub(crate) struct WorkdirState {
     pub(crate) setup_changed: bool,
     origins: BTreeMap<Vec<u8>, FileOrigin>,
     oversized: OversizedDirectories,
+    /// The paths in the committed version.
+    saved: BTreeSet<Vec<u8>>,
 }
 
 impl WorkdirState {
@@ -62,11 +66,19 @@ impl WorkdirState {
         let mut origins: BTreeMap<Vec<u8>, FileOrigin> = BTreeMap::new();
         for (path, file) in &listing {
             let origin = match origins.get(parent(path)) {
-                Some(FileOrigin::Setup) => FileOrigin::Setup,
-                Some(FileOrigin::Step(None)) if !self.origins.contains_key(path) => self.new_file(),
+                Some(FileOrigin::Setup(_)) => FileOrigin::Setup(file.stamp),
+                Some(FileOrigin::Step(None)) if !self.origins.contains_key(path) => {
+                    self.new_file(file)
+                }
                 _ => self.origin(root, tree, file)?,
             };
             origins.insert(path.clone(), origin);
+        }
+        let changed = self.changed_setup_trees(&listing);
+        for (path, origin) in &mut origins {
+            if ancestors(path).any(|path| changed.contains(path)) {
+                *origin = FileOrigin::Step(None);
+            }
         }
         self.setup_changed |= self.outside_steps && origins != self.origins;
         self.origins = origins;
@@ -79,10 +91,77 @@ impl WorkdirState {
                 _ => continue,
             };
             parents.insert(parent(&path).to_vec());
-            changes.push(ChangedFile { file, original });
+            let was_saved = self.saved.contains(&path);
+            changes.push(ChangedFile {
+                file,
+                original,
+                was_saved,
+            });
         }
         self.oversized = oversized;
         Ok(changes)
+    }
+
+    /// The files and directories of setup code that a step has changed. They are saved whole,
+    /// because setup code that finds its directory often assumes that it is complete.
+    fn changed_setup_trees(&self, listing: &Listing) -> BTreeSet<Vec<u8>> {
+        if self.outside_steps {
+            return BTreeSet::new();
+        }
+        let written = listing
+            .values()
+            .filter(|file| match self.origins.get(&file.path) {
+                Some(FileOrigin::Setup(old)) if file.is_directory() => old.mode != file.stamp.mode,
+                // Even `git status` rewrites the index.
+                Some(FileOrigin::Setup(old)) => {
+                    *old != file.stamp && !file.path.ends_with(b".git/index")
+                }
+                known => known.is_none(),
+            });
+        let deleted = self
+            .origins
+            .keys()
+            .filter(|path| !listing.contains_key(*path));
+        let changed = written.map(|file| &file.path).chain(deleted);
+        changed
+            .filter_map(|path| self.setup_tree(path))
+            .map(<[u8]>::to_vec)
+            .collect()
+    }
+
+    fn setup_tree<'a>(&self, path: &'a [u8]) -> Option<&'a [u8]> {
+        ancestors(path)
+            .filter(|path| matches!(self.origins.get(*path), Some(FileOrigin::Setup(_))))
+            .last()
+    }
+
+    /// Records the committed version. Returns whether its paths differ from the previous one's.
+    pub(crate) fn set_saved(&mut self, manifest: &Manifest) -> bool {
+        let paths = manifest
+            .entries
+            .iter()
+            .filter_map(|entry| below(WORKDIR_CHANGES, &entry.path));
+        let previous = std::mem::replace(&mut self.saved, paths.map(<[u8]>::to_vec).collect());
+        previous != self.saved
+    }
+
+    pub(super) fn attribute_to_step(&mut self, path: Vec<u8>) {
+        self.origins.insert(path, FileOrigin::Step(None));
+    }
+
+    /// Records the entries that did not fit into a version.
+    pub(crate) fn set_oversized(&mut self, paths: Vec<Vec<u8>>) {
+        for path in paths {
+            if !self.saved.contains(&path)
+                && self.origins.get(&path) == Some(&FileOrigin::Step(None))
+            {
+                self.oversized.insert(path, None);
+            }
+        }
+    }
+
+    pub(crate) fn is_oversized(&self, path: &[u8]) -> bool {
+        self.oversized.contains_key(path)
     }
 
     /// Makes the next scan measure the oversized directories again.
@@ -93,16 +172,12 @@ impl WorkdirState {
     /// Returns the file or the enclosing directory that setup code wrote, if any.
     pub(crate) fn written_by_setup<'a>(&self, path: &'a [u8]) -> Option<&'a [u8]> {
         let is_copy = matches!(self.origins.get(path), Some(FileOrigin::Copy(_)));
-        std::iter::successors(Some(path), |path| Some(parent(path)))
-            .take_while(|path| !path.is_empty())
-            .filter(|path| self.origins.get(*path) == Some(&FileOrigin::Setup))
-            .last()
-            .or(is_copy.then_some(path))
+        self.setup_tree(path).or(is_copy.then_some(path))
     }
 
-    fn new_file(&self) -> FileOrigin {
+    fn new_file(&self, file: &ListedFile) -> FileOrigin {
         match self.outside_steps {
-            true => FileOrigin::Setup,
+            true => FileOrigin::Setup(file.stamp),
             false => FileOrigin::Step(None),
         }
     }
@@ -115,6 +190,12 @@ impl WorkdirState {
     ) -> Result<FileOrigin> {
         match self.origins.get(&file.path) {
             Some(FileOrigin::Copy(stamp)) if *stamp != file.stamp => {}
+            Some(FileOrigin::Setup(_)) => return Ok(FileOrigin::Setup(file.stamp)),
+            // A directory whose mode had changed may have been deleted since.
+            Some(FileOrigin::Step(Some(digest)))
+                if *digest == ObjectId::of(&root.in_root(&file.path))
+                    && !file.is_directory()
+                    && !self.outside_steps => {}
             Some(known) => return Ok(*known),
             None => {}
         }
@@ -122,8 +203,9 @@ impl WorkdirState {
             Some(original) if self.outside_steps || original.is_identical(tree, file)? => {
                 FileOrigin::Copy(file.stamp)
             }
-            Some(original) => FileOrigin::Step(Some(original.digest()?)),
-            None => self.new_file(),
+            Some(original) if file.is_directory() => FileOrigin::Step(Some(original.digest()?)),
+            Some(original) => FileOrigin::Step(Some(root.tree_digest(&original)?)),
+            None => self.new_file(file),
         })
     }
 
@@ -135,7 +217,7 @@ impl WorkdirState {
         ignore: &IgnoreList,
     ) -> Result<(Listing, OversizedDirectories)> {
         let (mut listing, mut oversized) = (Listing::new(), BTreeMap::new());
-        let mut created = Vec::new();
+        let mut counts = BTreeMap::<Vec<u8>, usize>::new();
         tree.walk(|mut file| {
             if is_whiteout(&file.stamp) {
                 file = ListedFile::synthetic(file.path, Some(DELETED));
@@ -143,34 +225,24 @@ impl WorkdirState {
             if is_excluded(&file, ignore) {
                 return Ok(Visit::SkipContents);
             }
-            let origin = file.is_directory().then(|| self.origin(root, tree, &file));
-            let next = match origin.transpose()? {
-                Some(FileOrigin::Step(None)) => {
-                    created.push((file.path.clone(), file.stamp));
-                    Visit::SkipContents
-                }
-                Some(FileOrigin::Setup) => Visit::SkipContents,
-                _ => Visit::Continue,
-            };
-            listing.insert(file.path.clone(), file);
-            Ok(if listing.len() < SCANNED_MAX {
-                next
-            } else {
-                Visit::Stop
-            })
-        })?;
-        for (path, stamp) in created {
-            let is_known = self.oversized.get(&path) == Some(&Some(stamp));
-            if !is_known
-                && listing.len() < SCANNED_MAX
-                && let Some(files) = self.list_created(tree, &path, ignore)?
-            {
-                listing.extend(files.into_iter().map(|file| (file.path.clone(), file)));
-            } else {
-                // An open step may still delete its temporary files.
-                oversized.insert(path, (is_known || self.outside_steps).then_some(stamp));
+            let top = ancestors(&file.path).last().unwrap_or_default();
+            let count = counts.entry(top.to_vec()).or_default();
+            *count += 1;
+            let is_full = *count > SCANNED_MAX || listing.len() > 3 * SCANNED_MAX;
+            if is_full && !self.saved.contains(&file.path) {
+                return Ok(Visit::SkipContents);
             }
-        }
+            let mut next = Visit::Continue;
+            // An open step may still delete its temporary files.
+            if let Some(stamp) = self.oversized.get(&file.path)
+                && (self.outside_steps || *stamp == Some(file.stamp))
+            {
+                oversized.insert(file.path.clone(), Some(file.stamp));
+                next = Visit::SkipContents;
+            }
+            listing.insert(file.path.clone(), file);
+            Ok(next)
+        })?;
         for path in self.hidden_originals(root, tree, &listing)? {
             if tree.find(&path, OFlags::PATH | OFlags::NOFOLLOW)?.is_none()
                 && !ignore.ignores_outside(&path, false)
@@ -179,36 +251,6 @@ impl WorkdirState {
             }
         }
         Ok((listing, oversized))
-    }
-
-    /// Lists a directory that a step created. Returns `None` as soon as it exceeds the limits.
-    fn list_created(
-        &self,
-        tree: &DirectoryTree,
-        path: &[u8],
-        ignore: &IgnoreList,
-    ) -> Result<Option<Vec<ListedFile>>> {
-        let (mut files, mut size) = (Vec::new(), VersionSize::default());
-        let new_is_setup = self.outside_steps && !self.oversized.contains_key(path);
-        DirectoryTree(tree.open_at(path, OFlags::DIRECTORY)?).walk(|mut file| {
-            file.path = join(path, &file.path);
-            if is_excluded(&file, ignore) {
-                return Ok(Visit::SkipContents);
-            }
-            let known = self.origins.get(&file.path);
-            if known.map_or(new_is_setup, |origin| *origin == FileOrigin::Setup) {
-                files.push(file);
-                return Ok(Visit::SkipContents);
-            }
-            size = size.with(std::slice::from_ref(&file));
-            files.push(file);
-            Ok(if size.fits() {
-                Visit::Continue
-            } else {
-                Visit::Stop
-            })
-        })?;
-        Ok(size.fits().then_some(files))
     }
 
     /// The originals in opaque directories. Deleting them by name lets an upgrade add others.
@@ -223,7 +265,7 @@ impl WorkdirState {
         for path in std::iter::once(&b""[..]).chain(directories.map(|file| &file.path[..])) {
             let is_new = matches!(
                 self.origins.get(path),
-                Some(FileOrigin::Step(None) | FileOrigin::Setup)
+                Some(FileOrigin::Step(None) | FileOrigin::Setup(_))
             );
             if !is_new && (opaque.contains(parent(path)) || is_opaque(tree, path)?) {
                 opaque.insert(path);
@@ -238,7 +280,6 @@ impl WorkdirState {
 
 fn is_excluded(file: &ListedFile, ignore: &IgnoreList) -> bool {
     WORKDIR_CHANGES.len() + file.path.len() >= MAX_PATH_BYTES
-        || file.stamp.size > MAX_DIRECTORY_BYTES
         || file.is_special()
         || ignore.ignores_outside(&file.path, file.is_directory())
 }

@@ -106,6 +106,21 @@ impl RootLayout {
         Ok(None)
     }
 
+    /// Like [`OriginalFile::digest`], but also identifies everything in a directory.
+    pub(super) fn tree_digest(&self, top: &OriginalFile) -> Result<ObjectId> {
+        let mut digest = top.digest()?;
+        let mut pending = Vec::from_iter(top.is_directory().then(|| top.path.clone()));
+        while let Some(directory) = pending.pop() {
+            for name in self.original_names(&directory)? {
+                if let Some(file) = self.original(&join(&directory, &name))? {
+                    digest = ObjectId::of(format!("{digest}{}", file.digest()?).as_bytes());
+                    pending.extend(file.is_directory().then_some(file.path));
+                }
+            }
+        }
+        Ok(digest)
+    }
+
     pub(super) fn original_names(&self, directory: &[u8]) -> Result<BTreeSet<Vec<u8>>> {
         let mut names = BTreeSet::new();
         for layer in &self.lower {

@@ -4,6 +4,7 @@
 mod changes;
 mod layers;
 mod limits;
+pub(crate) mod overwritten;
 mod restore;
 
 pub(crate) use changes::{ChangedFile, WorkdirState};

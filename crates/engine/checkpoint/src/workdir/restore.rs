@@ -73,7 +73,10 @@ fn apply(
         }
         _ => return Ok(None),
     };
-    let marker = join(WORKDIR_ORIGINALS, original.digest()?.to_string().as_bytes());
+    let marker = join(
+        WORKDIR_ORIGINALS,
+        root.tree_digest(&original)?.to_string().as_bytes(),
+    );
     if manifest.position(&marker).is_some() {
         if is_deleted {
             mknodat(&tree.0, saved, FileType::CharacterDevice, Mode::empty(), 0)?;

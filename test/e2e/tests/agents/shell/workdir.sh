@@ -9,6 +9,8 @@ mkdir setup
 step edit '"command": {"argv": ["sh", "edit.sh"]}'
 step one '"receive": {}'
 if begin note; then echo note >> edited; finish note; fi
+step spawn '"command": {"argv": ["sh", "-c", "(until [ -e /tmp/go ]; do sleep .05; done; touch late) > /dev/null 2>&1 &"]}'
+touch /tmp/go; until [ -e late ]; do sleep .05; done
 step two '"receive": {}'
 call complete "{\"result\": \"$(echo $(ls -A /agent) $(find * -type f ! -name '*.sh' | sort) $(cat edited upgraded))\"}"
 END
@@ -21,5 +23,5 @@ says 'warning: /root/lost' eval 'agent logs app 2>&1'
 
 agent send app go; waits_in app two
 echo newer > project/upgraded; agent upgrade app "${flags[@]}"; agent send app go; completes app
-has app .result 'edited replaced/new upgraded upgraded.before-upgrade old new note newer'
+has app .result 'edited late replaced/new upgraded upgraded.before-upgrade old new note newer'
 says 'an upgrade replaced /work/upgraded' agent get app

@@ -84,6 +84,11 @@ impl RunSandbox for AgentSandbox {
         self.with_driver(|driver| driver.cpu_time(self.id)).ok()?
     }
 
+    fn has_background_process(&self) -> bool {
+        self.worker()
+            .is_ok_and(|shared| commands::has_background_process(&shared, self.id))
+    }
+
     fn secret_patterns(&self) -> Vec<Vec<u8>> {
         let redactor = self
             .worker()

@@ -54,7 +54,6 @@ impl AgentService {
         };
         let namespace = self.verify(node, caller).await?;
         let committed = |s: &State| current_run(s, node, caller).map(|agent| agent.directory);
-        let mut grew_again = false;
         if let Some(version) = directory {
             let committed = self.control.read(committed).await?;
             let blobs = self.control.blobs();
@@ -66,20 +65,15 @@ impl AgentService {
                 SavedItem::Directory,
                 stored.map_err(Rejection::from),
             )?;
-            grew_again = self.charge_directory(caller, &namespace, version).await?;
+            self.charge_directory(caller, &namespace, version).await?;
         }
         let context = CallContext {
             caller,
             namespace,
             token: None,
         };
-        let reply = self
-            .answer_host(node, context, request.call, directory)
-            .await?;
-        if grew_again {
-            self.limit_quota_excess(caller).await;
-        }
-        Ok(reply)
+        self.answer_host(node, context, request.call, directory)
+            .await
     }
 
     /// `directory` is already durable.

@@ -265,6 +265,7 @@ fn an_upgrade_inside_a_removed_directory_is_not_hidden() {
     put(&saved, "upper/work/old", "file");
     assert!(restart(&mut saved).is_empty());
     put(&saved, "lower/work/old/deep/b", "x");
+    put(&saved, "agent/progress", "x");
     assert_eq!(restart(&mut saved).len(), 1);
     assert_eq!(get(&saved, "upper/work/old"), "missing");
 }

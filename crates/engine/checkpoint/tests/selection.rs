@@ -183,24 +183,17 @@ fn files_of_code_outside_steps_do_not_count_against_the_limits() {
 }
 
 #[test]
-fn a_setup_directory_is_saved_whole_once_a_step_writes_to_it() {
+fn a_steps_file_in_a_setup_directory_is_reported_as_unsaved() {
     let mut saved = started();
     put(&saved, "upper/work/out/setup", "x");
     saved.directory.enter_step();
     put(&saved, "upper/work/out/report", "y");
-    restart(&mut saved);
-    assert_eq!(get(&saved, "upper/work/out/setup"), "x");
-    assert_eq!(get(&saved, "upper/work/out/report"), "y");
-}
-
-#[test]
-fn an_edit_of_a_setup_file_is_saved() {
-    let mut saved = started();
-    put(&saved, "upper/work/notes", "x");
-    saved.directory.enter_step();
-    put(&saved, "upper/work/notes", "edited");
-    restart(&mut saved);
-    assert_eq!(get(&saved, "upper/work/notes"), "edited");
+    assert!(!saved.directory.has_changed());
+    let warnings = saved.directory.unsaved_files().unwrap();
+    assert!(
+        warnings.iter().any(|it| it.starts_with("/work/out")),
+        "{warnings:?}"
+    );
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Separates the changes of steps from those of *setup code*, which runs outside steps. Setup code
-//! runs again on every replay and may fail if its files already exist, so they are not saved until a
-//! step changes them.
+//! runs again on every replay and may fail if its files already exist, so they are not saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,12 +73,6 @@ impl WorkdirState {
             };
             origins.insert(path.clone(), origin);
         }
-        let changed = self.changed_setup_trees(&listing);
-        for (path, origin) in &mut origins {
-            if ancestors(path).any(|path| changed.contains(path)) {
-                *origin = FileOrigin::Step(None);
-            }
-        }
         self.setup_changed |= self.outside_steps && origins != self.origins;
         self.origins = origins;
         let (mut changes, mut parents) = (Vec::new(), BTreeSet::<Vec<u8>>::new());
@@ -100,33 +93,6 @@ impl WorkdirState {
         }
         self.oversized = oversized;
         Ok(changes)
-    }
-
-    /// The files and directories of setup code that a step has changed. They are saved whole,
-    /// because setup code that finds its directory often assumes that it is complete.
-    fn changed_setup_trees(&self, listing: &Listing) -> BTreeSet<Vec<u8>> {
-        if self.outside_steps {
-            return BTreeSet::new();
-        }
-        let written = listing
-            .values()
-            .filter(|file| match self.origins.get(&file.path) {
-                Some(FileOrigin::Setup(old)) if file.is_directory() => old.mode != file.stamp.mode,
-                // Even `git status` rewrites the index.
-                Some(FileOrigin::Setup(old)) => {
-                    *old != file.stamp && !file.path.ends_with(b".git/index")
-                }
-                known => known.is_none(),
-            });
-        let deleted = self
-            .origins
-            .keys()
-            .filter(|path| !listing.contains_key(*path));
-        let changed = written.map(|file| &file.path).chain(deleted);
-        changed
-            .filter_map(|path| self.setup_tree(path))
-            .map(<[u8]>::to_vec)
-            .collect()
     }
 
     fn setup_tree<'a>(&self, path: &'a [u8]) -> Option<&'a [u8]> {

@@ -28,6 +28,7 @@ def upgrade(receive=prism.receive):
 def replay_again():
     """Restarts once, to replay a journal that both versions have written."""
     marker = Path(f"/outside/{AGENT}.restarted")
-    if not marker.exists():
+    # The release closes cancelled steps in the background, so an exit could park its twin.
+    if not marker.exists() and not AGENT.endswith("-old"):
         marker.touch()
         os._exit(1)

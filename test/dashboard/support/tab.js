@@ -12,6 +12,7 @@ const AXE = await fs.readFile(requireTool.resolve("axe-core/axe.min.js"), "utf8"
 export class Tab {
   problems = [];
   #expectedErrors = [];
+  #deletedPage;
 
   constructor(page, base) {
     this.page = page;
@@ -19,6 +20,7 @@ export class Tab {
     this.main = page.getByRole("main");
     page.on("pageerror", (error) => this.problems.push(`${page.url()}: ${error.stack}`));
     page.on("console", (message) => {
+      if (message.location().url === this.#deletedPage && /status of 404/.test(message.text())) return;
       if (message.type() === "error" && !this.#expectedErrors.some((pattern) => pattern.test(message.text()))) {
         this.problems.push(`${message.location().url}: ${message.text()}`);
       }
@@ -69,6 +71,8 @@ export class Tab {
   }
 
   async confirm(name, scope) {
+    // A live page can refresh between the deletion of its object and the redirect.
+    if (!scope && ["Delete", "Remove"].includes(name)) this.#deletedPage = this.page.url();
     await this.button(name, scope).click();
     await this.press("Confirm");
   }

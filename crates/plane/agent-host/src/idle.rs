@@ -8,6 +8,10 @@ const CPU_SHARE: u64 = 50;
 /// Covers the granularity of CPU accounting.
 const CPU_SLACK_MS: u64 = 10;
 
+/// One observation stands for at most one part in this many of the period, because a stalled node
+/// learns nothing about the time that it missed.
+const OBSERVATIONS_MIN: u64 = 5;
+
 /// An observation of a program that is blocked in suspendable waits.
 #[derive(Clone, Copy)]
 pub(crate) struct IdleSample {
@@ -17,23 +21,37 @@ pub(crate) struct IdleSample {
     pub cpu: Millis,
     /// Changes whenever a call starts or ends.
     pub epoch: u64,
+    /// Whether a thread has work to do. A starved program has, but uses no CPU time.
+    pub busy: bool,
 }
 
 /// Remembers the start of the current idle period.
 #[derive(Default)]
-pub(crate) struct IdleTracker(Option<IdleSample>);
+pub(crate) struct IdleTracker {
+    start: Option<IdleSample>,
+    previous_ms: u64,
+    /// How long the program has slept since `start`.
+    asleep_ms: u64,
+}
 
 impl IdleTracker {
     /// Returns whether the program has been idle for `period`.
     pub fn observe(&mut self, now: IdleSample, period: Millis) -> bool {
-        if let Some(start) = self.0 {
+        let gap = now.at.0.saturating_sub(self.previous_ms);
+        self.previous_ms = now.at.0;
+        if let Some(start) = self.start {
             let elapsed = now.at.0.saturating_sub(start.at.0);
             let allowed = CPU_SLACK_MS + elapsed.max(period.0) / CPU_SHARE;
             if start.epoch == now.epoch && now.cpu.0.saturating_sub(start.cpu.0) <= allowed {
-                return elapsed >= period.0;
+                // The period only pauses, or light background work would restart it forever.
+                if now.busy {
+                    return false;
+                }
+                self.asleep_ms += gap.min(period.0.div_ceil(OBSERVATIONS_MIN));
+                return self.asleep_ms >= period.0;
             }
         }
-        self.0 = Some(now);
+        (self.start, self.asleep_ms) = (Some(now), 0);
         false
     }
 }
@@ -51,9 +69,39 @@ mod tests {
                 at: Millis(second * 1000),
                 cpu: Millis(cpu),
                 epoch,
+                busy: false,
             };
             tracker.observe(sample, Millis(5000))
         })
+    }
+
+    /// Like `idle_at`, for a program that gets no CPU time and is observed from second `from` on.
+    fn starved_idle_at(from: u64, busy: impl Fn(u64) -> bool) -> Option<u64> {
+        let mut tracker = IdleTracker::default();
+        std::iter::once(0).chain(from..60).find(|&second| {
+            let sample = IdleSample {
+                at: Millis(second * 1000),
+                cpu: Millis(0),
+                epoch: 1,
+                busy: busy(second),
+            };
+            tracker.observe(sample, Millis(5000))
+        })
+    }
+
+    #[test]
+    fn waiting_for_a_cpu_is_not_idle_time() {
+        assert_eq!(starved_idle_at(1, |second| second <= 20), Some(25));
+    }
+
+    #[test]
+    fn a_busy_moment_does_not_restart_the_period() {
+        assert_eq!(starved_idle_at(1, |second| second == 4), Some(6));
+    }
+
+    #[test]
+    fn a_stall_of_the_node_is_not_idle_time() {
+        assert_eq!(starved_idle_at(30, |_| false), Some(34));
     }
 
     #[test]

@@ -55,8 +55,16 @@ impl HostedRun {
                 continue;
             };
             let cpu = self.cpu_time().await.unwrap_or(Millis(0));
+            let sandbox = self.config.sandbox.clone();
+            let busy = blocking(move || sandbox.has_busy_thread()).await;
             let at = Millis(started.elapsed().as_millis() as u64);
-            if !tracker.observe(IdleSample { at, cpu, epoch }, period) {
+            let sample = IdleSample {
+                at,
+                cpu,
+                epoch,
+                busy,
+            };
+            if !tracker.observe(sample, period) {
                 continue;
             }
             tracker = IdleTracker::default();

@@ -21,6 +21,11 @@ pub trait RunSandbox: Send + Sync {
     /// CPU time of the run and its commands so far, if known. May block.
     fn cpu_time(&self) -> Option<Millis>;
 
+    /// Whether a thread is running, or waiting for a CPU or a disk. May block.
+    fn has_busy_thread(&self) -> bool {
+        false
+    }
+
     /// Whether a process has outlived the command that started it. May block.
     fn has_background_process(&self) -> bool {
         false

@@ -8,9 +8,9 @@ use prism_driver::{AgentFacet, DriverError, DriverResult};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::BoxFuture;
 use prism_spec::InstanceSpec;
-use prism_types::{InstanceId, Millis, Reason, Rejection};
+use prism_types::{InstanceId, Millis, Reason, Rejection, RunId};
 
-use super::commands;
+use super::{commands, threads};
 use crate::instances::operations::blocking;
 use crate::redact::Redactor;
 use crate::service::rejection;
@@ -82,6 +82,13 @@ impl RunSandbox for AgentSandbox {
 
     fn cpu_time(&self) -> Option<Millis> {
         self.with_driver(|driver| driver.cpu_time(self.id)).ok()?
+    }
+
+    fn has_busy_thread(&self) -> bool {
+        self.worker().is_ok_and(|shared| {
+            let root = shared.runtime.root(&RunId::sandbox(self.id));
+            root.is_ok_and(|root| threads::any_busy(&root.join("proc")))
+        })
     }
 
     fn has_background_process(&self) -> bool {

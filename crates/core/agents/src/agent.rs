@@ -98,7 +98,7 @@ pub struct AgentRecord {
     /// The manifest of the committed directory version.
     #[serde(rename = "d", default, skip_serializing_if = "is_default")]
     pub directory: Option<BlobRef>,
-    /// The directory's size, and warnings about unsaved files.
+    /// The directory's size, and warnings about unsaved files and inserted steps.
     #[serde(rename = "fi", default, skip_serializing_if = "is_default")]
     pub files: Option<Box<crate::AgentFiles>>,
     /// The [`crate::JournalArchive`] blobs that hold the rest of the journal.

@@ -25,7 +25,7 @@ pub enum AgentCommand {
     /// Makes the steps of an agent from a backup wait for decisions. Its instance must have ended.
     MarkRestored(AgentId),
     /// Lets a restored agent run its steps without decisions.
-    Release(AgentId),
+    ReleaseRestored(AgentId),
     /// Cancels an agent and its descendants.
     Cancel(AgentId),
     /// Cancels an agent and its descendants, then deletes them.

@@ -1,11 +1,11 @@
-//! What the leader knows about an agent's files besides their version.
+//! The size of an agent's directory, and the agent's warnings.
 
 use prism_types::{Name, is_default};
 use serde::{Deserialize, Serialize};
 
 use crate::{AgentRecord, AgentTable, Text};
 
-/// The size of an agent's saved files, and warnings about the others.
+/// The size of an agent's saved files, and warnings about unsaved files and inserted steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentFiles {
     /// The size that counts against the namespace's disk quota.

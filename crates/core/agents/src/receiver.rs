@@ -1,4 +1,4 @@
-//! What a `receive` remembers until the program has read its outcome.
+//! The state that a `receive` keeps until the program has read its outcome.
 
 use prism_types::{TimeMs, is_default};
 use serde::{Deserialize, Serialize};

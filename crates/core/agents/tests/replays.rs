@@ -218,6 +218,73 @@ fn an_added_receive_or_stash_cannot_disturb_old_turns() {
     }
 }
 
+const TURNS: [&str; 5] = ["read", "mail", "read#2", "mail#2", "read#3"];
+
+#[test]
+fn a_replacement_parks_in_the_second_old_turn_even_after_a_resume() {
+    let mut run = recorded(&TURNS).upgraded();
+    for _ in 0..2 {
+        run.runs(&["read", "post", "read#2"]);
+        assert!(run.parks(request("post#2")));
+        run.w.run(resume(run.a, None));
+        run = run.restarted();
+    }
+}
+
+#[test]
+fn an_action_that_replaces_a_step_parks() {
+    let action = |name: &str| request_with(name, |step| step.action = A::Subscribe("t".into()));
+    let mut run = recorded(&TURNS).upgraded();
+    run.runs(&["read"]);
+    assert!(!run.holds(action("subscribe")));
+    run.runs(&["read#2"]);
+    assert!(run.parks(action("subscribe#2")));
+}
+
+#[test]
+fn a_replacement_is_found_when_each_turn_has_a_fiber() {
+    let mut run = recorded(&["t/mail", "read", "t#2/mail", "read#2"]).upgraded();
+    run.runs(&["t/post", "read"]);
+    assert!(run.parks(request("t#2/post")));
+}
+
+#[test]
+fn an_accepted_replacement_runs() {
+    let mut run = recorded(&TURNS).upgraded();
+    run.runs(&["read", "post", "read#2"]);
+    assert!(run.parks(request("post#2")));
+    run.w.run(accept(run.a));
+    run.restarted().runs(&["read", "post", "read#2", "post#2"]);
+}
+
+#[test]
+fn a_step_added_to_reordered_turns_runs_with_one_warning() {
+    let mut run = recorded(&TURNS).upgraded();
+    run.runs(&["log", "mail", "log#2", "read"]);
+    run.runs(&["log#3", "mail#2", "log#4", "read#2"]);
+    let agent = run.w.agent(run.a);
+    assert_eq!(agent.warnings().len(), 1);
+    assert!(agent.warnings()[0].contains("\"log\""));
+}
+
+#[test]
+fn parallel_branches_can_each_add_a_step() {
+    let mut run = recorded(&["t/mail", "t#2/read", "t#2/mail"]).upgraded();
+    run.runs(&["t/log", "t#2/read", "t#2/log"]);
+    let mut run = recorded(&TURNS).upgraded();
+    run.runs(&["read"]);
+    assert!(!run.holds(request("log")));
+    run.runs(&["read#2", "log#2"]);
+}
+
+#[test]
+fn markers_and_new_turns_cause_no_warning() {
+    let mut run = recorded(&TURNS).upgraded();
+    assert!(!run.patched("kind"));
+    run.runs(&["read", "read#2", "read#3", "post"]);
+    assert!(run.w.agent(run.a).warnings().is_empty());
+}
+
 #[test]
 fn a_plain_resume_checks_again() {
     let mut run = recorded(&[OLD]).upgraded();

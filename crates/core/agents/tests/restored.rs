@@ -51,7 +51,7 @@ fn a_decision_covers_one_step() {
 fn a_release_covers_all_steps() {
     let (mut w, a) = restored();
     parks_at(&mut w, a, "pay", A::Local);
-    w.run(C::Release(a));
+    w.run(C::ReleaseRestored(a));
     w.restart(a);
     w.local(a, "pay");
     w.local(a, "mail");
@@ -70,7 +70,7 @@ fn a_release_retries_only_the_interrupted_steps_that_allow_it() {
         );
         restore(&mut w, a);
         assert_eq!(w.state(a), AgentState::Parked);
-        w.run(C::Release(a));
+        w.run(C::ReleaseRestored(a));
         assert_eq!(w.state(a), state);
     }
 }
@@ -89,7 +89,7 @@ fn resuming_a_paused_agent_does_not_release_it() {
 fn a_release_keeps_a_pause() {
     let (mut w, a) = restored();
     w.run(C::Pause(a));
-    w.run(C::Release(a));
+    w.run(C::ReleaseRestored(a));
     assert_eq!(w.state(a), AgentState::Paused);
 }
 

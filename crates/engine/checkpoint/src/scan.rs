@@ -108,7 +108,7 @@ pub(crate) fn below<'a>(directory: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// How a walk continues after an entry.
-pub(crate) enum Visit {
+pub(crate) enum WalkControl {
     Continue,
     SkipContents,
     Stop,
@@ -139,7 +139,10 @@ impl DirectoryTree {
     }
 
     /// Visits the entries breadth first.
-    pub(crate) fn walk(&self, mut visit: impl FnMut(ListedFile) -> Result<Visit>) -> Result<()> {
+    pub(crate) fn walk(
+        &self,
+        mut visit: impl FnMut(ListedFile) -> Result<WalkControl>,
+    ) -> Result<()> {
         let mut pending = VecDeque::from([Vec::new()]);
         while let Some(parent) = pending.pop_front() {
             let mut dir = Dir::new(self.open_at(&parent, OFlags::DIRECTORY)?)?;
@@ -161,9 +164,9 @@ impl DirectoryTree {
                 };
                 let directory = file.is_directory().then(|| file.path.clone());
                 match visit(file)? {
-                    Visit::Continue => pending.extend(directory),
-                    Visit::SkipContents => {}
-                    Visit::Stop => return Ok(()),
+                    WalkControl::Continue => pending.extend(directory),
+                    WalkControl::SkipContents => {}
+                    WalkControl::Stop => return Ok(()),
                 }
             }
         }
@@ -178,14 +181,14 @@ impl DirectoryTree {
         let (mut files, mut count, mut name_bytes) = (Vec::<ListedFile>::new(), 0, 0);
         self.walk(|file| {
             if is_excluded(&file) {
-                return Ok(Visit::SkipContents);
+                return Ok(WalkControl::SkipContents);
             }
             (count, name_bytes) = (count + 1, name_bytes + file.name_bytes());
             check_limits(count, &file.path, name_bytes)?;
             if !file.is_special() {
                 files.push(file);
             }
-            Ok(Visit::Continue)
+            Ok(WalkControl::Continue)
         })?;
         files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(files)

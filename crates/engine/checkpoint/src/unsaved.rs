@@ -12,7 +12,7 @@ use rustix::fs::FileType;
 
 use crate::RootLayout;
 use crate::error::Result;
-use crate::scan::{DirectoryTree, ListedFile, Visit, below, join};
+use crate::scan::{DirectoryTree, ListedFile, WalkControl, below, join};
 use crate::selection::{FileSelection, SelectedFiles, compile};
 use crate::workdir::overwritten::SUFFIX;
 
@@ -66,16 +66,16 @@ pub(crate) fn find(directory: &Path, selection: &mut FileSelection) -> Result<Ve
         if !found.has_room(&path)
             || selection.ignore.ignores(&file.path, file.is_directory()) == Some(true)
         {
-            return Ok(Visit::SkipContents);
+            return Ok(WalkControl::SkipContents);
         }
         if selection.is_reserved(&file.path) {
             found.add(&path, "the name is reserved; rename it");
-            return Ok(Visit::SkipContents);
+            return Ok(WalkControl::SkipContents);
         }
         if file.is_special() {
             found.add(&path, SPECIAL);
         }
-        Ok(Visit::Continue)
+        Ok(WalkControl::Continue)
     })?;
     if let Some(root) = selection.root.as_ref().filter(|root| root.upper.exists()) {
         find_in_root(root, selection, &saved, &mut found)?;
@@ -107,7 +107,7 @@ fn find_in_root(
                 &file.path,
                 "the sandbox has too many changed files to check; extend `ignore`",
             );
-            return Ok(Visit::Stop);
+            return Ok(WalkControl::Stop);
         }
         let (path, is_directory) = (OsStr::from_bytes(&file.path), file.is_directory());
         let in_workdir = workdir.and_then(|workdir| below(workdir, &file.path));
@@ -120,11 +120,11 @@ fn find_in_root(
                     .ignores_outside(in_workdir.unwrap_or(&file.path), is_directory))
             || root.mounts.contains(&Path::new("/").join(path))
         {
-            return Ok(Visit::SkipContents);
+            return Ok(WalkControl::SkipContents);
         }
         if in_workdir.is_some_and(|path| selection.workdir.is_oversized(path)) {
             found.add(&file.path, &cause(selection, &file, in_workdir));
-            return Ok(Visit::SkipContents);
+            return Ok(WalkControl::SkipContents);
         }
         let is_saved = in_workdir.is_some_and(|path| saved.contains(&join(WORKDIR_CHANGES, path)));
         if !is_directory
@@ -135,7 +135,7 @@ fn find_in_root(
         {
             found.add(&file.path, &cause(selection, &file, in_workdir));
         }
-        Ok(Visit::Continue)
+        Ok(WalkControl::Continue)
     })
 }
 

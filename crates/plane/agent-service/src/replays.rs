@@ -34,7 +34,7 @@ type SharedRun = Arc<Mutex<TrackedRun>>;
 
 /// The replays of the runs that have called this leader.
 #[derive(Debug, Default)]
-pub(crate) struct Replays {
+pub(crate) struct TrackedRuns {
     runs: HashMap<(AgentId, u64), SharedRun>,
     /// The number of runs at which to forget those that have ended.
     prune_at: usize,
@@ -65,10 +65,11 @@ pub(crate) fn options(step: &StepCall) -> ReplayOptions {
         },
         patch: step.patch.then_some(true),
         defined: step.defined.as_ref().map(labels),
+        inserted: false,
     }
 }
 
-impl Replays {
+impl TrackedRuns {
     fn track(&mut self, state: &State, key: (AgentId, u64)) -> Option<SharedRun> {
         let current = |(id, fence): (AgentId, u64)| {
             let agent = state.agents().agent(id);

@@ -10,7 +10,7 @@ use prism_types::{AgentId, Name, Reason, Rejection, TokenId};
 
 use crate::blocked_saves::BlockedSaves;
 use crate::hosts::VerifiedRuns;
-use crate::replays::Replays;
+use crate::replays::TrackedRuns;
 use crate::{JobAdmission, PayloadStore, Result};
 
 /// Serves agents' programs while this server is the leader.
@@ -21,7 +21,7 @@ pub struct AgentService {
     pub(crate) verified: VerifiedRuns,
     pub(crate) replay_supported: AtomicBool,
     pub(crate) blocked: BlockedSaves,
-    pub(crate) replays: Mutex<Replays>,
+    pub(crate) replays: Mutex<TrackedRuns>,
 }
 
 /// The authenticated source of a program's call.

@@ -5,7 +5,7 @@ use prism_types::{Reason, Rejection};
 use super::{Action, Span, StepCall, StepUsage};
 
 words! {
-    /// What happens when a step has no attempt left.
+    /// The policy for a step that has no attempt left.
     pub enum OnExhausted {
         /// Park the agent until an operator resumes it.
         Park = "park",

@@ -94,7 +94,7 @@ wire! {
         pub children: u64,
         /// Size of the saved files, rounded up to 64 KiB. It counts against the disk quota.
         pub directory_bytes: Option<u64>,
-        /// The newest warnings about files that are not saved. An upgrade clears them.
+        /// The newest warnings about unsaved files and steps added to old turns. An upgrade clears them.
         pub warnings: Option<Vec<String>>,
         /// Pending approvals. Empty in lists.
         pub approvals: Vec<ApprovalView>,

@@ -46,6 +46,9 @@ impl Draft<'_> {
                 self.conclude(&mut step, Ok(StepResult::small(&patched.into())));
                 return Ok(self.deliver(step));
             }
+            if begin.replay.inserted {
+                self.warn_of_insertion(id, name);
+            }
             return self.attempt(step, begin, token);
         };
         if step.is_withdrawn() && step.has_outcome() {

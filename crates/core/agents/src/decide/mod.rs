@@ -79,7 +79,7 @@ fn dispatch(d: &mut Draft<'_>, command: &AgentCommand) -> Result {
         C::Pause(id) => d.pause(d.known(*id)?)?,
         C::Resume(id, resume) => d.resume(d.known(*id)?, resume)?,
         C::MarkRestored(id) => d.mark_restored(d.known(*id)?),
-        C::Release(id) => d.release_restored(d.known(*id)?)?,
+        C::ReleaseRestored(id) => d.release_restored(d.known(*id)?)?,
         C::Cancel(id) => d.cancel(d.known(*id)?, AgentReason::Requested),
         C::Delete(id) => d.delete(d.known(*id)?),
         C::Park(id, reason, message) => d.cannot_run(d.known(*id)?, *reason, message),

@@ -3,10 +3,10 @@
 use prism_types::{AgentId, Reason};
 
 use super::{Draft, Result, reject};
-use crate::replay::label;
+use crate::replay::{enclosing_steps, label};
 use crate::{
-    AgentCause, AgentReason, BeginStep, Divergence, ReplayMark, ReplayRule, ReplayUpdate, RunEnd,
-    StepRecord,
+    AgentCause, AgentReason, BeginStep, Divergence, FileReport, ReplayMark, ReplayRule,
+    ReplayUpdate, RunEnd, StepRecord,
 };
 
 impl Draft<'_> {
@@ -23,6 +23,20 @@ impl Draft<'_> {
             ReplayUpdate::Restart => self.update_run(id, |run| run.replace = true),
             ReplayUpdate::Diverged(divergence) => self.park(id, diverged_cause(divergence)),
         }
+    }
+
+    /// Warns once for each label, because an added step may really replace a recorded one.
+    pub fn warn_of_insertion(&mut self, id: AgentId, name: &str) {
+        let agent = self.agent(id);
+        if enclosing_steps(self.table, agent, name).next().is_some() {
+            return;
+        }
+        let warning = format!(
+            "the new step {:?} ran while recorded steps were still to be replayed; if it replaces \
+             one of them, it may have repeated an effect",
+            label(name.rsplit('/').next().unwrap_or(name))
+        );
+        self.report_files(id, &FileReport::Warnings(vec![warning.into()]));
     }
 
     /// Waives by epoch, because the steps may be archived.

@@ -26,7 +26,7 @@ pub(super) fn split(name: &str) -> (&str, &str) {
 }
 
 /// The body of a local step may take another path on each attempt, and a replay skips it.
-pub(super) fn enclosing_steps<'a>(
+pub(crate) fn enclosing_steps<'a>(
     table: &'a AgentTable,
     agent: &'a AgentRecord,
     name: &'a str,

@@ -9,6 +9,7 @@ mod records;
 mod tracker;
 mod unvisited;
 
+pub(crate) use history::enclosing_steps;
 pub use records::{
     Divergence, ProgramEpochs, ReplayMark, ReplayOptions, ReplayRule, ReplayStage, ReplayUpdate,
     StepSummary,

@@ -78,6 +78,8 @@ pub struct ReplayOptions {
     pub patch: Option<bool>,
     /// The labels of the program's local steps, if known.
     pub defined: Option<Vec<Text>>,
+    /// Whether steps of an earlier program lie ahead. Set by the tracker.
+    pub inserted: bool,
 }
 
 /// How far a run's replay is, for the next leader.

@@ -15,7 +15,7 @@ const LEAD_TIME_MAX: Millis = Millis(120_000);
 /// The time that a program has while it computes or runs steps.
 const PATIENCE_MAX: Millis = Millis(600_000);
 
-/// What to do with a call that [`ReplayTracker::admit`] did not admit.
+/// The decision about a call that [`ReplayTracker::admit`] did not admit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplayVerdict {
     /// Propose the call.
@@ -94,8 +94,18 @@ impl ReplayTracker {
             _ => {}
         }
         self.decide_patch(call);
+        let inserted = effect_name(call).is_some_and(|name| self.unvisited.is_insertion(name));
+        if let ProgramCall::Begin(begin) = &mut *call {
+            begin.replay.inserted = inserted;
+        }
         if self.conflict(call).is_some() {
             return false;
+        }
+        if let Some(name) = effect_name(call) {
+            if self.unvisited.repeated_replacement(name).is_some() {
+                return false;
+            }
+            self.unvisited.note_insertion(name);
         }
         if let ProgramCall::Stash(stash) = &*call {
             self.unvisited.visit_fiber(&stash.fiber);
@@ -134,6 +144,16 @@ impl ReplayTracker {
         }
     }
 
+    /// Returns the step that a similar call replaced earlier in the replay.
+    fn replaced(&self, table: &AgentTable, call: &ProgramCall) -> Option<&ExpectedStep> {
+        let (skipped, inserted) = self.unvisited.repeated_replacement(effect_name(call)?)?;
+        // A parallel branch may request the skipped step once its added step has finished.
+        let open = table
+            .step(self.agent, inserted)
+            .is_some_and(|step| step.is_open());
+        (!open).then_some(skipped)
+    }
+
     /// Decides about a call that was not admitted. `now` must not jump.
     pub fn judge(&mut self, table: &AgentTable, call: &ProgramCall, now: TimeMs) -> ReplayVerdict {
         let current = table
@@ -145,7 +165,7 @@ impl ReplayTracker {
         if agent.epochs.accepted != self.accepted {
             self.unvisited = UnvisitedSteps::default();
         }
-        let Some(expected) = self.conflict(call) else {
+        let Some(expected) = self.conflict(call).or_else(|| self.replaced(table, call)) else {
             return ReplayVerdict::Proceed;
         };
         if let ProgramCall::CancelSteps(cancel) = call
@@ -204,6 +224,16 @@ impl ReplayTracker {
         now.since(stall.idle_since).0 >= PATIENCE_MIN.0 + extra
             || now.since(stall.began) >= PATIENCE_MAX
     }
+}
+
+/// The name of the step that the call begins, unless it is skippable, a marker or cleanup.
+fn effect_name(call: &ProgramCall) -> Option<&str> {
+    let ProgramCall::Begin(begin) = call else {
+        return None;
+    };
+    let options = &begin.replay;
+    (options.rule != ReplayRule::Skippable && options.patch.is_none() && !begin.cleanup)
+        .then_some(&*begin.name)
 }
 
 /// Whether the call is not new, cannot take effect, or is free to leave the recorded path.

@@ -22,6 +22,16 @@ enum Group {
     Call(u64, String),
     /// The last label of a completed local step.
     Function(String),
+    /// The fiber that directly contains the step.
+    Fiber(String),
+}
+
+/// A step that ran where an older step was next, and so either precedes or replaces it.
+#[derive(Debug)]
+struct Insertion {
+    name: Text,
+    /// The position of the older step.
+    before: usize,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +42,10 @@ pub(super) struct UnvisitedSteps {
     groups: BTreeSet<(Group, usize)>,
     /// The position of the last step in or below each fiber.
     fiber_ends: BTreeMap<String, usize>,
+    /// The furthest position that each fiber has replayed.
+    cursors: BTreeMap<String, usize>,
+    /// By the shapes of the inserted step and the older one.
+    insertions: BTreeMap<(Group, Group), Insertion>,
 }
 
 /// Returns the label of `LABEL:DIGEST@STASH#REPEAT`, whose other parts are optional.
@@ -60,6 +74,7 @@ fn groups(expected: &ExpectedStep) -> Vec<Group> {
     let mut groups = Vec::from_iter(expected.last.then_some(Group::Last));
     groups.extend(expected.strict.then_some(Group::Strict));
     groups.push(shape(&step.name));
+    groups.push(Group::Fiber(split(&step.name).0.to_owned()));
     if step.replay.rule == ReplayRule::Undeclared {
         groups.push(Group::Undeclared);
     }
@@ -150,6 +165,7 @@ impl UnvisitedSteps {
 
     /// Returns whether the step was expected.
     pub fn visit(&mut self, name: &str) -> bool {
+        self.advance_cursor(name);
         let found = self.remove(name).is_some();
         // Older journals hold steps that their programs skip or have abandoned.
         while self.is_caught_up()
@@ -166,6 +182,70 @@ impl UnvisitedSteps {
         for name in names {
             self.visit(&name);
         }
+    }
+
+    /// The next step in the named step's fiber and its position, if an earlier program recorded it.
+    fn next_older(&self, name: &str) -> Option<(usize, &ExpectedStep)> {
+        let fiber = split(name).0;
+        let from = self.cursors.get(fiber).copied().unwrap_or(0);
+        let group = Group::Fiber(fiber.to_owned());
+        let mut members = self
+            .groups
+            .range((group.clone(), from)..=(group, usize::MAX));
+        let at = members.next()?.1;
+        Some((at, self.steps.get(&at).filter(|next| !next.strict)?))
+    }
+
+    fn advance_cursor(&mut self, name: &str) {
+        let Some(&at) = self.names.get(name) else {
+            return;
+        };
+        let epoch = self.steps[&at].step.replay.epoch;
+        // A step that an earlier run added to an old turn was recorded after all old turns.
+        if self
+            .next_older(name)
+            .is_some_and(|(_, next)| next.step.replay.epoch < epoch)
+        {
+            self.note_insertion(name);
+        } else {
+            let cursor = self.cursors.entry(split(name).0.to_owned()).or_default();
+            *cursor = at.max(*cursor);
+        }
+    }
+
+    /// Whether a new step would run ahead of steps that an earlier program recorded.
+    pub fn is_insertion(&self, name: &str) -> bool {
+        self.has_older_history("") || self.next_older(name).is_some()
+    }
+
+    /// Remembers which recorded step was next when the named step ran.
+    pub fn note_insertion(&mut self, name: &str) {
+        let Some((before, next)) = self.next_older(name) else {
+            return;
+        };
+        let key = (shape(name), shape(&next.step.name));
+        let earlier = self.insertions.get(&key);
+        if earlier.is_none_or(|earlier| !self.steps.contains_key(&earlier.before)) {
+            let name = Text::from(name);
+            self.insertions.insert(key, Insertion { name, before });
+        }
+    }
+
+    /// Finds a replacement that the new step would repeat. Returns the step that the replay passed
+    /// over, and the name of the step that ran instead.
+    pub fn repeated_replacement(&self, name: &str) -> Option<(&ExpectedStep, &Text)> {
+        let (_, next) = self.next_older(name)?;
+        let earlier = self
+            .insertions
+            .get(&(shape(name), shape(&next.step.name)))?;
+        let skipped = self.steps.get(&earlier.before)?;
+        let old = &skipped.step.name;
+        // Progress in a sibling fiber says nothing about this step.
+        let passed = std::iter::once("")
+            .chain(old.match_indices('/').map(|(end, _)| &old[..end]))
+            .filter_map(|fiber| self.cursors.get(fiber))
+            .any(|cursor| *cursor > earlier.before);
+        (passed && *old != next.step.name).then_some((skipped, &earlier.name))
     }
 
     /// Returns a recorded step whose effect the new step might repeat or replace.

@@ -166,7 +166,7 @@ fn a_job_is_retained_until_its_step_has_the_result() {
 fn a_restored_job_is_paused_until_its_agent_is_released() {
     let mut c = super::records::restored(&with_placed_job("", ""));
     assert!(c.state.job(JOB).unwrap().record().paused);
-    c.run(Command::Agent(AgentCommand::Release(c.agent().id)));
+    c.run(Command::Agent(AgentCommand::ReleaseRestored(c.agent().id)));
     c.advance(1);
     assert!(!c.state.job(JOB).unwrap().record().paused);
 }

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::DELETED;
 use super::layers::{RootLayout, is_opaque, is_whiteout};
 use crate::error::Result;
-use crate::scan::{DirectoryTree, FileStamp, ListedFile, Visit, ancestors, below, join, parent};
+use crate::scan::{
+    DirectoryTree, FileStamp, ListedFile, WalkControl, ancestors, below, join, parent,
+};
 use crate::selection::IgnoreList;
 
 /// Bounds the scan of a top-level entry. Unchanged copies count too, so this exceeds a version.
@@ -189,22 +191,22 @@ impl WorkdirState {
                 file = ListedFile::synthetic(file.path, Some(DELETED));
             }
             if is_excluded(&file, ignore) {
-                return Ok(Visit::SkipContents);
+                return Ok(WalkControl::SkipContents);
             }
             let top = ancestors(&file.path).last().unwrap_or_default();
             let count = counts.entry(top.to_vec()).or_default();
             *count += 1;
             let is_full = *count > SCANNED_MAX || listing.len() > 3 * SCANNED_MAX;
             if is_full && !self.saved.contains(&file.path) {
-                return Ok(Visit::SkipContents);
+                return Ok(WalkControl::SkipContents);
             }
-            let mut next = Visit::Continue;
+            let mut next = WalkControl::Continue;
             // An open step may still delete its temporary files.
             if let Some(stamp) = self.oversized.get(&file.path)
                 && (self.outside_steps || *stamp == Some(file.stamp))
             {
                 oversized.insert(file.path.clone(), Some(file.stamp));
-                next = Visit::SkipContents;
+                next = WalkControl::SkipContents;
             }
             listing.insert(file.path.clone(), file);
             Ok(next)

@@ -9,7 +9,7 @@ use rustix::fs::{FileType, OFlags, Stat};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
-use crate::scan::{DirectoryTree, FileStamp, ListedFile, Visit, join, read_chunks};
+use crate::scan::{DirectoryTree, FileStamp, ListedFile, WalkControl, join, read_chunks};
 
 /// The sandbox sets these up at each start.
 const SYSTEM_DIRECTORIES: [&str; 7] = ["agent", "dev", "etc", "proc", "run", "sys", "tmp"];
@@ -127,7 +127,7 @@ impl RootLayout {
             if let Some(found) = DirectoryTree::open(layer)?.find(directory, OFlags::DIRECTORY)? {
                 DirectoryTree(found).walk(|file| {
                     names.insert(file.path);
-                    Ok(Visit::SkipContents)
+                    Ok(WalkControl::SkipContents)
                 })?;
             }
         }

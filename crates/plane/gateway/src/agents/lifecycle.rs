@@ -17,7 +17,7 @@ pub(crate) async fn change(app: &App, request: &ApiRequest) -> ApiResult<Respons
     let command = match request.route.op {
         Op::AgentPause => AgentCommand::Pause(agent.id),
         Op::AgentCancel => AgentCommand::Cancel(agent.id),
-        _ if is_release(request)? => AgentCommand::Release(agent.id),
+        _ if is_release(request)? => AgentCommand::ReleaseRestored(agent.id),
         _ => AgentCommand::Resume(agent.id, Box::new(resume(app, request, &agent).await?)),
     };
     propose(app, request, command).await?;

@@ -35,7 +35,7 @@ pub(super) fn command(
         AgentCommand::SetKey(namespace, _) | AgentCommand::Publish { namespace, .. } => {
             state.find_namespace(namespace.as_str(), &Visibility::everything())?;
         }
-        AgentCommand::Resume(id, _) | AgentCommand::Release(id) => {
+        AgentCommand::Resume(id, _) | AgentCommand::ReleaseRestored(id) => {
             if let Some(program) = state.agent_program(known(state, *id)?) {
                 super::token::may_start(d, &program.instance)?;
             }

@@ -14,6 +14,7 @@ from typing import Any
 
 from ._json import digest, restore, store
 
+Change = tuple[tuple[Any, ...], Any, Any]
 SCALARS = frozenset((type(None), bool, int, float, str))
 ABSENT: Any = object()
 _LIBRARIES = tuple(os.path.dirname(path) + os.sep for path in (os.__file__, __file__))
@@ -63,9 +64,13 @@ class Snapshot:
                 if not SCALARS.issuperset(map(type, values)):
                     pending += [child for child in values if type(child) not in SCALARS]
 
-    def changes(self) -> Iterator[tuple[tuple[Any, ...], Any, Any]]:
-        """Yield the path, old value and new value of each changed entry."""
-        if all(map(_is_identical, self._before.values(), map(_entries, self._objects))):
+    def changes(self, later: Snapshot | None = None) -> Iterator[Change]:
+        """Yield the path, old value and new value of each entry that has changed by now, or by `later`."""
+
+        def entries(item: Any) -> Any:
+            return later._before.get(id(item), ()) if later else _entries(item)
+
+        if all(map(_is_identical, self._before.values(), map(entries, self._objects))):
             return
         pending: list[tuple[tuple[Any, ...], Any]] = [((), self._root)]
         unvisited = dict(self._before)
@@ -73,7 +78,7 @@ class Snapshot:
             path, item = pending.pop()
             if id(item) not in unvisited:
                 continue
-            before, after = unvisited.pop(id(item)), _entries(item)
+            before, after = unvisited.pop(id(item)), entries(item)
             if isinstance(after, list):
                 before, after = dict(enumerate(before)), dict(enumerate(after))
             for key in {**after, **before}:

@@ -279,7 +279,9 @@ class _StepBackend(JournalCallableOperationBackend[StepPolicy]):
         request.update(config)
         ctx = next((part for part in cache_key if isinstance(part, RunContext)), None)
         deps = {"deps": ctx.deps} if ctx and not isinstance(operation_id, ModelRequestId) else None
-        result = await run_step(scope, request, run, lambda error: not is_non_retryable(error), None, deps)
+        result = await run_step(
+            scope, request, run, lambda error: not is_non_retryable(error), None, deps, shared=True
+        )
         record_durable_unit(executed=executed)
         return result
 

@@ -25,6 +25,7 @@ from .mutations import Mutations
 from .policy import prepare, seconds
 from .scope import Scope
 from .session import FINISHED, VALUE_BYTES_MAX, Json, result_of
+from .shared_mutations import SharedMutations
 from .waits import Call, perform
 
 Encoder = Optional[Callable[[Any], Any]]
@@ -83,12 +84,19 @@ async def run_step(
     retries: Callable[[Exception], bool],
     encode: Encoder = None,
     arguments: Json | None = None,
+    *,
+    shared: bool = False,
 ) -> Any:
-    """Return the step's recorded result as a JSON value, calling `function` if there is none."""
+    """Return the step's recorded result as a JSON value, calling `function` if there is none.
+
+    With `shared`, parallel steps are expected to change the same `arguments`.
+    """
     if request.get("writes"):
         scope.check_can_save(f"step {request['name']}")
     prepare(scope.session, request)
     local = LocalStep(scope, request, function, retries, encode, arguments)
+    if shared and arguments:
+        local.mutations = SharedMutations(scope, request["name"], arguments)
     call = Call("step", [request["name"]], local.run, suspends="backoff" in request, local=local)
     call.passive = not local.writes and "timeout" not in request
     try:

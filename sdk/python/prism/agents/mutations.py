@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from .._changes import ABSENT, SCALARS, Snapshot, assign, dump, fingerprint, load, lookup
+from .._changes import ABSENT, SCALARS, Change, Snapshot, assign, dump, fingerprint, load, lookup
 from .._json import digest, dumps
 from ..errors import describe
 from .interference import Interference
@@ -16,6 +16,8 @@ _CHANGES = "$prism.changes"
 
 class Mutations:
     """The changes that one step makes to `arguments`. A path starts with an argument's name."""
+
+    _FIELD = "edits"
 
     def __init__(self, session: Session, step: str, arguments: Json) -> None:
         self._session, self._step = session, step
@@ -33,7 +35,7 @@ class Mutations:
         """Return the value to record, which is usually the result itself."""
         self._executed = True
         edits = self._edits()
-        whole = {"result": result, _CHANGES: {"step": digest(self._step), "edits": edits}}
+        whole = {"result": result, _CHANGES: {"step": digest(self._step), self._FIELD: edits}}
         if edits and len(dumps(whole)) > VALUE_BYTES_MAX:
             self._warn(", ".join(self._arguments), "it exceeds 16 MiB")
             edits.clear()
@@ -46,6 +48,9 @@ class Mutations:
             cause = "other tasks or threads were running; if the step made the change, return it instead"
             self._warn(changes[0][0][0], cause)
             return []
+        return self._encode(changes)
+
+    def _encode(self, changes: list[Change]) -> list[Any]:
         edits = []
         for path, old, new in changes:
             try:
@@ -64,10 +69,13 @@ class Mutations:
             return recorded
         if self._arguments and not self._executed:
             try:
-                self._apply(record["edits"])
+                self._replay(record)
             except Exception as error:
                 self._warn(", ".join(self._arguments), describe(error))
         return recorded["result"]
+
+    def _replay(self, record: Json) -> None:
+        self._apply(record["edits"])
 
     def _apply(self, edits: list[Any]) -> None:
         checked = []
@@ -78,9 +86,11 @@ class Mutations:
                 self._warn(path[0], "Prism masked a secret in it")
                 if not isinstance(path[-1], int):
                     continue
-            if fingerprint(lookup(self._arguments, path)) != old:
+            if (found := fingerprint(lookup(self._arguments, path))) != old:
                 self._warn(path[0], "its contents differ from those that the step saw")
-                return
+                # Code outside steps may have repeated this change, which leaves the others valid.
+                if found == "object" or found != fingerprint(value[0] if value else ABSENT):
+                    return
             checked.append((path, value))
         for path, value in checked:
             assign(self._arguments, path, *value)

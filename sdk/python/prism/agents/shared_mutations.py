@@ -1,0 +1,88 @@
+"""Records the changes that parallel steps make to one object, such as the `deps` of tools.
+
+Nothing shows which step made a change, so each completion takes the difference from the previous one.
+Results can overtake each other or be cancelled. Each therefore carries all differences that are not
+yet known to be recorded, and a replay applies each difference once.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from typing import Any
+from weakref import WeakValueDictionary
+
+from .._changes import Snapshot
+from .mutations import Mutations
+from .scope import Scope
+from .session import Json
+
+
+class _Group:
+    """The steps that use the same objects at the same time."""
+
+    def __init__(self, arguments: Json) -> None:
+        self.arguments = arguments
+        self.snapshot = Snapshot(None)
+        self.applied: set[str] = set()
+        self.running: set[str] = set()
+        self.unconfirmed: dict[str, list[Any]] = {}
+
+
+_groups: WeakValueDictionary[object, _Group] = WeakValueDictionary()
+
+
+class SharedMutations(Mutations):
+    """The changes to `arguments` up to one step's completion, whichever step made them."""
+
+    _FIELD = "differences"
+
+    def __init__(self, scope: Scope, step: str, arguments: Json) -> None:
+        super().__init__(scope.session, step, arguments)
+        self._nested = scope.attempt is not None
+        self._carried: list[str] = []
+        key = scope.session, threading.get_ident(), *map(id, self._arguments.values())
+        self._group = _groups.setdefault(key, _Group(self._arguments))
+
+    def watch(self) -> None:
+        if self._arguments and self._session.replays:
+            if not self._group.running:
+                self._group.snapshot = Snapshot(self._group.arguments)
+            self._group.running.add(self._step)
+
+    def _edits(self) -> list[Any]:
+        group = self._group
+        if self._step not in group.running:
+            return []
+        group.running.remove(self._step)
+        # Comparing two snapshots leaves no gap in which another thread's change could be missed.
+        before, group.snapshot = group.snapshot, Snapshot(group.arguments)
+        if edits := self._encode(list(before.changes(group.snapshot))):
+            group.unconfirmed[os.urandom(8).hex()] = edits
+        self._carried = list(group.unconfirmed)
+        return [list(item) for item in group.unconfirmed.items()]
+
+    def restore(self, recorded: Any) -> Any:
+        # A replay skips the steps inside a completed step, so the outer one must carry their changes.
+        if not self._nested:
+            for key in self._carried:
+                self._group.unconfirmed.pop(key, None)
+        self._carried = []
+        return super().restore(recorded)
+
+    def _replay(self, record: Json) -> None:
+        self._apply(record.get("edits", []))
+        for key, edits in record.get(self._FIELD, ()):
+            if key not in self._group.applied and key not in self._group.unconfirmed:
+                self._group.applied.add(key)
+                self._apply(edits)
+
+    def close(self) -> None:
+        group = self._group
+        interrupted = self._step in group.running
+        group.running.discard(self._step)
+        if not group.running and (
+            (interrupted and (group.unconfirmed or next(group.snapshot.changes(), None)))
+            or any(key in group.unconfirmed for key in self._carried)
+        ):
+            self._warn(", ".join(self._arguments), "the step did not complete")

@@ -1,0 +1,86 @@
+"""Tests that a replay repeats the changes of parallel Pydantic AI tools to their `deps`."""
+
+import asyncio
+import contextlib
+import io
+import threading
+import unittest
+from dataclasses import dataclass, field
+
+from memory_agent import MemoryAgent
+
+try:
+    from pydantic_ai import Agent, RunContext
+    from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
+    from pydantic_ai.models.function import FunctionModel
+
+    from prism.pydantic_ai import PrismDurability
+except ImportError:
+    raise unittest.SkipTest("needs pydantic-ai-slim") from None
+
+
+@dataclass
+class Cart:
+    items: list = field(default_factory=list)
+    total: int = 0
+
+
+def assistant(tool):
+    async def model(messages, _):
+        calls = [ToolCallPart(tool.__name__, {"item": item}, f"call{item}") for item in (1, 2, 3)]
+        return ModelResponse(calls if len(messages) == 1 else [TextPart("done")])
+
+    return Agent(FunctionModel(model), name=tool.__name__, tools=[tool], capabilities=[PrismDurability()])
+
+
+async def add(ctx: RunContext[Cart], item: int):
+    ctx.deps.items.insert(0, item)
+    await asyncio.sleep(0.001)
+    ctx.deps.total += item
+
+
+class ParallelTools(unittest.TestCase):
+    def assert_replays(self, tool, count=3, seeds=5):
+        async def main():
+            await assistant(tool).run("shop", deps=(cart := Cart()))
+            return cart.items, cart.total
+
+        for seed in range(seeds):
+            agent = MemoryAgent(seed)
+            with contextlib.redirect_stderr(io.StringIO()) as log:
+                first = agent.run(main)
+                self.assertEqual(agent.run(main), first)
+            self.assertEqual(len(first[0]), count)
+            self.assertNotIn("may lose", log.getvalue())
+
+    def test_async_tools(self):
+        self.assert_replays(add)
+
+    def test_tools_in_threads(self):
+        barrier = threading.Barrier(3, timeout=60)
+
+        def append(ctx: RunContext[Cart], item: int):
+            barrier.wait()
+            ctx.deps.items.append(Cart(total=item))
+
+        self.assert_replays(append)
+
+    def test_tools_that_pass_their_deps_to_another_agent(self):
+        async def delegate(ctx: RunContext[Cart], item: int):
+            await assistant(add).run("shop", deps=ctx.deps)
+
+        self.assert_replays(delegate, count=9, seeds=2)
+
+    def test_a_crash_between_results_keeps_the_finished_tools_changes(self):
+        async def mark(ctx: RunContext[dict], item: int):
+            ctx.deps[item] = True
+
+        async def main():
+            await assistant(mark).run("shop", deps=(seen := {}))
+            return sorted(seen)
+
+        agent = MemoryAgent()
+        agent.run(main)
+        last = min(step["sequence"] for name, step in agent.steps.items() if "/tool:" in name)
+        agent.steps = {name: step for name, step in agent.steps.items() if step["sequence"] <= last}
+        self.assertEqual([agent.run(main), agent.run(main)], [[1, 2, 3]] * 2)

@@ -22,6 +22,7 @@ mod sdk;
 mod server;
 mod step_files;
 mod stream;
+mod threads;
 mod timeouts;
 mod warnings;
 
@@ -30,3 +31,4 @@ pub use ports::{CommandOutput, LeaderLink, RunSandbox, SandboxCommand};
 pub use run::RunConfig;
 pub use server::SOCKET_NAME;
 pub use stream::StreamChunk;
+pub use threads::any_thread_busy;

@@ -82,7 +82,7 @@ class SharedMutations(Mutations):
         interrupted = self._step in group.running
         group.running.discard(self._step)
         if not group.running and (
-            (interrupted and (group.unconfirmed or next(group.snapshot.changes(), None)))
+            (interrupted and (group.unconfirmed or any(group.snapshot.changes())))
             or any(key in group.unconfirmed for key in self._carried)
         ):
             self._warn(", ".join(self._arguments), "the step did not complete")

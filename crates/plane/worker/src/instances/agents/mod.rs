@@ -6,7 +6,6 @@ pub(super) mod disk_limit;
 mod lease;
 mod sandbox;
 pub(super) mod staging;
-mod threads;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use prism_agent_host::{CommandOutput, RunSandbox, SandboxCommand};
+use prism_agent_host::{CommandOutput, RunSandbox, SandboxCommand, any_thread_busy};
 use prism_driver::{AgentFacet, DriverError, DriverResult};
 use prism_lifecycle::SavedInstance;
 use prism_protocol::BoxFuture;
 use prism_spec::InstanceSpec;
 use prism_types::{InstanceId, Millis, Reason, Rejection, RunId};
 
-use super::{commands, threads};
+use super::commands;
 use crate::instances::operations::blocking;
 use crate::redact::Redactor;
 use crate::service::rejection;
@@ -87,7 +87,7 @@ impl RunSandbox for AgentSandbox {
     fn has_busy_thread(&self) -> bool {
         self.worker().is_ok_and(|shared| {
             let root = shared.runtime.root(&RunId::sandbox(self.id));
-            root.is_ok_and(|root| threads::any_busy(&root.join("proc")))
+            root.is_ok_and(|root| any_thread_busy(&root.join("proc")))
         })
     }
 

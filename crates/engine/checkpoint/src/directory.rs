@@ -15,6 +15,7 @@ use crate::index::DirectoryIndex;
 use crate::restore::write_files;
 use crate::scan::DirectoryTree;
 use crate::selection::FileSelection;
+use crate::workdir::deferred::{NO_STEP, StepKey};
 use crate::workdir::overwritten;
 use crate::{BlobClient, Capture, RootLayout};
 
@@ -45,6 +46,10 @@ pub struct AgentDirectory {
     last_upload: Arc<AtomicU64>,
 }
 
+fn step_key(effect_key: &str) -> StepKey {
+    Digest::of(effect_key.as_bytes()).short()
+}
+
 impl AgentDirectory {
     /// Replaces the directory with a version, or with an empty one. No program may be using it.
     pub fn restore(
@@ -56,6 +61,7 @@ impl AgentDirectory {
         if options.path.try_exists()? {
             FileOperation::Remove.run(&options, &mut selection, &mut index, None)?;
         }
+        FileOperation::RemoveStaged.run(&options, &mut selection, &mut index, None)?;
         if let Some(version) = version {
             index.manifest = Manifest::decode(&blobs.get(version)?)?;
         }
@@ -91,9 +97,61 @@ impl AgentDirectory {
         Ok(warnings)
     }
 
+    /// Whether restored changes to the files of setup code are waiting for [`Self::apply_deferred`].
+    pub fn has_deferred(&self) -> bool {
+        self.selection.workdir.deferred.pending.is_some()
+    }
+
+    /// Applies the deferred changes of a step that the program has reached, and all the others if
+    /// its code is about to run. `root` finds the running sandbox's root.
+    pub fn apply_deferred(
+        &mut self,
+        effect_key: &str,
+        will_run: bool,
+        root: impl FnOnce() -> std::io::Result<PathBuf>,
+    ) -> Result<()> {
+        let (step, pending) = (
+            step_key(effect_key),
+            &self.selection.workdir.deferred.pending,
+        );
+        if !pending
+            .as_ref()
+            .is_some_and(|it| will_run || it.contains_key(&step))
+        {
+            return Ok(());
+        }
+        self.selection.mounted_root = root()?;
+        self.run(FileOperation::ApplyDeferred(Some(step)))?;
+        if will_run {
+            self.run(FileOperation::ApplyDeferred(None))?;
+            // A concurrent change can fail the scan, which the step's start repeats.
+            _ = self.run(FileOperation::ScanWorkdir);
+            self.selection.store(&self.options.path)?;
+            self.run(FileOperation::RemoveStaged)?;
+        }
+        Ok(())
+    }
+
+    /// Names the step whose replay will apply the deferred changes that are found from now on.
+    pub fn set_step(&mut self, effect_key: &str) {
+        self.selection.workdir.deferred.step = step_key(effect_key);
+    }
+
+    /// Like [`Self::leave_steps`], but later changes are still saved. New directories are deferred,
+    /// because setup code may have created them.
+    pub fn leave_steps_to_background(&mut self) {
+        self.selection.workdir.in_background = true;
+        self.selection.workdir.deferred.step = NO_STEP;
+    }
+
+    /// Names the first few files that were written since the last save.
+    pub fn changed_files(&mut self) -> Result<Vec<String>> {
+        Ok(self.run(FileOperation::FindChanged)?.changed_paths)
+    }
+
     /// Attributes later changes in the working directory to steps, which means that they are saved.
     pub fn enter_step(&mut self) {
-        if !self.selection.workdir.outside_steps {
+        if !self.selection.workdir.outside_steps && !self.selection.workdir.in_background {
             return;
         }
         if let Err(error) = self.keep_overwritten() {
@@ -102,6 +160,8 @@ impl AgentDirectory {
         self.replay_blobs = None;
         let mut result = self.run(FileOperation::ScanWorkdir).map(drop);
         self.selection.workdir.outside_steps = false;
+        self.selection.workdir.in_background = false;
+        self.selection.workdir.deferred.assign_to_step();
         if std::mem::take(&mut self.selection.workdir.setup_changed) {
             result = result.and(self.selection.store(&self.options.path));
         }

@@ -43,6 +43,9 @@ pub(crate) enum FileOperation {
     Capture,
     FindOverwritten,
     KeepOverwritten,
+    ApplyDeferred(Option<workdir::deferred::StepKey>),
+    RemoveStaged,
+    FindChanged,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -50,6 +53,7 @@ pub(crate) struct FoundChanges {
     pub(crate) has_changed: bool,
     pub(crate) chunks: Vec<SpooledObject>,
     pub(crate) warnings: Vec<String>,
+    pub(crate) changed_paths: Vec<String>,
     pub(crate) overwritten: Vec<usize>,
 }
 
@@ -103,8 +107,12 @@ impl FileOperation {
                 apply_metadata(&DirectoryTree::open(path)?, index, owner)?
             }
             Self::RestoreWorkdir => {
-                found.warnings = workdir::restore(path, selection.root.as_ref(), &index.manifest)?
+                let (root, deferred) = (selection.root.as_ref(), &mut selection.workdir.deferred);
+                found.warnings = workdir::restore(path, root, &index.manifest, deferred)?
             }
+            Self::ApplyDeferred(step) => workdir::replay::apply(path, selection, step)?,
+            Self::RemoveStaged => workdir::remove(&workdir::staging::location(path))?,
+            Self::FindChanged => found.changed_paths = unsaved::changed(path, selection, index)?,
             Self::ScanWorkdir => drop(selection.scan_workdir()?),
             Self::FindOverwritten => {
                 found.overwritten = workdir::overwritten::find(selection, &index.manifest)?

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, OnceLock};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Result;
 use crate::index::SettleClock;
 use crate::scan::{DirectoryTree, ListedFile, below};
-use crate::workdir::{self, ChangedFile, RootLayout, WorkdirState};
+use crate::workdir::{self, ChangedFile, RootLayout, WorkdirState, staging};
 
 /// Beside the directory, for the daemon that adopts the run.
 const STATE_FILE: &str = "selection";
@@ -69,6 +69,8 @@ impl IgnoreList {
 pub(crate) struct FileSelection {
     pub(crate) ignore: IgnoreList,
     pub(crate) root: Option<RootLayout>,
+    /// The running sandbox's root, for applying deferred changes.
+    pub(crate) mounted_root: PathBuf,
     pub(crate) workdir: WorkdirState,
 }
 
@@ -76,12 +78,18 @@ pub(crate) struct FileSelection {
 pub(crate) struct SelectedFiles {
     pub(crate) directory: DirectoryTree,
     workdir: Option<DirectoryTree>,
+    staged: Option<DirectoryTree>,
     pub(crate) clock: SettleClock,
     pub(crate) listing: Vec<ListedFile>,
 }
 
 impl SelectedFiles {
     pub(crate) fn open(&self, file: &ListedFile) -> io::Result<File> {
+        if let Some((tree, path)) = self.staged.as_ref().zip(below(WORKDIR_CHANGES, &file.path))
+            && tree.find(path, rustix::fs::OFlags::PATH)?.is_some()
+        {
+            return tree.open_file(path, &file.stamp);
+        }
         let changed = self
             .workdir
             .as_ref()
@@ -106,6 +114,7 @@ impl FileSelection {
         Self {
             ignore,
             root,
+            mounted_root: PathBuf::new(),
             workdir: WorkdirState::default(),
         }
     }
@@ -113,8 +122,9 @@ impl FileSelection {
     pub(crate) fn load(directory: &Path) -> Self {
         let bytes = fs::read(directory.with_file_name(STATE_FILE)).unwrap_or_default();
         let mut selection: Self = postcard::from_bytes(&bytes).unwrap_or_default();
-        // Steps may have run since the file was written.
-        selection.workdir.outside_steps = false;
+        // Steps may have run since the file was written, unless the run is still replaying.
+        selection.workdir.outside_steps = selection.workdir.deferred.pending.is_some();
+        selection.workdir.in_background = false;
         selection
     }
 
@@ -163,11 +173,18 @@ impl FileSelection {
                 || self.ignore.ignores(&file.path, file.is_directory()) == Some(true)
         })?;
         let (workdir, changes) = self.scan_workdir()?.unzip();
-        let left_out = workdir::add_changes(&mut listing, changes.unwrap_or_default())?;
+        let (mut changes, mut staged) = (changes.unwrap_or_default(), None);
+        if self.workdir.deferred.pending.is_some() {
+            let tree = DirectoryTree::open(&staging::location(path))?;
+            changes = staging::merge(&tree, &self.workdir.deferred, changes)?;
+            staged = Some(tree);
+        }
+        let left_out = workdir::add_changes(&mut listing, changes)?;
         self.workdir.set_oversized(left_out);
         Ok(SelectedFiles {
             directory,
             workdir,
+            staged,
             clock,
             listing,
         })

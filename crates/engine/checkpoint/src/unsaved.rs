@@ -12,6 +12,7 @@ use rustix::fs::FileType;
 
 use crate::RootLayout;
 use crate::error::Result;
+use crate::index::DirectoryIndex;
 use crate::scan::{DirectoryTree, ListedFile, WalkControl, below, join};
 use crate::selection::{FileSelection, SelectedFiles, compile};
 use crate::workdir::overwritten::SUFFIX;
@@ -91,6 +92,28 @@ pub(crate) fn find(directory: &Path, selection: &mut FileSelection) -> Result<Ve
         warnings.push("more files will not be saved".to_owned());
     }
     Ok(warnings)
+}
+
+/// Names the first few files that were written since the indexed version.
+pub(crate) fn changed(
+    directory: &Path,
+    selection: &mut FileSelection,
+    index: &DirectoryIndex,
+) -> Result<Vec<String>> {
+    let listing = selection.list(directory)?.listing;
+    let workdir = selection.root.as_ref().and_then(RootLayout::saved_workdir);
+    let written = listing.iter().filter(|file| {
+        let at = index.manifest.position(&file.path);
+        file.stamp.file_type() == FileType::RegularFile
+            && at.is_none_or(|at| index.files[at].stamp != file.stamp)
+    });
+    let names = written.map(
+        |file| match workdir.zip(below(WORKDIR_CHANGES, &file.path)) {
+            Some((workdir, path)) => display(&join(workdir, path)),
+            None => display(&join(b"agent", &file.path)),
+        },
+    );
+    Ok(names.take(WARNINGS_MAX).collect())
 }
 
 fn find_in_root(

@@ -182,18 +182,94 @@ fn files_of_code_outside_steps_do_not_count_against_the_limits() {
     assert_eq!(get(&saved, "upper/work/clone/main"), "x");
 }
 
-#[test]
-fn a_steps_file_in_a_setup_directory_is_reported_as_unsaved() {
+fn reach(saved: &mut SavedDirectory, step: &str, will_run: bool) {
+    let root = saved.root.path().join("upper");
+    saved
+        .directory
+        .apply_deferred(step, will_run, || Ok(root))
+        .unwrap();
+    if will_run {
+        saved.directory.set_step(step);
+        saved.directory.enter_step();
+    }
+}
+
+fn set_up(saved: &SavedDirectory) {
+    assert!(!saved.root.path().join("upper/work/out").exists());
+    put(saved, "upper/work/out/config", "default");
+    put(saved, "upper/work/out/todo", "x");
+}
+
+fn outputs(saved: &SavedDirectory) -> [String; 3] {
+    ["config", "new/report", "todo"].map(|name| get(saved, &format!("upper/work/out/{name}")))
+}
+
+/// A second run whose setup code has run. The step `edit` changed its files in the first.
+fn replaying() -> SavedDirectory {
     let mut saved = started();
-    put(&saved, "upper/work/out/setup", "x");
-    saved.directory.enter_step();
-    put(&saved, "upper/work/out/report", "y");
-    assert!(!saved.directory.has_changed());
-    let warnings = saved.directory.unsaved_files().unwrap();
-    assert!(
-        warnings.iter().any(|it| it.starts_with("/work/out")),
-        "{warnings:?}"
-    );
+    set_up(&saved);
+    reach(&mut saved, "edit", true);
+    put(&saved, "upper/work/out/config", "edited");
+    put(&saved, "upper/work/out/new/report", "y");
+    fs::remove_file(saved.root.path().join("upper/work/out/todo")).unwrap();
+    restart(&mut saved);
+    set_up(&saved);
+    saved
+}
+
+#[test]
+fn changes_to_setup_files_return_when_their_step_is_replayed() {
+    let mut saved = replaying();
+    reach(&mut saved, "earlier", false);
+    assert_eq!(outputs(&saved), ["default", "missing", "x"]);
+    reach(&mut saved, "edit", false);
+    assert_eq!(outputs(&saved), ["edited", "y", "missing"]);
+}
+
+#[test]
+fn deferred_changes_stay_in_saves_at_every_stage_of_a_replay() {
+    for stage in 0..3 {
+        let mut saved = replaying();
+        saved.directory = AgentDirectory::adopt(options(&saved.path));
+        for step in ["edit", "new"].into_iter().take(stage) {
+            reach(&mut saved, step, step == "new");
+        }
+        restart(&mut saved);
+        set_up(&saved);
+        reach(&mut saved, "edit", false);
+        assert_eq!(outputs(&saved), ["edited", "y", "missing"], "{stage}");
+    }
+}
+
+#[test]
+fn changes_of_a_skipped_step_return_without_replacing_new_input() {
+    let mut saved = replaying();
+    reach(&mut saved, "new", true);
+    assert_eq!(outputs(&saved), ["default", "y", "x"]);
+    assert_eq!(get(&saved, "upper/work/out/config.before-replay"), "edited");
+}
+
+#[test]
+fn a_deferred_change_does_not_follow_a_link() {
+    let mut saved = replaying();
+    let other = put(&saved, "other/report", "kept");
+    let link = saved.root.path().join("upper/work/out/new");
+    std::os::unix::fs::symlink(other.parent().unwrap(), link).unwrap();
+    reach(&mut saved, "edit", false);
+    assert_eq!(get(&saved, "other/report"), "kept");
+}
+
+#[test]
+fn a_directory_created_beside_a_background_process_is_deferred() {
+    let mut saved = started();
+    reach(&mut saved, "spawn", true);
+    saved.directory.leave_steps_to_background();
+    put(&saved, "upper/work/out/new/report", "y");
+    restart(&mut saved);
+    reach(&mut saved, "spawn", false);
+    set_up(&saved);
+    reach(&mut saved, "new", true);
+    assert_eq!(get(&saved, "upper/work/out/new/report"), "y");
 }
 
 #[test]

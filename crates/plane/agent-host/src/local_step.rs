@@ -39,6 +39,7 @@ impl HostedRun {
             });
             let needs_permit = step.writes == Some(true) && !is_open;
             let (view, permit) = self.begin_or_yield(step.clone(), needs_permit).await?;
+            self.apply_deferred(&view).await?;
             if view.state != StepState::Running {
                 return Ok((view, None));
             }

@@ -31,6 +31,11 @@ pub trait RunSandbox: Send + Sync {
         false
     }
 
+    /// The root directory as the run's processes see it. May block.
+    fn root(&self) -> std::io::Result<std::path::PathBuf> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
+
     /// The byte strings to mask: the run's secrets and their escaped forms. Read once.
     fn secret_patterns(&self) -> Vec<Vec<u8>>;
 

@@ -59,6 +59,8 @@ pub(crate) struct HostedRun {
     pub directory_options: DirectoryOptions,
     /// Whether the last check for changes was quick enough for an async thread.
     pub checks_quickly: AtomicBool,
+    /// Cleared once the directory is known to have no deferred changes.
+    pub may_have_deferred: AtomicBool,
     pub command_dir: PathBuf,
     pub streams: Arc<Mutex<StreamFiles>>,
     pub reported_cpu_ms: AtomicU64,
@@ -94,6 +96,7 @@ impl HostedRun {
             directory: Arc::new(Mutex::new(AgentDirectory::adopt(directory_options.clone()))),
             directory_options,
             checks_quickly: AtomicBool::new(false),
+            may_have_deferred: AtomicBool::new(true),
             command_dir,
             streams: Arc::new(Mutex::new(streams)),
             reported_cpu_ms: AtomicU64::new(0),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use prism_api::agent::{AgentCall, CompleteBody};
+use prism_api::agent::{AgentCall, CompleteBody, StepState, StepView};
 use prism_checkpoint::{AgentDirectory, Capture, CheckpointError};
 use prism_protocol::{HostCall, HostReply};
 use prism_types::{Reason, Rejection};
@@ -58,6 +58,25 @@ impl HostedRun {
             self.notify(HostCall::DataLost { message }).await;
         }
         Err(Rejection::new(Reason::StartFailed, message))
+    }
+
+    /// Restores what a step changed in the files of setup code, which has now run again.
+    pub async fn apply_deferred(&self, step: &StepView) -> Result<(), Rejection> {
+        if !self.may_have_deferred.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let mut directory = self.lock_directory().await;
+        if !directory.has_deferred() {
+            self.may_have_deferred.store(false, Ordering::Relaxed);
+            return Ok(());
+        }
+        let (key, will_run) = (step.effect_key.clone(), step.state == StepState::Running);
+        let sandbox = self.config.sandbox.clone();
+        let applied = blocking(move || directory.apply_deferred(&key, will_run, || sandbox.root()));
+        applied.await.map_err(|error| {
+            let message = format!("cannot restore the files of the working directory: {error}");
+            Rejection::new(Reason::Internal, message)
+        })
     }
 
     pub async fn save_and_send(&self, call: &HostCall) -> Result<HostReply, Rejection> {

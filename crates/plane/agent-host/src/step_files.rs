@@ -30,6 +30,8 @@ pub(crate) struct StepFiles {
     /// Set if other steps had unsaved changes when this one started.
     at_start: Option<Fingerprint>,
     partly_saved: bool,
+    /// Whether a warning says that other steps were recorded ahead of this writer's save.
+    warned: bool,
 }
 
 impl StepFiles {
@@ -69,14 +71,11 @@ impl RunActivity {
         })
     }
 
-    /// Whether the step promised not to write, and a parallel step can account for any change.
-    fn is_bystander(&self, name: &str) -> bool {
-        let may_write =
-            |other: &str, step: &LocalStep| step.writes != Some(false) && !encloses(other, name);
-        self.steps
-            .get(name)
-            .is_some_and(|step| step.writes == Some(false))
-            && self.beside(name, may_write).is_some()
+    /// The parallel writer to which a step that promised not to write leaves all changes.
+    fn responsible_writer(&self, name: &str) -> Option<String> {
+        let promised = self.steps.get(name)?.writes == Some(false);
+        self.unsaved_writer(name)
+            .filter(|writer| promised && !encloses(writer, name))
     }
 
     fn files_of(&self, name: &str) -> StepFiles {
@@ -101,7 +100,7 @@ impl HostedRun {
         if self.activity.borrow().files_of(name).started {
             return;
         }
-        let (mut directory, mut at_start) = (self.enter_step().await, None);
+        let (mut directory, mut at_start) = (self.enter_step(name).await, None);
         let matters =
             |other: &str, step: &LocalStep| step.writes == Some(true) || encloses(other, name);
         if self.activity.borrow().beside(name, matters).is_some() {
@@ -120,8 +119,22 @@ impl HostedRun {
         drop(directory);
     }
 
-    async fn enter_step(&self) -> DirectoryGuard {
+    async fn lock_for_step(&self, name: &str) -> DirectoryGuard {
         let mut directory = self.lock_directory().await;
+        let key = self
+            .activity
+            .borrow()
+            .steps
+            .get(name)
+            .and_then(|step| step.effect_key);
+        if let Some(key) = key {
+            directory.set_step(&key.to_string());
+        }
+        directory
+    }
+
+    async fn enter_step(&self, name: &str) -> DirectoryGuard {
+        let mut directory = self.lock_for_step(name).await;
         let enter = move || {
             directory.enter_step();
             directory
@@ -154,7 +167,7 @@ impl HostedRun {
         call: &HostCall,
     ) -> Result<HostReply, Rejection> {
         self.check_background_writer(name).await;
-        let save = self.capture(self.lock_directory().await).await?;
+        let save = self.capture(self.lock_for_step(name).await).await?;
         self.commit_step(name, save, call).await
     }
 
@@ -193,18 +206,52 @@ impl HostedRun {
     }
 
     async fn may_have_written(self: &Arc<Self>, name: &str) -> (DirectoryGuard, bool) {
-        let directory = self.lock_directory().await;
-        if self.activity.borrow().is_bystander(name) {
+        let directory = self.lock_for_step(name).await;
+        let writer = self.activity.borrow().responsible_writer(name);
+        if writer
+            .as_ref()
+            .is_some_and(|writer| self.activity.borrow().files_of(writer).warned)
+        {
             return (directory, false);
         }
         let at_start = self.activity.borrow().files_of(name).at_start;
-        match self.check_for_changes(directory).await {
+        let (directory, changed) = match self.check_for_changes(directory).await {
             (directory, true) if at_start.is_some() => {
                 let (directory, now) = fingerprint(directory).await;
                 (directory, now != at_start)
             }
             checked => checked,
+        };
+        match writer.filter(|_| changed) {
+            Some(writer) => (
+                self.warn_of_late_save(directory, name, &writer).await,
+                false,
+            ),
+            None => (directory, changed),
         }
+    }
+
+    /// A save would cost the writer its retry, although the changes are most likely its own.
+    async fn warn_of_late_save(
+        &self,
+        mut directory: DirectoryGuard,
+        name: &str,
+        writer: &str,
+    ) -> DirectoryGuard {
+        let (files, directory) = blocking(move || (directory.changed_files(), directory)).await;
+        let mut warning = format!(
+            "files changed while step {name:?} ran, and are saved only when step {writer:?} ends; remove `writes: false` from any step that writes"
+        );
+        if let Some(files) = files.ok().filter(|files| !files.is_empty()) {
+            warning = format!("{warning} {}", files.join(", "));
+        }
+        self.mask.text(&mut warning);
+        self.notify(HostCall::Warn {
+            warnings: vec![warning],
+        })
+        .await;
+        self.update_step(writer, |step| step.files.warned = true);
+        directory
     }
 
     async fn report_partial_save(&self, name: &str) -> Result<(), Rejection> {
@@ -234,12 +281,14 @@ impl HostedRun {
         let is_last = self.activity.borrow().beside(name, |_, _| true).is_none();
         if is_last && !self.activity.borrow().has_background_writer {
             save.directory.leave_steps();
+        } else if is_last {
+            save.directory.leave_steps_to_background();
         }
         let reply = self.commit(save, call).await;
         if matches!(reply, Err(_) | Ok(HostReply::Held)) {
             // The step stays open. A capture may hold the lock until this flag is cleared.
             self.update_step(name, |step| step.committing = false);
-            drop(self.enter_step().await);
+            drop(self.enter_step(name).await);
         }
         reply
     }

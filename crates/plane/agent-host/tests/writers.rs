@@ -85,3 +85,25 @@ async fn a_step_that_was_wrongly_declared_not_to_write_keeps_its_files() {
     run.finish("a").await;
     assert_eq!(run.recover().await, "kept");
 }
+
+#[tokio::test]
+async fn changes_that_are_left_to_a_parallel_writer_cause_a_warning() {
+    let run = with_open_writer().await;
+    run.begin("reader", Some(false)).await;
+    run.write("more");
+    run.finish("reader").await;
+    let journal = run.leader.0.borrow();
+    assert!(journal.calls.iter().any(|call| {
+        matches!(call, HostCall::Warn { warnings } if warnings[0].contains("/agent/"))
+    }));
+}
+
+#[tokio::test]
+async fn a_wrongly_declared_step_keeps_its_files_beside_an_undeclared_one() {
+    let run = TestRun::start(None).await;
+    run.begin("other", None).await;
+    run.begin("a", Some(false)).await;
+    run.write("kept");
+    run.finish("a").await;
+    assert_eq!(run.recover().await, "kept");
+}

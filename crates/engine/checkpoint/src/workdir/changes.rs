@@ -1,13 +1,15 @@
 //! Separates the changes of steps from those of *setup code*, which runs outside steps. Setup code
 //! runs again on every replay and may fail if its files already exist, so they are not saved.
+//! What steps change in them is saved as [deferred](super::deferred).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use prism_blobs::{MAX_ENTRIES, MAX_PATH_BYTES, Manifest, ObjectId, WORKDIR_CHANGES};
-use rustix::fs::OFlags;
+use rustix::fs::{FileType, OFlags};
 use serde::{Deserialize, Serialize};
 
 use super::DELETED;
+use super::deferred::DeferredChanges;
 use super::layers::{RootLayout, is_opaque, is_whiteout};
 use crate::error::Result;
 use crate::scan::{
@@ -17,6 +19,9 @@ use crate::selection::IgnoreList;
 
 /// Bounds the scan of a top-level entry. Unchanged copies count too, so this exceeds a version.
 const SCANNED_MAX: usize = 5 * MAX_ENTRIES;
+
+/// Even `git status` rewrites this file, so it counts only with another change in its repository.
+const GIT_INDEX: &[u8] = b".git/index";
 
 type Listing = BTreeMap<Vec<u8>, ListedFile>;
 
@@ -29,6 +34,8 @@ pub(crate) struct ChangedFile {
     pub(super) file: ListedFile,
     /// The digest of the file that it replaces.
     pub(super) original: Option<ObjectId>,
+    /// Marks a deferred change.
+    pub(super) marker: Option<ListedFile>,
     /// Whether the committed version has this path.
     pub(super) was_saved: bool,
 }
@@ -37,7 +44,7 @@ pub(crate) struct ChangedFile {
 enum FileOrigin {
     /// Changed by a step. Has the digest of the original.
     Step(Option<ObjectId>),
-    /// Created by setup code, which left it with this stamp.
+    /// Created by setup code, or inside such a directory. Has the stamp at the last scan.
     Setup(FileStamp),
     /// An original that no step has changed for as long as it has this stamp.
     Copy(FileStamp),
@@ -47,6 +54,9 @@ enum FileOrigin {
 pub(crate) struct WorkdirState {
     /// Whether no step has been open since the last scan.
     pub(crate) outside_steps: bool,
+    /// Whether changes may come from either setup code or a command's background process.
+    pub(crate) in_background: bool,
+    pub(crate) deferred: DeferredChanges,
     /// Whether a scan has found new changes of setup code.
     pub(crate) setup_changed: bool,
     origins: BTreeMap<Vec<u8>, FileOrigin>,
@@ -63,11 +73,12 @@ impl WorkdirState {
         tree: &DirectoryTree,
         ignore: &IgnoreList,
     ) -> Result<Vec<ChangedFile>> {
-        let (listing, oversized) = self.list(root, tree, ignore)?;
+        let (mut listing, oversized) = self.list(root, tree, ignore)?;
         let mut origins: BTreeMap<Vec<u8>, FileOrigin> = BTreeMap::new();
         for (path, file) in &listing {
             let origin = match origins.get(parent(path)) {
                 Some(FileOrigin::Setup(_)) => FileOrigin::Setup(file.stamp),
+                _ if self.deferred.changes.contains_key(path) => FileOrigin::Setup(file.stamp),
                 Some(FileOrigin::Step(None)) if !self.origins.contains_key(path) => {
                     self.new_file(file)
                 }
@@ -75,19 +86,33 @@ impl WorkdirState {
             };
             origins.insert(path.clone(), origin);
         }
-        self.setup_changed |= self.outside_steps && origins != self.origins;
+        self.setup_changed |= (self.outside_steps || self.in_background) && origins != self.origins;
+        let is_live = self.deferred.pending.is_none();
+        if is_live {
+            if !self.outside_steps {
+                self.record_deferred(tree, &origins)?;
+            }
+            self.list_deferred_deletions(&mut listing);
+        }
         self.origins = origins;
         let (mut changes, mut parents) = (Vec::new(), BTreeSet::<Vec<u8>>::new());
         for (path, file) in listing.into_iter().rev() {
-            let original = match self.origins[&path] {
+            let original = match self.origins.get(&path) {
                 _ if oversized.contains_key(&path) => continue,
-                FileOrigin::Step(original) => original,
+                Some(FileOrigin::Step(original)) => *original,
+                _ if is_live && self.deferred.changes.contains_key(&path) => None,
                 _ if parents.contains(&path) => None,
                 _ => continue,
             };
             parents.insert(parent(&path).to_vec());
             let was_saved = self.saved.contains(&path);
+            let outer = Some(parent(&path)).filter(|outer| self.is_setup(outer));
+            let marker = match self.is_setup(&path) || self.deferred.deleted.contains(&path) {
+                true => self.deferred.marker(&path, outer),
+                false => None,
+            };
             changes.push(ChangedFile {
+                marker,
                 file,
                 original,
                 was_saved,
@@ -97,10 +122,66 @@ impl WorkdirState {
         Ok(changes)
     }
 
-    fn setup_tree<'a>(&self, path: &'a [u8]) -> Option<&'a [u8]> {
-        ancestors(path)
-            .filter(|path| matches!(self.origins.get(*path), Some(FileOrigin::Setup(_))))
-            .last()
+    /// Records how the files of setup code have changed since the previous scan.
+    fn record_deferred(
+        &mut self,
+        tree: &DirectoryTree,
+        origins: &BTreeMap<Vec<u8>, FileOrigin>,
+    ) -> Result<()> {
+        for (path, origin) in &self.origins {
+            if matches!(origin, FileOrigin::Setup(_))
+                && !origins.contains_key(path)
+                && tree.find(path, OFlags::PATH | OFlags::NOFOLLOW)?.is_none()
+            {
+                self.deferred.record_deletion(path);
+            }
+        }
+        let mut indexes = Vec::new();
+        for (path, origin) in origins {
+            let FileOrigin::Setup(new) = origin else {
+                continue;
+            };
+            let is_directory = new.file_type() == FileType::Directory;
+            match self.origins.get(path) {
+                Some(FileOrigin::Setup(old))
+                    if old == new || (is_directory && old.mode == new.mode) => {}
+                Some(_) if path.ends_with(GIT_INDEX) => indexes.push(path),
+                old => self
+                    .deferred
+                    .record(path, old.is_none() && !self.in_background),
+            }
+        }
+        for path in indexes {
+            if self
+                .deferred
+                .has_change_under(&path[..path.len() - GIT_INDEX.len()])
+            {
+                self.deferred.record(path, false);
+            }
+        }
+        Ok(())
+    }
+
+    /// Also forgets the changes that setup code has undone.
+    fn list_deferred_deletions(&mut self, listing: &mut Listing) {
+        let DeferredChanges {
+            changes, deleted, ..
+        } = &mut self.deferred;
+        changes.retain(|path, _| listing.contains_key(path) != deleted.contains(path));
+        deleted.retain(|path| changes.contains_key(path));
+        for path in deleted.iter() {
+            let outer = parent(path);
+            if outer.is_empty() || listing.get(outer).is_some_and(ListedFile::is_directory) {
+                listing.insert(
+                    path.clone(),
+                    ListedFile::synthetic(path.clone(), Some(DELETED)),
+                );
+            }
+        }
+    }
+
+    fn is_setup(&self, path: &[u8]) -> bool {
+        matches!(self.origins.get(path), Some(FileOrigin::Setup(_)))
     }
 
     /// Records the committed version. Returns whether its paths differ from the previous one's.
@@ -140,11 +221,13 @@ impl WorkdirState {
     /// Returns the file or the enclosing directory that setup code wrote, if any.
     pub(crate) fn written_by_setup<'a>(&self, path: &'a [u8]) -> Option<&'a [u8]> {
         let is_copy = matches!(self.origins.get(path), Some(FileOrigin::Copy(_)));
-        self.setup_tree(path).or(is_copy.then_some(path))
+        let top = ancestors(path).filter(|path| self.is_setup(path)).last();
+        top.or(is_copy.then_some(path))
+            .filter(|_| !self.deferred.changes.contains_key(path))
     }
 
     fn new_file(&self, file: &ListedFile) -> FileOrigin {
-        match self.outside_steps {
+        match self.outside_steps || (self.in_background && file.is_directory()) {
             true => FileOrigin::Setup(file.stamp),
             false => FileOrigin::Step(None),
         }

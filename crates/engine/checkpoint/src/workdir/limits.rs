@@ -57,12 +57,16 @@ struct ListedChange {
 impl ListedChange {
     fn new(
         ChangedFile {
-            mut file, original, ..
+            mut file,
+            original,
+            marker,
+            ..
         }: ChangedFile,
     ) -> Self {
         let path = file.path;
         file.path = join(WORKDIR_CHANGES, &path);
         let mut entries = vec![file];
+        entries.extend(marker);
         entries.extend(original.map(|digest| {
             let marker = join(WORKDIR_ORIGINALS, digest.to_string().as_bytes());
             ListedFile::synthetic(marker, Some(b"."))

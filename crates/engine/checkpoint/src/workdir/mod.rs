@@ -2,15 +2,18 @@
 //! its upper layer holds exactly the changed files, and the project itself is never copied.
 
 mod changes;
+pub(crate) mod deferred;
 mod layers;
 mod limits;
 pub(crate) mod overwritten;
+pub(crate) mod replay;
 mod restore;
+pub(crate) mod staging;
 
 pub(crate) use changes::{ChangedFile, WorkdirState};
 pub use layers::RootLayout;
 pub(crate) use limits::add_changes;
-pub(crate) use restore::restore;
+pub(crate) use restore::{remove, restore};
 
 /// A version records a deleted file as a link with this target, which every release can read.
 const DELETED: &[u8] = b"(deleted by the agent)";

@@ -35,6 +35,7 @@ pub(crate) fn find(selection: &FileSelection, manifest: &Manifest) -> Result<Vec
     for (at, entry) in manifest.entries.iter().enumerate() {
         if let EntryKind::File(content) = &entry.kind
             && let Some(path) = below(WORKDIR_CHANGES, &entry.path)
+            && !selection.workdir.deferred.staged.contains(path)
             && let Some(file) = tree.find(path, OFlags::PATH | OFlags::NOFOLLOW)?
         {
             let stamp = FileStamp::new(&fstat(file)?);

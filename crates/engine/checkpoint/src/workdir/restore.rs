@@ -12,8 +12,9 @@ use prism_sys::beneath::remove_tree;
 use rustix::fs::{AtFlags, FileType, Mode, mknodat, renameat, unlinkat};
 use rustix::io::Errno;
 
+use super::deferred::DeferredChanges;
 use super::layers::OriginalFile;
-use super::{DELETED, RootLayout};
+use super::{DELETED, RootLayout, staging};
 use crate::error::Result;
 use crate::scan::{DirectoryTree, below, join, parent};
 use crate::unsaved::{WARNINGS_MAX, display};
@@ -25,6 +26,7 @@ pub(crate) fn restore(
     directory: &Path,
     root: Option<&RootLayout>,
     manifest: &Manifest,
+    deferred: &mut DeferredChanges,
 ) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     let has_changes = manifest
@@ -38,8 +40,11 @@ pub(crate) fn restore(
         return Ok(warnings);
     }
     let tree = DirectoryTree::open(directory)?;
+    *deferred = staging::stage(directory, root, manifest)?;
     for entry in manifest.entries.iter().rev() {
-        warnings.extend(apply(&tree, root, manifest, entry)?);
+        if below(WORKDIR_CHANGES, &entry.path).is_none_or(|path| !deferred.staged.contains(path)) {
+            warnings.extend(apply(&tree, root, manifest, entry)?);
+        }
     }
     remove(&directory.join(OsStr::from_bytes(WORKDIR_ORIGINALS)))?;
     remove(&root.upper)?;
@@ -97,14 +102,14 @@ fn apply(
 }
 
 /// The helper process repeats an operation from its start.
-fn unless_done(result: rustix::io::Result<()>) -> rustix::io::Result<()> {
+pub(super) fn unless_done(result: rustix::io::Result<()>) -> rustix::io::Result<()> {
     match result {
         Err(Errno::NOENT) => Ok(()),
         result => result,
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
     if let Some((parent, name)) = path.parent().zip(path.file_name())
         && path.symlink_metadata().is_ok()
     {

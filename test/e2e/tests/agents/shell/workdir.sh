@@ -2,14 +2,17 @@ mkdir -p project/replaced; cd project
 for name in edited deleted upgraded replaced/old; do echo old > $name; done
 cat > edit.sh <<'END'
 echo new >> edited; echo new >> upgraded; rm -r deleted replaced; mkdir replaced; echo new > replaced/new
+echo kept > setup/report
 chmod 0 replaced/new; touch /root/lost /tmp/scratch a.log /agent/a.log; mkfifo /agent/pipe
 END
 cat ../client.sh - > main.sh <<'END'
-mkdir setup
+mkdir setup || exit 1
+[ ! -e setup/report ] || exit 1
 step edit '"command": {"argv": ["sh", "edit.sh"]}'
 step one '"receive": {}'
 if begin note; then echo note >> edited; finish note; fi
 step spawn '"command": {"argv": ["sh", "-c", "(until [ -e /tmp/go ]; do sleep .05; done; touch late) > /dev/null 2>&1 &"]}'
+mkdir beside || exit 1
 touch /tmp/go; until [ -e late ]; do sleep .05; done
 step two '"receive": {}'
 call complete "{\"result\": \"$(echo $(ls -A /agent) $(find * -type f ! -name '*.sh' | sort) $(cat edited upgraded))\"}"
@@ -23,5 +26,5 @@ says 'warning: /root/lost' eval 'agent logs app 2>&1'
 
 agent send app go; waits_in app two
 echo newer > project/upgraded; agent upgrade app "${flags[@]}"; agent send app go; completes app
-has app .result 'edited late replaced/new upgraded upgraded.before-upgrade old new note newer'
+has app .result 'edited late replaced/new setup/report upgraded upgraded.before-upgrade old new note newer'
 says 'an upgrade replaced /work/upgraded' agent get app

@@ -96,6 +96,14 @@ impl RunSandbox for AgentSandbox {
             .is_ok_and(|shared| commands::has_background_process(&shared, self.id))
     }
 
+    fn root(&self) -> std::io::Result<std::path::PathBuf> {
+        let shared = self
+            .worker()
+            .map_err(|e| std::io::Error::other(e.message))?;
+        let root = shared.runtime.root(&prism_types::RunId::sandbox(self.id));
+        root.map_err(|e| std::io::Error::other(e.to_string()))
+    }
+
     fn secret_patterns(&self) -> Vec<Vec<u8>> {
         let redactor = self
             .worker()

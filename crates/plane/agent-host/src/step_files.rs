@@ -243,7 +243,7 @@ impl HostedRun {
             "files changed while step {name:?} ran, and are saved only when step {writer:?} ends; remove `writes: false` from any step that writes"
         );
         if let Some(files) = files.ok().filter(|files| !files.is_empty()) {
-            warning = format!("{warning} {}", files.join(", "));
+            warning = format!("{warning} (changed: {})", files.join(", "));
         }
         self.mask.text(&mut warning);
         self.notify(HostCall::Warn {

@@ -13,7 +13,7 @@ use super::deferred::{DeferredChange, DeferredChanges, find_marker};
 use super::restore::unless_done;
 use super::{ChangedFile, DELETED, RootLayout};
 use crate::error::Result;
-use crate::scan::{DirectoryTree, Visit, below, parent};
+use crate::scan::{DirectoryTree, WalkControl, below, parent};
 
 pub(crate) fn location(directory: &Path) -> PathBuf {
     directory.with_file_name("deferred")
@@ -87,7 +87,7 @@ pub(crate) fn merge(
                 },
             );
         }
-        Ok(Visit::Continue)
+        Ok(WalkControl::Continue)
     })?;
     Ok(all.into_values().collect())
 }

@@ -278,7 +278,8 @@ fn about_node_or_token(state: &State, command: &Command) -> (Subject, Option<Nam
 
 fn about_agent(state: &State, command: &Command) -> (Subject, Option<Name>) {
     use prism_agents::AgentCommand::{
-        Answer, Call, Cancel, Delete, Pause, Program, Publish, Release, Resume, Send, SetKey,
+        Answer, Call, Cancel, Delete, Pause, Program, Publish, ReleaseRestored, Resume, Send,
+        SetKey,
     };
     let named = |namespace, name| Some(state.agents.named(namespace, name)?.id);
     let subject = match command {
@@ -291,7 +292,7 @@ fn about_agent(state: &State, command: &Command) -> (Subject, Option<Name>) {
             Pause(id)
             | Resume(id, _)
             | Cancel(id)
-            | Release(id)
+            | ReleaseRestored(id)
             | Delete(id)
             | Answer(id, _)
             | Call { agent: id, .. },

@@ -280,7 +280,7 @@ pub const GROUPS: &[Group] = &[
         name: "machines",
         about: "the package in a Debian 13 VM; with --long also 11 and 12",
         phase: GroupPhase::Emulated,
-        long_only: false,
+        long_only: true,
         skip_reason: |_| machines::unavailable(),
         work: GroupWork::Check(machines::run),
     },

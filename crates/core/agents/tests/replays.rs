@@ -260,11 +260,18 @@ fn an_accepted_replacement_runs() {
 #[test]
 fn a_step_added_to_reordered_turns_runs_with_one_warning() {
     let mut run = recorded(&TURNS).upgraded();
-    run.runs(&["log", "mail", "log#2", "read"]);
-    run.runs(&["log#3", "mail#2", "log#4", "read#2"]);
+    run.runs(&["log", "mail", "read"]);
+    run.runs(&["log#2", "mail#2", "read#2"]);
     let agent = run.w.agent(run.a);
     assert_eq!(agent.warnings().len(), 1);
     assert!(agent.warnings()[0].contains("\"log\""));
+}
+
+#[test]
+fn a_step_added_before_both_swapped_steps_parks_like_a_replacement() {
+    let mut run = recorded(&TURNS).upgraded();
+    run.runs(&["log", "mail"]);
+    assert!(run.parks(request("log#2")));
 }
 
 #[test]
